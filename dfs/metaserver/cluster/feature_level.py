@@ -31,7 +31,7 @@ RELEASED = 2
 REPLACING = KEEPING = 3
 """Uploads that replace a file; deleted files that wait."""
 
-LEVEL = 3
+LEVEL = 4
 """What this version understands: raised with each release that adds commands."""
 
 UNDERSTOOD = b"understood".ljust(16, b"\0")

@@ -1,7 +1,7 @@
 """The literal table of messages: code, class, who may ask, on what connection, what may be answered.
 
-Codes are never reused.  Requests have codes below 0x80 (0x01 to 0x3f to a metadata
-server, 0x40 to 0x7f to a chunk server), answers from 0x80.  A message's bytes are its fields in the
+Codes are never reused.  Requests have codes below 0x80 (0x40 to 0x4f to a chunk
+server, the others to a metadata server), answers from 0x80.  A message's bytes are its fields in the
 order of its class; `python tools/reference.py messages` prints them.
 
 The fields of a code never change.  A message grows by fields annotated ``Since`` (dfs.codec.fields): an older node
