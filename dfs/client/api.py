@@ -39,7 +39,7 @@ from dfs.client.download.chunk_list import ChunkList, find_file, is_composed, re
 from dfs.client.download.download import DOWNLOAD_PARALLEL, FileDownload, download_to_stream
 from dfs.client.download.short_circuit import ShortCircuit
 from dfs.client.errors import BadRequest
-from dfs.client.folders import Folder, matching, one_level
+from dfs.client.folders import Folder, Folders, matching, one_level
 from dfs.client.names import check_name, check_parallel
 from dfs.client.progress import Meter, Observer
 from dfs.client.remote_file import RemoteFile
@@ -416,6 +416,11 @@ class Client:
     async def status(self) -> Status:
         """What the metadata server that answers knows of the cluster."""
         return await self._context.ask(GetStatus(), Status)
+
+    @property
+    def folders(self) -> Folders:
+        """Make, remove and rename folders; their usage, quota and rules of expiry."""
+        return Folders(self._context, self.upload)
 
     @property
     def trees(self) -> Trees:

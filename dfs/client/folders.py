@@ -1,19 +1,26 @@
-"""Names as folders and files: one level of them, and patterns like ``reports/*.csv``.
+"""Names as folders: one level of them, patterns like ``reports/*.csv``, and what is done to a folder as a whole.
 
-The cluster keeps names, not folders: ``reports/`` is there while a name begins so.
+The cluster keeps names, not folders: ``reports/`` is there while a name begins so.  An empty folder is kept by its
+marker, an empty file that is named ``reports/``.
 """
 
 from __future__ import annotations
 
 import re
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from fnmatch import translate
 
 from attrs import frozen
+from twisted.internet.task import deferLater
 
-from dfs.protocol.messages import FileInfo, FilePage, ListFiles
+from dfs.client.context import Context
+from dfs.client.names import check_name
+from dfs.protocol import messages as m
+from dfs.protocol.messages import ExpiryRule, FileInfo, FilePage, FolderRename, ListFiles, Usage
+from dfs.protocol.values import Properties
 
 PAGE = 1000
+POLL = 0.1  # seconds between two questions how far a rename is
 
 Read = Callable[[ListFiles], Awaitable[FilePage]]
 
@@ -30,13 +37,19 @@ def under(prefix: str) -> str:
     return prefix if not prefix or prefix.endswith("/") else f"{prefix}/"
 
 
+def is_marker(info: FileInfo) -> bool:
+    """Whether it stands for a folder."""
+    return info.name.endswith("/") and not info.size
+
+
 async def one_level(read: Read, prefix: str) -> AsyncIterator[FileInfo | Folder]:
     """The files and folders whose names begin with ``prefix`` and have no ``/`` after it but at their end; in byte
-    order of their names, each folder once."""
+    order of their names, each folder once, and without the marker of the folder itself."""
     token = b""
     while True:
-        page = await read(ListFiles(prefix, token, PAGE, "/"))
-        level: list[FileInfo | Folder] = [*page.files, *map(Folder, page.folders)]
+        page = await read(ListFiles(prefix, token, PAGE, "/", properties=True))
+        level: list[FileInfo | Folder] = [info for info in page.files if not is_marker(info)]
+        level += map(Folder, page.folders)
         for found in sorted(level, key=lambda each: each.name.encode()):
             yield found
         if not page.token:
@@ -71,3 +84,79 @@ async def matching(read: Read, pattern: str, folder: str = "") -> AsyncIterator[
         elif isinstance(found, Folder):
             async for below in matching(read, rest, found.name):
                 yield below
+
+
+class Folders:
+    """See dfs.client.api.Client.folders.  A folder may be named with or without the ``/`` at its end."""
+
+    def __init__(self, context: Context, upload: Callable[..., Awaitable[object]]) -> None:
+        self._context, self._upload = context, upload
+
+    async def page(self, prefix: str, *, delimiter: str = "/", after: str = "", limit: int = PAGE) -> FilePage:
+        """At most ``limit`` files and folders whose names are greater than ``after``; markers are among the files."""
+        token = after.encode()
+        if delimiter and after.startswith(prefix) and (cut := after.find(delimiter, len(prefix))) >= 0:
+            token = after[: cut + len(delimiter)].encode() + b"\xff"  # behind all names of that folder
+        return await self._context.read(ListFiles(prefix, token, limit, delimiter, properties=True), FilePage)
+
+    async def exists(self, folder: str) -> bool:
+        """Whether it has a marker, or any name lies below it."""
+        return bool((await self.page(under(folder), delimiter="", limit=1)).files)
+
+    async def make(self, folder: str, properties: Properties | None = None) -> None:
+        """Store its marker, so that it is there even while it is empty.  Raises FileExists."""
+        await self._upload(b"", under(folder), properties=properties)
+
+    async def remove(self, folder: str) -> None:
+        """Remove an empty folder.  Raises FolderNotEmpty, FileNotFound."""
+        check_name(folder)
+        await self._change(m.RemoveFolder, under(folder))
+
+    async def rename(
+        self, folder: str, target: str, replace: bool = False, progress: Callable[[FolderRename], None] | None = None
+    ) -> FolderRename:
+        """Move all its names, 256 in one step.  Once this has begun the cluster finishes it, even without this client.
+
+        A file is ``left`` where its new name is taken (unless ``replace``) or too long, or a quota forbids it.
+        Raises FileNotFound.
+        """
+        check_name(folder)
+        check_name(target)
+        context, old, new = self._context, under(folder), under(target)
+        state = await context.mutate(
+            lambda operation: m.RenameFolder(operation, old, new, replace), FolderRename, repeatable=False
+        )
+        while state.number:
+            if progress is not None:
+                progress(state)
+            await deferLater(context.runtime.reactor, POLL)
+            state = await context.ask(m.GetFolderRename(old, state.number), FolderRename)
+        return state
+
+    async def usage(self, prefix: str = "") -> AsyncIterator[Usage]:
+        """Of each top folder that begins with ``prefix``; the folder "" has the names without a ``/``."""
+        token = b""
+        while True:
+            page = await self._context.ask(m.ListUsage(prefix, token), m.UsagePage)
+            for usage in page.folders:
+                yield usage
+            if not (token := page.token):
+                return
+
+    async def set_quota(self, folder: str, quota: int | None) -> None:
+        """Limit the bytes of a top folder, or with None lift the limit.  Writes beyond it raise QuotaExceeded."""
+        await self._change(m.SetQuota, under(folder), quota)
+
+    async def expiry(self, folder: str) -> tuple[ExpiryRule, ...]:
+        """The rules by which files of a top folder are deleted when they are old."""
+        return (await self._context.ask(m.GetExpiry(under(folder)), m.Expiry)).rules
+
+    async def set_expiry(
+        self, folder: str, rules: Sequence[ExpiryRule], former: Sequence[ExpiryRule] | None = None
+    ) -> None:
+        """Replace all rules of a top folder.  Raises PreconditionFailed where it has others than ``former``."""
+        condition = None if former is None else m.Expiry(tuple(former))
+        await self._change(m.SetExpiry, under(folder), m.Expiry(tuple(rules)), condition)
+
+    async def _change(self, request: Callable[..., object], *fields: object) -> None:
+        await self._context.mutate(lambda operation: request(operation, *fields), m.Done, repeatable=False)

@@ -219,6 +219,21 @@ class PreconditionFailed(DFSError):
     exit_code = 4
 
 
+class QuotaExceeded(DFSError, OSError):
+    """The file does not fit the quota of its top folder."""
+
+    code = 26
+    errno = numbers.EDQUOT
+
+
+class FolderNotEmpty(DFSError, OSError):
+    """Names lie below the folder that was to be removed."""
+
+    code = 27
+    errno = numbers.ENOTEMPTY
+    exit_code = 4
+
+
 #: The literal table: code -> class.
 BY_CODE: dict[int, type[DFSError]] = {
     1: InternalError,
@@ -245,4 +260,6 @@ BY_CODE: dict[int, type[DFSError]] = {
     22: DiskFailed,
     23: UnknownRequest,
     24: PreconditionFailed,
+    26: QuotaExceeded,
+    27: FolderNotEmpty,
 }

@@ -20,6 +20,7 @@ from dfs.protocol.messages import (
     FileInfo,
     FilesCommitted,
     FilesDeleted,
+    FolderRename,
     GrantedUpload,
     Placement,
     Placements,
@@ -94,6 +95,7 @@ BY_CODE: dict[int, type[Any]] = {
     12: UploadsFinished,
     13: FilesDeleted,
     20: Retired,
+    80: FolderRename,
 }
 
 FORMS: Forms = {

@@ -233,6 +233,8 @@ def finish_ordinary(state: Transaction, item: ChunkCommit, wall_ms: int) -> bool
             return False
     if upload.replaces not in (NOTHING, ANYTHING) or state.name(upload.name) is not None:
         return False
+    if not state.fits(upload.name, item.length):
+        return False
     tried = tuple([node for node in chunk.tried + chunk.nodes if node not in nodes])
     whole = ChunkRecord(chunk.generation, chunk.epoch, True, item.length, item.sha256, nodes, tried)
     file = FileRecord(
@@ -250,7 +252,5 @@ def finish_ordinary(state: Transaction, item: ChunkCommit, wall_ms: int) -> bool
     head = state.head
     head.chunks += 1
     head.uploads -= 1
-    head.files += 1
-    head.file_bytes += file.size
     state.tell(UploadCommitted(file_id))
     return True

@@ -379,6 +379,37 @@ class EndExtents:
     extents: U64
 
 
+@frozen
+class ContinueRename:
+    """The next step of a folder's rename."""
+
+    number: U64
+
+
+@frozen
+class CountNames:
+    """The next step of counting the usage."""
+
+
+@frozen
+class SetExpiry(messages.SetExpiry):
+    """The request, and when it came."""
+
+    wall_ms: U64
+
+
+@frozen
+class ExpireFiles:
+    """Delete those of the files that are too old.  With ``rules`` it ends a look at the folder: unless it has other
+    rules by now, the next look is due in ``rest_ms``."""
+
+    folder: Name
+    wall_ms: U64
+    files: Annotated[tuple[U64, ...], AtMost(MAX_COMMITS)]
+    rules: messages.Expiry | None = None
+    rest_ms: U64 = 0
+
+
 Command = (
     CreateUpload | ResumeUpload | AllocateChunks | ReplaceChunk | CommitChunks | AddReplicas | RemoveReplicas
     | CommitFile | AbortUpload | DeleteFile | ExpireUpload | RegisterNode | NodeDied | NodeReturned | PinMember
@@ -387,6 +418,8 @@ Command = (
     | TrimmedReplicas | NoteEvent | SetBalancing | CreateUploads | CommitFiles | FinishUploads | DeleteFiles
     | BeginRebuild | RecoverFile | KeepDeleted | EndWaiting | RestoreFile
     | SetProperties | ComposeFile | EndExtents
+    | messages.RemoveFolder | messages.RenameFolder | ContinueRename | CountNames | messages.SetQuota | SetExpiry
+    | ExpireFiles
 )  # fmt: skip
 
 #: The literal table.  Codes are never reused.
@@ -435,6 +468,13 @@ BY_CODE: dict[int, type[Any]] = {
     73: SetProperties,
     74: ComposeFile,
     75: EndExtents,
+    80: messages.RemoveFolder,
+    81: messages.RenameFolder,
+    82: ContinueRename,
+    83: CountNames,
+    84: messages.SetQuota,
+    85: SetExpiry,
+    86: ExpireFiles,
 }
 
 FORMS: Forms = {

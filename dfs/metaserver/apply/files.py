@@ -18,6 +18,7 @@ from dfs.metaserver.tables.records import KEPT, FileRecord, UploadRecord
 from dfs.metaserver.tables.transaction import Transaction, UploadCommitted
 from dfs.protocol.errors import BadRequest, FileExists, FileNotFound, PreconditionFailed
 from dfs.protocol.messages import DeleteFile, FileInfo, RenameFile, RestoreFile, SetProperties
+from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.values import APPEND, NOTHING, FileId, Properties, check_name, check_properties
 
 MOST_SHOWN = (1 << 63) - 1
@@ -62,10 +63,8 @@ def appear(state: Transaction, command: CommitFile, upload: UploadRecord) -> Fil
     state.put_upload(command.file_id, None)
     state.tell(UploadCommitted(command.file_id))
     state.put_file(command.file_id, file)
-    state.put_name(upload.name, command.file_id)
+    state.link(command.file_id, file)
     state.head.uploads -= 1
-    state.head.files += 1
-    state.head.file_bytes += file.size
     return describe(command.file_id, file)
 
 
@@ -110,9 +109,7 @@ def _take_name(state: Transaction, name: str, file: FileRecord) -> FileInfo:
         remove(state, name, None)
     file = evolve(file, name=name, ends_ms=0)
     state.put_file(file_id, file)
-    state.put_name(name, file_id)
-    state.head.files += 1
-    state.head.file_bytes += file.size
+    state.link(file_id, file)
     return describe(file_id, file)
 
 
@@ -156,9 +153,7 @@ def remove(state: Transaction, name: str | None, file_id: int | None) -> FileInf
     if file.ends_ms:  # deleted before: it is not to wait any longer
         _end(state, file_id, file)
         return describe(file_id, file)
-    state.put_name(file.name, None)
-    state.head.files -= 1
-    state.head.file_bytes -= file.size
+    state.unlink(file)
     if state.head.keep_ms:
         waiting = evolve(file, ends_ms=state.head.time_ms + state.head.keep_ms)
         state.put_file(file_id, waiting)
@@ -204,9 +199,7 @@ def restore(state: Transaction, command: RestoreFile) -> FileInfo:
     state.put_waiting(command.file_id, file, False)
     restored = evolve(file, name=name, ends_ms=0)
     state.put_file(command.file_id, restored)
-    state.put_name(name, command.file_id)
-    state.head.files += 1
-    state.head.file_bytes += file.size
+    state.link(command.file_id, restored)
     return describe(command.file_id, restored)
 
 
@@ -222,22 +215,26 @@ def set_properties(state: Transaction, command: SetProperties) -> FileInfo:
 
 
 def rename(state: Transaction, command: RenameFile) -> FileInfo:
+    return move(state, command.name, command.target, command.replace)
+
+
+def move(state: Transaction, name: str, target: str, replace: bool) -> FileInfo:
     """Two names change with one entry: nobody sees the file under both, or under none."""
-    check_name(command.name)  # first, as ever: refusals are remembered, and all members give the same
-    check_name(command.target)
-    file_id, file = named_file(state, command.name)
-    if command.target == command.name:
+    check_name(name)  # first, as ever: refusals are remembered, and all members give the same
+    check_name(target)
+    file_id, file = named_file(state, name)
+    if target == name:
         return describe(file_id, file)
-    if state.name(command.target) is not None:
-        if not command.replace:
+    if state.name(target) is not None:
+        if not replace:
             raise FileExists(
-                f"there is a file named {quoted(command.target)} already",
+                f"there is a file named {quoted(target)} already",
                 hint="choose another name, or replace it with --force",
             )
-        remove(state, command.target, None)
-    renamed = evolve(file, name=command.target)
-    state.put_name(command.name, None)
-    state.put_name(command.target, file_id)
+        remove(state, target, None)
+    renamed = evolve(file, name=target)
+    state.unlink(file)
+    state.link(file_id, renamed, top_folder(name) == top_folder(target))
     state.put_file(file_id, renamed)
     return describe(file_id, renamed)
 

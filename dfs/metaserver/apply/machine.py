@@ -30,6 +30,7 @@ from dfs.metaserver.apply import (
     events,
     extents,
     files,
+    folders,
     garbage,
     history,
     nodes,
@@ -104,6 +105,13 @@ RULES: dict[type[Any], Callable[[Transaction, Any], object]] = {
     messages.SetProperties: files.set_properties,
     commands.ComposeFile: files.compose,
     commands.EndExtents: extents.end,
+    messages.RemoveFolder: folders.remove,
+    messages.RenameFolder: folders.rename,
+    commands.ContinueRename: folders.continue_rename,
+    commands.CountNames: folders.count_names,
+    messages.SetQuota: folders.set_quota,
+    commands.SetExpiry: folders.set_expiry,
+    commands.ExpireFiles: folders.expire,
 }
 
 

@@ -79,6 +79,9 @@ def enter(
 ) -> tuple[int, UploadRecord]:
     """A new upload under a new id, for a name that it may take."""
     check_properties(part.properties)
+    if part.size and not state.fits(part.name, part.size):  # so that no byte is sent in vain; the commit decides
+        is_replacing = part.replaces != APPEND and state.name(part.name) is not None
+        state.check_quota(part.name, part.size - (named_file(state, part.name)[1].size if is_replacing else 0))
     head, file_id = state.head, new_id(state)
     head.uploads += 1
     upload = UploadRecord(

@@ -8,6 +8,7 @@
     repair.py              chunks that lack replicas are copied; so are those of drains and of rebalancing
     trims.py               surplus and outdated replicas are removed
     garbage.py             what deleted files left behind is removed
+    folders.py             usage is counted, folders are renamed, old files expire
     node_admin.py          drains, removals and maintenance end; rebalancing
     warnings.py            alarms about healing
     housekeeping.py        uploads expire, cluster time goes on, events are recorded

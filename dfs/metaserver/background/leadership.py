@@ -19,6 +19,7 @@ from dfs.metaserver.apply import history
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.background import (
     failure_detector,
+    folders,
     garbage,
     housekeeping,
     node_admin,
@@ -55,6 +56,9 @@ JOBS: dict[str, tuple[float, Round]] = {
     "events": (2.0, housekeeping.record_events),
     "expired uploads": (1.0, housekeeping.expire_uploads),
     "deleted files": (1.0, housekeeping.end_waiting),
+    "usage": (10.0, folders.count_names),
+    "folder renames": (10.0, folders.continue_renames),
+    "expired files": (10.0, folders.expire_files),
     "room": (30.0, housekeeping.make_room),  # so that a round knows what space the last one gave back
     "cluster time": (1.0, housekeeping.advance_time),
     "member identities": (2.0, lambda leader: leader.services.identities.pin(leader.services.database)),

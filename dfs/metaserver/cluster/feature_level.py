@@ -31,6 +31,9 @@ RELEASED = 2
 REPLACING = KEEPING = 3
 """Uploads that replace a file; deleted files that wait."""
 
+FOLDERS = 4
+"""Removing and renaming folders; usage, quota and expiry."""
+
 LEVEL = 4
 """What this version understands: raised with each release that adds commands."""
 

@@ -5,6 +5,7 @@
     service.py          the table from request to method
     uploads.py          writers: create, resume, place, commit, delete, rename; single files and batches
     files.py            readers: find, list, open
+    folders.py          folders: remove, rename, usage, quota, expiry
     explain.py          why a chunk is not healed yet
     status.py           `dfs status`; answered by any member at any time
     nodes.py            operators: chunk servers, rebalancing, redundancy, events

@@ -20,6 +20,7 @@ from dfs.metaserver.requests.chunk_servers import ChunkServerRequests
 from dfs.metaserver.requests.damage import DamageRequests
 from dfs.metaserver.requests.explain import ExplainRequests
 from dfs.metaserver.requests.files import FileRequests
+from dfs.metaserver.requests.folders import FolderRequests
 from dfs.metaserver.requests.inventories import InventoryRequests
 from dfs.metaserver.requests.members import MemberRequests
 from dfs.metaserver.requests.nodes import NodeRequests
@@ -47,6 +48,7 @@ class MetaService:
         files = FileRequests(services, self.leading, self._leader)
         members, nodes = MemberRequests(services, raft), NodeRequests(services, self.leading)
         damage = DamageRequests(services, self.leading, self._leader)
+        folders = FolderRequests(services, self.leading)
         inventories = InventoryRequests(services, self.leading)
         chunk_servers = ChunkServerRequests(
             services, self.leading, self._leader, lambda: status.cluster_time_ms
@@ -78,6 +80,13 @@ class MetaService:
             m.ListFilesAt: files.list_files_at,
             m.ListChunksAt: files.list_chunks_at,
             m.Survey: files.survey,
+            m.RemoveFolder: folders.remove,
+            m.RenameFolder: folders.rename,
+            m.GetFolderRename: folders.rename_progress,
+            m.ListUsage: folders.usage,
+            m.SetQuota: folders.set_quota,
+            m.GetExpiry: folders.expiry,
+            m.SetExpiry: folders.set_expiry,
             m.Explain: explain.explain,
             m.ReportCorrupt: damage.report_corrupt,
             m.GetStatus: status.status,

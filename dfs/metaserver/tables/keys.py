@@ -31,6 +31,10 @@ letter  key after it                    value
 ``O``   (nothing)                       the care: counters of events, what is to be balanced
 ``B``   (nothing)                       the rebuild that this namespace began with
 ``Z``   file id (8)                     a recovered file that was deleted: never recovered again
+``q``   top folder                      its usage and quota
+``c``   (nothing)                       the last name that the usage covers; 0xff for all
+``l``   top folder                      its rules of expiry
+``m``   number (8)                      the rename of a folder
 ``M``   (nothing)                       the head
 ======  ==============================  ==========================================================
 """
@@ -58,12 +62,21 @@ ACTIVITY = b"T"
 RETIRED = b"Q"
 CARE = b"O"
 REBUILD = b"B"
+USAGE = b"q"
+COUNTED = b"c"
+EXPIRY = b"l"
+RENAMES = b"m"
 
+ALL_COUNTED = b"\xff"  # above every name
 LAST_PLACE = b"\xff" * 12  # above every (file id, index)
 
 
 def name_key(name: str) -> bytes:
     return b"N" + name.encode()
+
+
+def rename_key(number: int) -> bytes:
+    return RENAMES + _U64.pack(number)
 
 
 def file_key(file_id: int) -> bytes:

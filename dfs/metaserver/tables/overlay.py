@@ -151,6 +151,12 @@ class Overlay:
             self._lengths[len(prefix)] = None
         return walk.first()
 
+    def keys(self, prefix: bytes, start: bytes, limit: int) -> list[bytes]:
+        """The first keys under a prefix from ``start`` on, with the changes.  It looks at each change of the batch."""
+        changed = {key: value for key, value in self.changes.items() if key.startswith(prefix) and key >= start}
+        stored = self._store.scan(start, prefix_end(prefix), limit + len(changed))
+        return sorted(key for key, value in {**dict(stored), **changed}.items() if value is not None)[:limit]
+
     def _changed_near(self, prefix: bytes) -> Iterable[bytes]:
         """All keys changed so far that begin so: found once, kept from then on."""
         if self._near is None:

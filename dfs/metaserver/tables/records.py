@@ -15,6 +15,7 @@ from attrs import define, fields, frozen
 from dfs.codec.compile import Codec
 from dfs.codec.fields import U8, U16, U32, U64, AtMost, Bytes16, Bytes32, Since, Text
 from dfs.protocol.limits import Sentence
+from dfs.protocol.messages import Expiry, FolderRename
 from dfs.protocol.values import NOTHING, Name, Properties, Replaces
 
 MAX_NODES_OF_A_CHUNK = 64  # replicas and tried targets together
@@ -41,6 +42,37 @@ class FileRecord:
     ends_ms: Annotated[U64, Since(3)] = 0
     properties: Annotated[Properties | None, Since(3)] = None
     extents: Annotated[U64, Since(3)] = 0
+
+
+@frozen
+class UsageRecord:
+    """The names below a top folder, the sum of their sizes, and its limit."""
+
+    files: U64 = 0
+    bytes: U64 = 0
+    quota: U64 | None = None
+
+
+@frozen
+class RenameRecord:
+    """The rename of a folder that takes several steps; the next one begins ``after`` this name."""
+
+    folder: Name
+    target: Name
+    replace: bool
+    after: Name
+    progress: FolderRename
+
+
+@frozen
+class ExpiryRecord:
+    """The rules of a top folder.  Ages were last judged by ``wall_ms`` at cluster time ``cluster_ms``; the next look is
+    due at cluster time ``due_ms``."""
+
+    expiry: Expiry
+    wall_ms: U64
+    cluster_ms: U64
+    due_ms: U64
 
 
 @frozen
@@ -296,6 +328,9 @@ _head_values = attrgetter(*[attribute.name for attribute in fields(Head)])
 
 extent_codec = Codec(ExtentRecord, version=1)
 extent_list_codec = Codec(ExtentList, version=1)
+usage_codec = Codec(UsageRecord, version=1)
+rename_codec = Codec(RenameRecord, version=1)
+expiry_codec = Codec(ExpiryRecord, version=1)
 file_codec = Codec(FileRecord, version=1)
 upload_codec = Codec(UploadRecord, version=1)
 chunk_codec = Codec(ChunkRecord, version=1)

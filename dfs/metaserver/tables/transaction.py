@@ -17,6 +17,7 @@ from dfs.metaserver.tables.records import (
     CareRecord,
     ChunkRecord,
     EventRecord,
+    ExpiryRecord,
     ExtentList,
     ExtentRecord,
     FileRecord,
@@ -27,14 +28,17 @@ from dfs.metaserver.tables.records import (
     NodeRecord,
     NumberRecord,
     RebuildRecord,
+    RenameRecord,
     ReplicaRecord,
     RetiredRecord,
     ShortRecord,
     Standing,
     UploadRecord,
+    UsageRecord,
     care_codec,
     chunk_codec,
     event_codec,
+    expiry_codec,
     extent_codec,
     extent_list_codec,
     file_codec,
@@ -44,12 +48,16 @@ from dfs.metaserver.tables.records import (
     node_codec,
     number_codec,
     rebuild_codec,
+    rename_codec,
     replica_codec,
     retired_codec,
     short_codec,
     upload_codec,
+    usage_codec,
 )
+from dfs.protocol.errors import QuotaExceeded
 from dfs.protocol.messages import DurableReplica
+from dfs.protocol.messages.folders import top_folder
 
 MAX_EVENTS = 10_000
 
@@ -132,9 +140,29 @@ class Transaction:
     def name(self, name: str) -> int | None:
         return self._number(tables.name_key(name))
 
-    def put_name(self, name: str, file_id: int | None) -> None:
-        record = None if file_id is None else NumberRecord(file_id)
-        self._overlay.write(tables.name_key(name), number_codec, record)
+    def names(self, prefix: str, after: str, limit: int) -> list[str]:
+        """The first names with a prefix; behind ``after``, which has it too, unless that is ""."""
+        begin = tables.name_key(prefix)
+        start = tables.name_key(after) + b"\x00" if after else begin
+        return [key[1:].decode() for key in self._overlay.keys(begin, start, limit)]
+
+    def link(self, file_id: int, file: FileRecord, within_folder: bool = False) -> None:
+        """The file's name, which is free, appears and is counted.  Raises QuotaExceeded.
+
+        :param within_folder: the file only moves within its top folder, which no quota forbids.
+        """
+        if self.count_usage(file.name, 1, file.size) and file.size and not within_folder:
+            self.check_quota(file.name, 0)
+        self._overlay.write(tables.name_key(file.name), number_codec, NumberRecord(file_id))
+        self.head.files += 1
+        self.head.file_bytes += file.size
+
+    def unlink(self, file: FileRecord) -> None:
+        """The file's name goes."""
+        self.count_usage(file.name, -1, -file.size)
+        self._overlay.put(tables.name_key(file.name), None)
+        self.head.files -= 1
+        self.head.file_bytes -= file.size
 
     def file(self, file_id: int) -> FileRecord | None:
         return self._overlay.read(tables.file_key(file_id), file_codec)
@@ -199,6 +227,52 @@ class Transaction:
     def put_deleted(self, file_id: int) -> None:
         self._overlay.write(tables.deleted_key(file_id), number_codec, NumberRecord(self.index))
 
+    # ---- folders
+
+    def usage(self, folder: str) -> UsageRecord:
+        return self._overlay.read(tables.USAGE + folder.encode(), usage_codec) or UsageRecord()
+
+    def put_usage(self, folder: str, record: UsageRecord) -> None:
+        is_needed = record.files or record.quota is not None
+        self._overlay.write(tables.USAGE + folder.encode(), usage_codec, record if is_needed else None)
+
+    def count_usage(self, name: str, files: int, size: int) -> bool:
+        """Add to the usage of the name's top folder, if that covers the name yet; whether a quota applies."""
+        if name.encode() > (self._overlay.get(tables.COUNTED) or b""):
+            return False
+        folder = top_folder(name)
+        usage = self.usage(folder)
+        self.put_usage(folder, UsageRecord(usage.files + files, usage.bytes + size, usage.quota))
+        return usage.quota is not None
+
+    def fits(self, name: str, size: int) -> bool:
+        """Whether the quota of the name's top folder allows so many bytes more."""
+        usage = self.usage(top_folder(name))
+        return usage.quota is None or usage.bytes + size <= usage.quota
+
+    def check_quota(self, name: str, size: int) -> None:
+        """Raises QuotaExceeded unless so many bytes more fit."""
+        if not self.fits(name, size):
+            usage = self.usage(top_folder(name))
+            raise QuotaExceeded(
+                f"with this file its folder would hold {usage.bytes + size:,} bytes, and the quota is {usage.quota:,}",
+                hint="delete files there, or raise the quota with `dfs quota set`",
+            )
+
+    def renames(self, limit: int) -> dict[int, RenameRecord]:
+        """By number."""
+        found = self._overlay.keys(tables.RENAMES, tables.RENAMES, limit)
+        return {tables.sequence_of(key): record for key in found if (record := self._overlay.read(key, rename_codec))}
+
+    def put_rename(self, number: int, record: RenameRecord | None) -> None:
+        self._overlay.write(tables.rename_key(number), rename_codec, record)
+
+    def expiry(self, folder: str) -> ExpiryRecord | None:
+        return self._overlay.read(tables.EXPIRY + folder.encode(), expiry_codec)
+
+    def put_expiry(self, folder: str, record: ExpiryRecord | None) -> None:
+        self._overlay.write(tables.EXPIRY + folder.encode(), expiry_codec, record)
+
     # ---- chunks and replicas
 
     def add_upload(self, file_id: int, record: UploadRecord) -> None:
@@ -222,7 +296,7 @@ class Transaction:
             self._count(replica.node, 1, chunk.length, replica.number)
         overlay.put(tables.upload_key(file_id), None)
         overlay.add(tables.file_key(file_id), file_codec, file)
-        overlay.write(tables.name_key(file.name), number_codec, NumberRecord(file_id))
+        self.link(file_id, file)
 
     def chunk(self, file_id: int, index: int) -> ChunkRecord | None:
         return self._overlay.read(tables.chunk_key(file_id, index), chunk_codec)

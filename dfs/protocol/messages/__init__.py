@@ -3,6 +3,7 @@
 ::
 
     files     uploads, files, names; reads that any member answers
+    folders   removing and renaming folders; usage, quota, expiry
     batches   many small files in one request
     chunks    chunk servers: registration, heartbeats and jobs, inventories; streams of chunks
     health    damage, disks, quarantine, comparison of inventories
@@ -129,6 +130,20 @@ from dfs.protocol.messages.files import (
     TrashPage,
     UploadGranted,
 )
+from dfs.protocol.messages.folders import (
+    Expiry,
+    ExpiryRule,
+    FolderRename,
+    GetExpiry,
+    GetFolderRename,
+    ListUsage,
+    RemoveFolder,
+    RenameFolder,
+    SetExpiry,
+    SetQuota,
+    Usage,
+    UsagePage,
+)
 from dfs.protocol.messages.health import (
     CompareInventory,
     DamageKind,
@@ -194,6 +209,18 @@ from dfs.protocol.messages.removal import (
 )
 
 __all__ = [
+    "Expiry",
+    "ExpiryRule",
+    "FolderRename",
+    "GetExpiry",
+    "GetFolderRename",
+    "ListUsage",
+    "RemoveFolder",
+    "RenameFolder",
+    "SetExpiry",
+    "SetQuota",
+    "Usage",
+    "UsagePage",
     "ChunkOutcome", "ChunksHead", "ChunksWritten", "CommitFiles", "CommitRefusal", "CreateUploads", "DeleteFiles",
     "DeletedFile", "FilesCommitted", "FilesDeleted", "FilesOpened", "FinishOutcome", "FinishUploads",
     "FinishedUpload", "FoundChunk", "GetChunks", "GrantedUpload", "NewUpload", "OpenFiles", "OpenedFile",

@@ -101,6 +101,13 @@ TABLE: dict[int, Entry] = {
     0x49: Entry(m.GetChunks, ANYONE, BULK, (m.ChunksHead,)),
     0x4A: Entry(m.ListReplicas, META_SERVERS, CONTROL, (m.ReplicaPage,)),
     0x4B: Entry(m.AdoptCluster, META_SERVERS, CONTROL, (m.Done,)),
+    0x50: Entry(m.RemoveFolder, ANYONE, CONTROL, (m.Done,)),
+    0x51: Entry(m.RenameFolder, ANYONE, CONTROL, (m.FolderRename,)),
+    0x52: Entry(m.GetFolderRename, ANYONE, CONTROL, (m.FolderRename,)),
+    0x53: Entry(m.ListUsage, ANYONE, CONTROL, (m.UsagePage,)),
+    0x54: Entry(m.SetQuota, ANYONE, CONTROL, (m.Done,)),
+    0x55: Entry(m.GetExpiry, ANYONE, CONTROL, (m.Expiry,)),
+    0x56: Entry(m.SetExpiry, ANYONE, CONTROL, (m.Done,)),
     0x80: Entry(m.Done),
     0x81: Entry(m.UploadGranted),
     0x82: Entry(m.Placements),
@@ -143,6 +150,9 @@ TABLE: dict[int, Entry] = {
     0xC8: Entry(m.ChunksWritten),
     0xC9: Entry(m.ChunksHead),
     0xCA: Entry(m.ReplicaPage),
+    0xD0: Entry(m.FolderRename),
+    0xD1: Entry(m.UsagePage),
+    0xD2: Entry(m.Expiry),
 }
 
 _CODES: dict[type[Any], int] = {entry.cls: code for code, entry in TABLE.items()}

@@ -1,0 +1,168 @@
+"""The rules of folders: removal, renaming, usage, quota and expiry.
+
+Names are flat, so whatever concerns a whole folder is done in steps of at most STEP names.  The tables record where the
+next step begins, and any leader goes on from there (dfs.metaserver.background.folders).
+"""
+
+from __future__ import annotations
+
+from attrs import evolve
+
+from dfs.metaserver.apply import files
+from dfs.metaserver.apply.answers import Changed
+from dfs.metaserver.apply.commands import ContinueRename, CountNames, ExpireFiles, SetExpiry
+from dfs.metaserver.apply.quoting import quoted
+from dfs.metaserver.apply.uploads import named_file
+from dfs.metaserver.tables import keys
+from dfs.metaserver.tables.folders import MAX_RENAMES, STEP, expiry_time, is_expired
+from dfs.metaserver.tables.records import ExpiryRecord, RenameRecord
+from dfs.metaserver.tables.transaction import Transaction
+from dfs.protocol.errors import BadRequest, Busy, DFSError, FileNotFound, FolderNotEmpty, PreconditionFailed
+from dfs.protocol.messages import Done, Expiry, FolderRename, RemoveFolder, RenameFolder, SetQuota
+from dfs.protocol.messages.folders import top_folder
+from dfs.protocol.values import check_name
+
+
+def _check_folder(folder: str) -> None:
+    check_name(folder)
+    if not folder.endswith("/"):
+        raise BadRequest(f"the name of a folder ends in /, and {quoted(folder)} does not")
+
+
+def _check_top(folder: str) -> None:
+    if folder != top_folder(folder):
+        raise BadRequest(f"{quoted(folder)} is not a top folder", hint=f"name {quoted(top_folder(folder + '/'))}")
+
+
+def remove(state: Transaction, command: RemoveFolder) -> Done:
+    """A file that has the marker's name and holds bytes counts as content."""
+    folder = command.folder
+    _check_folder(folder)
+    names = state.names(folder, "", 2)
+    if not names:
+        raise FileNotFound(f"there is no folder named {quoted(folder)}")
+    if names != [folder] or named_file(state, folder)[1].size:
+        raise FolderNotEmpty(f"{quoted(folder)} is not empty", hint="`dfs rm --recursive` deletes it with its files")
+    files.remove(state, folder, None)
+    return Done()
+
+
+# ---- renaming
+
+
+def _overlap(one: str, other: str) -> bool:
+    return one.startswith(other) or other.startswith(one)
+
+
+def rename(state: Transaction, command: RenameFolder) -> FolderRename:
+    """Begin it and take the first step, which is the only one for a small folder."""
+    folder, target = command.folder, command.target
+    _check_folder(folder)
+    _check_folder(target)
+    if _overlap(folder, target):
+        raise BadRequest(
+            f"of {quoted(folder)} and {quoted(target)} one lies below the other", hint="rename by way of a third name"
+        )
+    renames = state.renames(MAX_RENAMES)
+    running = [each for each in renames.values() if each.progress.number]
+    for each in running:
+        if (each.folder, each.target, each.replace) == (folder, target, command.replace):
+            return each.progress  # the command was typed again
+        if any(_overlap(ours, theirs) for ours in (folder, target) for theirs in (each.folder, each.target)):
+            raise Busy("another rename is moving files of these folders", hint="try again when it is over")
+    if len(running) == MAX_RENAMES:
+        raise Busy(f"{MAX_RENAMES} folders are being renamed", hint="try again when one is over")
+    if not state.names(folder, "", 1):
+        raise FileNotFound(f"there is no folder named {quoted(folder)}")
+    record = _step(state, RenameRecord(folder, target, command.replace, "", FolderRename(state.index, 0, 0, 0)))
+    if record.progress.number:
+        if len(renames) == MAX_RENAMES:
+            state.put_rename(min(number for number, each in renames.items() if not each.progress.number), None)
+        number = max(renames, default=0) + 1
+        record = evolve(record, progress=evolve(record.progress, number=number))
+        state.put_rename(number, record)
+    return record.progress
+
+
+def continue_rename(state: Transaction, command: ContinueRename) -> Done:
+    record = state.renames(MAX_RENAMES).get(command.number)
+    if record is not None and record.progress.number:
+        state.put_rename(command.number, _step(state, record))
+    return Done()
+
+
+def _step(state: Transaction, record: RenameRecord) -> RenameRecord:
+    """A file stays where it is if its new name is taken or too long, or if it does not fit the quota."""
+    names = state.names(record.folder, record.after, STEP + 1)
+    moved, size, left = record.progress.moved, record.progress.bytes, record.progress.left
+    for name in names[:STEP]:
+        target = record.target + name.removeprefix(record.folder)
+        state.begin(state.index)
+        try:
+            is_marker = target.endswith("/") and state.name(target) and not named_file(state, target)[1].size
+            size += files.move(state, name, target, record.replace or bool(is_marker)).size
+            moved += 1
+        except DFSError:
+            state.roll_back()
+            left += 1
+    if len(names) <= STEP:
+        return evolve(record, after="", progress=FolderRename(0, moved, size, left))
+    return evolve(record, after=names[STEP - 1], progress=FolderRename(record.progress.number, moved, size, left))
+
+
+# ---- usage and quota
+
+
+def count_names(state: Transaction, command: CountNames) -> Changed:
+    """One step of the migration from versions that kept no usage.  Names up to the mark are counted as they come and
+    go, those behind it when the mark passes them."""
+    mark = state.raw(keys.COUNTED) or b""
+    if mark == keys.ALL_COUNTED:
+        return Changed(0)
+    names = state.names("", mark.decode(), STEP)
+    state.put_raw(keys.COUNTED, names[-1].encode() if len(names) == STEP else keys.ALL_COUNTED)
+    for name in names:
+        state.count_usage(name, 1, named_file(state, name)[1].size)
+    return Changed(len(names))
+
+
+def set_quota(state: Transaction, command: SetQuota) -> Done:
+    """A quota below the usage deletes nothing; it only refuses more."""
+    _check_top(command.folder)
+    state.put_usage(command.folder, evolve(state.usage(command.folder), quota=command.quota))
+    return Done()
+
+
+# ---- expiry
+
+
+def set_expiry(state: Transaction, command: SetExpiry) -> Done:
+    folder = command.folder
+    _check_folder(folder)
+    _check_top(folder)
+    for rule in command.expiry.rules:
+        if not rule.prefix.startswith(folder):
+            raise BadRequest(f"a rule for {quoted(rule.prefix)} does not belong to {quoted(folder)}")
+    record = state.expiry(folder)
+    if command.former not in (None, record.expiry if record else Expiry(())):
+        raise PreconditionFailed(f"somebody else changed the rules of {quoted(folder)}", hint="try again")
+    record = ExpiryRecord(command.expiry, command.wall_ms, state.head.time_ms, due_ms=0)
+    state.put_expiry(folder, record if command.expiry.rules else None)
+    return Done()
+
+
+def expire(state: Transaction, command: ExpireFiles) -> Changed:
+    """Each file is judged again, since it or the rules may have changed after the leader looked."""
+    record = state.expiry(command.folder)
+    if record is None:
+        return Changed(0)
+    now_ms = expiry_time(record, command.wall_ms, state.head.time_ms)
+    due_ms = state.head.time_ms + command.rest_ms if command.rules == record.expiry else record.due_ms
+    state.put_expiry(command.folder, ExpiryRecord(record.expiry, now_ms, state.head.time_ms, due_ms))
+    count = 0
+    for file_id in command.files:
+        file = state.file(file_id)
+        if file is not None and not file.ends_ms and is_expired(record.expiry, file, now_ms):
+            files.remove(state, file.name, None)
+            count += 1
+    return Changed(count)

@@ -1,0 +1,66 @@
+"""Requests about folders; see dfs.protocol.messages.folders."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from dfs.metaserver.apply import commands
+from dfs.metaserver.cluster.feature_level import FOLDERS
+from dfs.metaserver.leader.leader import Leader
+from dfs.metaserver.services import Services
+from dfs.metaserver.tables import folders
+from dfs.protocol import messages as m
+
+
+class FolderRequests:
+    """:param leading: the present leadership; raises NotLeader or Unavailable."""
+
+    def __init__(self, services: Services, leading: Callable[[], Leader]) -> None:
+        self._services, self._database, self._leading = services, services.database, leading
+
+    async def _leader(self) -> Leader:
+        leader = self._leading()
+        await leader.feature_level.require(FOLDERS)
+        return leader
+
+    async def remove(self, request: m.RemoveFolder) -> m.Done:
+        """See RemoveFolder."""
+        await self._leader()
+        return await self._database.propose(request, m.Done)
+
+    async def rename(self, request: m.RenameFolder) -> m.FolderRename:
+        """See RenameFolder."""
+        leader = await self._leader()
+        progress = await self._database.propose(request, m.FolderRename)
+        leader.wake("folder renames")
+        return progress
+
+    async def rename_progress(self, request: m.GetFolderRename) -> m.FolderRename:
+        """See GetFolderRename."""
+        self._leading()
+        return await self._database.read(folders.rename_progress, request.folder, request.number)
+
+    async def usage(self, request: m.ListUsage) -> m.UsagePage:
+        """See ListUsage."""
+        await (await self._leader()).run("usage")
+        return await self._database.read(folders.list_usage, request.prefix, request.token)
+
+    async def set_quota(self, request: m.SetQuota) -> m.Done:
+        """See SetQuota."""
+        await (await self._leader()).run("usage")
+        return await self._database.propose(request, m.Done)
+
+    async def expiry(self, request: m.GetExpiry) -> m.Expiry:
+        """See GetExpiry."""
+        self._leading()
+        return await self._database.read(folders.get_expiry, request.folder)
+
+    async def set_expiry(self, request: m.SetExpiry) -> m.Done:
+        """See SetExpiry."""
+        leader = await self._leader()
+        command = commands.SetExpiry(
+            request.operation, request.folder, request.expiry, request.former, self._services.wall_ms()
+        )
+        done = await self._database.propose(command, m.Done)
+        leader.wake("expired files")
+        return done

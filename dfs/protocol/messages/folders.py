@@ -1,0 +1,125 @@
+"""What clients ask about folders: removing and renaming them, their usage, quota and rules of expiry.
+
+A folder's name ends in ``/``.  A top folder has no other ``/``; the top folder "" stands for all names without one.
+"""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+from dfs.codec.fields import U64, AtMost, Text
+from dfs.codec.record import record
+from dfs.protocol.limits import MAX_PAGE, Token
+from dfs.protocol.messages.files import Operation
+from dfs.protocol.values import Name
+
+MAX_RULES = 100  # of one top folder
+
+
+def top_folder(name: str) -> str:
+    """The top folder that a name counts for."""
+    return name[: name.find("/") + 1]
+
+
+@record
+class RemoveFolder:
+    """Delete the folder's marker, unless other names lie below it."""
+
+    operation: Operation
+    folder: Name
+
+
+@record
+class RenameFolder:
+    """Move every name below ``folder`` to below ``target``.  ``replace``: also where a file has the new name."""
+
+    operation: Operation
+    folder: Name
+    target: Name
+    replace: bool
+
+
+@record
+class FolderRename:
+    """How far a rename is: ``moved`` names with so many ``bytes``, and ``left`` names that could not be moved.
+    ``number`` is 0 once it is over."""
+
+    number: U64
+    moved: U64
+    bytes: U64
+    left: U64
+
+
+@record
+class GetFolderRename:
+    folder: Name
+    number: U64
+
+
+@record
+class ListUsage:
+    """The top folders that begin with ``prefix`` and have files or a quota, after ``token`` (b"" at first)."""
+
+    prefix: Name
+    token: Token
+
+
+@record
+class Usage:
+    """The names below a top folder and the sum of their sizes; replicas and the trash do not count."""
+
+    folder: Name
+    files: U64
+    bytes: U64
+    quota: U64 | None
+
+
+@record
+class UsagePage:
+    """``token`` is b"" at the end."""
+
+    folders: Annotated[tuple[Usage, ...], AtMost(MAX_PAGE)]
+    token: Token
+
+
+@record
+class SetQuota:
+    """Limit the bytes of a top folder; None lifts the limit."""
+
+    operation: Operation
+    folder: Name
+    quota: U64 | None
+
+
+@record
+class ExpiryRule:
+    """Files whose names begin with ``prefix`` are deleted ``after_ms`` after they were stored, and multipart uploads
+    are aborted ``uploads_after_ms`` after they began; 0 is never.  ``name`` is the user's own for the rule."""
+
+    prefix: Name
+    after_ms: U64
+    uploads_after_ms: U64 = 0
+    name: Annotated[str, Text(255)] = ""
+    enabled: bool = True
+
+
+@record
+class Expiry:
+    """All rules of one top folder."""
+
+    rules: Annotated[tuple[ExpiryRule, ...], AtMost(MAX_RULES)]
+
+
+@record
+class GetExpiry:
+    folder: Name
+
+
+@record
+class SetExpiry:
+    """Replace the rules of a top folder.  Refused where it has others than ``former``; None is any."""
+
+    operation: Operation
+    folder: Name
+    expiry: Expiry
+    former: Expiry | None
