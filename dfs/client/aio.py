@@ -28,7 +28,7 @@ from twisted.internet.defer import Deferred
 
 from dfs.client import api
 from dfs.client.progress import Observer, Progress
-from dfs.client.reactor_thread import ThreadClient, ThreadFile, reactor_thread
+from dfs.client.reactor_thread import Calls, ThreadClient, ThreadFile, reactor_thread
 from dfs.client.results import DownloadResult, UploadResult
 from dfs.protocol.messages import ChunkInfo, FileInfo
 
@@ -163,6 +163,11 @@ class AsyncioClient:
             return await (await client.open(name)).read_range(offset, length)
 
         return await self._run(read)
+
+    @property
+    def folders(self) -> Calls:
+        """See :class:`dfs.client.folders.Folders`."""
+        return Calls(self._run, "folders")
 
     async def stat(self, name: str) -> FileInfo:
         """See :meth:`dfs.client.api.Client.stat`."""

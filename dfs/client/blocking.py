@@ -28,7 +28,7 @@ from dfs.client.concurrency import gather
 from dfs.client.folders import Folder
 from dfs.client.names import check_name
 from dfs.client.output_file import OutputFile
-from dfs.client.reactor_thread import ThreadClient, ThreadFile, reactor_thread, wait
+from dfs.client.reactor_thread import Calls, ThreadClient, ThreadFile, reactor_thread, wait
 from dfs.client.results import DownloadResult, UploadResult
 from dfs.protocol.messages import ChunkInfo, FileInfo, TrashedFile
 from dfs.protocol.values import PIECE, Properties
@@ -206,6 +206,11 @@ class BlockingClient:
 
         self._run(run)
         return [results[number] for number in range(len(todo))]
+
+    @property
+    def folders(self) -> Calls:
+        """See :class:`dfs.client.folders.Folders`."""
+        return Calls(self._run, "folders")
 
     def stat(self, name: str) -> FileInfo:
         """See :meth:`dfs.client.api.Client.stat`."""

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 import os
 import threading
-from collections.abc import Callable, Coroutine, Iterable, Sequence
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Sequence
 from concurrent.futures import Future
 from typing import Any, TypeVar
 
@@ -190,6 +190,30 @@ class ThreadClient:
             return ThreadFile(self, client, await begin(client))
 
         return self.begin(run)
+
+
+class Calls:
+    """A part of the client, such as ``folders``, for callers on other threads.  It has the same methods; those that
+    give an async iterator there give a list here.
+
+    :param run: does work with the client, and returns its result or something to await.
+    """
+
+    def __init__(self, run: Callable[..., Any], part: str) -> None:
+        self._run, self._part = run, part
+
+    def __getattr__(self, name: str) -> Callable[..., Any]:
+        if name.startswith("_"):
+            raise AttributeError(name)
+
+        def call(*arguments: Any, **options: Any) -> Any:
+            async def work(client: api.Client) -> Any:
+                found = getattr(getattr(client, self._part), name)(*arguments, **options)
+                return [each async for each in found] if isinstance(found, AsyncIterator) else await found
+
+            return self._run(work)
+
+        return call
 
 
 class ThreadFile:

@@ -206,10 +206,9 @@ class DfsFileSystem(AbstractFileSystem):  # type: ignore[misc]
     def ls(self, path: str, detail: bool = True, **kwargs: Any) -> list[Any]:
         """One level of a folder, or the one file."""
         name = self._strip_protocol(path)
-        level = self._client.level(under(name))
-        entries = [_entry(each) for each in level if each.name != under(name)]
-        if not level and name:
-            entries = [self.info(name)]
+        entries = [_entry(each) for each in self._client.level(under(name)) if each.name != under(name)]
+        if not entries and (entry := self.info(name))["type"] == "file":
+            entries = [entry]
         return entries if detail else [entry["name"] for entry in entries]
 
     def find(
@@ -476,17 +475,14 @@ class DfsFileSystem(AbstractFileSystem):  # type: ignore[misc]
         if there:
             return
         try:
-            self._client.upload(b"", under(name))
+            self._client.folders.make(name)
         except FileExists:  # somebody was quicker
             if not exist_ok:
                 raise
 
     def rmdir(self, path: str) -> None:
         """Remove an empty folder."""
-        name = self._strip_protocol(path)
-        if self.ls(name):
-            raise OSError(errno.ENOTEMPTY, "the folder is not empty", name)
-        self._client.delete(under(name))
+        self._client.folders.remove(self._strip_protocol(path))
 
 
 def _again(meta: str, patience: float) -> DfsFileSystem:
