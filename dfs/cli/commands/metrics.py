@@ -17,9 +17,9 @@ from twisted.python.failure import Failure
 from twisted.web.resource import Resource
 from twisted.web.server import NOT_DONE_YET, Request, Site
 
-from dfs.cli.commands.status import status
 from dfs.cli.errors import CommandFailed
 from dfs.cli.output import print_json
+from dfs.client.admin.status import status
 from dfs.client.errors import Unavailable
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.listening import server_endpoint

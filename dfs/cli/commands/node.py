@@ -9,9 +9,9 @@ from typing import Any
 from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 
-from dfs.cli.commands.status import in_order
 from dfs.cli.output import count, print_json, table
 from dfs.client.admin.nodes import Operator
+from dfs.client.admin.status import in_order
 from dfs.client.api import Client
 from dfs.client.errors import FileNotFound
 from dfs.protocol.messages import NodeAnswer, NodeChange, NodeInfo

@@ -1,179 +1,13 @@
-"""`dfs status`: the metadata servers, also those that only others name, are asked; whatever answers in time is shown.
-
-It needs no leader: during an election ``leader`` is null and the rest is what the
-nodes last knew.
-"""
+"""`dfs status`: the document of :mod:`dfs.client.admin.status`, for people."""
 
 from __future__ import annotations
 
-import re
-from collections.abc import Mapping
-from types import MappingProxyType
-from typing import Any, TypeVar
-
-from twisted.internet.defer import Deferred, DeferredList
+from typing import Any
 
 from dfs.cli.output import count, print_json, table
-from dfs.client.concurrency import at_most, cancellable
-from dfs.client.errors import DFSError, Unavailable
-from dfs.protocol.connecting.dial import connect
-from dfs.protocol.errors import InternalError
-from dfs.protocol.interfaces import Identity
-from dfs.protocol.messages import GetRedundancy, GetStatus, Redundancy, Status
-from dfs.protocol.values import Purpose, Role
-from dfs.runtime.address import parse_address
+from dfs.client.admin.status import status as status
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.units import format_duration, format_size
-
-Answer = TypeVar("Answer")
-
-TIMEOUT = 2.0
-GRACE = 0.5  # seconds that the others have once one has answered
-
-
-async def ask(runtime: Runtime, address: str, request: object, kind: type[Answer]) -> Answer:
-    """One node's answer.  Raises DFSError if it gives none in time."""
-    identity = Identity(Role.CLIENT, "status", b"", runtime.entropy(16), b"")
-    connection = await cancellable(
-        connect(runtime, address, identity, Purpose.CONTROL, timeout=TIMEOUT), lambda late: late.close()
-    )
-    try:
-        answer = await cancellable(connection.call(request, TIMEOUT))
-    finally:
-        connection.close()
-    if not isinstance(answer, kind):
-        raise InternalError(f"{address} answers with {type(answer).__name__}")
-    return answer
-
-
-async def ask_all(runtime: Runtime, addresses: list[str], problems: dict[str, str] | None = None) -> list[Status]:
-    """The views of those that answer: all are asked at once, then the members that they name and nobody asked;
-    stragglers are not waited for long.  Raises Unavailable if none answers.
-
-    :param problems: takes by address why a node gave no answer.
-    """
-    problems = {} if problems is None else problems
-    views = await _ask_each(runtime, addresses, problems)
-    if not views:
-        raise Unavailable(
-            f"no metadata server answers ({'; '.join(problems.get(address, address) for address in addresses)})",
-            "check --meta or DFS_META, and that the servers run (`dfs cluster status` for a local cluster)",
-        )
-    known = {view.node for view in views}
-    named = {member.address for view in views for member in view.members if member.name not in known}
-    return views + await _ask_each(runtime, sorted(named.difference(addresses)), problems)
-
-
-async def _ask_each(runtime: Runtime, addresses: list[str], problems: dict[str, str]) -> list[Status]:
-    views: list[Status] = []
-    if not addresses:
-        return views
-    enough: Deferred[None] = Deferred()
-    asking: list[Deferred[None]] = []
-
-    async def one(address: str) -> None:
-        try:
-            views.append(await ask(runtime, address, GetStatus(), Status))
-        except DFSError as error:
-            problems[address] = error.message
-        else:
-            if not enough.called:
-                enough.callback(None)
-
-    try:
-        asking += [Deferred.fromCoroutine(one(address)) for address in addresses]
-        everyone = DeferredList(asking, consumeErrors=True)
-        await DeferredList([everyone.addCallback(lambda _: None), enough], fireOnOneCallback=True)
-        await at_most(runtime.reactor, GRACE, everyone)
-        for address, each in zip(addresses, asking, strict=True):
-            if not each.called:
-                looking = runtime.names.is_looking(parse_address(address).host)
-                problems[address] = f"{address}: {'its name is still being looked up' if looking else 'no answer yet'}"
-    finally:
-        for each in asking:
-            each.cancel()
-    return views
-
-
-def leader_of(views: list[Status]) -> str | None:
-    """Who says in the highest term that it leads."""
-    term = max(view.term for view in views)
-    leading = [view.node for view in views if view.role == "leader" and view.term == term]
-    return leading[0] if leading else None
-
-
-def in_order(name: str) -> list[tuple[int, str]]:
-    """A key by which chunk-2 comes before chunk-10."""
-    return [(int(part), "") if part.isdecimal() else (-1, part) for part in re.split(r"(\d+)", name)]
-
-
-def merge(views: list[Status], problems: Mapping[str, str] = MappingProxyType({})) -> dict[str, Any]:
-    """The document of ``--json``: the leader's view where there is one, else that of the highest term.
-
-    :param problems: by address, why a node gave no answer.
-    """
-    leader = leader_of(views)
-    best = max(views, key=lambda view: (view.node == leader, view.term, view.applied))
-    by_name = {view.node: view for view in views}
-    meta = []
-    for member in best.members:
-        view = by_name.get(member.name)
-        role = view.role if view is not None else "unreachable"
-        applied = view.applied if view is not None else None
-        follows = view.leader if view is not None else None
-        entry = {"name": member.name, "address": member.address, "role": role, "applied": applied, "follows": follows}
-        if view is None and member.address in problems:
-            entry["problem"] = problems[member.address]
-        meta.append(entry)
-    return {
-        "cluster_id": best.cluster_id.hex(),
-        "leader": leader,
-        "said_to_lead": best.leader,
-        "term": best.term,
-        "meta": meta,
-        "chunk_servers": [
-            {
-                "name": server.name,
-                "address": server.address,
-                "state": server.state.name.lower(),
-                "rack": server.rack,
-                "used": server.used,
-                "free": server.free,
-                "chunks": server.chunks,
-                "quarantined": server.quarantined,
-                "quarantined_bytes": server.quarantined_bytes,
-                "scrub": {"done": server.scrubbed, "total": server.to_scrub},
-            }
-            for server in sorted(best.chunk_servers, key=lambda server: in_order(server.name))
-        ],
-        "files": best.files,
-        "bytes": best.bytes,
-        "debt": {"chunks": best.debt_chunks, "bytes": best.debt_bytes, "single_copy": best.debt_single_copy},
-        "alarms": _alarms(best, views),
-    }
-
-
-def _alarms(best: Status, views: list[Status]) -> list[str]:
-    """All of that view, and of each other node what it says of itself."""
-    told = [(view.node, alarm) for view in views if view is not best for alarm in view.alarms]
-    return [*best.alarms, *(alarm for node, alarm in told if alarm.startswith(f"{node}: "))]
-
-
-def with_redundancy(document: dict[str, Any], found: Redundancy) -> dict[str, Any]:
-    """The document with what the leader knows of healing."""
-    debt = {"chunks": found.chunks, "bytes": found.bytes, "single_copy": found.single, "no_copy": found.lost}
-    healing = {
-        "counting": found.counting,
-        "moving": found.moving,
-        "aside": found.aside,
-        "rate": found.rate,
-        "usual_rate": found.usual,
-        "allowed_rate": found.allowed,
-        "limit": found.limit,
-        "seconds_left": None if found.left_ms is None else found.left_ms / 1000,
-        "paused": list(found.paused),
-    }
-    return {**document, "debt": debt, "healing": healing}
 
 
 def repair(document: dict[str, Any]) -> str:
@@ -252,23 +86,6 @@ def show(document: dict[str, Any]) -> str:
     if warning := shared_machines(document):
         lines.append(warning)
     return "\n".join(lines)
-
-
-def status(runtime: Runtime, addresses: list[str]) -> Deferred[dict[str, Any]]:
-    """The merged document.  Fails with Unavailable."""
-
-    async def run() -> dict[str, Any]:
-        problems: dict[str, str] = {}
-        document = merge(await ask_all(runtime, addresses, problems), problems)
-        leading = [member["address"] for member in document["meta"] if member["name"] == document["leader"]]
-        if not leading:
-            return document
-        try:
-            return with_redundancy(document, await ask(runtime, leading[0], GetRedundancy(), Redundancy))
-        except DFSError:  # it ceased to lead, or is of an older version
-            return document
-
-    return Deferred.fromCoroutine(run())
 
 
 async def show_status(runtime: Runtime, addresses: list[str], as_json: bool) -> int:

@@ -22,6 +22,7 @@ from dfs.cli.errors import CommandFailed, UsageError
 from dfs.cli.options import flag, parse
 from dfs.cli.output import Bar, describe, print_error, printable, show_time, table
 from dfs.cli.run import exit_code_of
+from dfs.client.admin.status import in_order, merge, with_redundancy
 from dfs.client.errors import ChunkUnreadable, FileExists, FileNotFound, LocalFileError, OutputExists, Unavailable
 from dfs.client.progress import Progress
 from dfs.client.results import DownloadResult, UploadResult
@@ -256,7 +257,7 @@ class StatusTests(SynchronousTestCase):
     def test_document(self) -> None:
         """status --json has the promised fields."""
         views = [view("meta-2", "follower", 4, "meta-1", 10), view("meta-1", "leader", 4, "meta-1", 11)]
-        document = status.merge(views)
+        document = merge(views)
         self.assertEqual((document["leader"], document["term"]), ("meta-1", 4))
         self.assertEqual(
             [(member["name"], member["role"], member["applied"]) for member in document["meta"]],
@@ -271,14 +272,14 @@ class StatusTests(SynchronousTestCase):
 
     def test_silent_servers(self) -> None:
         """What lies on a server that is silent is doubtful at once, not only when the server counts as dead."""
-        document = status.merge([view("meta-1", "leader", 4, "meta-1", 11)])
+        document = merge([view("meta-1", "leader", 4, "meta-1", 11)])
         self.assertIn("silent  chunk-1: 3 replicas there", status.show(document))
         document["chunk_servers"][0]["state"] = "alive"
         self.assertNotIn("silent", status.show(document))
 
     def test_shared_machines(self) -> None:
         """Where copies have to share a machine, it is said once what its loss would take."""
-        document = status.merge([view("meta-1", "leader", 4, "meta-1", 11)])
+        document = merge([view("meta-1", "leader", 4, "meta-1", 11)])
         (server,) = document["chunk_servers"]
         for hosts, warning in (("a", ""), ("aa", "every copy"), ("aab", "a single copy"), ("abc", "")):
             document["chunk_servers"] = [{**server, "address": f"{host}:9"} for host in hosts]
@@ -287,34 +288,34 @@ class StatusTests(SynchronousTestCase):
 
     def test_debt(self) -> None:
         """The debt is one line: how much, how urgent, how fast, how long, what limits it; no time is made up."""
-        document = status.merge([view("meta-1", "leader", 4, "meta-1", 11)])
+        document = merge([view("meta-1", "leader", 4, "meta-1", 11)])
         self.assertEqual(status.repair(document), "7 chunks (8 B) with too few copies, 9 with only one")
         found = m.Redundancy(2, 8 << 20, 1, 0, 0, False, 2, 4 << 20, 0, 0, "DFS_MOVE_RATE", 2000, ("rebalancing",))
-        shown = status.show(status.with_redundancy(document, found))
+        shown = status.show(with_redundancy(document, found))
         line = "copying 4.0 MiB/s, about 2.0 s to go; limited by: DFS_MOVE_RATE"
         self.assertIn(f"2 chunks (8.0 MiB) with too few copies, 1 with only one; {line}", shown)
         self.assertIn("waiting rebalancing", shown)
         found = m.Redundancy(2, 8 << 20, 1, 1, 2, False, 0, 0, 0, 0, "no room", None, ())
-        line = status.repair(status.with_redundancy(document, found))
+        line = status.repair(with_redundancy(document, found))
         self.assertIn("1 WITH NONE, 2 that no server can take now; copying 0 B/s, time to go unknown", line)
         found = m.Redundancy(0, 0, 0, 0, 0, True, 0, 0, 0, 0, "", None, ())
-        self.assertIn("still counting", status.repair(status.with_redundancy(document, found)))
+        self.assertIn("still counting", status.repair(with_redundancy(document, found)))
 
     def test_order(self) -> None:
         """Nodes are listed as one counts."""
         names = ["chunk-10", "chunk-2", "a", "chunk-1"]
-        self.assertEqual(sorted(names, key=status.in_order), ["a", "chunk-1", "chunk-2", "chunk-10"])
+        self.assertEqual(sorted(names, key=in_order), ["a", "chunk-1", "chunk-2", "chunk-10"])
 
     def test_election(self) -> None:
         """During an election `leader` is null, also where a follower still names the dead one (S25)."""
         views = [view("meta-2", "follower", 4, "meta-1"), view("meta-3", "candidate", 5)]
-        self.assertIsNone(status.merge(views)["leader"])
-        self.assertIn("none (election)", status.show(status.merge(views)))
+        self.assertIsNone(merge(views)["leader"])
+        self.assertIn("none (election)", status.show(merge(views)))
 
     def test_leader_of_old(self) -> None:
         """A node that still believes to lead in an older term is not the leader (S25)."""
         views = [view("meta-1", "leader", 4, "meta-1", 99), view("meta-2", "follower", 5)]
-        document = status.merge(views)
+        document = merge(views)
         self.assertEqual((document["leader"], document["term"]), (None, 5))
 
 

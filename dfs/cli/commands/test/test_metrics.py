@@ -15,7 +15,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from twisted.web.server import Site
 
 from dfs.cli.commands.metrics import MetricsPage, exposition
-from dfs.cli.commands.status import status
+from dfs.client.admin.status import status
 from dfs.client.errors import Unavailable
 from dfs.simulation.cluster.cluster import SimulatedCluster
 from dfs.simulation.world.host import World

@@ -6,7 +6,8 @@ from attrs import evolve
 from twisted.internet.defer import Deferred, fail
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.cli.commands.status import ask, ask_all, merge, show, status
+from dfs.cli.commands.status import show
+from dfs.client.admin.status import ask, ask_all, merge, status
 from dfs.protocol.errors import Disconnected
 from dfs.protocol.messages import GetStatus, Status
 from dfs.runtime.errors import NameNotFound
