@@ -5,9 +5,10 @@ from __future__ import annotations
 import enum
 import hashlib
 import hmac
+from collections.abc import Mapping
 from typing import Annotated, NewType
 
-from attrs import frozen
+from attrs import evolve, frozen
 
 from dfs.codec.fields import U8, U16, U32, U64, AtMost, Bytes32, Raw, Since, Text
 from dfs.protocol.errors import BadRequest
@@ -23,6 +24,7 @@ MAX_CHUNK_SIZE = 64 << 20
 PIECE = 64 << 10  # bytes that one CRC-32C covers
 BLOCK = 1 << 20  # most data bytes in one BLOCK frame: 16 pieces
 MAX_PROPERTIES = 8192  # bytes of UTF-8, keys and values together
+MAX_OWN = 64  # own properties of a file
 MAX_NAME = 4096  # bytes of UTF-8
 MAX_NODE_NAME = 255  # bytes of UTF-8, also of a rack
 MAX_ADDRESS = 300
@@ -60,7 +62,29 @@ class Properties:
     modified_ns: U64 = 0
     mode: U16 = 0
     content_type: Annotated[str, Text(255)] = ""
-    own: Annotated[tuple[OwnProperty, ...], AtMost(64)] = ()
+    own: Annotated[tuple[OwnProperty, ...], AtMost(MAX_OWN)] = ()
+
+    def get(self, key: str) -> str:
+        """The value of an own key, "" where there is none."""
+        return next((each.value for each in self.own if each.key == key), "")
+
+    def changed(self, values: Mapping[str, str | None]) -> Properties:
+        """With these own keys set, or removed where the value is None."""
+        merged = {**{each.key: each.value for each in self.own}, **values}
+        return evolve(self, own=tuple(OwnProperty(key, value) for key, value in merged.items() if value is not None))
+
+
+# Own keys with a meaning.  They are no fields, so that released clients can list the files that have them.
+LINK = "dfs.link"  # the file is a symbolic link to this target
+ETAG = "dfs.etag"  # the MD5 in hex; of a multipart upload the MD5 of the parts' MD5s, "-" and their count
+CHECKSUM = "dfs.checksum"  # another checksum that the writer computed
+
+
+def with_checksums(properties: Properties | None, of: Properties | None) -> Properties | None:
+    """The properties with the ETAG and CHECKSUM of others.  These two describe bytes, so they follow the bytes."""
+    given, source = properties or Properties(), of or Properties()
+    changes = {key: source.get(key) or None for key in (ETAG, CHECKSUM) if source.get(key) != given.get(key)}
+    return given.changed(changes) if changes else properties
 
 
 def length_of(properties: Properties | None) -> int:
@@ -75,6 +99,8 @@ def check_properties(properties: Properties | None) -> None:
     """Raises BadRequest where they are too long."""
     if (length := length_of(properties)) > MAX_PROPERTIES:
         raise BadRequest(f"a file's own properties have {length} bytes; at most {MAX_PROPERTIES} are kept")
+    if properties is not None and len(properties.own) > MAX_OWN:
+        raise BadRequest(f"a file has at most {MAX_OWN} own properties, not {len(properties.own)}")
 
 
 def check_name(name: str) -> None:
@@ -195,6 +221,21 @@ class Label:
     size: U64 | None
     chunk_size: U32
     replication: U8
+
+
+@frozen
+class PartKey:
+    """Which part of which multipart upload."""
+
+    owner: U64
+    number: U16
+
+
+def label_name(name: str, part: PartKey | None) -> str:
+    """The name in the label of an upload.  That of a part has a NUL, so a rebuild never takes it for the file."""
+    if part is None:
+        return name
+    return f"{part.owner:016x}.{part.number:05}\0{name}".encode()[:MAX_NAME].decode(errors="ignore")
 
 
 @frozen

@@ -16,12 +16,15 @@ from dfs.protocol.errors import BY_CODE as ERRORS
 from dfs.protocol.errors import DFSError, InternalError
 from dfs.protocol.messages import (
     CommitOutcomes,
+    Completion,
     Done,
     FileInfo,
     FilesCommitted,
     FilesDeleted,
     FolderRename,
     GrantedUpload,
+    MultipartUpload,
+    Part,
     Placement,
     Placements,
     UploadGranted,
@@ -96,6 +99,9 @@ BY_CODE: dict[int, type[Any]] = {
     13: FilesDeleted,
     20: Retired,
     80: FolderRename,
+    90: MultipartUpload,
+    91: Part,
+    92: Completion,
 }
 
 FORMS: Forms = {

@@ -49,7 +49,7 @@ from dfs.protocol.messages import (
     SetProperties,
 )
 from dfs.protocol.messages.chunks import DurableReplicas
-from dfs.protocol.values import MAX_REPLICATION, NOTHING, Name, Properties, Replaces
+from dfs.protocol.values import MAX_REPLICATION, NOTHING, Name, PartKey, Properties, Replaces
 
 MAX_MOVES = 256  # of RetireReplicas, TrimmedReplicas, ForgetReplicas
 
@@ -71,6 +71,7 @@ class CreateUpload:
     placements: ProposedNodes
     replaces: Replaces = NOTHING
     properties: Annotated[Properties | None, Since(3)] = None
+    part: Annotated[PartKey | None, Since(4)] = None
 
 
 @frozen
@@ -108,6 +109,7 @@ class CommitFile(messages.CommitFile):
     """The request, and when it came."""
 
     wall_ms: U64
+    properties: Annotated[Properties | None, Since(4)] = None  # declared again, so that it stays the last argument
 
 
 @frozen
@@ -410,6 +412,35 @@ class ExpireFiles:
     rest_ms: U64 = 0
 
 
+@frozen
+class BeginMultipart(messages.BeginMultipart):
+    """The request, and when it came."""
+
+    wall_ms: U64
+
+
+@frozen
+class CopyPart(messages.CopyPart):
+    """The request, and when it came."""
+
+    wall_ms: U64
+
+
+@frozen
+class CompleteMultipart(messages.CompleteMultipart):
+    """The request, and when it came."""
+
+    wall_ms: U64
+
+
+@frozen
+class EndMultipart:
+    """Take parts of a multipart upload away, unless it is open and was used after ``idle_since_ms``."""
+
+    upload_id: U64
+    idle_since_ms: U64
+
+
 Command = (
     CreateUpload | ResumeUpload | AllocateChunks | ReplaceChunk | CommitChunks | AddReplicas | RemoveReplicas
     | CommitFile | AbortUpload | DeleteFile | ExpireUpload | RegisterNode | NodeDied | NodeReturned | PinMember
@@ -420,6 +451,7 @@ Command = (
     | SetProperties | ComposeFile | EndExtents
     | messages.RemoveFolder | messages.RenameFolder | ContinueRename | CountNames | messages.SetQuota | SetExpiry
     | ExpireFiles
+    | BeginMultipart | CopyPart | CompleteMultipart | messages.AbortMultipart | EndMultipart
 )  # fmt: skip
 
 #: The literal table.  Codes are never reused.
@@ -475,6 +507,11 @@ BY_CODE: dict[int, type[Any]] = {
     84: messages.SetQuota,
     85: SetExpiry,
     86: ExpireFiles,
+    90: BeginMultipart,
+    91: CopyPart,
+    92: CompleteMultipart,
+    93: messages.AbortMultipart,
+    94: EndMultipart,
 }
 
 FORMS: Forms = {

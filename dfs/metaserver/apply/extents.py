@@ -7,17 +7,19 @@ shows it has ended; rows are added where a file shows the whole list, else to a 
 
 from __future__ import annotations
 
+from bisect import bisect_right
+
 from attrs import evolve, frozen
 
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import EndExtents
 from dfs.metaserver.apply.quoting import quoted
-from dfs.metaserver.apply.uploads import RECOVERED, bury, named_file, new_id
-from dfs.metaserver.tables.records import KEPT, ExtentList, ExtentRecord, FileRecord
+from dfs.metaserver.apply.uploads import RECOVERED, bury, named_file, new_id, open_multipart
+from dfs.metaserver.tables.records import KEPT, ExtentList, ExtentRecord, FileRecord, PartRecord
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest
 from dfs.protocol.messages import Source
-from dfs.protocol.values import NO_DIGEST, extended_digest, file_digest
+from dfs.protocol.values import NO_DIGEST, PartKey, extended_digest, file_digest
 
 MAX_ROWS = 256
 """Rows that one entry adds, or takes away."""
@@ -30,40 +32,52 @@ class Row:
     content: int
     offset: int
     length: int
+    part: int = 0
 
 
-def find_row(state: Transaction, extents: int, offset: int, rows: int) -> int:
-    """The row that has this byte of the list."""
-    low, high = 0, rows - 1
-    while low < high:
-        middle = (low + high) // 2
-        record = state.extent(extents, middle)
+def first_rows(state: Transaction, content: int, extents: int, offset: int, length: int, limit: int) -> list[Row]:
+    """At most ``limit`` rows of a range of the list ``extents``, or of ``content`` where that is 0."""
+    if not extents:
+        return [Row(content, offset, length)] if length else []
+
+    def row(number: int) -> ExtentRecord:
+        record = state.extent(extents, number)
         assert record is not None
-        low, high = (middle + 1, high) if record.end <= offset else (low, middle)
-    return low
+        return record
+
+    found: list[Row] = []
+    first = bisect_right(range(state.extent_list(extents).rows), offset, key=lambda number: row(number).end)
+    while length and len(found) < limit:
+        record = row(first + len(found))
+        skip = offset - (record.end - record.length)
+        taken = min(record.length - skip, length)
+        found.append(Row(record.content, record.offset + skip, taken))
+        offset, length = offset + taken, length - taken
+    return found
 
 
 def rows_of(state: Transaction, file_id: int, file: FileRecord, offset: int, length: int) -> list[Row]:
     """What a range of a file shows.  Raises BadRequest where that are too many rows for one entry."""
-    if not length:
-        return []
-    if not file.extents:
-        return [Row(file_id, offset, length)]
-    found: list[Row] = []
-    extents = state.extent_list(file.extents)
-    at = find_row(state, file.extents, offset, extents.rows)
-    while length:
-        record = state.extent(file.extents, at)
-        assert record is not None
-        skip = offset - (record.end - record.length)
-        taken = min(record.length - skip, length)
-        found.append(Row(record.content, record.offset + skip, taken))
-        offset, length, at = offset + taken, length - taken, at + 1
-        if len(found) > MAX_ROWS:
-            raise BadRequest(
-                f"{quoted(file.name)} has more than {MAX_ROWS} parts here", hint="download it and store it anew"
-            )
+    found = first_rows(state, file_id, file.extents, offset, length, MAX_ROWS + 1)
+    if len(found) > MAX_ROWS:
+        raise BadRequest(f"{quoted(file.name)} has more than {MAX_ROWS} parts here", "download it and store it anew")
     return found
+
+
+def find_source(state: Transaction, source: Source) -> tuple[int, FileRecord, int]:
+    """The file, with its id and the length of the range.  Raises FileNotFound, PreconditionFailed, BadRequest."""
+    file_id, file = named_file(state, source.name, source.version)
+    length = max(0, file.size - source.offset) if source.length is None else source.length
+    if source.offset + length > file.size:
+        raise BadRequest(f"{quoted(source.name)} has {file.size} bytes, not {source.offset + length}")
+    return file_id, file, length
+
+
+def new_list(state: Transaction, parts: int = 0) -> int:
+    """An empty one, which the caller holds."""
+    extents = new_id(state)
+    state.put_extent_list(extents, ExtentList(1, 0, 0, parts))
+    return extents
 
 
 def add_rows(state: Transaction, extents: int, rows: list[Row], digest: bytes) -> bytes:
@@ -73,25 +87,34 @@ def add_rows(state: Transaction, extents: int, rows: list[Row], digest: bytes) -
         content = state.file(row.content)
         assert content is not None  # held by what it was taken from
         record = evolve(record, rows=number + 1, length=record.length + row.length)
-        state.put_extent(extents, number, ExtentRecord(record.length, row.content, row.offset, row.length))
-        state.put_references(row.content, state.references(row.content) + 1)
+        state.put_extent(extents, number, ExtentRecord(record.length, row.content, row.offset, row.length, row.part))
+        refer(state, row.content, 1)
         digest = extended_digest(digest, content.digest, row.offset, row.length)
     state.put_extent_list(extents, record)
     return digest
 
 
 def hold(state: Transaction, extents: int, step: int) -> None:
-    """One file more, or less, shows the list."""
+    """One file or upload more, or less, needs the list.  Without any it is taken apart."""
     record = state.extent_list(extents)
     state.put_extent_list(extents, evolve(record, holders=record.holders + step))
+    if not record.holders + step:
+        state.put_ended_list(extents, True)
+
+
+def refer(state: Transaction, content: int, step: int) -> None:
+    """One row or part more, or less, needs the content.  Without any it is garbage, unless it is a file itself."""
+    count = state.references(content) + step
+    state.put_references(content, count)
+    if not count and (file := state.file(content)) is not None and file.ends_ms == KEPT:
+        _bury(state, content, file)
 
 
 def composed(state: Transaction, file: FileRecord, rows: list[Row]) -> FileRecord:
     """The file with a new list of just these rows."""
     if not rows:
         return evolve(file, size=0, digest=file_digest(b""), count=0, extents=0)
-    extents = new_id(state)
-    state.put_extent_list(extents, ExtentList(holders=1, rows=0, length=0))
+    extents = new_list(state)
     digest = add_rows(state, extents, rows, NO_DIGEST)
     return evolve(file, size=sum(row.length for row in rows), digest=digest, count=0, extents=extents)
 
@@ -110,10 +133,7 @@ def compose(state: Transaction, sources: tuple[Source, ...], target: tuple[int, 
     rows: list[Row] = []
     first: FileRecord | None = None
     for source in sources:
-        file_id, file = named_file(state, source.name, source.version)
-        length = max(0, file.size - source.offset) if source.length is None else source.length
-        if source.offset + length > file.size:
-            raise BadRequest(f"{quoted(source.name)} has {file.size} bytes, not {source.offset + length}")
+        file_id, file, length = find_source(state, source)
         if target is None and len(sources) == 1 and file.extents and length == file.size:
             hold(state, file.extents, 1)  # the same list, however long it is
             return file
@@ -124,6 +144,30 @@ def compose(state: Transaction, sources: tuple[Source, ...], target: tuple[int, 
     return composed(state, first, rows) if target is None else appended(state, *target, rows)
 
 
+# ---- parts of multipart uploads
+
+
+def keep_part(state: Transaction, name: str, key: PartKey, part: PartRecord) -> None:
+    """In place of the part that has its number.  Raises UploadGone."""
+    open_multipart(state, name, key.owner)
+    _count_part(state, part, 1)
+    drop_part(state, key.owner, key.number)
+    state.put_part(key.owner, key.number, part)
+
+
+def drop_part(state: Transaction, owner: int, number: int) -> None:
+    if (part := state.part(owner, number)) is not None:
+        state.put_part(owner, number, None)
+        _count_part(state, part, -1)
+
+
+def _count_part(state: Transaction, part: PartRecord, step: int) -> None:
+    if part.extents:
+        hold(state, part.extents, step)
+    else:
+        refer(state, part.content, step)
+
+
 # ---- the end
 
 
@@ -132,8 +176,6 @@ def release(state: Transaction, file_id: int, file: FileRecord) -> None:
     if file.extents:
         state.put_file(file_id, None)
         hold(state, file.extents, -1)
-        if not state.extent_list(file.extents).holders:
-            state.put_ended_list(file.extents, True)
     elif state.references(file_id):
         state.put_file(file_id, evolve(file, ends_ms=KEPT))
     else:
@@ -158,10 +200,7 @@ def end(state: Transaction, command: EndExtents) -> Changed:
         row = state.extent(command.extents, number)
         assert row is not None
         state.put_extent(command.extents, number, None)
-        state.put_references(row.content, state.references(row.content) - 1)
-        content = state.file(row.content)
-        if content is not None and content.ends_ms == KEPT and not state.references(row.content):
-            _bury(state, row.content, content)
+        refer(state, row.content, -1)
     state.put_extent_list(command.extents, evolve(record, rows=first) if first else None)
     if not first:
         state.put_ended_list(command.extents, False)

@@ -14,12 +14,21 @@ from dfs.metaserver.apply.commands import CommitFile, ComposeFile, EndWaiting, K
 from dfs.metaserver.apply.quoting import quoted
 from dfs.metaserver.apply.uploads import RECOVERED, check_version, end_upload, named_file, new_id, writer
 from dfs.metaserver.tables.queries import describe
-from dfs.metaserver.tables.records import KEPT, FileRecord, UploadRecord
+from dfs.metaserver.tables.records import KEPT, FileRecord, PartRecord, UploadRecord
 from dfs.metaserver.tables.transaction import Transaction, UploadCommitted
 from dfs.protocol.errors import BadRequest, FileExists, FileNotFound, PreconditionFailed
 from dfs.protocol.messages import DeleteFile, FileInfo, RenameFile, RestoreFile, SetProperties
 from dfs.protocol.messages.folders import top_folder
-from dfs.protocol.values import APPEND, NOTHING, FileId, Properties, check_name, check_properties
+from dfs.protocol.values import (
+    APPEND,
+    NOTHING,
+    FileId,
+    PartKey,
+    Properties,
+    check_name,
+    check_properties,
+    with_checksums,
+)
 
 MOST_SHOWN = (1 << 63) - 1
 """Bytes of all files.  Copies cost no space, so their sum could outgrow its field: no entry may do that."""
@@ -40,6 +49,11 @@ def commit(state: Transaction, command: CommitFile) -> FileInfo:
 def appear(state: Transaction, command: CommitFile, upload: UploadRecord) -> FileInfo:
     """The upload becomes a file, if it is whole and may have its name.  What had the name ends in the same entry."""
     _check_whole(state, command, upload)
+    if command.properties is not None:
+        check_properties(command.properties)
+        upload = evolve(upload, properties=command.properties)
+    if upload.part is not None:
+        return _keep_part(state, command, upload, upload.part)
     check_version(state, upload.name, upload.replaces)
     if state.name(upload.name) is not None:
         if upload.replaces == NOTHING:
@@ -68,9 +82,8 @@ def appear(state: Transaction, command: CommitFile, upload: UploadRecord) -> Fil
     return describe(command.file_id, file)
 
 
-def _append(state: Transaction, command: CommitFile, upload: UploadRecord) -> FileInfo:
-    """What was uploaded becomes content of the file that has the name, behind what is there."""
-    file_id, file = named_file(state, upload.name)
+def _keep_content(state: Transaction, command: CommitFile, upload: UploadRecord) -> FileRecord:
+    """What was uploaded becomes content without a name; the caller gives it an owner."""
     content = FileRecord(
         upload.name, command.size, command.digest, upload.replication, upload.chunk_size, command.count,
         command.wall_ms, upload.epoch, ends_ms=KEPT,
@@ -79,11 +92,42 @@ def _append(state: Transaction, command: CommitFile, upload: UploadRecord) -> Fi
     state.head.uploads -= 1
     state.tell(UploadCommitted(command.file_id))
     state.put_file(command.file_id, content)
+    return content
+
+
+def _keep_part(state: Transaction, command: CommitFile, upload: UploadRecord, key: PartKey) -> FileInfo:
+    content = _keep_content(state, command, upload)
+    part = PartRecord(command.file_id, command.file_id, 0, 0, command.size, command.wall_ms, upload.properties)
+    extents.keep_part(state, upload.name, key, part)
+    return evolve(describe(command.file_id, content), properties=upload.properties)
+
+
+def _append(state: Transaction, command: CommitFile, upload: UploadRecord) -> FileInfo:
+    """What was uploaded becomes content of the file that has the name, behind what is there."""
+    file_id, file = named_file(state, upload.name)
+    content = _keep_content(state, command, upload)
     row = extents.Row(command.file_id, 0, command.size)
     grown = extents.appended(state, file_id, file, [row] if command.size else [])
     if not command.size:
         extents.release(state, command.file_id, content)
-    return _take_name(state, upload.name, evolve(grown, created_ms=command.wall_ms))
+    properties = _with_checksums(state, file.properties, None)
+    return take_name(state, upload.name, evolve(grown, created_ms=command.wall_ms, properties=properties))
+
+
+def _with_checksums(state: Transaction, properties: Properties | None, of: Properties | None) -> Properties | None:
+    """Checksums follow the bytes, once every member applies this rule.  Raises BadRequest."""
+    changed = with_checksums(properties, of)
+    if changed is properties or not state.has_level(4):
+        return properties
+    check_properties(changed)
+    return changed
+
+
+def check_target(state: Transaction, name: str, replaces: int) -> None:
+    """Whether a new file may take the name.  Raises FileExists, PreconditionFailed."""
+    if replaces == NOTHING and state.name(name) is not None:
+        raise FileExists(f"there is a file named {quoted(name)} already", hint="replace it with --force")
+    check_version(state, name, replaces)
 
 
 def compose(state: Transaction, command: ComposeFile) -> FileInfo:
@@ -91,16 +135,16 @@ def compose(state: Transaction, command: ComposeFile) -> FileInfo:
     check_name(command.target)
     check_properties(command.properties)
     there = state.name(command.target)
-    if command.replaces == NOTHING and there is not None:
-        raise FileExists(f"there is a file named {quoted(command.target)} already", hint="replace it with --force")
-    check_version(state, command.target, command.replaces)
+    check_target(state, command.target, command.replaces)
     former = state.file(there) if there is not None and command.replaces == APPEND else None
     file = extents.compose(state, command.sources, None if there is None or former is None else (there, former))
-    properties = command.properties or file.properties
-    return _take_name(state, command.target, evolve(file, created_ms=command.wall_ms, properties=properties))
+    source = named_file(state, command.sources[0].name)[1]
+    is_copy = former is None and len(command.sources) == 1 and source.size == file.size
+    properties = _with_checksums(state, command.properties or file.properties, source.properties if is_copy else None)
+    return take_name(state, command.target, evolve(file, created_ms=command.wall_ms, properties=properties))
 
 
-def _take_name(state: Transaction, name: str, file: FileRecord) -> FileInfo:
+def take_name(state: Transaction, name: str, file: FileRecord) -> FileInfo:
     """A new version with this name; what had it ends, or waits."""
     if state.head.file_bytes + state.head.waiting_bytes + file.size > MOST_SHOWN:
         raise BadRequest("the files would show more bytes than can be counted", hint="delete some copies")
@@ -132,6 +176,8 @@ def _check_whole(state: Transaction, command: CommitFile, upload: UploadRecord) 
 
 
 def delete(state: Transaction, command: DeleteFile) -> FileInfo:
+    if command.version:
+        named_file(state, command.name or "", command.version)
     return remove(state, command.name, command.file_id)
 
 
@@ -209,9 +255,9 @@ def set_properties(state: Transaction, command: SetProperties) -> FileInfo:
     file_id, file = named_file(state, command.name, command.version)
     if command.former not in (None, file.properties or Properties()):
         raise PreconditionFailed(f"somebody else changed the properties of {quoted(command.name)}")
-    file = evolve(file, properties=command.properties)
+    file = evolve(file, properties=_with_checksums(state, command.properties, file.properties))
     state.put_file(file_id, file)
-    return evolve(describe(file_id, file), properties=command.properties)
+    return describe(file_id, file, True)
 
 
 def rename(state: Transaction, command: RenameFile) -> FileInfo:

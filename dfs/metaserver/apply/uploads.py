@@ -21,7 +21,15 @@ from dfs.metaserver.apply.commands import (
     ResumeUpload,
 )
 from dfs.metaserver.apply.quoting import quoted
-from dfs.metaserver.tables.records import MAX_NODES_OF_A_CHUNK, ChunkRecord, FileRecord, GarbageRecord, UploadRecord
+from dfs.metaserver.tables.multipart import known
+from dfs.metaserver.tables.records import (
+    MAX_NODES_OF_A_CHUNK,
+    ChunkRecord,
+    FileRecord,
+    GarbageRecord,
+    MultipartRecord,
+    UploadRecord,
+)
 from dfs.metaserver.tables.transaction import FileEnded, Transaction, UploadBegan
 from dfs.protocol.errors import (
     BadRequest,
@@ -129,6 +137,15 @@ def check_version(state: Transaction, name: str, replaces: int) -> None:
     )
 
 
+def open_multipart(state: Transaction, name: str, upload_id: int) -> MultipartRecord:
+    """A multipart upload that is open; it counts as used now.  Raises UploadGone."""
+    record = evolve(known(state.multipart(upload_id), name), active_ms=state.head.time_ms)
+    if not record.is_open:
+        raise UploadGone("the multipart upload is completed")
+    state.put_multipart(upload_id, record)
+    return record
+
+
 def create(state: Transaction, command: CreateUpload) -> UploadGranted:
     check_name(command.name)
     check_shape(command.size, command.chunk_size, command.replication, command.quorum)
@@ -136,6 +153,10 @@ def create(state: Transaction, command: CreateUpload) -> UploadGranted:
         raise FileExists(f"{quoted(command.name)} exists already", hint="delete it first, or choose another name")
     check_version(state, command.name, command.replaces)
     file_id, upload = enter(state, command, command)
+    if command.part is not None:
+        open_multipart(state, command.name, command.part.owner)
+        upload = evolve(upload, part=command.part)
+        state.put_upload(file_id, upload)
     return granted(file_id, upload, allocate_range(state, file_id, upload, 0, command.placements))
 
 

@@ -8,10 +8,10 @@ not (S34), so no upload expires because of a stall before its writer could renew
 from __future__ import annotations
 
 from dfs.metaserver.apply.answers import Changed
-from dfs.metaserver.apply.commands import AdvanceTime, EndExtents, EndWaiting, ExpireUpload, KeepDeleted
+from dfs.metaserver.apply.commands import AdvanceTime, EndExtents, EndMultipart, EndWaiting, ExpireUpload, KeepDeleted
 from dfs.metaserver.cluster.feature_level import KEEPING
 from dfs.metaserver.leader.leader import Leader
-from dfs.metaserver.tables import queries
+from dfs.metaserver.tables import multipart, queries
 from dfs.protocol.values import FileId, NodeState
 
 MAX_EXPIRED = 100  # uploads in one round
@@ -35,6 +35,18 @@ async def expire_uploads(leader: Leader) -> bool:
         if expired.count or await database.look(queries.upload, file_id) is None:
             leases.ended(file_id)  # otherwise it was resumed, and has a new lease
     return len(due) == MAX_EXPIRED
+
+
+async def end_multiparts(leader: Leader) -> bool:
+    """Multipart uploads that ended give their parts up, and those that nobody uses any more expire."""
+    database, head = leader.services.database, await leader.head.look()
+    if head is None or not leader.active:
+        return False
+    since_ms = max(0, head.time_ms - int(leader.services.config.upload_ttl * 1000))
+    due = await database.look(multipart.idle_uploads, since_ms, MAX_EXPIRED)
+    for upload_id in due:
+        await database.propose(EndMultipart(upload_id, since_ms), Changed)
+    return bool(due)
 
 
 async def end_waiting(leader: Leader) -> bool:

@@ -34,6 +34,9 @@ REPLACING = KEEPING = 3
 FOLDERS = 4
 """Removing and renaming folders; usage, quota and expiry."""
 
+PARTS = 4
+"""Multipart uploads, properties that come with the commit, deletes with a condition."""
+
 LEVEL = 4
 """What this version understands: raised with each release that adds commands."""
 

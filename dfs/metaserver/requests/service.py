@@ -23,6 +23,7 @@ from dfs.metaserver.requests.files import FileRequests
 from dfs.metaserver.requests.folders import FolderRequests
 from dfs.metaserver.requests.inventories import InventoryRequests
 from dfs.metaserver.requests.members import MemberRequests
+from dfs.metaserver.requests.multipart import MultipartRequests
 from dfs.metaserver.requests.nodes import NodeRequests
 from dfs.metaserver.requests.status import StatusRequests
 from dfs.metaserver.requests.uploads import UploadRequests
@@ -49,6 +50,7 @@ class MetaService:
         members, nodes = MemberRequests(services, raft), NodeRequests(services, self.leading)
         damage = DamageRequests(services, self.leading, self._leader)
         folders = FolderRequests(services, self.leading)
+        multipart = MultipartRequests(services, self.leading)
         inventories = InventoryRequests(services, self.leading)
         chunk_servers = ChunkServerRequests(
             services, self.leading, self._leader, lambda: status.cluster_time_ms
@@ -68,6 +70,13 @@ class MetaService:
             m.ListTrash: files.list_trash,
             m.ComposeFile: uploads.compose,
             m.ListExtents: files.list_extents,
+            m.BeginMultipart: multipart.begin,
+            m.CopyPart: multipart.copy_part,
+            m.CompleteMultipart: multipart.complete,
+            m.ListParts: multipart.list_parts,
+            m.ListMultiparts: multipart.list_uploads,
+            m.LocatePart: multipart.locate_part,
+            m.AbortMultipart: multipart.abort,
             m.CreateUploads: uploads.create_batch,
             m.CommitFiles: uploads.commit_batch,
             m.FinishUploads: uploads.finish_batch,

@@ -15,7 +15,7 @@ from typing import TypeVar
 from attrs import evolve
 
 from dfs.metaserver.apply import commands
-from dfs.metaserver.cluster.feature_level import KEEPING, REPLACING
+from dfs.metaserver.cluster.feature_level import KEEPING, PARTS, REPLACING
 from dfs.metaserver.leader.allocation import Nodes, Reservation
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.services import Services
@@ -37,7 +37,7 @@ from dfs.protocol.messages import (
     UploadsFinished,
     UploadsGranted,
 )
-from dfs.protocol.values import MAX_CHUNK_SIZE, MAX_REPLICATION, NOTHING, Label
+from dfs.protocol.values import MAX_CHUNK_SIZE, MAX_REPLICATION, NOTHING, Label, label_name
 
 Placed = TypeVar("Placed", UploadGranted, Placements)
 
@@ -54,8 +54,8 @@ class UploadRequests:
         leader = self._leading()
         leader.disk_space.check()
         check_replication(request.replication)
-        if request.replaces != NOTHING or request.properties is not None:
-            await leader.feature_level.require(REPLACING)
+        if request.replaces != NOTHING or request.properties is not None or request.part is not None:
+            await leader.feature_level.require(PARTS if request.part else REPLACING)
             leader.check()
         quorum = self._services.config.write_quorum.of(request.replication)
         count = _wanted(request.count, request.size, request.chunk_size)
@@ -72,8 +72,10 @@ class UploadRequests:
             placements=placements,
             replaces=request.replaces,
             properties=request.properties,
+            part=request.part,
         )
-        return self._granted(leader, request.name, await self._placed(reservation, command, UploadGranted))
+        granted = await self._placed(reservation, command, UploadGranted)
+        return self._granted(leader, label_name(request.name, request.part), granted)
 
     async def resume(self, request: m.ResumeUpload) -> UploadGranted:
         """See ResumeUpload."""
@@ -87,7 +89,7 @@ class UploadRequests:
             placements = reservation.chunks(0, count, upload.replication, upload.chunk_size, upload.size)
         command = commands.ResumeUpload(request.operation, request.file_id, placements)
         granted = await self._placed(reservation, command, UploadGranted)
-        return self._granted(leader, (upload or await self._existing(request.file_id)).name, granted)
+        return self._granted(leader, _label(upload or await self._existing(request.file_id)).name, granted)
 
     async def allocate(self, request: m.AllocateChunks) -> Placements:
         """See AllocateChunks."""
@@ -139,6 +141,8 @@ class UploadRequests:
     async def commit(self, request: m.CommitFile) -> FileInfo:
         """See CommitFile."""
         leader = self._leading()
+        if request.properties is not None:
+            await leader.feature_level.require(PARTS)
         command = commands.CommitFile(
             operation=request.operation,
             file_id=request.file_id,
@@ -146,6 +150,7 @@ class UploadRequests:
             size=request.size,
             count=request.count,
             digest=request.digest,
+            properties=request.properties,
             wall_ms=self._services.wall_ms(),
         )
         file = await self._database.propose(command, FileInfo)
@@ -162,6 +167,8 @@ class UploadRequests:
     async def delete(self, request: m.DeleteFile) -> FileInfo:
         """See DeleteFile."""
         leader = self._leading()
+        if request.version:
+            await leader.feature_level.require(PARTS)
         file = await self._database.propose(request, FileInfo)
         leader.leases.ended(file.file_id)
         return file
@@ -289,7 +296,7 @@ class UploadRequests:
 
 def _label(upload: UploadRecord) -> Label:
     """What the file's replicas say of it."""
-    return Label(upload.name, upload.size, upload.chunk_size, upload.replication)
+    return Label(label_name(upload.name, upload.part), upload.size, upload.chunk_size, upload.replication)
 
 
 def check_replication(replication: int) -> None:

@@ -17,6 +17,10 @@ letter  key after it                    value
 ``Y``   list (8)                        the list: who shows it, how long it is
 ``V``   file id (8)                     how many rows refer to this content
 ``J``   list (8)                        b"": lists that nobody shows any more, until they are taken apart
+``p``   upload (8)                      a multipart upload
+``p``   upload (8), number (4)          one of its parts
+``x``   name, NUL, upload (8)           b"": open multipart uploads by name
+``y``   active ms (8), upload (8)       b"": multipart uploads by their last use, for expiry
 ``G``   file id (8)                     garbage: a file that ended and whose chunks are still there
 ``D``   node (4)                        the node
 ``K``   node name                       the number of the node that has the name now
@@ -54,6 +58,7 @@ GARBAGE = b"G"
 WAITING = b"W"
 ENDED_LISTS = b"J"
 UPLOADS = b"U"
+OPEN_MULTIPARTS = b"x"
 NODES = b"D"
 MEMBERS = b"P"
 SHORT = b"H"
@@ -109,6 +114,22 @@ def references_key(file_id: int) -> bytes:
 
 def ended_list_key(extents: int) -> bytes:
     return b"J" + _U64.pack(extents)
+
+
+def multipart_key(upload_id: int) -> bytes:
+    return b"p" + _U64.pack(upload_id)
+
+
+def part_key(upload_id: int, number: int) -> bytes:
+    return _CHUNK.pack(b"p", upload_id, number)
+
+
+def open_multipart_key(name: str, upload_id: int) -> bytes:
+    return OPEN_MULTIPARTS + name.encode() + b"\x00" + _U64.pack(upload_id)
+
+
+def multipart_activity_key(active_ms: int, upload_id: int) -> bytes:
+    return b"y" + _U64.pack(active_ms) + _U64.pack(upload_id)
 
 
 def deleted_key(file_id: int) -> bytes:

@@ -4,6 +4,7 @@ for status.  Each call reads one bounded page.
 
 from __future__ import annotations
 
+from bisect import bisect_right
 from typing import Protocol
 
 from attrs import frozen
@@ -13,6 +14,7 @@ from dfs.metaserver.tables import keys as tables
 from dfs.metaserver.tables.records import (
     KEPT,
     ChunkRecord,
+    ExtentList,
     ExtentRecord,
     FileRecord,
     GarbageRecord,
@@ -226,21 +228,15 @@ def _list_level(
 def list_extents(store: IKeyValueStore, file_id: int, offset: int, limit: int) -> ExtentPage:
     """Where the bytes of a composed file lie.  One look for each halving of its rows finds the first."""
     _check_limit(limit)
-    file = _file(store, file_id)
-    if file is None:
-        raise FileNotFound(f"there is no file with id {file_id}")
+    file = readable_file(store, file_id)
     if not file.extents:
         raise BadRequest("this file has chunks of its own")
-    raw = store.get(tables.extent_list_key(file.extents))
-    assert raw is not None
-    low, high = 0, extent_list_codec.decode(raw).rows - 1
-    while low < high:
-        middle = (low + high) // 2
-        low, high = (middle + 1, high) if _extent(store, file.extents, middle).end <= offset else (low, middle)
+    rows = range(extent_list(store, file.extents).rows)
+    low = bisect_right(rows, offset, key=lambda row: extent(store, file.extents, row).end)
     found: list[Extent] = []
     size = 0
     while offset < file.size and len(found) < limit and size <= PAGE_BYTES:
-        row = _extent(store, file.extents, low)
+        row = extent(store, file.extents, low)
         content = _file(store, row.content)
         assert content is not None
         skip = offset - (row.end - row.length)
@@ -251,7 +247,21 @@ def list_extents(store: IKeyValueStore, file_id: int, offset: int, limit: int) -
     return ExtentPage(tuple(found))
 
 
-def _extent(store: IKeyValueStore, extents: int, row: int) -> ExtentRecord:
+def readable_file(store: IKeyValueStore, file_id: int) -> FileRecord:
+    """With a name, or waiting without one.  Raises FileNotFound."""
+    file = _file(store, file_id)
+    if file is None:
+        raise FileNotFound(f"there is no file with id {file_id}")
+    return file
+
+
+def extent_list(store: IKeyValueStore, extents: int) -> ExtentList:
+    raw = store.get(tables.extent_list_key(extents))
+    assert raw is not None
+    return extent_list_codec.decode(raw)
+
+
+def extent(store: IKeyValueStore, extents: int, row: int) -> ExtentRecord:
     raw = store.get(tables.extent_key(extents, row))
     assert raw is not None
     return extent_codec.decode(raw)

@@ -16,7 +16,7 @@ from dfs.codec.compile import Codec
 from dfs.codec.fields import U8, U16, U32, U64, AtMost, Bytes16, Bytes32, Since, Text
 from dfs.protocol.limits import Sentence
 from dfs.protocol.messages import Expiry, FolderRename
-from dfs.protocol.values import NOTHING, Name, Properties, Replaces
+from dfs.protocol.values import NOTHING, Name, PartKey, Properties, Replaces
 
 MAX_NODES_OF_A_CHUNK = 64  # replicas and tried targets together
 KEPT = (1 << 64) - 1  # the end of content that other files show
@@ -83,6 +83,7 @@ class ExtentRecord:
     content: U64
     offset: U64
     length: U64
+    part: Annotated[U16, Since(4)] = 0  # place of its part in a multipart upload, from 1
 
 
 @frozen
@@ -92,6 +93,48 @@ class ExtentList:
     holders: U32
     rows: U32
     length: U64
+    parts: Annotated[U16, Since(4)] = 0  # of the multipart upload that made it
+
+
+@frozen
+class PartRecord:
+    """A part of a multipart upload: a range of the list ``extents``, or of ``content`` where that is 0.  It counts as a
+    holder of the one, or as a reference to the other."""
+
+    version: U64
+    content: U64
+    extents: U64
+    offset: U64
+    length: U64
+    created_ms: U64  # wall time
+    properties: Properties | None
+
+
+@frozen
+class Assembly:
+    """A list that is being filled: it has the parts before ``place``, and ``taken`` bytes of that one."""
+
+    extents: U64
+    place: U16
+    taken: U64
+    digest: Bytes32
+
+
+@frozen
+class MultipartRecord:
+    """A multipart upload.  ``active_ms`` is the cluster time of its last use, and 0 while it has ended and still holds
+    parts.  ``choice`` stands for the parts that it is completed with; ``file`` is what it became."""
+
+    name: Name
+    replication: U8
+    properties: Properties | None
+    created_ms: U64  # wall time
+    active_ms: U64
+    is_open: bool = True
+    choice: Bytes32 = bytes(32)
+    assembly: Assembly | None = None
+    file_id: U64 = 0
+    file: FileRecord | None = None
 
 
 @frozen
@@ -112,6 +155,7 @@ class UploadRecord:
     created_ms: U64  # wall time
     replaces: Replaces = NOTHING
     properties: Annotated[Properties | None, Since(3)] = None
+    part: Annotated[PartKey | None, Since(4)] = None
 
 
 @frozen
@@ -331,6 +375,8 @@ extent_list_codec = Codec(ExtentList, version=1)
 usage_codec = Codec(UsageRecord, version=1)
 rename_codec = Codec(RenameRecord, version=1)
 expiry_codec = Codec(ExpiryRecord, version=1)
+multipart_codec = Codec(MultipartRecord, version=1)
+part_codec = Codec(PartRecord, version=1)
 file_codec = Codec(FileRecord, version=1)
 upload_codec = Codec(UploadRecord, version=1)
 chunk_codec = Codec(ChunkRecord, version=1)

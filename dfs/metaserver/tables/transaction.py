@@ -25,8 +25,10 @@ from dfs.metaserver.tables.records import (
     Head,
     LifeRecord,
     MemberRecord,
+    MultipartRecord,
     NodeRecord,
     NumberRecord,
+    PartRecord,
     RebuildRecord,
     RenameRecord,
     ReplicaRecord,
@@ -45,8 +47,10 @@ from dfs.metaserver.tables.records import (
     garbage_codec,
     life_codec,
     member_codec,
+    multipart_codec,
     node_codec,
     number_codec,
+    part_codec,
     rebuild_codec,
     rename_codec,
     replica_codec,
@@ -273,6 +277,30 @@ class Transaction:
     def put_expiry(self, folder: str, record: ExpiryRecord | None) -> None:
         self._overlay.write(tables.EXPIRY + folder.encode(), expiry_codec, record)
 
+    # ---- multipart uploads
+
+    def multipart(self, upload_id: int) -> MultipartRecord | None:
+        return self._overlay.read(tables.multipart_key(upload_id), multipart_codec)
+
+    def put_multipart(self, upload_id: int, record: MultipartRecord | None) -> None:
+        """With its entries by name and by last use."""
+        for each, mark in ((self.multipart(upload_id), None), (record, b"\x01")):
+            if each is not None:
+                self._overlay.put(tables.multipart_activity_key(each.active_ms, upload_id), mark)
+                self._overlay.put(tables.open_multipart_key(each.name, upload_id), mark if each.is_open else None)
+        self._overlay.write(tables.multipart_key(upload_id), multipart_codec, record)
+
+    def part(self, upload_id: int, number: int) -> PartRecord | None:
+        return self._overlay.read(tables.part_key(upload_id, number), part_codec)
+
+    def put_part(self, upload_id: int, number: int, record: PartRecord | None) -> None:
+        self._overlay.write(tables.part_key(upload_id, number), part_codec, record)
+
+    def part_numbers(self, upload_id: int, limit: int) -> list[int]:
+        """The lowest ones."""
+        found = self._overlay.keys(tables.multipart_key(upload_id), tables.part_key(upload_id, 0), limit)
+        return [tables.place_of(key)[1] for key in found]
+
     # ---- chunks and replicas
 
     def add_upload(self, file_id: int, record: UploadRecord) -> None:
@@ -429,6 +457,11 @@ class Transaction:
 
     def member(self, name: str) -> MemberRecord | None:
         return self._overlay.read(tables.member_key(name), member_codec)
+
+    def has_level(self, level: int) -> bool:
+        """Whether all members understand this level (dfs.metaserver.cluster.feature_level)."""
+        pins = tables.member_key("/commands-")
+        return bool(self._overlay.keys(pins, pins + b"%d" % level, 1))
 
     def put_member(self, name: str, record: MemberRecord) -> None:
         self._overlay.write(tables.member_key(name), member_codec, record)

@@ -4,6 +4,7 @@
 
     files     uploads, files, names; reads that any member answers
     folders   removing and renaming folders; usage, quota, expiry
+    multipart uploads whose parts come in any order
     batches   many small files in one request
     chunks    chunk servers: registration, heartbeats and jobs, inventories; streams of chunks
     health    damage, disks, quarantine, comparison of inventories
@@ -175,6 +176,22 @@ from dfs.protocol.messages.members import (
     TransferLeadership,
     Understood,
 )
+from dfs.protocol.messages.multipart import (
+    AbortMultipart,
+    BeginMultipart,
+    ChosenPart,
+    CompleteMultipart,
+    Completion,
+    CopyPart,
+    ListMultiparts,
+    ListParts,
+    LocatePart,
+    MultipartPage,
+    MultipartUpload,
+    Part,
+    PartPage,
+    PartRange,
+)
 from dfs.protocol.messages.nodes import (
     ChangeNode,
     Event,
@@ -245,5 +262,7 @@ __all__ = [
     "ChangeNode", "Event", "EventKind", "EventPage", "GetRedundancy", "ListEvents", "ListNodes", "NodeAnswer",
     "NodeChange", "NodeFill", "NodeInfo", "NodePage", "Rebalance", "RebalanceAction", "Rebalanced", "Redundancy",
     "AdoptCluster", "BeginRebuild", "DescribedReplica", "ListReplicas", "RecoverFile", "Recovered", "ReplicaPage",
+    "AbortMultipart", "BeginMultipart", "ChosenPart", "CompleteMultipart", "Completion", "CopyPart", "ListMultiparts",
+    "ListParts", "LocatePart", "MultipartPage", "MultipartUpload", "Part", "PartPage", "PartRange",
     "Removal", "RemovalKind", "Survivor",
 ]

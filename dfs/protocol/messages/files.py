@@ -22,6 +22,7 @@ from dfs.protocol.values import (
     Name,
     NodeName,
     NodeState,
+    PartKey,
     Properties,
     Replaces,
     Sha256,
@@ -41,7 +42,7 @@ class Operation:
 
 @record
 class CreateUpload:
-    """Begin an upload; ``count`` placements are wanted at once (at most 64)."""
+    """Begin an upload; ``count`` placements are wanted at once (at most 64).  A ``part`` does not take the name."""
 
     operation: Operation
     name: Name
@@ -51,6 +52,7 @@ class CreateUpload:
     count: U16
     replaces: Replaces = NOTHING
     properties: Annotated[Properties | None, Since(3)] = None
+    part: Annotated[PartKey | None, Since(4)] = None
 
 
 @record
@@ -143,7 +145,8 @@ class Lease:
 
 @record
 class CommitFile:
-    """Make the name appear, whole.  ``digest`` is :func:`dfs.protocol.values.file_digest`."""
+    """Make the name appear, whole.  ``digest`` is :func:`dfs.protocol.values.file_digest`.  ``properties`` replace
+    those that the upload was begun with."""
 
     operation: Operation
     file_id: FileId
@@ -151,6 +154,7 @@ class CommitFile:
     size: U64
     count: U32
     digest: Sha256
+    properties: Annotated[Properties | None, Since(4)] = None
 
 
 @record
@@ -262,9 +266,9 @@ class Source:
     """A range of a file: ``version`` 0 for whatever has the name, ``length`` None for all from ``offset`` on."""
 
     name: Name
-    version: U64
-    offset: U64
-    length: U64 | None
+    version: U64 = 0
+    offset: U64 = 0
+    length: U64 | None = None
 
 
 @record
@@ -388,11 +392,13 @@ class SurveyPage:
 
 @record
 class DeleteFile:
-    """Exactly one of name and file_id is given; by file_id it ends an upload in progress too."""
+    """Exactly one of name and file_id is given; by file_id it ends an upload in progress too.  Refused where the name
+    has another file than ``version``, 0 for any."""
 
     operation: Operation
     name: Name | None
     file_id: FileId | None
+    version: Annotated[U64, Since(4)] = 0
 
 
 @record

@@ -108,6 +108,13 @@ TABLE: dict[int, Entry] = {
     0x54: Entry(m.SetQuota, ANYONE, CONTROL, (m.Done,)),
     0x55: Entry(m.GetExpiry, ANYONE, CONTROL, (m.Expiry,)),
     0x56: Entry(m.SetExpiry, ANYONE, CONTROL, (m.Done,)),
+    0x58: Entry(m.BeginMultipart, ANYONE, CONTROL, (m.MultipartUpload,)),
+    0x59: Entry(m.CopyPart, ANYONE, CONTROL, (m.Part,)),
+    0x5A: Entry(m.CompleteMultipart, ANYONE, CONTROL, (m.Completion,)),
+    0x5B: Entry(m.ListParts, ANYONE, CONTROL, (m.PartPage,)),
+    0x5C: Entry(m.ListMultiparts, ANYONE, CONTROL, (m.MultipartPage,)),
+    0x5D: Entry(m.LocatePart, ANYONE, CONTROL, (m.PartRange,)),
+    0x5E: Entry(m.AbortMultipart, ANYONE, CONTROL, (m.Done,)),
     0x80: Entry(m.Done),
     0x81: Entry(m.UploadGranted),
     0x82: Entry(m.Placements),
@@ -153,6 +160,12 @@ TABLE: dict[int, Entry] = {
     0xD0: Entry(m.FolderRename),
     0xD1: Entry(m.UsagePage),
     0xD2: Entry(m.Expiry),
+    0xD8: Entry(m.MultipartUpload),
+    0xD9: Entry(m.Part),
+    0xDA: Entry(m.Completion),
+    0xDB: Entry(m.PartPage),
+    0xDC: Entry(m.MultipartPage),
+    0xDD: Entry(m.PartRange),
 }
 
 _CODES: dict[type[Any], int] = {entry.cls: code for code, entry in TABLE.items()}

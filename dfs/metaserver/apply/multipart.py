@@ -1,0 +1,126 @@
+"""The rules of multipart uploads: begin, copy a part, complete in steps, abort, expire (doc/adr/extents.md).
+
+Invariants, each needed by the model in dfs.metaserver.test.models.extents: a part holds its bytes by a count of its
+own, so the end of an upload takes nothing from the file that it became; the list that is being filled belongs to the
+upload until the entry that names the file, and to the file alone from then on.
+"""
+
+from __future__ import annotations
+
+from attrs import evolve
+
+from dfs.metaserver.apply import extents, files
+from dfs.metaserver.apply.answers import Changed
+from dfs.metaserver.apply.commands import BeginMultipart, CompleteMultipart, CopyPart, EndMultipart
+from dfs.metaserver.apply.uploads import check_shape, new_id, open_multipart
+from dfs.metaserver.tables.multipart import describe, describe_part, known
+from dfs.metaserver.tables.records import Assembly, FileRecord, MultipartRecord, PartRecord
+from dfs.metaserver.tables.transaction import Transaction
+from dfs.protocol.errors import BadRequest, PreconditionFailed
+from dfs.protocol.messages import AbortMultipart, Completion, Done, MultipartUpload, Part
+from dfs.protocol.messages.multipart import MAX_PARTS
+from dfs.protocol.values import APPEND, CHUNK_SIZE, NO_DIGEST, check_name, check_properties, file_digest
+
+
+def begin(state: Transaction, command: BeginMultipart) -> MultipartUpload:
+    check_name(command.name)
+    check_properties(command.properties)
+    check_shape(None, CHUNK_SIZE, command.replication, 1)
+    upload_id = new_id(state)
+    record = MultipartRecord(command.name, command.replication, command.properties, command.wall_ms, state.head.time_ms)
+    state.put_multipart(upload_id, record)
+    return describe(upload_id, record)
+
+
+def copy_part(state: Transaction, command: CopyPart) -> Part:
+    """O(1): the part holds the source's content, or its whole list."""
+    check_properties(command.properties)
+    file_id, file, length = extents.find_source(state, command.source)
+    part = PartRecord(
+        new_id(state), file_id, file.extents, command.source.offset, length, command.wall_ms, command.properties
+    )
+    extents.keep_part(state, command.name, command.part, part)
+    return describe_part(command.part.number, part)
+
+
+def complete(state: Transaction, command: CompleteMultipart) -> Completion:
+    """Add at most MAX_ROWS rows to the upload's list; with the last part the name appears."""
+    record = known(state.multipart(command.upload_id), command.name)
+    if record.file is None or record.choice != command.choice:
+        record = _step(state, command, open_multipart(state, command.name, command.upload_id))
+        state.put_multipart(command.upload_id, record)
+    place = command.count if record.assembly is None else record.assembly.place
+    return Completion(place, describe(command.upload_id, record).file)
+
+
+def _step(state: Transaction, command: CompleteMultipart, record: MultipartRecord) -> MultipartRecord:
+    if not max(1, command.first + len(command.parts)) <= command.count <= MAX_PARTS or command.replaces == APPEND:
+        raise BadRequest(f"a multipart upload makes a new file of 1 to {MAX_PARTS} parts")
+    check_properties(command.properties)
+    files.check_target(state, command.name, command.replaces)
+    assembly = record.assembly
+    if assembly is None or record.choice != command.choice:
+        if not command.begins:
+            raise PreconditionFailed("somebody else completes this upload with other parts")
+        if assembly is not None:
+            extents.hold(state, assembly.extents, -1)
+        assembly = Assembly(extents.new_list(state, command.count), 0, 0, NO_DIGEST)
+    assembly = _add_parts(state, command, assembly)
+    record = evolve(record, choice=command.choice, assembly=assembly)
+    if assembly.place < command.count:
+        return record
+    file = FileRecord(
+        record.name, state.extent_list(assembly.extents).length, assembly.digest, record.replication, CHUNK_SIZE, 0,
+        command.wall_ms, 1, properties=command.properties or record.properties, extents=assembly.extents,
+    )  # fmt: skip
+    if not file.size:
+        extents.hold(state, assembly.extents, -1)
+        file = evolve(file, digest=file_digest(b""), extents=0)
+    file_id = files.take_name(state, record.name, file).file_id
+    return evolve(record, is_open=False, active_ms=0, assembly=None, file_id=file_id, file=file)
+
+
+def _add_parts(state: Transaction, command: CompleteMultipart, assembly: Assembly) -> Assembly:
+    """Go on where the last step stopped, which may be within a part that was copied from many rows."""
+    place, taken = assembly.place, assembly.taken
+    rows: list[extents.Row] = []
+    while 0 <= place - command.first < len(command.parts) and (room := extents.MAX_ROWS - len(rows)):
+        chosen = command.parts[place - command.first]
+        part = state.part(command.upload_id, chosen.number)
+        if part is None or part.version != chosen.version or taken > part.length:
+            raise BadRequest(f"part {chosen.number} is missing, or was sent again", hint="list the parts anew")
+        offset, length = part.offset + taken, part.length - taken
+        for row in extents.first_rows(state, part.content, part.extents, offset, length, room):
+            rows.append(evolve(row, part=place + 1))
+            taken += row.length
+        if taken == part.length:
+            place, taken = place + 1, 0
+    return Assembly(assembly.extents, place, taken, extents.add_rows(state, assembly.extents, rows, assembly.digest))
+
+
+def abort(state: Transaction, command: AbortMultipart) -> Done:
+    """The parts go later, in bounded entries."""
+    _close(state, command.upload_id, open_multipart(state, command.name, command.upload_id))
+    return Done()
+
+
+def _close(state: Transaction, upload_id: int, record: MultipartRecord) -> None:
+    if record.assembly is not None:
+        extents.hold(state, record.assembly.extents, -1)
+    state.put_multipart(upload_id, evolve(record, is_open=False, active_ms=0, assembly=None))
+
+
+def end(state: Transaction, command: EndMultipart) -> Changed:
+    """Take some parts of an upload away that has ended or is idle.  After the last one a completed upload is remembered
+    for one more period, for callers that complete it again."""
+    upload_id, record = command.upload_id, state.multipart(command.upload_id)
+    if record is None or record.active_ms > command.idle_since_ms:
+        return Changed(0)
+    _close(state, upload_id, record)
+    numbers = state.part_numbers(upload_id, extents.MAX_ROWS)
+    for number in numbers:
+        extents.drop_part(state, upload_id, number)
+    if len(numbers) < extents.MAX_ROWS:
+        is_remembered = record.file is not None and not record.active_ms
+        state.put_multipart(upload_id, evolve(record, active_ms=state.head.time_ms) if is_remembered else None)
+    return Changed(len(numbers))

@@ -1,0 +1,65 @@
+"""Requests about multipart uploads.  The bytes of a part come by an ordinary upload."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, TypeVar
+
+from attrs import asdict
+
+from dfs.metaserver.apply import commands
+from dfs.metaserver.cluster.feature_level import PARTS
+from dfs.metaserver.leader.leader import Leader
+from dfs.metaserver.services import Services
+from dfs.metaserver.tables import multipart
+from dfs.protocol import messages as m
+
+Answer = TypeVar("Answer")
+
+
+class MultipartRequests:
+    """:param leading: the present leadership; raises NotLeader or Unavailable."""
+
+    def __init__(self, services: Services, leading: Callable[[], Leader]) -> None:
+        self._services, self._database = services, services.database
+        self._leading = leading
+
+    async def begin(self, request: m.BeginMultipart) -> m.MultipartUpload:
+        """See BeginMultipart."""
+        return await self._propose(commands.BeginMultipart, request, m.MultipartUpload)
+
+    async def copy_part(self, request: m.CopyPart) -> m.Part:
+        """See CopyPart."""
+        return await self._propose(commands.CopyPart, request, m.Part)
+
+    async def complete(self, request: m.CompleteMultipart) -> m.Completion:
+        """See CompleteMultipart."""
+        return await self._propose(commands.CompleteMultipart, request, m.Completion)
+
+    async def abort(self, request: m.AbortMultipart) -> m.Done:
+        """See AbortMultipart."""
+        await self._leading().feature_level.require(PARTS)
+        return await self._database.propose(request, m.Done)
+
+    async def list_parts(self, request: m.ListParts) -> m.PartPage:
+        """See ListParts."""
+        self._leading()
+        return await self._database.read(multipart.list_parts, request)
+
+    async def list_uploads(self, request: m.ListMultiparts) -> m.MultipartPage:
+        """See ListMultiparts."""
+        self._leading()
+        return await self._database.read(multipart.list_uploads, request)
+
+    async def locate_part(self, request: m.LocatePart) -> m.PartRange:
+        """See LocatePart."""
+        self._leading()
+        return await self._database.read(multipart.locate_part, request)
+
+    async def _propose(self, command: Callable[..., commands.Command], request: Any, answer: type[Answer]) -> Answer:
+        """The command is the request with the time at which it came."""
+        leader = self._leading()
+        leader.disk_space.check()
+        await leader.feature_level.require(PARTS)
+        fields = asdict(request, recurse=False)
+        return await self._database.propose(command(**fields, wall_ms=self._services.wall_ms()), answer)

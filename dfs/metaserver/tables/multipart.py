@@ -1,0 +1,93 @@
+"""Reads of multipart uploads and their parts.  Each call reads one bounded page."""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+
+from dfs.kv.interfaces import IKeyValueStore, prefix_end
+from dfs.metaserver.tables import keys, queries
+from dfs.metaserver.tables.queries import MAX_PAGE, PAGE_BYTES, ROW_BYTES
+from dfs.metaserver.tables.records import MultipartRecord, PartRecord, multipart_codec, part_codec
+from dfs.protocol import messages as m
+from dfs.protocol.errors import UploadGone
+from dfs.protocol.values import length_of
+
+
+def known(record: MultipartRecord | None, name: str) -> MultipartRecord:
+    """An open or completed upload of this name.  Raises UploadGone."""
+    if record is None or record.name != name or not (record.is_open or record.file):
+        raise UploadGone("there is no such multipart upload: it was aborted or has expired", hint="start it again")
+    return record
+
+
+def describe(upload_id: int, record: MultipartRecord) -> m.MultipartUpload:
+    """For clients."""
+    file = record.file and queries.describe(record.file_id, record.file, True)
+    return m.MultipartUpload(record.name, upload_id, record.created_ms, record.replication, record.properties, file)
+
+
+def describe_part(number: int, part: PartRecord) -> m.Part:
+    """For clients."""
+    return m.Part(number, part.version, part.length, part.created_ms, part.properties)
+
+
+def _multipart(store: IKeyValueStore, upload_id: int) -> MultipartRecord | None:
+    raw = store.get(keys.multipart_key(upload_id))
+    return None if raw is None else multipart_codec.decode(raw)
+
+
+def list_parts(store: IKeyValueStore, request: m.ListParts) -> m.PartPage:
+    """Raises UploadGone."""
+    upload_id, limit = request.upload_id, min(request.limit, MAX_PAGE)
+    record = known(_multipart(store, upload_id), request.name)
+    start = keys.part_key(upload_id, request.after + 1)
+    pairs = store.scan(start, prefix_end(keys.multipart_key(upload_id)), limit + 1) if record.is_open else []
+    parts, size = [], 0
+    for key, value in pairs[:limit]:
+        parts.append(describe_part(keys.place_of(key)[1], part_codec.decode(value)))
+        size += len(value)
+        if size > PAGE_BYTES:
+            break
+    return m.PartPage(describe(upload_id, record), tuple(parts), len(parts) < len(pairs))
+
+
+def list_uploads(store: IKeyValueStore, request: m.ListMultiparts) -> m.MultipartPage:
+    """Those that are open."""
+    begin = keys.OPEN_MULTIPARTS + request.prefix.encode()
+    start = max(begin, keys.open_multipart_key(request.after, request.after_id) + b"\x00")
+    pairs = store.scan(start, prefix_end(begin), MAX_PAGE + 1)
+    uploads, size = [], 0
+    for key, _ in pairs[:MAX_PAGE]:
+        record = _multipart(store, keys.file_id_of(key))
+        assert record is not None
+        uploads.append(describe(keys.file_id_of(key), record))
+        size += len(key) + ROW_BYTES + length_of(record.properties)
+        if size > PAGE_BYTES:
+            break
+    return m.MultipartPage(tuple(uploads), len(uploads) < len(pairs))
+
+
+def idle_uploads(store: IKeyValueStore, since_ms: int, limit: int) -> list[int]:
+    """Those that were last used at this cluster time or before, and those that ended and still hold parts."""
+    pairs = store.scan(keys.multipart_activity_key(0, 0), keys.multipart_activity_key(since_ms + 1, 0), limit)
+    return [keys.file_id_of(key) for key, _ in pairs]
+
+
+def locate_part(store: IKeyValueStore, request: m.LocatePart) -> m.PartRange:
+    """Rows carry the place of their part, so a binary search finds its ends.  Raises FileNotFound."""
+    file = queries.readable_file(store, request.file_id)
+    if not file.extents:
+        return m.PartRange(0, 0, 0)
+    extents = queries.extent_list(store, file.extents)
+
+    def place_of(row: int) -> int:
+        return queries.extent(store, file.extents, row).part or 1 << 16  # appended rows lie behind all parts
+
+    def end_of(place: int) -> int:
+        rows = bisect_right(range(extents.rows), place, key=place_of)
+        return queries.extent(store, file.extents, rows - 1).end if rows else 0
+
+    if end_of(extents.parts) != file.size:
+        return m.PartRange(0, 0, 0)
+    start = end_of(request.place - 1)
+    return m.PartRange(start, end_of(request.place) - start, extents.parts)

@@ -1,0 +1,155 @@
+"""Multipart uploads: a file made of parts that were stored in any order (doc/adr/extents.md).
+
+A part is an ordinary upload whose CreateUpload has ``part`` set, or a range of a stored file.  Each request names both
+the file and the upload; where they do not belong together the answer is UploadGone.
+"""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+from dfs.codec.fields import U8, U16, U64, AtMost
+from dfs.codec.record import record
+from dfs.protocol.limits import MAX_PAGE
+from dfs.protocol.messages.files import FileInfo, Operation, Source
+from dfs.protocol.values import FileId, Name, PartKey, Properties, Sha256
+
+MAX_PARTS = 10_000
+PARTS_AT_ONCE = 256  # in one CompleteMultipart
+
+
+@record
+class BeginMultipart:
+    """``properties`` are those of the file, unless CompleteMultipart brings others."""
+
+    operation: Operation
+    name: Name
+    replication: U8
+    properties: Properties | None
+
+
+@record
+class MultipartUpload:
+    """``file`` is what it became, once it is completed.  ``created_ms`` is wall time."""
+
+    name: Name
+    upload_id: U64
+    created_ms: U64
+    replication: U8
+    properties: Properties | None
+    file: FileInfo | None
+
+
+@record
+class Part:
+    """A part that is sent again keeps its ``number`` and gets another ``version``."""
+
+    number: U16
+    version: U64
+    size: U64
+    created_ms: U64
+    properties: Properties | None
+
+
+@record
+class CopyPart:
+    """A range of a stored file becomes a part; no stored byte is moved."""
+
+    operation: Operation
+    name: Name
+    part: PartKey
+    source: Source
+    properties: Properties | None
+
+
+@record
+class ListParts:
+    """The upload and at most ``limit`` of its parts, with numbers above ``after``."""
+
+    name: Name
+    upload_id: U64
+    after: U16
+    limit: U16
+
+
+@record
+class PartPage:
+    """A completed upload has no parts."""
+
+    upload: MultipartUpload
+    parts: Annotated[tuple[Part, ...], AtMost(MAX_PAGE)]
+    more: bool
+
+
+@record
+class ListMultiparts:
+    """Open uploads whose names begin with ``prefix``, ordered by name and id, behind (``after``, ``after_id``)."""
+
+    prefix: Name
+    after: Name
+    after_id: U64
+
+
+@record
+class MultipartPage:
+    uploads: Annotated[tuple[MultipartUpload, ...], AtMost(MAX_PAGE)]
+    more: bool
+
+
+@record
+class ChosenPart:
+    number: U16
+    version: U64
+
+
+@record
+class CompleteMultipart:
+    """One step towards a file of ``count`` parts; ``parts`` are those from place ``first`` on.
+
+    ``choice`` is a hash over all of them: callers with the same choice share the work and get the same file.  Another
+    choice starts anew if its step ``begins``, and is refused otherwise.  ``replaces`` is as in uploads."""
+
+    operation: Operation
+    name: Name
+    upload_id: U64
+    choice: Sha256
+    count: U16
+    begins: bool
+    first: U16
+    parts: Annotated[tuple[ChosenPart, ...], AtMost(PARTS_AT_ONCE)]
+    replaces: U64
+    properties: Properties | None
+
+
+@record
+class Completion:
+    """The file, or else the place of the part with which the next step begins."""
+
+    next: U16
+    file: FileInfo | None
+
+
+@record
+class AbortMultipart:
+    """Give an open upload up, with its parts."""
+
+    operation: Operation
+    name: Name
+    upload_id: U64
+
+
+@record
+class LocatePart:
+    """Where the part at ``place``, counted from 1, lies in a completed file."""
+
+    file_id: FileId
+    place: U16
+
+
+@record
+class PartRange:
+    """``count`` is 0 for a file that is not just the parts of one upload.  A place that it lacks has no bytes."""
+
+    offset: U64
+    length: U64
+    count: U16
