@@ -11,6 +11,7 @@ What these are made of:
 - :mod:`~dfs.client.upload`, :mod:`~dfs.client.download`: files of any size, chunk by chunk;
 - :mod:`~dfs.client.small`: files of one small chunk, many in one request;
 - :mod:`~dfs.client.remote_file`: a stored file, open for reading; :mod:`~dfs.client.trees`: whole folders;
+- :mod:`~dfs.client.multipart`: files made of parts: multipart uploads, copies, compositions;
 - :mod:`~dfs.client.admin`: what operators ask for: nodes, members, checks, rebuilding;
 - :mod:`~dfs.client.context`: what the operations of one client share, and how they ask metadata.
 
@@ -19,6 +20,7 @@ classes.
 """
 
 from dfs.client.api import Client, ClientOptions, connect
+from dfs.protocol.messages import Source
 from dfs.protocol.values import OwnProperty, Properties
 
-__all__ = ["Client", "ClientOptions", "OwnProperty", "Properties", "connect"]
+__all__ = ["Client", "ClientOptions", "OwnProperty", "Properties", "Source", "connect"]

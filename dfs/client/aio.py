@@ -30,7 +30,7 @@ from dfs.client import api
 from dfs.client.progress import Observer, Progress
 from dfs.client.reactor_thread import Calls, ThreadClient, ThreadFile, reactor_thread
 from dfs.client.results import DownloadResult, UploadResult
-from dfs.protocol.messages import ChunkInfo, FileInfo
+from dfs.protocol.messages import ChunkInfo, FileInfo, Source
 
 T = TypeVar("T")
 
@@ -165,6 +165,11 @@ class AsyncioClient:
         return await self._run(read)
 
     @property
+    def multipart(self) -> Calls:
+        """See :class:`dfs.client.multipart.Multipart`."""
+        return Calls(self._run, "multipart")
+
+    @property
     def folders(self) -> Calls:
         """See :class:`dfs.client.folders.Folders`."""
         return Calls(self._run, "folders")
@@ -173,21 +178,21 @@ class AsyncioClient:
         """See :meth:`dfs.client.api.Client.stat`."""
         return await self._run(lambda client: client.stat(name))
 
-    async def delete(self, name: str) -> FileInfo:
+    async def delete(self, name: str, **options: Any) -> FileInfo:
         """See :meth:`dfs.client.api.Client.delete`."""
-        return await self._run(lambda client: client.delete(name))
+        return await self._run(lambda client: client.delete(name, **options))
 
     async def rename(self, name: str, target: str, *, replace: bool = False) -> FileInfo:
         """See :meth:`dfs.client.api.Client.rename`."""
         return await self._run(lambda client: client.rename(name, target, replace=replace))
 
-    async def copy(self, name: str, target: str, *, replace: bool = False) -> FileInfo:
+    async def copy(self, name: str | Source, target: str, **options: Any) -> FileInfo:
         """See :meth:`dfs.client.api.Client.copy`."""
-        return await self._run(lambda client: client.copy(name, target, replace=replace))
+        return await self._run(lambda client: client.copy(name, target, **options))
 
-    async def compose(self, names: Sequence[str], target: str, *, replace: bool = False) -> FileInfo:
+    async def compose(self, names: Sequence[str | Source], target: str, **options: Any) -> FileInfo:
         """See :meth:`dfs.client.api.Client.compose`."""
-        return await self._run(lambda client: client.compose(names, target, replace=replace))
+        return await self._run(lambda client: client.compose(names, target, **options))
 
     def chunks(self, info: FileInfo) -> AsyncIterator[ChunkInfo]:
         """See :meth:`dfs.client.api.Client.chunks`."""

@@ -18,8 +18,9 @@ from __future__ import annotations
 import io
 import os
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
+from contextlib import suppress
 from types import TracebackType
-from typing import Any, BinaryIO
+from typing import Any
 from weakref import WeakKeyDictionary
 
 from attrs import evolve, frozen
@@ -40,6 +41,7 @@ from dfs.client.download.download import DOWNLOAD_PARALLEL, FileDownload, downlo
 from dfs.client.download.short_circuit import ShortCircuit
 from dfs.client.errors import BadRequest
 from dfs.client.folders import Folder, Folders, matching, one_level
+from dfs.client.multipart import Multipart, condition
 from dfs.client.names import check_name, check_parallel
 from dfs.client.progress import Meter, Observer
 from dfs.client.remote_file import RemoteFile
@@ -47,9 +49,9 @@ from dfs.client.results import DownloadResult, UploadResult
 from dfs.client.small.requests import SharedRequests
 from dfs.client.small.small import open_small, upload_small
 from dfs.client.trees import Trees
-from dfs.client.upload.begin import PARALLEL, UploadOptions
-from dfs.client.upload.sources import ISource, from_file_object, from_iterator
-from dfs.client.upload.upload import show_digest, upload_path, upload_stream
+from dfs.client.upload.begin import PARALLEL, GivenProperties, UploadOptions
+from dfs.client.upload.sources import ISource
+from dfs.client.upload.upload import Uploadable, show_digest, upload_any
 from dfs.disk.interfaces import IDisk, IFilePassing
 from dfs.disk.real import RealDisk
 from dfs.protocol.connecting.leader import LeaderCaller
@@ -59,7 +61,6 @@ from dfs.protocol.interfaces import Identity
 from dfs.protocol.limits import MAX_SMALL
 from dfs.protocol.messages import (
     ChunkInfo,
-    ComposeFile,
     DeleteFile,
     Explain,
     Explanation,
@@ -77,7 +78,7 @@ from dfs.protocol.messages import (
     TrashedFile,
     TrashPage,
 )
-from dfs.protocol.values import ANYTHING, APPEND, NOTHING, FileId, Properties, Role
+from dfs.protocol.values import APPEND, FileId, Properties, Role
 from dfs.runtime.address import parse_addresses
 from dfs.runtime.interfaces import IThreads, Runtime
 from dfs.runtime.local_cluster import DEFAULT_FOLDER, meta_addresses, read_cluster_file
@@ -165,7 +166,7 @@ class Client:
 
     async def upload(
         self,
-        source: str | os.PathLike[str] | bytes | BinaryIO | AsyncIterator[bytes],
+        source: Uploadable,
         name: str,
         *,
         replication: int = 3,
@@ -176,7 +177,7 @@ class Client:
         replace: bool = False,
         if_version: int | None = None,
         append: bool = False,
-        properties: Properties | None = None,
+        properties: GivenProperties = None,
     ) -> UploadResult:
         """Store ``source`` under ``name``; when it returns the file is durable and visible.
 
@@ -193,6 +194,7 @@ class Client:
             without them or with all of them; where several append at once, each one's bytes stay together.  The result
             tells of what was added.
         :param properties: what is kept beside the bytes; None keeps the time of change and the permissions of a path.
+            A function is called after the last byte, so it can give checksums; if it raises, no file appears.
         :raises FileExists: a file of this name is there.
         :raises PreconditionFailed: the name has another version than ``if_version``.
         :raises LocalFileError: the source cannot be read, or changed while it was.
@@ -204,27 +206,31 @@ class Client:
             raise TypeError(f"a source is a path, bytes, a file or an async iterator, not {type(source).__name__}")
         if append and (replace or if_version is not None):
             raise BadRequest("a file is replaced, or gets more bytes, not both")
-        replaces = if_version if if_version is not None else APPEND if append else ANYTHING if replace else NOTHING
+        replaces = APPEND if append else condition(replace, if_version)
         resume = resume and not append  # said twice it is to be there twice
-        options = UploadOptions(name, chunk_size, replication, parallel, resume, replaces, properties)
-        if isinstance(source, str | os.PathLike):
-            return await upload_path(self._context, os.path.abspath(os.fspath(source)), options, progress)
+        options = UploadOptions(name, chunk_size, replication, parallel, resume, replaces).with_properties(properties)
         if isinstance(source, bytes):
             source = io.BytesIO(source)
         if isinstance(source, io.BytesIO) and source.getbuffer().nbytes - source.tell() <= MAX_SMALL:
-            return await upload_small(self._requests, source.read(), options, progress)
-        if isinstance(source, AsyncIterator):
-            pieces = from_iterator(source, options.chunk_size_for(None))
-            return await upload_stream(self._context, pieces, options, progress)
-        lane = self._context.runtime.threads.lane(f"upload {name}")  # a pipe may be quiet for hours
-        stream = from_file_object(source, lane, options.chunk_size_for(None))
-        try:
-            return await upload_stream(self._context, stream, options, progress)
-        finally:
-            lane.stop()  # type: ignore[unused-awaitable]  # a read that still waits ends when it ends
+            content = source.read()
+            if callable(properties):
+                options = evolve(options, properties=properties(), final_properties=None)
+            return await upload_small(self._requests, content, options, progress)
+        return await upload_any(self._context, source, options, progress)
 
-    async def delete(self, name: str | None = None, *, file_id: int | None = None) -> FileInfo:
-        """Remove a file by its name or its id (an id also ends an upload in progress).  Raises FileNotFound."""
+    @property
+    def multipart(self) -> Multipart:
+        """Uploads whose parts come in any order, from any client."""
+        return Multipart(self._context)
+
+    async def delete(
+        self, name: str | None = None, *, file_id: int | None = None, if_version: int | None = None
+    ) -> FileInfo:
+        """Remove a file by its name or its id (an id also ends an upload in progress).
+
+        :raises FileNotFound: there is none.
+        :raises PreconditionFailed: the name has another version than ``if_version``.
+        """
         if (name is None) == (file_id is None):
             raise BadRequest("name the file or give its id, not both", "use --name NAME or --id FILE_ID")
         if name is not None:
@@ -232,12 +238,14 @@ class Client:
         if file_id is not None and not (isinstance(file_id, int) and 0 <= file_id < 1 << 64):
             raise BadRequest(f"{file_id} is no file id: those are numbers of 64 bits")
         number = None if file_id is None else FileId(file_id)
-        try:
-            return await self._requests.delete(GetFile(name, number))
-        except UnknownRequest:  # a leader of version 0.1 while a metadata server is down
-            return await self._context.mutate(
-                lambda operation: DeleteFile(operation, name, number), FileInfo, repeatable=False
-            )
+        if if_version is None:
+            with suppress(UnknownRequest):  # a leader of version 0.1 while a metadata server is down
+                return await self._requests.delete(GetFile(name, number))
+        elif name is None or if_version <= 0:
+            raise BadRequest("a delete with a condition takes a name and a version, as `dfs stat` shows it")
+        return await self._context.mutate(
+            lambda operation: DeleteFile(operation, name, number, if_version or 0), FileInfo, repeatable=False
+        )
 
     async def rename(self, name: str, target: str, *, replace: bool = False) -> FileInfo:
         """Call a file ``target`` from now on, in one step: at no time has it both names, or none.
@@ -253,24 +261,31 @@ class Client:
             lambda operation: RenameFile(operation, name, target, replace), FileInfo, repeatable=False
         )
 
-    async def copy(self, name: str, target: str, *, replace: bool = False) -> FileInfo:
-        """A file with the same bytes.  None of them is read or stored again, and each file ends for itself.
+    async def copy(self, name: str | Source, target: str, **options: Any) -> FileInfo:
+        """A file with the bytes of another, or of a range of it; ``options`` are those of :meth:`compose`."""
+        return await self.compose([name], target, **options)
+
+    async def compose(
+        self,
+        names: Sequence[str | Source],
+        target: str,
+        *,
+        replace: bool = False,
+        if_version: int | None = None,
+        properties: Properties | None = None,
+    ) -> FileInfo:
+        """One file with the bytes of up to 10,000 files or ranges, in this order.  No byte is read or stored again, and
+        each file ends for itself.
 
         :param replace: a file that has the name ``target`` is replaced in the same step.
-        :raises FileNotFound: there is no file ``name``.
+        :param if_version: replace it only while it is the file of this id.
+        :param properties: None takes those of the first source.
+        :raises FileNotFound: a source is missing.
         :raises FileExists: ``target`` is there, and not to be replaced.
+        :raises PreconditionFailed: the target or a source has another version.
         """
-        return await self.compose([name], target, replace=replace)
-
-    async def compose(self, names: Sequence[str], target: str, *, replace: bool = False) -> FileInfo:
-        """One file with the bytes of up to 256 others, in this order; as :meth:`copy`."""
-        for name in (*names, target):
-            check_name(name)
-        sources = tuple(Source(name, 0, 0, None) for name in names)
-        replaces = ANYTHING if replace else NOTHING
-        return await self._context.mutate(
-            lambda operation: ComposeFile(operation, target, sources, replaces, None), FileInfo, repeatable=False
-        )
+        sources = [each if isinstance(each, Source) else Source(each) for each in names]
+        return await self.multipart.compose(sources, target, condition(replace, if_version), properties)
 
     async def set_properties(
         self, name: str, properties: Properties, *, if_version: int = 0, former: Properties | None = None

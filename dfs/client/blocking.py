@@ -30,7 +30,7 @@ from dfs.client.names import check_name
 from dfs.client.output_file import OutputFile
 from dfs.client.reactor_thread import Calls, ThreadClient, ThreadFile, reactor_thread, wait
 from dfs.client.results import DownloadResult, UploadResult
-from dfs.protocol.messages import ChunkInfo, FileInfo, TrashedFile
+from dfs.protocol.messages import ChunkInfo, FileInfo, Source, TrashedFile
 from dfs.protocol.values import PIECE, Properties
 
 T = TypeVar("T")
@@ -208,6 +208,11 @@ class BlockingClient:
         return [results[number] for number in range(len(todo))]
 
     @property
+    def multipart(self) -> Calls:
+        """See :class:`dfs.client.multipart.Multipart`."""
+        return Calls(self._run, "multipart")
+
+    @property
     def folders(self) -> Calls:
         """See :class:`dfs.client.folders.Folders`."""
         return Calls(self._run, "folders")
@@ -220,9 +225,9 @@ class BlockingClient:
         """See :meth:`dfs.client.api.Client.chunks`."""
         return self._run(lambda client: _collect(client.chunks(info)))
 
-    def delete(self, name: str) -> FileInfo:
+    def delete(self, name: str, **options: Any) -> FileInfo:
         """See :meth:`dfs.client.api.Client.delete`."""
-        return self._run(lambda client: client.delete(name))
+        return self._run(lambda client: client.delete(name, **options))
 
     def set_properties(self, name: str, properties: Properties, **options: Any) -> FileInfo:
         """See :meth:`dfs.client.api.Client.set_properties`."""
@@ -240,13 +245,13 @@ class BlockingClient:
         """See :meth:`dfs.client.api.Client.rename`."""
         return self._run(lambda client: client.rename(name, target, replace=replace))
 
-    def copy(self, name: str, target: str, *, replace: bool = False) -> FileInfo:
+    def copy(self, name: str | Source, target: str, **options: Any) -> FileInfo:
         """See :meth:`dfs.client.api.Client.copy`."""
-        return self._run(lambda client: client.copy(name, target, replace=replace))
+        return self._run(lambda client: client.copy(name, target, **options))
 
-    def compose(self, names: Sequence[str], target: str, *, replace: bool = False) -> FileInfo:
+    def compose(self, names: Sequence[str | Source], target: str, **options: Any) -> FileInfo:
         """See :meth:`dfs.client.api.Client.compose`."""
-        return self._run(lambda client: client.compose(names, target, replace=replace))
+        return self._run(lambda client: client.compose(names, target, **options))
 
 
 def connect(meta: str | Iterable[str] | None = None, **options: Any) -> BlockingClient:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Callable
 
-from attrs import frozen
+from attrs import evolve, frozen
 from twisted.logger import Logger
 
 from dfs.client.concurrency import gather
@@ -32,7 +32,7 @@ from dfs.protocol.messages import (
     Status,
     UploadGranted,
 )
-from dfs.protocol.values import ANYTHING, CHUNK_SIZE, NOTHING, FileId, Properties, file_digest
+from dfs.protocol.values import ANYTHING, CHUNK_SIZE, NOTHING, FileId, PartKey, Properties, file_digest, with_checksums
 
 _log = Logger()
 
@@ -46,6 +46,9 @@ GIVING_UP = 0.5  # seconds that telling metadata of an upload's failure may take
 
 REPLACE = "replace it with --force, or choose another name"
 """What to do where a name is taken."""
+
+GivenProperties = Properties | Callable[[], Properties] | None
+"""A function is called after the last byte was read."""
 
 PartOf = Callable[[int, int], FileBody | BufferedBody]
 """Gives the bytes of a local file from an offset on, so many."""
@@ -62,6 +65,15 @@ class UploadOptions:
     resume: bool
     replaces: int = NOTHING
     properties: Properties | None = None
+    final_properties: Callable[[], Properties] | None = None
+    part: PartKey | None = None
+    committed: Callable[[FileInfo], None] | None = None  # is told what the commit answered
+
+    def with_properties(self, given: GivenProperties) -> UploadOptions:
+        """Checksums count only from a function: plain properties may be those of another file."""
+        if callable(given):
+            return evolve(self, final_properties=given)
+        return self if given is None else evolve(self, properties=with_checksums(given, None))
 
     def chunk_size_for(self, size: int | None) -> int:
         """That of a new file of so many bytes, None for a stream."""
@@ -84,6 +96,7 @@ async def create(context: Context, options: UploadOptions, size: int | None) -> 
             count,
             options.replaces,
             options.properties,
+            part=options.part,
         ),
         UploadGranted,
     )

@@ -7,8 +7,10 @@ ends the upload at once.
 
 from __future__ import annotations
 
-from collections.abc import Callable
-from typing import Any
+import io
+import os
+from collections.abc import AsyncIterator, Callable
+from typing import Any, BinaryIO
 
 from attrs import evolve
 from twisted.internet.defer import Deferred, DeferredLock
@@ -22,13 +24,15 @@ from dfs.client.progress import Meter, Observer
 from dfs.client.results import UploadResult
 from dfs.client.upload.begin import PARALLEL, SENDERS, UploadOptions, abort_upload, begin, create
 from dfs.client.upload.manifest import Manifest, ManifestFolder
-from dfs.client.upload.sources import ChunkBody, ISource, PathSource
+from dfs.client.upload.sources import ChunkBody, ISource, PathSource, from_file_object, from_iterator
 from dfs.client.upload.store_chunk import ChunkUploader
 from dfs.protocol.errors import DFSError, StaleEpoch, UploadGone
 from dfs.protocol.messages import CommitFile, CommittedChunk, FileInfo, Lease, RenewLease, UploadGranted
-from dfs.protocol.values import MAX_CHUNK_SIZE, file_digest
+from dfs.protocol.values import MAX_CHUNK_SIZE, file_digest, label_name
 
 _log = Logger()
+
+Uploadable = str | os.PathLike[str] | bytes | BinaryIO | AsyncIterator[bytes]
 
 
 class Upload:
@@ -92,12 +96,16 @@ class Upload:
             raise LocalFileChanged(f"{self.size} bytes were read of {self._source.size}", "upload it again")
         return file_digest(b"".join(self._hashes[index] for index in range(len(self._hashes))))
 
-    async def commit(self, digest: bytes) -> None:
+    async def commit(self, digest: bytes, options: UploadOptions) -> None:
         """Make the name appear."""
         upload, size, count = self._granted, self.size, self.chunks
-        await self._context.mutate(
-            lambda operation: CommitFile(operation, upload.file_id, upload.epoch, size, count, digest), FileInfo
+        properties = options.final_properties() if options.final_properties else None
+        file = await self._context.mutate(
+            lambda operation: CommitFile(operation, upload.file_id, upload.epoch, size, count, digest, properties),
+            FileInfo,
         )
+        if options.committed is not None:
+            options.committed(file)
 
     @property
     def chunks(self) -> int:
@@ -167,6 +175,23 @@ class LeaseRenewal:
             self._timer.cancel()
 
 
+async def upload_any(
+    context: Context, source: Uploadable, options: UploadOptions, progress: Observer | None
+) -> UploadResult:
+    """Store a path, bytes, a file object or an async iterator of bytes."""
+    if isinstance(source, str | os.PathLike):
+        return await upload_path(context, os.path.abspath(os.fspath(source)), options, progress)
+    if isinstance(source, AsyncIterator):
+        return await upload_stream(context, from_iterator(source, options.chunk_size_for(None)), options, progress)
+    file = io.BytesIO(source) if isinstance(source, bytes) else source
+    lane = context.runtime.threads.lane(f"upload {options.name}")  # a pipe may be quiet for hours
+    stream = from_file_object(file, lane, options.chunk_size_for(None))
+    try:
+        return await upload_stream(context, stream, options, progress)
+    finally:
+        lane.stop()  # type: ignore[unused-awaitable]  # a read that still waits ends when it ends
+
+
 async def upload_path(context: Context, path: str, options: UploadOptions, progress: Observer | None) -> UploadResult:
     """Store a file of this machine, going on where a former try stopped (S40)."""
     began = context.runtime.reactor.seconds()
@@ -192,7 +217,7 @@ async def upload_path(context: Context, path: str, options: UploadOptions, progr
         except LocalFileChanged:  # what is durable is of a file that is no more
             await abort_upload(context, start.granted)
             raise
-        await upload.commit(digest)
+        await upload.commit(digest, options)
         await _remember(folder, start.manifest)
         return _result(context, options.name, start.granted, upload, digest, began)
     finally:
@@ -218,10 +243,10 @@ async def _upload_once(
 ) -> UploadResult:
     """An upload that cannot be resumed: when it fails its chunks are given up at once."""
     meter = Meter(context.runtime.reactor.seconds, source.size, progress)
-    upload = Upload(context, source, options.name, granted, {}, meter, options.parallel)
+    upload = Upload(context, source, label_name(options.name, options.part), granted, {}, meter, options.parallel)
     try:
         digest = await upload.run()
-        await upload.commit(digest)
+        await upload.commit(digest, options)
     except Exception:
         await abort_upload(context, granted)
         raise

@@ -7,12 +7,12 @@ from os.path import commonprefix
 from twisted.internet.task import deferLater
 
 from dfs.metaserver.apply.answers import Changed
-from dfs.metaserver.apply.commands import ContinueRename, CountNames, ExpireFiles
+from dfs.metaserver.apply.commands import ContinueRename, CountNames, EndMultipart, ExpireFiles
 from dfs.metaserver.cluster.feature_level import FOLDERS
 from dfs.metaserver.leader.leader import Leader
-from dfs.metaserver.tables import folders, queries
+from dfs.metaserver.tables import folders, multipart, queries
 from dfs.metaserver.tables.records import ExpiryRecord
-from dfs.protocol.messages import Done
+from dfs.protocol.messages import Done, ListMultiparts
 
 LONGEST_REST_MS = 3_600_000  # between two looks at a folder that has rules; a tenth of the shortest age if that is less
 PAGE_PAUSE = 0.02  # seconds in which the tables serve others
@@ -57,5 +57,20 @@ async def _expire_in(leader: Leader, folder: str, record: ExpiryRecord) -> None:
         if not (token := page.token):
             break
         await deferLater(services.runtime.reactor, PAGE_PAUSE)
-    rest_ms = min([LONGEST_REST_MS, *(rule.after_ms // 10 for rule in rules)])
+    ages = [rule.after_ms for rule in rules]
+    for rule in record.expiry.rules:
+        if rule.enabled and rule.uploads_after_ms:
+            ages.append(rule.uploads_after_ms)
+            await _abort_uploads(leader, rule.prefix, now_ms - rule.uploads_after_ms)
+    rest_ms = min([LONGEST_REST_MS, *(age // 10 for age in ages)])
     await database.propose(ExpireFiles(folder, services.wall_ms(), (), record.expiry, rest_ms), Changed)
+
+
+async def _abort_uploads(leader: Leader, prefix: str, begun_ms: int) -> None:
+    """Multipart uploads that were begun at this wall time or before, whether they are still used or not."""
+    database, after = leader.services.database, ("", 0)
+    while uploads := (await database.look(multipart.list_uploads, ListMultiparts(prefix, *after))).uploads:
+        for upload in uploads:
+            if upload.created_ms <= begun_ms:
+                await database.propose(EndMultipart(upload.upload_id, leader.now_ms()), Changed)
+        after = uploads[-1].name, uploads[-1].upload_id

@@ -1,0 +1,188 @@
+"""Files made of parts: multipart uploads, copies and compositions (doc/adr/extents.md).
+
+::
+
+    upload = await fs.multipart.begin("video.mp4")
+    second = await fs.multipart.upload_part(upload, 2, "end.bin")
+    first = await fs.multipart.copy_part(upload, 1, Source("intro.mp4", length=1000))
+    await fs.multipart.complete(upload, [first, second])
+
+Any client may send parts.  An upload that gets none for ``DFS_UPLOAD_TTL`` is aborted.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import AsyncIterator, Sequence
+from contextlib import suppress
+
+from dfs.client.context import Context
+from dfs.client.download.chunk_list import find_file
+from dfs.client.names import check_name
+from dfs.client.progress import Observer
+from dfs.client.upload.begin import GivenProperties, UploadOptions
+from dfs.client.upload.upload import Uploadable, upload_any
+from dfs.protocol import messages as m
+from dfs.protocol.errors import BadRequest, DFSError, UnknownRequest, UploadGone
+from dfs.protocol.limits import MAX_PAGE
+from dfs.protocol.messages import FileInfo, MultipartUpload, Part, Source
+from dfs.protocol.messages.multipart import MAX_PARTS, PARTS_AT_ONCE
+from dfs.protocol.values import ANYTHING, NOTHING, PartKey, Properties, with_checksums
+
+NAMED_BYTES = 32 << 10
+"""Of the sources' names in one request; servers take requests of 64 KiB from clients."""
+
+
+def condition(replace: bool, if_version: int | None) -> int:
+    """What may have a name that a new file takes; see :data:`dfs.protocol.values.Replaces`."""
+    return if_version if if_version is not None else ANYTHING if replace else NOTHING
+
+
+class Multipart:
+    """``fs.multipart``.  Calls raise UploadGone for an upload that was aborted, has expired or is completed."""
+
+    def __init__(self, context: Context) -> None:
+        self._context = context
+
+    async def begin(self, name: str, properties: Properties | None = None, replication: int = 3) -> MultipartUpload:
+        """Open an upload.  Nothing happens to the name before :meth:`complete`."""
+        check_name(name)
+        kept = with_checksums(properties, None)
+        return await self._context.mutate(
+            lambda operation: m.BeginMultipart(operation, name, replication, kept), MultipartUpload
+        )
+
+    async def get(self, name: str, upload_id: int) -> MultipartUpload:
+        """An upload by its id; a completed one too, with its ``file``, for ``DFS_UPLOAD_TTL``."""
+        return (await self._context.ask(m.ListParts(name, upload_id, 0, 0), m.PartPage)).upload
+
+    async def upload_part(
+        self,
+        upload: MultipartUpload,
+        number: int,
+        source: Uploadable,
+        properties: GivenProperties = None,
+        *,
+        progress: Observer | None = None,
+    ) -> Part:
+        """Store a part of any size, in place of the one that has this number (1 to 10,000).  The other arguments are as
+        for :meth:`dfs.client.api.Client.upload`."""
+        answers: list[FileInfo] = []
+        options = UploadOptions(
+            upload.name, None, upload.replication, None, False, ANYTHING,
+            part=_part(upload, number), committed=answers.append,
+        )  # fmt: skip
+        result = await upload_any(self._context, source, options.with_properties(properties), progress)
+        return Part(number, result.file_id, result.size, answers[0].created_ms, answers[0].properties)
+
+    async def copy_part(
+        self, upload: MultipartUpload, number: int, source: Source, properties: Properties | None = None
+    ) -> Part:
+        """Make a part of a stored file or of a range of it.  It keeps these bytes, whatever happens to the file."""
+        part = _part(upload, number)
+        return await self._context.mutate(
+            lambda operation: m.CopyPart(operation, upload.name, part, source, properties), Part
+        )
+
+    async def parts(self, upload: MultipartUpload, after: int = 0) -> AsyncIterator[Part]:
+        """Those with numbers above ``after``, in order."""
+        while True:
+            page = await self._context.ask(m.ListParts(upload.name, upload.upload_id, after, MAX_PAGE), m.PartPage)
+            if page.upload.file is not None:
+                raise UploadGone("the multipart upload is completed")
+            for part in page.parts:
+                yield part
+            if not page.more:
+                return
+            after = page.parts[-1].number
+
+    async def list(self, prefix: str = "", after: tuple[str, int] = ("", 0)) -> AsyncIterator[MultipartUpload]:
+        """Open uploads in the order of (name, upload id), behind ``after``."""
+        while True:
+            page = await self._context.ask(m.ListMultiparts(prefix, *after), m.MultipartPage)
+            for upload in page.uploads:
+                yield upload
+            if not page.more:
+                return
+            after = page.uploads[-1].name, page.uploads[-1].upload_id
+
+    async def complete(
+        self,
+        upload: MultipartUpload,
+        parts: Sequence[Part],
+        properties: Properties | None = None,
+        *,
+        replace: bool = False,
+        if_version: int | None = None,
+    ) -> FileInfo:
+        """Make the file of these parts, in this order; the others are dropped.  Called again with the same parts it
+        gives the same answer.  After a refusal the upload is still open.
+
+        :param properties: in place of those that the upload was begun with.
+        :raises FileExists, PreconditionFailed: as an upload does.
+        :raises BadRequest: a part was sent again since.
+        """
+        chosen = tuple(m.ChosenPart(part.number, part.version) for part in parts)
+        choice = hashlib.sha256(b"".join(part.version.to_bytes(8, "big") for part in parts)).digest()
+        first, begins = 0, True
+
+        def step(operation: m.Operation) -> m.CompleteMultipart:
+            return m.CompleteMultipart(
+                operation, upload.name, upload.upload_id, choice, len(chosen), begins, first,
+                chosen[first : first + PARTS_AT_ONCE], condition(replace, if_version), properties,
+            )  # fmt: skip
+
+        while (answer := await self._context.mutate(step, m.Completion)).file is None:
+            first, begins = answer.next, False
+        return answer.file
+
+    async def abort(self, upload: MultipartUpload) -> None:
+        """Drop an open upload with its parts."""
+        await self._context.mutate(lambda operation: m.AbortMultipart(operation, upload.name, upload.upload_id), m.Done)
+
+    async def part_range(self, info: FileInfo, place: int) -> m.PartRange:
+        """Where the first, second, ... part lies in a file that was made of parts, and how many there are."""
+        return await self._context.ask(m.LocatePart(info.file_id, place), m.PartRange)
+
+    async def compose(
+        self, sources: Sequence[Source], target: str, replaces: int, properties: Properties | None
+    ) -> FileInfo:
+        """See :meth:`dfs.client.api.Client.compose`.  What does not fit into one log entry goes part by part."""
+        for name in (target, *(source.name for source in sources)):
+            check_name(name)
+        if not 1 <= len(sources) <= MAX_PARTS:
+            raise BadRequest(f"a file is composed of 1 to {MAX_PARTS} others, not {len(sources)}")
+        if any(source.offset < 0 or (source.length or 0) < 0 for source in sources):
+            raise BadRequest("offset and length are not negative")
+        if len(sources) > PARTS_AT_ONCE or sum(len(source.name.encode()) for source in sources) > NAMED_BYTES:
+            return await self._compose_in_steps(sources, target, replaces, properties)
+        try:
+            return await self._context.mutate(
+                lambda operation: m.ComposeFile(operation, target, tuple(sources), replaces, properties),
+                FileInfo,
+                repeatable=False,
+            )
+        except BadRequest as refusal:  # too many rows; any other reason is found again
+            try:
+                return await self._compose_in_steps(sources, target, replaces, properties)
+            except UnknownRequest:
+                raise refusal from None
+
+    async def _compose_in_steps(
+        self, sources: Sequence[Source], target: str, replaces: int, properties: Properties | None
+    ) -> FileInfo:
+        first = await find_file(self._context, sources[0].name)
+        upload = await self.begin(target, properties or first.properties, first.replication)
+        try:
+            parts = [await self.copy_part(upload, number, source) for number, source in enumerate(sources, 1)]
+            return await self.complete(upload, parts, if_version=replaces)
+        except DFSError:
+            with suppress(DFSError):  # then it expires; the caller is told the first error
+                await self.abort(upload)
+            raise
+
+
+def _part(upload: MultipartUpload, number: int) -> PartKey:
+    if not 1 <= number <= MAX_PARTS:
+        raise BadRequest(f"parts have numbers from 1 to {MAX_PARTS}, not {number}")
+    return PartKey(upload.upload_id, number)
