@@ -1,0 +1,10 @@
+"""The gateway: one process that opens a cluster to HTTP.  It keeps no state, so any number can run side by side.
+
+tap          ``twistd dfs-s3``: options, and the checks before the start
+server       listens, and passes each request to S3 or to the console
+s3/          the S3 API
+console/     the web console and the metrics
+services     what both are given: the configuration and a client of the cluster
+http         HTTP/1.1 that streams both ways
+certificate  the certificate for HTTPS
+"""

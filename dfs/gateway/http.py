@@ -1,0 +1,387 @@
+"""HTTP/1.1 that streams both ways: h11 parses, ``ssl`` encrypts, and one coroutine serves each connection.
+
+A request is passed on as soon as its headers are there.  Its body is read only as fast as the application takes it,
+and ``100 Continue`` is sent only when the application asks for the body.  A failure after the first byte of a response
+cuts the connection, so a short body never looks whole.
+
+Rejected: twisted.web, which stores each body in a temporary file and answers ``100 Continue`` before the application
+has seen the request.  Changing that takes its private attributes.
+"""
+
+from __future__ import annotations
+
+import ssl
+from collections import deque
+from collections.abc import AsyncIterator, Awaitable, Callable
+from email.utils import formatdate
+from http import HTTPStatus
+from typing import Any
+from urllib.parse import unquote, unquote_plus
+
+import h11
+from attrs import Factory, define, frozen
+from twisted.internet import protocol
+from twisted.internet.defer import Deferred
+from twisted.logger import Logger
+
+from dfs.protocol.errors import DFSError
+from dfs.runtime.interfaces import Runtime
+
+MAX_CONNECTIONS = 1024
+MAX_HEAD = 64 << 10
+PIECE = 256 << 10  # bytes of one read from a socket, and of one write to TLS
+TLS_RECORD = 16 << 10
+HIGH_WATER = 1 << 20  # bytes received and not yet taken at which the sender is paused
+IDLE = 60.0  # seconds that a client may take for its headers, or send and take nothing
+LINGER = 10.0  # seconds that a refused client may go on sending: closing at once would hide the answer from it
+
+Write = Callable[[bytes | bytearray | memoryview], Awaitable[None]]
+_log = Logger()
+
+
+class HttpError(Exception):
+    """A refusal, answered as plain text."""
+
+    def __init__(self, status: int, sentence: str) -> None:
+        super().__init__(sentence)
+        self.status = status
+
+
+class ClientGone(Exception):
+    """The client closed the connection, or was idle for too long."""
+
+
+@define
+class Response:
+    """``body`` is the bytes, or a coroutine function that writes ``length`` bytes.  HEAD sends neither."""
+
+    status: int = 200
+    headers: dict[str, str] = Factory(dict)
+    body: bytes | Callable[[Write], Awaitable[object]] = b""
+    length: int | None = None
+
+
+@define
+class Exchange:
+    """What is counted of one request.  The application names ``operation`` and ``error``; the status is 499 where the
+    client left before the answer."""
+
+    operation: str = ""
+    status: int = 499
+    error: str = ""
+    seconds: float = 0.0
+    first_byte: float = 0.0
+    received: int = 0
+    sent: int = 0
+
+
+@frozen
+class Request:
+    """``headers`` have lower-case names and Latin-1 values; ``body()`` gives the pieces of the body, once."""
+
+    method: str
+    raw_path: str
+    raw_query: str
+    path: str
+    query: dict[str, str]
+    headers: dict[str, str]
+    secure: bool
+    peer: str
+    body: Callable[[], AsyncIterator[bytes]]
+    exchange: Exchange = Factory(Exchange)
+
+    @property
+    def length(self) -> int | None:
+        """Of the body; None where it comes in chunks."""
+        return None if "transfer-encoding" in self.headers else int(self.headers.get("content-length", 0))
+
+    async def read(self, limit: int) -> bytes:
+        """The whole body.  Raises HttpError where it is longer than ``limit``."""
+        content = bytearray()
+        async for piece in self.body():
+            content += piece
+            if len(content) > limit:
+                raise HttpError(413, f"the body may have at most {limit} bytes")
+        return bytes(content)
+
+
+def parse_query(query: str) -> dict[str, str]:
+    """Parameters without ``=`` are kept, and ``;`` separates nothing.  Raises UnicodeDecodeError."""
+    pairs = (pair.partition("=") for pair in query.split("&") if pair)
+    return {unquote_plus(name, errors="strict"): unquote_plus(value, errors="strict") for name, _, value in pairs}
+
+
+def _refusal(status: int, sentence: object) -> Response:
+    return Response(status, {"Content-Type": "text/plain; charset=utf-8"}, f"{sentence}\n".encode())
+
+
+class HttpServer:
+    """The connections of one application.  ``finished`` hears of each request after its last byte."""
+
+    def __init__(
+        self,
+        runtime: Runtime,
+        respond: Callable[[Request], Awaitable[Response]],
+        finished: Callable[[Exchange], None],
+    ) -> None:
+        self.runtime, self.respond, self.finished = runtime, respond, finished
+        self.connections: set[HttpConnection] = set()
+        self.in_flight = 0
+        self.stopping = False
+
+    def factory(self, tls: ssl.SSLContext | None) -> Any:
+        """For one port."""
+        factory: Any = protocol.Factory.forProtocol(lambda: HttpConnection(self, tls))
+        factory.noisy = False
+        return factory
+
+    def make_room(self) -> bool:
+        """Whether one more connection fits.  At the limit the one that has been idle longest is closed."""
+        if len(self.connections) < min(MAX_CONNECTIONS, self.runtime.descriptors // 2):
+            return True
+        idle = [each for each in self.connections if each.idle_since is not None]
+        if idle:
+            min(idle, key=lambda each: each.idle_since or 0.0).cut()
+        return bool(idle)
+
+
+class HttpConnection(protocol.Protocol):
+    """One connection, and the producer of its transport."""
+
+    transport: Any
+
+    def __init__(self, server: HttpServer, tls: ssl.SSLContext | None) -> None:
+        self._incoming, self._outgoing = ssl.MemoryBIO(), ssl.MemoryBIO()
+        self._tls = tls.wrap_bio(self._incoming, self._outgoing, server_side=True) if tls else None
+        self._server = server
+        self._reactor = server.runtime.reactor
+        self._parser = h11.Connection(h11.SERVER, MAX_HEAD)
+        self._received: deque[bytes] = deque()
+        self._unread = 0
+        self._writable = True
+        self._gone = False
+        self._waiter: Deferred[None] | None = None
+        self.idle_since: float | None = None
+
+    def connectionMade(self) -> None:
+        if not self._server.make_room():
+            self.cut()
+            return
+        self._server.connections.add(self)
+        self.transport.setTcpNoDelay(True)
+        self.transport.bufferSize = PIECE
+        self._peer = self.transport.getPeer().host
+        self.transport.registerProducer(self, False)  # a pull producer is resumed whenever the buffer is empty
+        _ = Deferred.fromCoroutine(self._serve())
+
+    def dataReceived(self, data: bytes) -> None:
+        self._received.append(data)
+        self._unread += len(data)
+        self._wake()
+        if self._unread >= HIGH_WATER:
+            self.transport.pauseProducing()
+
+    def connectionLost(self, reason: object = None) -> None:
+        self._server.connections.discard(self)
+        self._gone = True
+        self._wake()
+
+    def resumeProducing(self) -> None:
+        self._writable = True
+        self._wake()
+
+    def stopProducing(self) -> None:
+        """connectionLost follows."""
+
+    def cut(self) -> None:
+        """End the connection at once."""
+        self._server.connections.discard(self)
+        self._gone = True
+        self.transport.abortConnection()
+
+    async def _serve(self) -> None:
+        try:
+            while await self._exchange():
+                self._parser.start_next_cycle()
+            end = self._reactor.seconds() + LINGER
+            while self._parser.their_state is h11.SEND_BODY:
+                await self._receive(end)
+            self.transport.unregisterProducer()
+            self.transport.loseConnection()
+            return
+        except ClientGone:
+            """It is cut below, if it is still there."""
+        except ssl.SSLError as error:
+            _log.info("TLS with {peer} failed: {reason}", peer=self._peer, reason=error.reason)
+        except DFSError as error:
+            _log.warn("a response to {peer} was cut: {error}", peer=self._peer, error=error)
+        except Exception:  # noqa: BLE001 - it ends this connection and nothing else
+            _log.failure("a response to {peer} was cut", peer=self._peer)
+        self.cut()
+
+    async def _exchange(self) -> bool:
+        """One request and its response; whether another may follow."""
+        server = self._server
+        self.idle_since = self._reactor.seconds()
+        try:
+            request = self._request(await self._event())
+        except HttpError as error:
+            await self._send(_refusal(error.status, error), Exchange(), head_only=False)
+            return False
+        self.idle_since = None
+        began, exchange = self._reactor.seconds(), request.exchange
+        server.in_flight += 1
+        try:
+            response = await self._respond(request)
+            exchange.status, exchange.first_byte = response.status, self._reactor.seconds() - began
+            await self._send(response, exchange, head_only=request.method == "HEAD")
+        finally:
+            server.in_flight -= 1
+            exchange.seconds = self._reactor.seconds() - began
+            server.finished(exchange)
+        return self._parser.our_state is h11.DONE and self._parser.their_state is h11.DONE
+
+    async def _respond(self, request: Request) -> Response:
+        try:
+            response = await self._server.respond(request)
+        except HttpError as error:
+            response = _refusal(error.status, error)
+        except (ClientGone, ssl.SSLError):
+            raise
+        except Exception:  # noqa: BLE001 - it fails this request and nothing else
+            _log.failure("{method} {path} failed", method=request.method, path=request.raw_path)
+            response = _refusal(500, "the gateway failed; its log tells why")
+        length, waits = request.length, self._parser.they_are_waiting_for_100_continue
+        if length == 0 or (length is not None and length <= HIGH_WATER and not waits):
+            while self._parser.their_state is h11.SEND_BODY:  # a short body that nobody read: keep the connection
+                await self._event()
+        return response
+
+    # ---- receiving
+
+    def _request(self, head: h11.Request) -> Request:
+        headers: dict[str, str] = {}
+        for raw_name, raw_value in head.headers:
+            name, value = raw_name.decode("latin-1"), raw_value.decode("latin-1")
+            headers[name] = f"{headers[name]},{value}" if name in headers else value
+        try:
+            raw_path, _, raw_query = head.target.decode().partition("?")
+            path, query = unquote(raw_path, errors="strict"), parse_query(raw_query)
+        except UnicodeDecodeError:
+            raise HttpError(400, "the address is not percent-encoded UTF-8") from None
+        exchange = Exchange()
+
+        async def body() -> AsyncIterator[bytes]:
+            if self._parser.they_are_waiting_for_100_continue:
+                proceed = h11.InformationalResponse(status_code=100, headers=[], reason="Continue")
+                await self._write(self._parser.send(proceed))
+            while self._parser.their_state is h11.SEND_BODY and isinstance(event := await self._event(), h11.Data):
+                exchange.received += len(event.data)
+                yield event.data
+
+        method, secure = head.method.decode(), self._tls is not None
+        return Request(method, raw_path, raw_query, path, query, headers, secure, self._peer, body, exchange)
+
+    async def _event(self) -> Any:
+        end = self._reactor.seconds() + IDLE
+        try:
+            while (event := self._parser.next_event()) is h11.NEED_DATA:
+                self._parser.receive_data(await self._read(end))
+        except h11.RemoteProtocolError as error:
+            raise HttpError(error.error_status_hint, f"this is not HTTP/1.1: {str(error)[:200]}") from None
+        return event
+
+    async def _read(self, end: float) -> bytes:
+        """Some plain bytes."""
+        if self._tls is None:
+            return await self._receive(end)
+        records: list[bytes] = []
+        while not records:
+            self._incoming.write(await self._receive(end))
+            try:
+                while record := self._tls.read(TLS_RECORD):
+                    records.append(record)
+                raise ClientGone
+            except ssl.SSLWantReadError:
+                await self._transmit(self._outgoing.read())  # the handshake
+        return b"".join(records)
+
+    async def _receive(self, end: float) -> bytes:
+        while not self._received:
+            await self._wait(end)
+        data = self._received.popleft()
+        if self._unread >= HIGH_WATER > self._unread - len(data) and not self._gone:
+            self.transport.resumeProducing()
+        self._unread -= len(data)
+        return data
+
+    # ---- sending
+
+    async def _send(self, response: Response, exchange: Exchange, head_only: bool) -> None:
+        parser, body = self._parser, response.body
+        headers = {"Date": formatdate(self._server.runtime.wall_time(), usegmt=True), **response.headers}
+        length = len(body) if response.length is None and isinstance(body, bytes) else response.length
+        if length is not None and response.status not in (204, 304):
+            headers["Content-Length"] = str(length)
+        if parser.their_state is not h11.DONE or self._server.stopping:
+            headers["Connection"] = "close"
+        fields = [(name, value.encode("latin-1")) for name, value in headers.items()]
+        reason = HTTPStatus(response.status).phrase
+        unsent = parser.send(h11.Response(status_code=response.status, headers=fields, reason=reason))
+
+        async def write(data: Any) -> None:
+            nonlocal unsent
+            for piece in (parser.send_with_data_passthrough(h11.Data(data)) or ()) if data else ():
+                head, unsent = unsent, b""
+                for each in (head + piece,) if head and len(piece) <= PIECE else (head, piece):
+                    await self._write(each)
+            exchange.sent += len(data)
+
+        if not head_only:
+            await (write(body) if isinstance(body, bytes) else body(write))
+        await self._write(unsent + parser.send(h11.EndOfMessage()))
+
+    async def _write(self, data: bytes) -> None:
+        if self._tls is None:
+            return await self._transmit(data)
+        for start in range(0, len(data), PIECE):
+            self._tls.write(memoryview(data)[start : start + PIECE])
+            await self._transmit(self._outgoing.read())
+
+    async def _transmit(self, data: bytes) -> None:
+        """Return when the kernel has all of it.
+
+        The bytes go straight to the socket, which saves the transport's two copies.  When the socket is full the
+        transport gets one byte, and so tells us when there is room again, or that the connection is lost."""
+        view = memoryview(data)
+        while view:
+            if self._gone:
+                raise ClientGone
+            try:
+                sent = self.transport.getHandle().send(view)
+            except OSError:
+                sent, self._writable = 1, False
+                self.transport.write(bytes(view[:sent]))
+            view = view[sent:]
+            end = self._reactor.seconds() + IDLE
+            while not self._writable:
+                await self._wait(end)
+
+    # ---- waiting for the client
+
+    async def _wait(self, end: float) -> None:
+        """Until something happens on the connection, which is cut at ``end``."""
+        if self._gone:
+            raise ClientGone
+        timer = self._reactor.callLater(max(0.0, end - self._reactor.seconds()), self.cut)
+        self._waiter = Deferred()
+        try:
+            await self._waiter
+        finally:
+            self._waiter = None
+            if timer.active():
+                timer.cancel()
+
+    def _wake(self) -> None:
+        if self._waiter is not None:
+            self._waiter.callback(None)

@@ -1,0 +1,71 @@
+"""The gateway as a service: it listens, and passes each request to S3 or to the console."""
+
+from __future__ import annotations
+
+from ssl import SSLContext
+from typing import Any
+
+from twisted.application.service import Service
+from twisted.internet.defer import Deferred
+from twisted.logger import Logger
+from twisted.python.failure import Failure
+
+from dfs.client.concurrency import pause
+from dfs.gateway.http import Exchange, HttpError, HttpServer, Request, Response
+from dfs.gateway.services import GatewayConfig, Services
+from dfs.runtime.interfaces import Runtime
+from dfs.runtime.listening import server_endpoint
+from dfs.runtime.timeout import when
+
+GRACE = 5.0  # seconds that requests under way get at a stop
+_log = Logger()
+
+
+class Gateway(Service):
+    """:param tls: for HTTPS, where the configuration has a port for it."""
+
+    def __init__(self, config: GatewayConfig, runtime: Runtime, tls: SSLContext | None = None) -> None:
+        self.services = Services(config, runtime)
+        self.services.http = HttpServer(runtime, self.respond, self._finished)
+        self.ports: list[Any] = []
+        self._tls = tls
+
+    async def respond(self, request: Request) -> Response:
+        raise HttpError(404, "nothing is here")
+
+    def _finished(self, exchange: Exchange) -> None:
+        for observe in self.services.observers:
+            observe(exchange)
+
+    def privilegedStartService(self) -> None:
+        """Listen before twistd gives up root, so that port 443 can be had."""
+        config, http = self.services.config, self.services.http
+        if config.listen:
+            self._listen("http", config.listen, http.factory(None))
+        if config.https:
+            self._listen("https", config.https, http.factory(self._tls))
+
+    def _listen(self, scheme: str, description: str, factory: Any) -> None:
+        failures: list[Failure] = []
+        endpoint = server_endpoint(self.services.runtime.reactor, description)
+        when(endpoint.listen(factory), self.ports.append, failures.append)
+        for failure in failures:
+            failure.raiseException()
+        _log.info("serving {scheme} at {description}", scheme=scheme, description=description)
+
+    def stopService(self) -> Deferred[None]:
+        super().stopService()
+        return Deferred.fromCoroutine(self._stop())
+
+    async def _stop(self) -> None:
+        http, reactor = self.services.http, self.services.runtime.reactor
+        http.stopping = True
+        for port in self.ports:
+            await port.stopListening()
+        end = reactor.seconds() + GRACE
+        while http.in_flight and reactor.seconds() < end:
+            await pause(reactor, 0.05)
+        for connection in list(http.connections):
+            connection.cut()
+        await pause(reactor, 0.0)  # the connections end in the reactor's next turn
+        await self.services.close()

@@ -1,0 +1,5 @@
+"""``twistd dfs-s3``: a gateway.  Names only; dfs.gateway.tap does the rest."""
+
+from twisted.application.service import ServiceMaker
+
+dfs_s3 = ServiceMaker("dfs-s3", "dfs.gateway.tap", "The S3 gateway of the distributed file system.", "dfs-s3")
