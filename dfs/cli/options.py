@@ -441,6 +441,7 @@ def _up(parser: Parser) -> None:
     )
     parser.add_argument("-s", "--chunk-servers", type=at_least_one, default=None, help="chunk servers (default 5)")
     parser.add_argument("--racks", type=not_negative, default=0, help="they lie in so many racks (default none)")
+    parser.add_argument("--no-gateway", action="store_true", help="do not start S3 and the web console")
 
 
 def _add_process(parser: Parser) -> None:

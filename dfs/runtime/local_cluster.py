@@ -36,6 +36,11 @@ def meta_addresses(folder: str, document: dict[str, Any]) -> list[str]:
     return check_own(folder, {str(node.get("name")): str(node["address"]) for node in nodes})
 
 
+def gateway_url(document: dict[str, Any] | None) -> str:
+    """Where the gateway of a cluster file serves, "" where it has none."""
+    return f"http://{document['gateway']}" if document and document.get("gateway") else ""
+
+
 def check_own(folder: str, nodes: Mapping[str, str]) -> list[str]:
     """The addresses of these metadata servers of a folder, given by name.  Blocks; raises SettingError where servers of
     another folder run there: whoever copied a cluster must not change the original by its copy."""

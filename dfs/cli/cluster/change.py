@@ -67,6 +67,8 @@ async def remove_node(options: argparse.Namespace, runtime: Runtime, say: Say) -
     with alone(folder):
         layout = layouts.must_read(folder)
         node = layout.named(options.node)
+        if node.kind == "gateway":
+            raise CommandFailed("the gateway is no node", "to do without it: `dfs cluster up --no-gateway`", 2)
         async with client_of(layout, runtime) as client:
             text = await (_let_out if node.kind == "meta" else _forgotten)(client, node.name)
         await _ended(node, runtime)

@@ -5,6 +5,7 @@
     cluster_id = "32 hex digits"
     founders = "meta-1=127.0.0.1:41234,..."     once the membership was changed
     retired = ["meta-2"]                        names of members that were removed
+    gateway = "127.0.0.1:21900"                 S3 and the web console, once they were started
     [environment]
     DFS_DEAD_AFTER = "5"
     [[node]]
@@ -39,8 +40,8 @@ NOT_KEPT = ("DFS_META", "DFS_STATE", "DFS_DEBUG", "DFS_PATIENCE")  # the client'
 
 @frozen
 class Node:
-    """One node of a local cluster.  ``kind`` is meta or chunk; ``folder`` holds data, log and pid file; ``joined``: a
-    metadata server that was added to the cluster later; ``rack``: a chunk server's label."""
+    """One node of a local cluster.  ``kind`` is meta, chunk or gateway; ``folder`` holds data, log and pid file;
+    ``joined``: a metadata server that was added to the cluster later; ``rack``: a chunk server's label."""
 
     name: str
     kind: str
@@ -76,6 +77,13 @@ class Layout:
     nodes: tuple[Node, ...]
     founders: str = ""
     retired: tuple[str, ...] = ()
+    gateway: str = ""
+
+    @property
+    def processes(self) -> tuple[Node, ...]:
+        """The nodes, and the gateway where there is one."""
+        gateway = Node("gateway", "gateway", self.gateway, os.path.join(self.folder, "gateway"))
+        return (*self.nodes, gateway) if self.gateway else self.nodes
 
     def own_addresses(self) -> list[str]:
         """Those of its metadata servers.  Raises SettingError where the servers of another folder run there."""
@@ -104,14 +112,14 @@ class Layout:
         return os.path.join(self.folder, KEY_FILE)
 
     def of_kind(self, kind: str) -> list[Node]:
-        return [node for node in self.nodes if node.kind == kind]
+        return [node for node in self.processes if node.kind == kind]
 
     def named(self, name: str) -> Node:
         """Raises CommandFailed."""
-        for node in self.nodes:
+        for node in self.processes:
             if node.name == name:
                 return node
-        known = ", ".join(node.name for node in self.nodes)
+        known = ", ".join(node.name for node in self.processes)
         raise CommandFailed(f"there is no server {name!r} in {self.folder}", f"its servers are {known}", 3)
 
 
@@ -164,6 +172,8 @@ def write(layout: Layout) -> None:
         lines.append(f"founders = {quoted(layout.founders)}")
     if layout.retired:
         lines.append(f"retired = [{', '.join(quoted(name) for name in layout.retired)}]")
+    if layout.gateway:
+        lines.append(f"gateway = {quoted(layout.gateway)}")
     lines.append("")
     lines.append("[environment]")
     lines += [f"{name} = {quoted(value)}" for name, value in layout.environment.items()]
@@ -211,6 +221,7 @@ def read(folder: str) -> Layout | None:
             nodes,
             str(document.get("founders", "")),
             tuple(document.get("retired", ())),
+            str(document.get("gateway", "")),
         )
     except (KeyError, TypeError) as error:
         path = os.path.join(folder, CLUSTER_FILE)

@@ -119,6 +119,15 @@ def start_nodes(layout: Layout, nodes: list[Node]) -> None:
         raise failures[0]
 
 
+def start_gateway(layout: Layout, runtime: Runtime) -> Layout:
+    """Start it unless it runs; the first time on a free port, which is kept.  Raises CommandFailed."""
+    if not layout.gateway:
+        layout = evolve(layout, gateway=f"127.0.0.1:{layouts.free_ports(1, runtime.random)[0]}")
+        layouts.write(layout)
+    start_nodes(layout, [node for node in layout.of_kind("gateway") if running_pid(node) is None])
+    return layout
+
+
 async def up(options: argparse.Namespace, runtime: Runtime, say: Say) -> int:
     """Start what does not run and wait until the whole serves."""
     folder = cluster_folder(options)
@@ -136,8 +145,12 @@ async def up(options: argparse.Namespace, runtime: Runtime, say: Say) -> int:
         await let_in_the_rest(layout, runtime)
         document = await wait_serving(runtime, layout, {node.name for node in layout.nodes})
         layouts.write(layout)  # with settings that are known to work
+        with_gateway = document.get("protected") and not options.no_gateway
+        if with_gateway:
+            layout = await runtime.threads.run(start_gateway, layout, runtime)
+    url = f"http://{layout.gateway}" if with_gateway else None
     if options.json:
-        print_json({"dir": layout.folder, "started": [node.name for node in missing], **document})
+        print_json({"dir": layout.folder, "started": [node.name for node in missing], "gateway": url, **document})
         return 0
     meta, chunks = (len(layout.of_kind(kind)) for kind in ("meta", "chunk"))
     what = f"{count(meta, 'metadata server')} and {count(chunks, 'chunk server')} run"
@@ -189,8 +202,9 @@ async def wait_serving(runtime: Runtime, layout: Layout, names: set[str]) -> dic
 async def down(options: argparse.Namespace, runtime: Runtime, say: Say) -> int:
     """SIGTERM to all; SIGKILL to what does not go."""
     layout = layouts.must_read(cluster_folder(options))
-    chunk_servers = await runtime.threads.run(stop, layout.of_kind("chunk"), STOP_TIMEOUT)
-    killed = chunk_servers + await runtime.threads.run(stop, layout.of_kind("meta"), STOP_TIMEOUT)
+    killed = []
+    for kind in ("gateway", "chunk", "meta"):
+        killed += await runtime.threads.run(stop, layout.of_kind(kind), STOP_TIMEOUT)
     if options.json:
         print_json({"dir": layout.folder, "killed": killed})
         return 0
@@ -203,7 +217,7 @@ async def down(options: argparse.Namespace, runtime: Runtime, say: Say) -> int:
 async def status(options: argparse.Namespace, runtime: Runtime, say: Say) -> int:
     """Processes, then the cluster's own word."""
     layout = layouts.must_read(cluster_folder(options))
-    pids = {node.name: running_pid(node) for node in layout.nodes}
+    pids = {node.name: running_pid(node) for node in layout.processes}
     try:
         document = await cluster_status.status(runtime, layout.own_addresses())
     except (DFSError, SettingError) as error:
@@ -211,10 +225,11 @@ async def status(options: argparse.Namespace, runtime: Runtime, say: Say) -> int
         problem = str(error)
     if options.json:
         nodes = [{"name": n.name, "kind": n.kind, "address": n.address, "pid": pids[n.name]} for n in layout.nodes]
-        print_json({"dir": layout.folder, "nodes": nodes, "status": document})
+        gateway = {"url": f"http://{layout.gateway}", "pid": pids["gateway"]} if layout.gateway else None
+        print_json({"dir": layout.folder, "nodes": nodes, "gateway": gateway, "status": document})
         return 0
     rows: list[tuple[str, ...]] = [("node", "address", "process")]
-    rows += [(n.name, n.address, f"pid {pids[n.name]}" if pids[n.name] else "stopped") for n in layout.nodes]
+    rows += [(n.name, n.address, f"pid {pids[n.name]}" if pids[n.name] else "stopped") for n in layout.processes]
     say(table(rows) + "\n")
     say(cluster_status.show(document) if document is not None else problem)
     return 0
@@ -238,10 +253,11 @@ async def restart_node(options: argparse.Namespace, runtime: Runtime, say: Say) 
     with alone(layout.folder):
         await runtime.threads.run(stop, [node], STOP_TIMEOUT)
         await runtime.threads.run(start_nodes, layout, [node])
-        await wait_answering(runtime, node)
         missing = stopped_majority(layout)
-        if not missing:
-            await wait_serving(runtime, layout, {node.name})
+        if node.kind != "gateway":  # which serves as soon as it has started
+            await wait_answering(runtime, node)
+            if not missing:
+                await wait_serving(runtime, layout, {node.name})
     if options.json:
         print_json({"node": node.name, "pid": running_pid(node), "missing": missing})
     elif missing:
@@ -282,7 +298,7 @@ async def wait_answering(runtime: Runtime, node: Node) -> None:
 async def logs(options: argparse.Namespace, runtime: Runtime, say: Say) -> int:
     """`tail` over the nodes' logs."""
     layout = layouts.must_read(cluster_folder(options))
-    nodes = [layout.named(options.node)] if options.node else list(layout.nodes)
+    nodes = [layout.named(options.node)] if options.node else list(layout.processes)
     files = [node.log for node in nodes if os.path.exists(node.log)]
     if not files:
         raise CommandFailed("there is no log yet", f"start the cluster: dfs cluster up --dir {layout.folder}")

@@ -78,12 +78,14 @@ def command_line(layout: Layout, node: Node) -> list[str]:
     """What starts it, daemonized."""
     listen = f"tcp:{node.port}:interface=127.0.0.1"
     twistd = [sys.executable, "-c", TWISTD, "--pidfile", node.pid_file, "--logfile", node.log]
-    shared = ["--data", node.data, "--listen", listen, "--advertise", node.address, "--node-id", node.name]
-    shared += ["--key-file", layout.key_file]
+    shared = ["--data", node.data, "--listen", listen, "--key-file", layout.key_file]
+    meta = ",".join(peer.address for peer in layout.of_kind("meta"))
+    if node.kind == "gateway":
+        return [*twistd, "dfs-s3", *shared, "--meta", meta]
+    shared += ["--advertise", node.address, "--node-id", node.name]
     if node.kind == "meta":
         join = ["--join"] if node.joined else []
         return [*twistd, "dfs-meta", *shared, "--peers", layout.peers_of(node), *join]
-    meta = ",".join(peer.address for peer in layout.of_kind("meta"))
     rack = ["--rack", node.rack] if node.rack else []
     return [*twistd, "dfs-chunk", *shared, "--meta", meta, *rack]
 
