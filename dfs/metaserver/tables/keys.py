@@ -18,7 +18,7 @@ letter  key after it                    value
 ``V``   file id (8)                     how many rows refer to this content
 ``J``   list (8)                        b"": lists that nobody shows any more, until they are taken apart
 ``p``   upload (8)                      a multipart upload
-``p``   upload (8), number (4)          one of its parts
+``z``   upload (8), number (4)          one of its parts
 ``x``   name, NUL, upload (8)           b"": open multipart uploads by name
 ``y``   active ms (8), upload (8)       b"": multipart uploads by their last use, for expiry
 ``G``   file id (8)                     garbage: a file that ended and whose chunks are still there
@@ -121,7 +121,12 @@ def multipart_key(upload_id: int) -> bytes:
 
 
 def part_key(upload_id: int, number: int) -> bytes:
-    return _CHUNK.pack(b"p", upload_id, number)
+    return _CHUNK.pack(b"z", upload_id, number)
+
+
+def parts_of(upload_id: int) -> bytes:
+    """The prefix of a multipart upload's parts."""
+    return b"z" + _U64.pack(upload_id)
 
 
 def open_multipart_key(name: str, upload_id: int) -> bytes:

@@ -41,7 +41,7 @@ def list_parts(store: IKeyValueStore, request: m.ListParts) -> m.PartPage:
     upload_id, limit = request.upload_id, min(request.limit, MAX_PAGE)
     record = known(_multipart(store, upload_id), request.name)
     start = keys.part_key(upload_id, request.after + 1)
-    pairs = store.scan(start, prefix_end(keys.multipart_key(upload_id)), limit + 1) if record.is_open else []
+    pairs = store.scan(start, prefix_end(keys.parts_of(upload_id)), limit + 1) if record.is_open else []
     parts, size = [], 0
     for key, value in pairs[:limit]:
         parts.append(describe_part(keys.place_of(key)[1], part_codec.decode(value)))

@@ -298,7 +298,7 @@ class Transaction:
 
     def part_numbers(self, upload_id: int, limit: int) -> list[int]:
         """The lowest ones."""
-        found = self._overlay.keys(tables.multipart_key(upload_id), tables.part_key(upload_id, 0), limit)
+        found = self._overlay.keys(tables.parts_of(upload_id), tables.part_key(upload_id, 0), limit)
         return [tables.place_of(key)[1] for key in found]
 
     # ---- chunks and replicas
