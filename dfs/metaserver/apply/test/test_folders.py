@@ -1,8 +1,8 @@
 """Folders in the state machine: removal, renaming in steps, usage, quota and expiry."""
 
+import contextlib
 import random
 from collections import Counter
-import contextlib
 
 from twisted.trial.unittest import SynchronousTestCase
 
