@@ -160,7 +160,7 @@ class AsyncioClient:
         """A range of a file that is read once, or all of it."""
 
         async def read(client: api.Client) -> bytes:
-            return await (await client.open(name)).read_range(offset, length)
+            return await (await client.open(name, offset=offset, length=length)).read_range(offset, length)
 
         return await self._run(read)
 

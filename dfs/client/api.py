@@ -47,7 +47,7 @@ from dfs.client.progress import Meter, Observer
 from dfs.client.remote_file import RemoteFile
 from dfs.client.results import DownloadResult, UploadResult
 from dfs.client.small.requests import SharedRequests
-from dfs.client.small.small import open_small, upload_small
+from dfs.client.small.small import upload_small
 from dfs.client.trees import Trees
 from dfs.client.upload.begin import PARALLEL, GivenProperties, UploadOptions
 from dfs.client.upload.sources import ISource
@@ -375,13 +375,13 @@ class Client:
         info = await find_file(self._context, name)
         return await retry_if_replaced(self._context, info, fetch, lambda: not written)
 
-    async def open(self, name: str, *, parallel: int = 4) -> RemoteFile:
-        """A file for reading: all of it, pieces and lines one after the other, ranges.  Raises FileNotFound."""
+    async def open(self, name: str, *, parallel: int = 4, offset: int = 0, length: int | None = None) -> RemoteFile:
+        """A file for reading: all of it, pieces and lines one after the other, ranges.  Raises FileNotFound.
+
+        ``offset`` and ``length`` name a range that will be read: its places come in the same answer as the file."""
         check_name(name)
         check_parallel(parallel)
-        opened = await open_small(self._requests, GetFile(name, None))
-        assert opened.info is not None
-        return RemoteFile(self._requests, opened.info, parallel, opened.chunk)
+        return await RemoteFile.open(self._requests, name, parallel, offset, length)
 
     async def reopen(self, state: tuple[FileInfo, int, ChunkInfo | None, int]) -> RemoteFile:
         """A file that another client opened, perhaps in another process, by its ``state``."""

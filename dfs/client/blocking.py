@@ -167,7 +167,7 @@ class BlockingClient:
         """A range of a file that is read once, or all of it."""
 
         async def read(client: api.Client) -> bytes:
-            return await (await client.open(name)).read_range(offset, length)
+            return await (await client.open(name, offset=offset, length=length)).read_range(offset, length)
 
         return self._run(read)
 

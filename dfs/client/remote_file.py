@@ -8,7 +8,9 @@ LARGEST_WINDOW bytes are held.
 from __future__ import annotations
 
 import io
-from collections.abc import Callable, Coroutine
+from bisect import bisect_right
+from collections.abc import Awaitable, Callable, Coroutine
+from contextlib import suppress
 from types import TracebackType
 from typing import Any, overload
 
@@ -18,18 +20,27 @@ from twisted.internet.defer import CancelledError, Deferred, DeferredLock
 from dfs.client.concurrency import gather, locked
 from dfs.client.destination import MemoryDestination
 from dfs.client.download.chunk_list import chunk_page, extent_page, is_composed
+from dfs.client.download.download import stream_chunks
 from dfs.client.download.fetch import Fetch
 from dfs.client.download.replicas import ChunkRange
+from dfs.client.progress import Meter
 from dfs.client.small.requests import SharedRequests
-from dfs.client.small.small import get_small
-from dfs.protocol.errors import DFSError
-from dfs.protocol.messages import ChunkInfo, Extent, FileInfo
+from dfs.client.small.small import get_small, open_small
+from dfs.protocol.errors import DFSError, UnknownRequest
+from dfs.protocol.messages import ChunkInfo, Extent, FileInfo, GetFile, OpenRange, RangeOpened
 from dfs.protocol.values import PIECE
 
 LARGEST_WINDOW = 4 << 20
+NO_END = 1 << 63  # no file is as long
 
 LISTED = 64  # chunks whose places are asked for at once, and kept; contents of a composed file too
 FRESH = 10.0  # seconds for which these places are taken as known; a server is suspected after as many
+
+
+def _end_of(offset: int, length: int | None, size: int) -> int:
+    if offset < 0 or (length is not None and length < 0):
+        raise ValueError("offset and length are not negative")
+    return size if length is None else min(size, offset + length)
 
 
 class ReadAhead:
@@ -130,6 +141,27 @@ class RemoteFile:
         self._contents: dict[int, RemoteFile] = {}
         self.info = info
 
+    @classmethod
+    async def open(
+        cls, requests: SharedRequests, name: str, parallel: int, offset: int, length: int | None
+    ) -> RemoteFile:
+        """See :meth:`dfs.client.api.Client.open`."""
+        start, end = min(offset, NO_END), _end_of(offset, length, NO_END)
+        if (offset or length is not None) and requests.context.any_member is None:
+            with suppress(UnknownRequest):  # older servers are asked step by step
+                found = await requests.context.ask(OpenRange(name, start, end - start), RangeOpened)
+                file = cls(requests, found.info, parallel)
+                file._extents = tuple(each.extent for each in found.extents)
+                for each in found.extents:
+                    (file._content(each.extent.content) if is_composed(found.info) else file)._learn(each.chunks)
+                return file
+        opened = await open_small(requests, GetFile(name, None, properties=True))
+        assert opened.info is not None
+        file = cls(requests, opened.info, parallel, opened.chunk)
+        if opened.chunk is not None:
+            file._learn((opened.chunk,))
+        return file
+
     @property
     def size(self) -> int:
         """Bytes."""
@@ -169,9 +201,19 @@ class RemoteFile:
         :raises ChunkUnreadable: when no replica gives the bytes.
         """
         self._check_open()
-        if offset < 0 or (length is not None and length < 0):
-            raise ValueError("offset and length are not negative")
-        return await self._fetch(offset, self.size if length is None else min(self.size, offset + length))
+        return await self._fetch(offset, _end_of(offset, length, self.size))
+
+    async def stream(
+        self, write: Callable[[bytearray], Awaitable[None]], offset: int = 0, length: int | None = None
+    ) -> None:
+        """As :meth:`read_range`, but the bytes go to ``write`` in order, and only a few chunks are held in memory."""
+        self._check_open()
+        end = _end_of(offset, length, self.size)
+        if 0 < end - offset <= PIECE:
+            await write(bytearray(await self._fetch(offset, end)))
+        else:
+            meter = Meter(self._context.runtime.reactor.seconds, None, None)
+            await stream_chunks(self._context, self.info, self._ranges(offset, end), write, self._parallel, meter)
 
     async def read_some(self, size: int) -> bytes:
         """As :meth:`read`, but what has been fetched is enough: at least one byte before the end of the file."""
@@ -267,39 +309,53 @@ class RemoteFile:
             content = await get_small(self._requests, self.info, self._only)
             if content is not None:
                 return content
-        parts = [(self, offset, end)]
-        if is_composed(self.info):
-            parts = await locked(self._listing, lambda: self._parts(offset, end))
-        wanted = [
-            (file, index, first, last)
-            for file, first, last in parts
-            for index in range(first // file.info.chunk_size, (last - 1) // file.info.chunk_size + 1)
-        ]
-        pieces = [bytearray()] * len(wanted)
-        numbers = iter(range(len(wanted)))
+        pieces: dict[int, bytearray] = {}
+        take = self._ranges(offset, end)
 
-        async def work() -> None:
-            for number in numbers:
-                file, index, first, last = wanted[number]
-                pieces[number] = await file._piece(await file._chunk(index), first, last)
+        async def load(start: int, wanted: ChunkRange) -> None:
+            destination = MemoryDestination(wanted.offset, wanted.length)
+            await Fetch(self._context, wanted, destination, lambda _: None).run()
+            pieces[start] = destination.data
 
-        await gather(self._context.runtime.reactor, (work() for _ in range(min(self._parallel, len(pieces)))))
-        return b"".join(pieces)
+        async def work(part: tuple[int, ChunkRange] | None) -> None:
+            while part is not None:
+                await load(*part)
+                part = await take()
 
-    async def _parts(self, offset: int, end: int) -> list[tuple[RemoteFile, int, int]]:
-        """The contents that a range of a composed file shows, each with the range of its own.  What was listed is kept:
-        a file does not change."""
-        parts: list[tuple[RemoteFile, int, int]] = []
-        while offset < end:
-            if not any(extent.start <= offset < extent.start + extent.length for extent in self._extents):
-                self._extents = await extent_page(self._context, self.info, offset)
-            for extent in self._extents:
-                last = min(end, extent.start + extent.length)
-                if extent.start <= offset < last:
-                    shift = extent.offset - extent.start  # from a place in the file to that in the content
-                    parts.append((self._content(extent.content), offset + shift, last + shift))
-                    offset = last
-        return parts
+        first: list[tuple[int, ChunkRange]] = []
+        while len(first) < self._parallel and (part := await take()) is not None:
+            first.append(part)
+        await (work(first[0]) if len(first) == 1 else gather(self._context.runtime.reactor, map(work, first)))
+        return b"".join(pieces[start] for start in sorted(pieces))
+
+    def _ranges(self, offset: int, end: int) -> Callable[[], Awaitable[tuple[int, ChunkRange] | None]]:
+        """A function that gives the chunks of a range one after the other, as ``ChunkList.take`` does."""
+
+        async def following() -> tuple[int, ChunkRange] | None:
+            nonlocal offset
+            if offset >= end:
+                return None
+            start, wanted = offset, await self._locate(offset, end - offset)
+            offset += wanted.length
+            return start, wanted
+
+        async def take() -> tuple[int, ChunkRange] | None:
+            return await locked(self._listing, following) if offset < end else None
+
+        return take
+
+    async def _locate(self, offset: int, length: int) -> ChunkRange:
+        """The beginning of a range, as far as one chunk has it.  Extents are kept: a file does not change."""
+        if not is_composed(self.info):
+            index, within = divmod(offset, self.info.chunk_size)
+            chunk = await self._look_up(index)
+            return ChunkRange(self.info.name, self.info.file_id, chunk, within, min(length, chunk.length - within))
+        known = self._extents
+        if not known or not known[0].start <= offset < known[-1].start + known[-1].length:
+            known = self._extents = await extent_page(self._context, self.info, offset)
+        extent = known[bisect_right(known, offset, key=lambda each: each.start) - 1]
+        within = offset - extent.start
+        return await self._content(extent.content)._locate(extent.offset + within, min(length, extent.length - within))
 
     def _content(self, info: FileInfo) -> RemoteFile:
         """It keeps the places of its chunks."""
@@ -310,11 +366,8 @@ class RemoteFile:
             self._contents[info.file_id] = RemoteFile(self._requests, named, self._parallel)
         return self._contents[info.file_id]
 
-    async def _chunk(self, index: int) -> ChunkInfo:
-        """A chunk and its places.  Small reads here and there ask metadata now and then only."""
-        return await locked(self._listing, lambda: self._look_up(index))
-
     async def _look_up(self, index: int) -> ChunkInfo:
+        """A chunk and its places.  Small reads here and there ask metadata now and then only."""
         now = self._context.runtime.reactor.seconds()
         if index not in self._chunks or now - self._listed_at > FRESH:
             page = await chunk_page(self._context, self.info, index - index % LISTED, LISTED)
@@ -323,11 +376,7 @@ class RemoteFile:
             self._chunks, self._listed_at = {chunk.index: chunk for chunk in page}, now
         return self._chunks[index]
 
-    async def _piece(self, chunk: ChunkInfo, offset: int, end: int) -> bytearray:
-        start = chunk.index * self.info.chunk_size
-        low = max(offset - start, 0)
-        high = min(end - start, chunk.length)
-        destination = MemoryDestination(low, high - low)
-        wanted = ChunkRange(self.info.name, self.info.file_id, chunk, low, high - low)
-        await Fetch(self._context, wanted, destination, lambda _: None).run()
-        return destination.data
+    def _learn(self, chunks: tuple[ChunkInfo, ...]) -> None:
+        """Places that came with the opening."""
+        self._chunks.update((chunk.index, chunk) for chunk in chunks)
+        self._listed_at = self._context.runtime.reactor.seconds()

@@ -26,6 +26,7 @@ from dfs.protocol.messages import (
     ListFiles,
     ListNodes,
     NodePage,
+    OpenFiles,
     Operation,
 )
 from dfs.protocol.values import FileId, Target
@@ -74,6 +75,8 @@ def without_properties(request: object) -> object:
     """The same request as version 0.1 knows it."""
     if isinstance(request, GetFile | ListFiles):
         return evolve(request, properties=False)
+    if isinstance(request, OpenFiles):
+        return evolve(request, files=tuple(evolve(file, properties=False) for file in request.files))
     if isinstance(request, CreateUpload):
         return evolve(request, properties=None)
     if isinstance(request, CreateUploads):

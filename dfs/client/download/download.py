@@ -207,10 +207,23 @@ class FileDownload:
 async def download_to_stream(
     context: Context, info: FileInfo, write: Callable[[bytearray], Awaitable[None]], parallel: int, meter: Meter
 ) -> None:
+    """A whole file; see :func:`stream_chunks`."""
+    chunks = ChunkList(context, info)
+    await stream_chunks(context, info, chunks.take, write, parallel, meter)
+    chunks.check()
+
+
+async def stream_chunks(
+    context: Context,
+    info: FileInfo,
+    take: Callable[[], Awaitable[tuple[int, ChunkRange] | None]],
+    write: Callable[[bytearray], Awaitable[None]],
+    parallel: int,
+    meter: Meter,
+) -> None:
     """Chunks in order to ``write``, ``parallel`` of them fetched ahead; each is verified before its first byte
     is written.  Holds as much memory as ``parallel`` + 1 chunks of CHUNK_SIZE: so of larger chunks fewer are fetched
     ahead, but two always."""
-    chunks = ChunkList(context, info)
     most = min(parallel, max(2, parallel * CHUNK_SIZE // info.chunk_size))
 
     async def load(wanted: ChunkRange) -> bytearray:
@@ -221,7 +234,7 @@ async def download_to_stream(
     ahead: list[Deferred[bytearray]] = []
     try:
         while True:
-            while len(ahead) < most and (part := await chunks.take()) is not None:
+            while len(ahead) < most and (part := await take()) is not None:
                 ahead.append(Deferred.fromCoroutine(load(part[1])))
             if not ahead:
                 break
@@ -231,4 +244,3 @@ async def download_to_stream(
             each.cancel()
         await DeferredList(ahead, consumeErrors=True)  # their ends are not what ended us
         raise
-    chunks.check()

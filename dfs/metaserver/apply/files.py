@@ -86,7 +86,7 @@ def _keep_content(state: Transaction, command: CommitFile, upload: UploadRecord)
     """What was uploaded becomes content without a name; the caller gives it an owner."""
     content = FileRecord(
         upload.name, command.size, command.digest, upload.replication, upload.chunk_size, command.count,
-        command.wall_ms, upload.epoch, ends_ms=KEPT,
+        command.wall_ms, upload.epoch, ends_ms=KEPT, properties=upload.properties if upload.part else None,
     )  # fmt: skip
     state.put_upload(command.file_id, None)
     state.head.uploads -= 1
@@ -99,7 +99,7 @@ def _keep_part(state: Transaction, command: CommitFile, upload: UploadRecord, ke
     content = _keep_content(state, command, upload)
     part = PartRecord(command.file_id, command.file_id, 0, 0, command.size, command.wall_ms, upload.properties)
     extents.keep_part(state, upload.name, key, part)
-    return evolve(describe(command.file_id, content), properties=upload.properties)
+    return describe(command.file_id, content, True)
 
 
 def _append(state: Transaction, command: CommitFile, upload: UploadRecord) -> FileInfo:

@@ -23,6 +23,8 @@ from dfs.protocol.messages import ChunkPage, FileInfo, FilePage, FilesOpened, Op
 
 Found = TypeVar("Found")
 
+LOCATED = 16  # chunks in the answer to OpenRange
+
 
 class FileRequests:
     """:param leading: the present leadership; raises NotLeader or Unavailable.
@@ -63,6 +65,11 @@ class FileRequests:
         """See OpenFiles.  The states of nodes are this leader's opinion."""
         states = self._leading().states()
         return await self._database.read(open_files, self._services.config.cluster_id, request.files, states)
+
+    async def open_range(self, request: m.OpenRange) -> m.RangeOpened:
+        """See OpenRange.  The states of nodes are this leader's opinion."""
+        states = self._leading().states()
+        return await self._database.read(open_range, self._services.config.cluster_id, request, states)
 
     async def survey(self, request: m.Survey) -> SurveyPage:
         """See Survey.  The states of nodes are this leader's opinion."""
@@ -122,10 +129,28 @@ def open_files(
     known: dict[int, Replica] = {}
     for file in files:
         try:
-            info = queries.get_file(store, file.name, file.file_id)
+            info = queries.get_file(store, file.name, file.file_id, file.properties)
         except FileNotFound:
             opened.append(OpenedFile(None, None))
             continue
         chunk = queries.only_chunk(store, cluster_id, info.file_id, states, known) if info.count == 1 else None
         opened.append(OpenedFile(info, chunk))
     return FilesOpened(tuple(opened))
+
+
+def open_range(store: IKeyValueStore, cluster_id: bytes, request: m.OpenRange, states: queries.States) -> m.RangeOpened:
+    """Raises FileNotFound, BadRequest."""
+    info = queries.get_file(store, request.name, None, True)
+    at, end, room = request.offset, min(request.offset + request.length, info.size), LOCATED
+    located = []
+    while at < end and room > 0:
+        if info.count:
+            extent = m.Extent(at, info.size - at, at, info)
+        else:
+            (extent,) = queries.list_extents(store, info.file_id, at, 1).extents
+        content, length = extent.content, min(extent.length, end - at)
+        first, last = extent.offset // content.chunk_size, (extent.offset + length - 1) // content.chunk_size
+        page = queries.list_chunks(store, cluster_id, content.file_id, first, min(room, last - first + 1), states)
+        located.append(m.LocatedExtent(extent, page.chunks))
+        at, room = at + length, room - (last - first + 1)
+    return m.RangeOpened(info, tuple(located))

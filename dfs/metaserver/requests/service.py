@@ -85,6 +85,7 @@ class MetaService:
             m.ListFiles: files.list_files,
             m.ListChunks: files.list_chunks,
             m.OpenFiles: files.open,
+            m.OpenRange: files.open_range,
             m.GetFileAt: files.get_file_at,
             m.ListFilesAt: files.list_files_at,
             m.ListChunksAt: files.list_chunks_at,

@@ -10,7 +10,7 @@ from dfs.metaserver.tables.queries import MAX_PAGE, PAGE_BYTES, ROW_BYTES
 from dfs.metaserver.tables.records import MultipartRecord, PartRecord, multipart_codec, part_codec
 from dfs.protocol import messages as m
 from dfs.protocol.errors import UploadGone
-from dfs.protocol.values import length_of
+from dfs.protocol.values import length_of, with_checksums
 
 
 def known(record: MultipartRecord | None, name: str) -> MultipartRecord:
@@ -89,5 +89,9 @@ def locate_part(store: IKeyValueStore, request: m.LocatePart) -> m.PartRange:
 
     if end_of(extents.parts) != file.size:
         return m.PartRange(0, 0, 0)
-    start = end_of(request.place - 1)
-    return m.PartRange(start, end_of(request.place) - start, extents.parts)
+    start, checksums = end_of(request.place - 1), None
+    if length := end_of(request.place) - start:
+        (first,) = queries.list_extents(store, request.file_id, start, 1).extents
+        if first.length == first.content.size == length:
+            checksums = with_checksums(None, queries.readable_file(store, first.content.file_id).properties)
+    return m.PartRange(start, length, extents.parts, checksums)

@@ -309,6 +309,31 @@ class ExtentPage:
 
 
 @record
+class OpenRange:
+    """A file with its properties, and all that a reader needs to fetch ``length`` bytes from ``offset`` on."""
+
+    name: Name
+    offset: U64
+    length: U64
+
+
+@record
+class LocatedExtent:
+    """With those chunks of its content that the range touches.  A plain file is its own only extent."""
+
+    extent: Extent
+    chunks: Annotated[tuple[ChunkInfo, ...], AtMost(MAX_PAGE)]
+
+
+@record
+class RangeOpened:
+    """Of a long range only the beginning is located."""
+
+    info: FileInfo
+    extents: Annotated[tuple[LocatedExtent, ...], AtMost(MAX_PAGE)]
+
+
+@record
 class ListTrash:
     """Files that were deleted or replaced and can be restored, after ``token`` (b"" at first): the ones that end next
     first."""

@@ -153,3 +153,4 @@ class PartRange:
     offset: U64
     length: U64
     count: U16
+    properties: Properties | None = None  # the checksums that the part was uploaded with

@@ -115,6 +115,7 @@ TABLE: dict[int, Entry] = {
     0x5C: Entry(m.ListMultiparts, ANYONE, CONTROL, (m.MultipartPage,)),
     0x5D: Entry(m.LocatePart, ANYONE, CONTROL, (m.PartRange,)),
     0x5E: Entry(m.AbortMultipart, ANYONE, CONTROL, (m.Done,)),
+    0x5F: Entry(m.OpenRange, ANYONE, CONTROL, (m.RangeOpened,)),
     0x80: Entry(m.Done),
     0x81: Entry(m.UploadGranted),
     0x82: Entry(m.Placements),
@@ -166,6 +167,7 @@ TABLE: dict[int, Entry] = {
     0xDB: Entry(m.PartPage),
     0xDC: Entry(m.MultipartPage),
     0xDD: Entry(m.PartRange),
+    0xDF: Entry(m.RangeOpened),
 }
 
 _CODES: dict[type[Any], int] = {entry.cls: code for code, entry in TABLE.items()}
