@@ -1,11 +1,9 @@
 """The `dfs` command; nothing imports this room.
 
 - :mod:`~dfs.cli.entry`, :mod:`~dfs.cli.main`: from the start of the process to an exit code;
-- :mod:`~dfs.cli.options`: every command and its flags; :mod:`~dfs.cli.names`: what plain names mean;
-- :mod:`~dfs.cli.find`: which stored files are meant; :mod:`~dfs.cli.walk`: the files of a local folder;
-  :mod:`~dfs.cli.tally`: how many were done and how many failed;
+- :mod:`~dfs.cli.options`: every command and its flags;
 - :mod:`~dfs.cli.connect`: which cluster is meant; :mod:`~dfs.cli.run`: a command on the reactor;
 - :mod:`~dfs.cli.output`, :mod:`~dfs.cli.waiting`, :mod:`~dfs.cli.errors`: what people and scripts are told;
-- :mod:`~dfs.cli.commands`: what the commands do; :mod:`~dfs.cli.cluster`: `dfs cluster`;
-  :mod:`~dfs.cli.bench`: `dfs bench`; :mod:`~dfs.cli.demo`: `make demo`.
+- :mod:`~dfs.cli.files`: the commands on files; :mod:`~dfs.cli.commands`: those on a cluster;
+  :mod:`~dfs.cli.cluster`: `dfs cluster`; :mod:`~dfs.cli.bench`: `dfs bench`; :mod:`~dfs.cli.demo`: `make demo`.
 """

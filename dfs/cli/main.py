@@ -47,16 +47,16 @@ async def with_client(
     """The commands that need a client."""
     command = options.command
     if command in ("upload", "download", "cat"):
-        from dfs.cli.commands import download, upload
+        from dfs.cli.files import download, upload
 
         transfer = {"upload": upload.upload, "download": download.download, "cat": download.cat}[command]
         return await transfer(client, options, settings, bar, runtime.threads)
     if command in ("list", "delete", "rename", "copy", "stat"):
-        from dfs.cli.commands import files
+        from dfs.cli.files import namespace
 
         simple = {
-            "list": files.list_files, "delete": files.delete, "rename": files.rename, "copy": files.rename,
-            "stat": files.stat,
+            "list": namespace.list_files, "delete": namespace.delete, "rename": namespace.rename,
+            "copy": namespace.rename, "stat": namespace.stat,
         }  # fmt: skip
         return await simple[command](client, options)
     if command == "fsck":
@@ -72,11 +72,11 @@ async def with_client(
 
         return await whatif(client, options, settings)
     if command == "set":
-        from dfs.cli.commands.set import set_properties
+        from dfs.cli.files.set import set_properties
 
         return await set_properties(client, options)
     if command == "trash":
-        from dfs.cli.commands.trash import trash
+        from dfs.cli.files.trash import trash
 
         return await trash(client, options)
     if command == "meta":

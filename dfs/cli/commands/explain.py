@@ -7,7 +7,7 @@ from collections.abc import AsyncIterator
 from typing import Any
 
 from dfs.cli.errors import CommandFailed, UsageError
-from dfs.cli.find import named
+from dfs.cli.files.find import named
 from dfs.cli.output import print_json, printable, table
 from dfs.client.api import Client
 from dfs.protocol.messages import Explanation, Healing

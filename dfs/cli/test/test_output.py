@@ -17,8 +17,9 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.chunkserver.test.fakes import InlineThreads
 from dfs.cli import output
-from dfs.cli.commands import download, files, status, upload
+from dfs.cli.commands import status
 from dfs.cli.errors import CommandFailed, UsageError
+from dfs.cli.files import download, namespace, upload
 from dfs.cli.options import flag, parse
 from dfs.cli.output import Bar, describe, print_error, printable, show_time, table
 from dfs.cli.run import exit_code_of
@@ -218,26 +219,26 @@ class FilesTests(SynchronousTestCase):
     def test_list(self) -> None:
         """list --json is one document a line; `created` is RFC 3339; text escapes line ends (S44)."""
         options, _ = self.options("list", "--json")
-        lines = self.run_command(files.list_files(self.client, options)).splitlines()
+        lines = self.run_command(namespace.list_files(self.client, options)).splitlines()
         expected = {"name": "a\nб", "file_id": 7, "size": 5, "created": "2023-11-14T22:13:20Z"}
         self.assertEqual([json.loads(line) for line in lines], [expected])
         self.assertTrue(lines[0].isascii())
         self.out.truncate(0)
         self.out.seek(0)
         options, _ = self.options("list")
-        self.assertEqual(self.run_command(files.list_files(self.client, options)), "a\\nб\n")
+        self.assertEqual(self.run_command(namespace.list_files(self.client, options)), "a\\nб\n")
 
     def test_delete(self) -> None:
         """delete --json names what is gone."""
         options, _ = self.options("delete", "--id", "7", "--json")
         self.assertEqual(
-            json.loads(self.run_command(files.delete(self.client, options))), {"name": "a\nб", "file_id": 7}
+            json.loads(self.run_command(namespace.delete(self.client, options))), {"name": "a\nб", "file_id": 7}
         )
 
     def test_stat(self) -> None:
         """stat --json tells where each replica is and how its node fares."""
         options, _ = self.options("stat", "--name", "n", "--json")
-        document = json.loads(self.run_command(files.stat(self.client, options)))
+        document = json.loads(self.run_command(namespace.stat(self.client, options)))
         replicas = [{"node": "chunk-1", "state": "alive"}, {"node": "chunk-2", "state": "dead"}]
         chunk = {"index": 0, "id": "ab" * 32, "length": 5, "sha256": "cd" * 32, "replicas": replicas}
         for field, value in {"name": "a\nб", "file_id": 7, "size": 5, "digest": DIGEST, "replication": 3}.items():

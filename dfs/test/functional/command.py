@@ -19,12 +19,13 @@ from pkgutil import iter_modules
 import dfs.cli.bench.command
 import dfs.cli.cluster.change
 import dfs.cli.commands
+import dfs.cli.files
 import dfs.cli.run
 from dfs.cli.main import main
 from twisted import internet
 
-for _module in iter_modules(dfs.cli.commands.__path__, "dfs.cli.commands."):
-    if not _module.ispkg:
+for _room in (dfs.cli.commands, dfs.cli.files):
+    for _module in iter_modules(_room.__path__, f"{_room.__name__}."):
         import_module(_module.name)  # else each fork would import anew what its command needs
 
 

@@ -6,8 +6,8 @@ import argparse
 
 from attrs import evolve
 
-from dfs.cli.commands.files import properties_of
 from dfs.cli.errors import UsageError
+from dfs.cli.files.namespace import properties_of
 from dfs.cli.output import print_json, printable
 from dfs.client.api import Client
 from dfs.client.errors import PreconditionFailed

@@ -10,8 +10,8 @@ import time
 from collections import Counter
 from collections.abc import Awaitable
 
+from dfs.cli.files.walk import Skipped
 from dfs.cli.output import Bar, count, print_error, print_json
-from dfs.cli.walk import Skipped
 from dfs.client.errors import BadName, DFSError, FileExists, LocalFileError, Unavailable
 from dfs.client.small.many import Ended
 from dfs.runtime.options import PARALLEL

@@ -6,9 +6,9 @@ import argparse
 from collections.abc import AsyncIterator, Iterable, Iterator
 from itertools import groupby
 
-from dfs.cli.names import line
-from dfs.cli.tally import Tally
-from dfs.cli.walk import Skipped
+from dfs.cli.files.names import line
+from dfs.cli.files.tally import Tally
+from dfs.cli.files.walk import Skipped
 from dfs.client.api import Client
 from dfs.client.errors import FileExists, FileNotFound
 from dfs.client.folders import fixed_part, is_pattern, under

@@ -8,12 +8,12 @@ from collections.abc import AsyncIterator
 from fnmatch import fnmatchcase
 from typing import Any
 
-from dfs.cli import names
 from dfs.cli.errors import UsageError
-from dfs.cli.find import Groups, files, is_file, is_folder, missing, named, nothing_below, sole
-from dfs.cli.names import Move, either, line, within
+from dfs.cli.files import names
+from dfs.cli.files.find import Groups, files, is_file, is_folder, missing, named, nothing_below, sole
+from dfs.cli.files.names import Move, either, line, within
+from dfs.cli.files.tally import Tally
 from dfs.cli.output import Bar, print_error, print_json, printable, show_time, table
-from dfs.cli.tally import Tally
 from dfs.client.api import Client
 from dfs.client.download.chunk_list import is_composed
 from dfs.client.errors import DFSError, FileNotFound

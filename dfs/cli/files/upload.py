@@ -12,12 +12,12 @@ from typing import BinaryIO
 
 from attrs import asdict, evolve
 
-from dfs.cli import names
 from dfs.cli.errors import UsageError
-from dfs.cli.names import Move, line, within
+from dfs.cli.files import names
+from dfs.cli.files.names import Move, line, within
+from dfs.cli.files.tally import EMPTY, Tally, at_once, or_how_to_go_on
+from dfs.cli.files.walk import Skipped, Walk
 from dfs.cli.output import Bar, count, print_json, printable, speed
-from dfs.cli.tally import EMPTY, Tally, at_once, or_how_to_go_on
-from dfs.cli.walk import Skipped, Walk
 from dfs.client.api import Client
 from dfs.client.errors import FileExists, LocalFileError
 from dfs.client.folders import under

@@ -14,12 +14,12 @@ from typing import Any, BinaryIO
 
 from twisted.internet.defer import Deferred
 
-from dfs.cli import names
 from dfs.cli.errors import UsageError
-from dfs.cli.find import Groups, files, is_file, is_folder, missing, named, nothing_below, sole
-from dfs.cli.names import Move, either, line
+from dfs.cli.files import names
+from dfs.cli.files.find import Groups, files, is_file, is_folder, missing, named, nothing_below, sole
+from dfs.cli.files.names import Move, either, line
+from dfs.cli.files.tally import Tally, at_once, or_how_to_go_on
 from dfs.cli.output import Bar, print_json, printable, speed
-from dfs.cli.tally import Tally, at_once, or_how_to_go_on
 from dfs.client.api import Client
 from dfs.client.download.download import DOWNLOAD_PARALLEL
 from dfs.client.errors import FileNotFound, OutputExists

@@ -13,14 +13,14 @@ from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.chunkserver.test.fakes import InlineThreads
-from dfs.cli.commands.download import download
-from dfs.cli.commands.files import delete
-from dfs.cli.commands.upload import upload
 from dfs.cli.errors import UsageError
+from dfs.cli.files.download import download
+from dfs.cli.files.namespace import delete
+from dfs.cli.files.tally import Tally, at_once
+from dfs.cli.files.upload import upload
+from dfs.cli.files.walk import PAGE, Skipped, Walk
 from dfs.cli.options import flag, parse
 from dfs.cli.output import Bar
-from dfs.cli.tally import Tally, at_once
-from dfs.cli.walk import PAGE, Skipped, Walk
 from dfs.client.api import Client
 from dfs.client.download.download import partial_path
 from dfs.client.errors import BadRequest, ChunkUnreadable, FileExists, Unavailable

@@ -1,0 +1,7 @@
+"""The commands on files and folders.
+
+- :mod:`~dfs.cli.files.upload` (put), :mod:`~dfs.cli.files.download` (get, cat),
+  :mod:`~dfs.cli.files.namespace` (ls, rm, mv, cp, stat), ``set``, ``trash``;
+- :mod:`~dfs.cli.files.names`: what plain names mean; :mod:`~dfs.cli.files.find`: which stored files are meant;
+  :mod:`~dfs.cli.files.walk`: the files of a local folder; :mod:`~dfs.cli.files.tally`: how many were done or failed.
+"""
