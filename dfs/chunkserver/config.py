@@ -18,11 +18,12 @@ from dfs.runtime.options import (
     SEGMENTS,
     SHARED,
     SHORT_CIRCUIT,
+    WRITE_HASH,
 )
 from dfs.runtime.settings import Setting, Settings, resolve
 
 TABLE: tuple[Setting[Any], ...] = (
-    META, DURABILITY, REPAIR_STREAMS, SCRUB_PERIOD, QUARANTINE, SEGMENTS, SHORT_CIRCUIT, LOG_FORMAT,
+    META, DURABILITY, REPAIR_STREAMS, SCRUB_PERIOD, QUARANTINE, SEGMENTS, SHORT_CIRCUIT, WRITE_HASH, LOG_FORMAT,
 )  # fmt: skip
 """The shared settings that a chunk server looks at."""
 
@@ -34,7 +35,7 @@ class ChunkServerConfig:
     writes leave free.  ``scrub_period``: seconds from one reading of every replica to the next, 0 is never;
     ``quarantine``: seconds that a replica is kept aside before it may be deleted; ``segments``: small replicas are
     packed, in segments of at most ``segment_size`` bytes; ``compaction``: seconds from one segment whose space is given
-    back to the next; ``short_circuit``: files are passed to readers on this machine;
+    back to the next; ``short_circuit``: files are passed to readers on this machine; ``all_hash``: DFS_WRITE_HASH;
     ``versions``: of the protocol, the lowest and the highest that it speaks, what the release knows (S39)."""
 
     node: str
@@ -54,6 +55,7 @@ class ChunkServerConfig:
     compaction: float = 30.0
     short_circuit: bool = True
     versions: tuple[int, int] = SPOKEN
+    all_hash: bool = False
 
 
 def shared_settings(

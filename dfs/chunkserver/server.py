@@ -159,7 +159,7 @@ class ChunkServer(Service):
         self._pool = BulkPool(runtime, identity, CONNECTIONS, self.cluster_time_ms)
         batcher = CommitBatcher(self._ask_leader)
         services = PutServices(
-            runtime, config.node, store, self._pool, batcher.commit, batcher.add, batcher.finish_all
+            runtime, config.node, store, self._pool, batcher.commit, batcher.add, batcher.finish_all, config.all_hash
         )  # fmt: skip
         keys = KeyRing(config.key, self.cluster)
         gets = Gets(runtime.reactor, store)

@@ -120,7 +120,7 @@ class ChunkService:
             payload = BatchPayload(self._services, request)
         else:
             self._check_put(connection, request)
-            payload = ChunkPayload(self._services, request)
+            payload = ChunkPayload(self._services, request, _is_chunk_server(connection))
         put = Put(self._services, payload, stream)
         self._puts.add(put)
         put.finished.addCallback(lambda _: self._put_finished(put))  # type: ignore[unused-awaitable]
@@ -152,7 +152,7 @@ class ChunkService:
         if request.commit != (kind == GrantKind.PUT and request.position == 0):
             raise Forbidden("only the primary of a put commits it")
         if kind == GrantKind.COPY:
-            if not connection.peer.trusted or connection.peer.role != Role.CHUNK:
+            if not _is_chunk_server(connection):
                 raise Forbidden("a copy comes from a chunk server of this cluster")
         elif kind != GrantKind.PUT:
             raise Forbidden("this grant is not for writing")
@@ -178,6 +178,10 @@ class ChunkService:
 
     def message_received(self, connection: IConnection, payload: bytes) -> None:
         """Chunk servers exchange no one-way messages."""
+
+
+def _is_chunk_server(connection: IConnection) -> bool:
+    return connection.peer.trusted and connection.peer.role == Role.CHUNK
 
 
 def check_batch(request: PutChunks, now_ms: int, keys: KeyRing) -> None:

@@ -38,6 +38,7 @@ from dfs.runtime.options import (
     SCRUB_PERIOD,
     SEGMENTS,
     SHORT_CIRCUIT,
+    WRITE_HASH,
 )
 from dfs.runtime.owners import warn_of_open_key
 from dfs.runtime.real import serving_runtime
@@ -111,6 +112,7 @@ def config_of(options: Any, environment: dict[str, str], disk: IDisk) -> tuple[C
         quarantine=settings[QUARANTINE],
         segments=settings[SEGMENTS] == "on",
         short_circuit=settings[SHORT_CIRCUIT] == "on",
+        all_hash=settings[WRITE_HASH] == "all",
     )
     return config, settings[LOG_FORMAT]
 

@@ -211,6 +211,12 @@ SEGMENTS: Setting[str] = Setting(
     "on",
     "on: a chunk server packs chunks of up to 64 KiB into segment files, many to one sync; off: each gets its file.",
 )
+WRITE_HASH: Setting[str] = Setting(
+    "DFS_WRITE_HASH",
+    one_of("primary", "all"),
+    "primary",
+    "primary: a chunk server checks forwarded chunks by CRC-32C; all: it computes their SHA-256 as well.",
+)
 SHORT_CIRCUIT: Setting[str] = Setting(
     "DFS_SHORT_CIRCUIT",
     one_of("on", "off"),
@@ -243,6 +249,7 @@ SHARED: tuple[Setting[Any], ...] = (
     SETTLE_AFTER,
     SCRUB_PERIOD,
     SEGMENTS,
+    WRITE_HASH,
     SHORT_CIRCUIT,
     LOG_FORMAT,
 )

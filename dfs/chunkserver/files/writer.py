@@ -5,7 +5,7 @@ makes a replica whole or absent after a crash at any step (S09):
 
 1. bytes go to a temporary file that is this write's alone (S08), and the system begins to write them out at once, so
    that the sync of a chunk waits for little more than its end;
-2. the client's SHA-256 is compared with ours;
+2. the client's SHA-256 is compared with ours, unless the chunk server that forwards the bytes did that;
 3. the footer is written behind the bytes;
 4. fdatasync: bytes and footer are durable;
 5. rename to the final name;
@@ -24,6 +24,7 @@ from attrs import frozen
 
 from dfs.chunkserver.files import footer as footers
 from dfs.chunkserver.files.paths import Layout
+from dfs.chunkserver.files.segment_format import SMALL
 from dfs.disk.errors import DiskFull, NotFound, SyncFailed
 from dfs.disk.interfaces import IDisk, IDiskFile
 from dfs.protocol.blocks import first_unsound
@@ -62,6 +63,7 @@ class ChunkWriter:
     :param nonce: 8 random bytes that no other write has.
     :param description: what the footer says of the file; None where nobody told.
     :param under_way: the writers of this disk that began: its file system does not know what they will still take.
+    :param hashes: False compares only the CRCs of a chunk above SMALL bytes (doc/adr/checksums.md).
     """
 
     def __init__(
@@ -75,6 +77,7 @@ class ChunkWriter:
         rules: WriteRules,
         under_way: set[ChunkWriter],
         description: Description | None = None,
+        hashes: bool = True,
     ) -> None:
         self._disk = disk
         self._layout = layout
@@ -87,6 +90,7 @@ class ChunkWriter:
         self._temporary = layout.temporary(ref, nonce)
         self._file: IDiskFile | None = None
         self._hash = hashlib.sha256()
+        self._hashes = hashes
         self._crcs: list[int] = []
         self._length = 0
         self._promised = 0  # bytes of the file when it is whole
@@ -103,8 +107,9 @@ class ChunkWriter:
         for block in blocks:
             self._accept(block)
             check_pieces(block)
-            for view in block.pieces:
-                self._hash.update(view)
+            if self._hashes or self._length + block.length <= SMALL:
+                for view in block.pieces:
+                    self._hash.update(view)
             pieces += block.pieces
             self._crcs += block.crcs
             self._length += block.length
@@ -119,17 +124,20 @@ class ChunkWriter:
         When this returns, file and name are on disk.  Raises as :meth:`append`; SyncFailed is final for the disk.
         """
         self.append(blocks)
+        self.compare(length, sha256)
+        self._publish(sha256, number)
+
+    def compare(self, length: int, sha256: bytes) -> None:
+        """Raises BadRequest or ReplicaCorrupt unless what was appended is what the sender says.  Does not block."""
         if length != self._length or (self._expected is not None and length != self._expected):
             raise BadRequest(f"the chunk ended after {self._length} bytes, not {length} or {self._expected}")
-        if self._hash.digest() != sha256:
+        if (self._hashes or length <= SMALL) and self._hash.digest() != sha256:
             raise ReplicaCorrupt(f"the SHA-256 of the {length} bytes received is not the sender's")
-        self._publish(sha256, number)
 
     def check(self, blocks: Sequence[Block], length: int, sha256: bytes) -> None:
         """As :meth:`finish`, but the replica is there already: compare, then :meth:`abort`."""
         self.append(blocks)
-        if length != self._length or self._hash.digest() != sha256:
-            raise ReplicaCorrupt(f"the SHA-256 of the {self._length} bytes received is not the sender's")
+        self.compare(length, sha256)
         self.abort()
 
     def abort(self) -> None:

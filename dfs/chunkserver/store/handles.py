@@ -47,6 +47,10 @@ class WriteHandle:
         """Check, hash and write blocks that follow one another."""
         return self._disk.run(self._writer.append, blocks)
 
+    def compare(self, length: int, sha256: bytes) -> None:
+        """Raises BadRequest or ReplicaCorrupt unless what was appended is what the sender says."""
+        self._writer.compare(length, sha256)
+
     async def finish(self, blocks: Sequence[Block], length: int, sha256: bytes) -> HeldReplica:
         """Append the last blocks and make the replica durable, or find that the very same one is there already.  When
         it returns, it is durable (S05); after an error nothing of the write is left."""
@@ -120,6 +124,11 @@ class SmallWriteHandle:
                 await self._file.append(blocks[at:])
                 return
             self._hold(block)
+
+    def compare(self, length: int, sha256: bytes) -> None:
+        """As :meth:`WriteHandle.compare` for a chunk that is too long to be packed; every server hashes the others."""
+        if self._file is not None:
+            self._file.compare(length, sha256)
 
     def _hold(self, block: Block) -> None:
         if block.offset != len(self._content) or (self._content and block.length):

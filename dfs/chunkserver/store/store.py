@@ -138,27 +138,29 @@ class ChunkStore:
     # ---- writing --------------------------------------------------------------------------------
 
     def begin(
-        self, ref: ChunkRef, limit: int, expected: int | None, description: Description | None = None
-    ) -> WriteHandle | SmallWriteHandle:
+        self, ref: ChunkRef, limit: int, expected: int | None, description: Description | None = None,
+        hashes: bool = True,
+    ) -> WriteHandle | SmallWriteHandle:  # fmt: skip
         """A new write.  Raises DiskFailed.
 
         :param limit: the most bytes that the chunk may have.
         :param expected: its length, or None where only the end will tell.
+        :param hashes: see ChunkWriter.
         """
         self.disk.check_writable()
         dated = self._dated(description)
-        begin_file = partial(self._begin_file, ref, limit, expected, dated)
+        begin_file = partial(self._begin_file, ref, limit, expected, dated, hashes)
         if self._rules.segments and (expected is None or expected <= SMALL):
             return SmallWriteHandle(self.packed, begin_file, ref, limit, expected, dated)
         return begin_file()
 
     def _begin_file(
-        self, ref: ChunkRef, limit: int, expected: int | None, description: Description | None
+        self, ref: ChunkRef, limit: int, expected: int | None, description: Description | None, hashes: bool
     ) -> WriteHandle:
         """A new write with a temporary file of its own."""
         disk, nonce = self.disk, self.disk.entropy(8)
         writer = ChunkWriter(
-            disk.files, disk.layout, ref, limit, expected, nonce, self._rules, self._writers, description
+            disk.files, disk.layout, ref, limit, expected, nonce, self._rules, self._writers, description, hashes
         )
         return WriteHandle(disk, self.index, self.numbers, self.locks, ref, writer)
 

@@ -24,6 +24,7 @@ from dfs.protocol.errors import (
     Forbidden,
     NoSpace,
     QuorumFailed,
+    ReplicaCorrupt,
     StaleGeneration,
     UploadGone,
     WrongCluster,
@@ -73,6 +74,15 @@ class PutTests(SynchronousTestCase):
         put.end(0, b"")
         with self.assertRaises(DFSError):
             self.cluster.world.run_until(put.answer)
+
+    def test_client_is_no_primary(self) -> None:
+        """A secondary hashes what a client sends it directly."""
+        request = evolve(self.cluster.request(chunk(1), self.cluster.targets(1, 2)), position=1, commit=False)
+        put = self.cluster.dial(2).open_put(request, 30.0)
+        for block in blocks_of(CONTENT):
+            put.write(block)
+        put.end(len(CONTENT), sha256_of(b"other"))
+        self.assertRaises(ReplicaCorrupt, self.cluster.world.run_until, put.answer)
 
     def test_bad_grants(self) -> None:
         """Without metadata's valid grant for exactly this chunk nothing is written."""

@@ -7,6 +7,7 @@ more than HIGH, or while any child's transport is full; so the slowest member se
 pace and memory stays within a bound: for one put at most HIGH, one receive buffer (1 MiB)
 and one block here, and one transport's high-water mark (1 MiB) for each child.
 
+The primary compares the SHA-256 before it forwards the end of the stream, so its children need compare CRCs only.
 A copy is read back from the disk and compared before anybody hears that it is durable (S07, S17).
 
 A member beyond the quorum is dropped after GRACE seconds without progress or when
@@ -85,7 +86,8 @@ TICK = 1.0
 class PutServices:
     """What puts work with.  ``commit`` records a chunk with metadata and raises where it must not be
     answered; ``add`` reports replicas that became durable later; ``finish_all`` commits many that are all of
-    their files: for each whether the file is finished, or the error with which it is answered."""
+    their files: for each whether the file is finished, or the error with which it is answered.  ``all_hash``: a
+    forwarded chunk is hashed too."""
 
     runtime: Runtime
     node: str
@@ -94,6 +96,7 @@ class PutServices:
     commit: Callable[[ChunkCommit], Awaitable[None]]
     add: Callable[[ChunkCommit], None]
     finish_all: Callable[[Sequence[ChunkCommit]], Awaitable[Sequence[DFSError | bool]]]
+    all_hash: bool = False
 
 
 class BlockQueue:
@@ -171,9 +174,12 @@ class Payload(Protocol):
     @property
     def request(self) -> PutChunk | PutChunks: ...
 
-    async def store(self, blocks: BlockQueue) -> Sequence[HeldReplica | DFSError]:
+    async def store(self, blocks: BlockQueue, forward_end: Callable[[], None]) -> Sequence[HeldReplica | DFSError]:
         """Write our own replicas: for each chunk the replica, which is durable, or why there is none.  Raises DFSError
-        where the whole put fails; then nothing of it is left here."""
+        where the whole put fails; then nothing of it is left here.
+
+        :param forward_end: to be called once the children may make their replicas durable.
+        """
 
     def forwarded(self, position: int) -> PutChunk | PutChunks:
         """The request for the child at that position."""
@@ -197,16 +203,22 @@ class ChunkPayload:
     count = 1
     is_bounded = False
 
-    def __init__(self, services: PutServices, request: PutChunk) -> None:
-        """Raises DiskFailed.  The request's tree and grant were checked by the caller."""
+    def __init__(self, services: PutServices, request: PutChunk, is_forwarded: bool = False) -> None:
+        """Raises DiskFailed.  The request's tree and grant were checked by the caller.
+
+        :param is_forwarded: the sender proved to be a chunk server of this cluster.
+        """
         self.request = request
         self.ref = ChunkRef(request.file_id, request.index, request.generation)
         self.is_clients = request.grant.kind == GrantKind.PUT
         self._services = services
-        self._writing = services.store.begin(self.ref, request.limit, request.length, described(request))
+        is_secondary = is_forwarded and self.is_clients
+        self._vouches = self.is_clients and not is_forwarded and len(request.targets) > 1
+        hashes = services.all_hash or not is_secondary
+        self._writing = services.store.begin(self.ref, request.limit, request.length, described(request), hashes)
         self._end = (0, b"")
 
-    async def store(self, blocks: BlockQueue) -> list[HeldReplica | DFSError]:
+    async def store(self, blocks: BlockQueue, forward_end: Callable[[], None]) -> list[HeldReplica | DFSError]:
         try:
             batch, last = await blocks.read()
             while not last:
@@ -214,6 +226,12 @@ class ChunkPayload:
                 batch, last = await blocks.read()
             assert blocks.end is not None
             self._end = blocks.end
+            if self._vouches:
+                if batch:
+                    await self._writing.append(batch)
+                    batch, _ = await blocks.read()
+                self._writing.compare(*self._end)
+            forward_end()
             held = await self._writing.finish(batch, *self._end)
             if self.request.grant.kind == GrantKind.COPY:  # what was there before may go on our word
                 await self._services.store.verify(self.ref)
@@ -317,9 +335,12 @@ class Put:
     def end_received(self, length: int, sha256: bytes) -> None:
         """All is here."""
         self._blocks.end = (length, sha256)
-        for child in self._children.values():
-            child.end(length, sha256)
         self._blocks.kick()
+
+    def _forward_end(self) -> None:
+        assert self._blocks.end is not None
+        for child in self._children.values():
+            child.end(*self._blocks.end)
 
     def stream_failed(self, error: DFSError) -> None:
         """The sender aborted or is gone: nothing half is left here or at the children."""
@@ -344,7 +365,7 @@ class Put:
     async def _store(self) -> None:
         """Our own replicas."""
         try:
-            self._own = own = await self._payload.store(self._blocks)
+            self._own = own = await self._payload.store(self._blocks, self._forward_end)
             node = self._payload.request.targets[self._payload.request.position].node
             self._quorum.settle(
                 0, [[DurableReplica(node, held.number)] if isinstance(held, HeldReplica) else [] for held in own]

@@ -8,7 +8,7 @@ Each chunk has an outcome of its own.  One that is bad, or that has no quorum, i
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 from attrs import evolve
 
@@ -57,7 +57,7 @@ class BatchPayload:
         self.request, self.count = request, len(request.chunks)
         self._services = services
 
-    async def store(self, blocks: BlockQueue) -> list[HeldReplica | DFSError]:
+    async def store(self, blocks: BlockQueue, forward_end: Callable[[], None]) -> list[HeldReplica | DFSError]:
         length, received, last = sum(chunk.length for chunk in self.request.chunks), 0, False
         pieces: list[memoryview] = []
         while not last:
@@ -66,6 +66,7 @@ class BatchPayload:
             received += sum(block.length for block in batch)
             if received > length or (last and received < length):
                 raise BadRequest(f"a batch of {length} bytes came with {received}")
+        forward_end()
         return await self._services.store.put_small(small_puts(self.request, b"".join(pieces)))
 
     def forwarded(self, position: int) -> PutChunks:

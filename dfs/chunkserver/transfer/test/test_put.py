@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 from typing import Any
 
+from attrs import evolve
 from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
@@ -69,7 +70,7 @@ class PutCase(SynchronousTestCase):
     async def finish_all(self, commits: Sequence[ChunkCommit]) -> list[DFSError | bool]:
         raise AssertionError("a single chunk is committed alone")
 
-    def put(self, *parents: int, quorum: int = 2, commit: bool = True) -> Put:
+    def put(self, *parents: int, quorum: int = 2, commit: bool = True, forwarded=False, all_hash=False) -> Put:
         """A put to nodes n1 (us), n2, ... with these parents."""
         services = PutServices(
             self.runtime,
@@ -79,9 +80,10 @@ class PutCase(SynchronousTestCase):
             self.commit,
             lambda late: self.events.append(("add", late)),
             self.finish_all,
+            all_hash,
         )
         request = PutChunk(*REF_FIELDS, None, 8 << 20, targets(*parents), 0, quorum, commit, GRANT)
-        return Put(services, ChunkPayload(services, request), self.stream)
+        return Put(services, ChunkPayload(services, request, forwarded), self.stream)
 
     def send(self, put: Put, content: bytes = CONTENT) -> None:
         for block in blocks_of(content):
@@ -101,6 +103,31 @@ class PutCase(SynchronousTestCase):
 
 
 REF_FIELDS = (REF.file_id, REF.index, REF.generation)
+
+
+class HashTests(PutCase):
+    def with_wrong_hash(self, put, content=CONTENT):
+        for block in blocks_of(content):
+            put.block_received(block)
+        put.end_received(len(content), sha256_of(b"other"))
+        return put.answer
+
+    def test_end_is_forwarded_after_the_hash(self):
+        """Children never get the end of a chunk whose SHA-256 is wrong, so they keep nothing."""
+        self.failureResultOf(self.with_wrong_hash(self.put(0, 0, 0)), ReplicaCorrupt)
+        self.assertEqual([self.child(2).ended, self.child(3).ended, self.replicas()], [None, None, []])
+
+    def test_secondary_relies_on_the_primary(self):
+        """It hashes only where that is set, or the chunk is small."""
+        self.failureResultOf(self.with_wrong_hash(self.put(0, quorum=1, forwarded=True, all_hash=True)), ReplicaCorrupt)
+        self.failureResultOf(self.with_wrong_hash(self.put(0, quorum=1, forwarded=True), b"small"), ReplicaCorrupt)
+        self.successResultOf(self.with_wrong_hash(self.put(0, quorum=1, forwarded=True)))
+
+    def test_secondary_compares_crcs(self):
+        """Bytes that changed on the way from the primary are refused."""
+        put, block = self.put(0, quorum=1, forwarded=True), blocks_of(CONTENT)[0]
+        put.block_received(evolve(block, pieces=(memoryview(bytes(block.length)),)))
+        self.failureResultOf(put.answer, ReplicaCorrupt)
 
 
 class ForwardTests(PutCase):
@@ -144,6 +171,8 @@ class ForwardTests(PutCase):
         self.threads.held = True
         put = self.put(0, 0, 0)
         self.send(put)
+        while self.threads.waiting and self.child(2).ended is None:
+            self.threads.release()
         self.child(2).finish()
         self.child(3).finish()
         self.assertNoResult(put.answer)
