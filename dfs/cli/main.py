@@ -8,6 +8,7 @@ import os
 import sys
 from collections.abc import Sequence
 from contextlib import nullcontext
+from pkgutil import resolve_name
 from typing import TYPE_CHECKING, Any
 
 from dfs.cli.errors import UsageError
@@ -19,6 +20,26 @@ if TYPE_CHECKING:
     from dfs.runtime.interfaces import Runtime
     from dfs.runtime.settings import Settings
 
+
+PLAIN = {
+    "list": "files.namespace:list_files",
+    "delete": "files.namespace:delete",
+    "rename": "files.namespace:rename",
+    "copy": "files.namespace:rename",
+    "stat": "files.namespace:stat",
+    "mkdir": "files.folders:make",
+    "rmdir": "files.folders:remove",
+    "du": "files.folders:disk_usage",
+    "tree": "files.folders:tree",
+    "quota": "files.folders:quota",
+    "expire": "files.folders:expire",
+    "fsck": "commands.fsck:fsck",
+    "explain": "commands.explain:explain",
+    "set": "files.set:set_properties",
+    "trash": "files.trash:trash",
+    "meta": "commands.meta:meta",
+}
+"""The commands that take a client and their options, and where they are below dfs.cli."""
 
 IF_INTERRUPTED = {
     "upload": "the same command again goes on where this one stopped, unless it reads a pipe",
@@ -51,38 +72,12 @@ async def with_client(
 
         transfer = {"upload": upload.upload, "download": download.download, "cat": download.cat}[command]
         return await transfer(client, options, settings, bar, runtime.threads)
-    if command in ("list", "delete", "rename", "copy", "stat"):
-        from dfs.cli.files import namespace
-
-        simple = {
-            "list": namespace.list_files, "delete": namespace.delete, "rename": namespace.rename,
-            "copy": namespace.rename, "stat": namespace.stat,
-        }  # fmt: skip
-        return await simple[command](client, options)
-    if command == "fsck":
-        from dfs.cli.commands.fsck import fsck
-
-        return await fsck(client, options)
-    if command == "explain":
-        from dfs.cli.commands.explain import explain
-
-        return await explain(client, options)
+    if command in PLAIN:
+        return int(await resolve_name(f"dfs.cli.{PLAIN[command]}")(client, options))
     if command == "whatif":
         from dfs.cli.commands.whatif import whatif
 
         return await whatif(client, options, settings)
-    if command == "set":
-        from dfs.cli.files.set import set_properties
-
-        return await set_properties(client, options)
-    if command == "trash":
-        from dfs.cli.files.trash import trash
-
-        return await trash(client, options)
-    if command == "meta":
-        from dfs.cli.commands.meta import meta
-
-        return await meta(client, options)
     if command == "node":
         from dfs.cli.commands.node import node
 

@@ -102,6 +102,13 @@ def duration(text: str) -> float:
     return seconds
 
 
+def age(text: str) -> float:
+    """A duration after which files are deleted: a bare 30 must not mean seconds where days were meant."""
+    if not text[-1:].isalpha() or text.endswith(("m", "M")):
+        raise argparse.ArgumentTypeError(f"write {text!r} with a clear unit, as in 30d, 12h or 90min")
+    return duration(text)
+
+
 def percent(text: str) -> float:
     """A share of a node's space."""
     try:
@@ -291,7 +298,7 @@ def _rename(parser: Parser) -> None:
     parser.add_argument("--name", action="append", help="a file, taken as it stands: no pattern")
     parser.add_argument("--to", metavar="NAME", help="the new name; a folder where it ends in /")
     parser.add_argument("-f", "--force", action="store_true", help="replace a file that has that name already")
-    _recursive(parser, "every file below a folder, one after the other")
+    _recursive(parser, "every file below a folder")
 
 
 def _stat(parser: Parser) -> None:
@@ -374,6 +381,42 @@ def _set(parser: Parser) -> None:
 def _restore(parser: Parser) -> None:
     parser.add_argument("name", help="its name: then the latest one; or a version from `dfs trash list`")
     parser.add_argument("--to", metavar="NAME", help="restore it under another name")
+
+
+def _folders(parser: Parser) -> None:
+    parser.add_argument("folders", nargs="+", metavar="FOLDER", type=prefix)
+
+
+def _mkdir(parser: Parser) -> None:
+    _folders(parser)
+    parser.add_argument("-p", "--parents", action="store_true", help="changes nothing: folders above always appear")
+
+
+def _du(parser: Parser) -> None:
+    parser.add_argument("folder", nargs="?", default="", type=prefix, help="default: the top level")
+    parser.add_argument("-s", "-sh", "--summarize", action="store_true", help="only the sum")
+
+
+def _tree(parser: Parser) -> None:
+    parser.add_argument("folder", nargs="?", default="", type=prefix, help="default: the top level")
+    parser.add_argument("-L", "--depth", type=at_least_one, metavar="N", help="so many levels (at most 100)")
+
+
+def _top_folder(parser: Parser) -> None:
+    parser.add_argument("folder", type=prefix, help="a top folder; / for the names that have no folder")
+
+
+def _set_quota(parser: Parser) -> None:
+    _top_folder(parser)
+    parser.add_argument("size", type=size, help="the most that its files may add up to, such as 500GiB")
+
+
+def _expire(parser: Parser) -> None:
+    parser.add_argument("folder", type=prefix, help="without a flag its rules are shown")
+    change = parser.add_mutually_exclusive_group()
+    change.add_argument("--after", type=age, metavar="AGE", help="counted from when a file was stored, such as 30d")
+    change.add_argument("--never", action="store_true", help="remove the folder's rule")
+    parser.add_argument("--dry-run", action="store_true", help="say how many files would go now, change nothing")
 
 
 def _nothing(parser: Parser) -> None:
@@ -511,6 +554,22 @@ GROUPS: dict[str, tuple[Command, ...]] = {
             ),
         ),
     ),
+    "folders": (
+        Command("mkdir", "Make folders that stay while they are empty.", _mkdir),
+        Command("rmdir", "Remove empty folders.", _folders),
+        Command("tree", "Show a folder with all below it.", _tree),
+        Command("du", "How much a folder holds, and each folder in it.", _du),
+        Command(
+            "quota",
+            "Limit how much a top folder may hold.",
+            actions=(
+                Command("list", "The folders that have a quota, and their usage.", _nothing),
+                Command("set", "Refuse files beyond a size.", _set_quota),
+                Command("remove", "Lift the limit.", _top_folder),
+            ),
+        ),
+        Command("expire", "Delete the files of a folder when they reach an age.", _expire),
+    ),
     "look after a cluster": (
         Command("status", "Leader, servers and their state, space, missing copies.", _nothing),
         Command("fsck", "Which files are affected by what is missing or bad, and what to do next.", _fsck),
@@ -612,16 +671,12 @@ OTHER_COMMANDS = {
     "sync": "`dfs put --recursive --skip-same FOLDER`, or `dfs get` with the same flags",
     "rsync": "`dfs put --recursive --skip-same FOLDER`, or `dfs get` with the same flags",
     "df": "`dfs status`",
-    "du": "`dfs ls -l --recursive FOLDER/`",
     "find": "`dfs ls --recursive FOLDER/`, or a quoted pattern: `dfs ls 'FOLDER/*.csv'`",
-    "tree": "`dfs ls --recursive FOLDER/`",
     "head": "`dfs cat NAME | head`",
     "tail": "`dfs cat NAME | tail`",
     "less": "`dfs cat NAME | less`",
     "more": "`dfs cat NAME | more`",
-    "mkdir": "`dfs put FILE FOLDER/`: a folder is there as soon as a file is in it",
     "touch": "`dfs put /dev/null NAME`",
-    "rmdir": "`dfs rm --recursive FOLDER/`",
     "remove": "`dfs rm NAME`",
     "del": "`dfs rm NAME`",
     "move": "`dfs mv NAME NEW-NAME`",

@@ -19,6 +19,7 @@ from dfs.client.download.chunk_list import is_composed
 from dfs.client.errors import DFSError, FileNotFound
 from dfs.client.folders import Folder, is_pattern, under
 from dfs.client.upload.upload import show_digest
+from dfs.protocol.errors import UnknownRequest
 from dfs.protocol.messages import FileInfo
 from dfs.runtime.units import format_size
 
@@ -56,7 +57,7 @@ async def listing(client: Client, options: argparse.Namespace, tally: Tally) -> 
         async for found in named_entries(client, name, options.recursive):
             none = False
             yield found
-        if none and name.strip("/"):
+        if none and name.strip("/") and not await is_folder(client, name):
             hint = f"names in the cluster begin without a /: try {name.lstrip('/')!r}" if name[0] == "/" else ""
             tally.failed(name, FileNotFound("there is no such file or folder", hint))
 
@@ -177,7 +178,8 @@ async def rename(client: Client, options: argparse.Namespace) -> int:
     sources = move.sources
     is_one = options.recursive and len(sources) == 1 and (not options.names or not is_pattern(sources[0]))
     if is_one and (options.to is not None or not target.endswith("/")):
-        await client.trees.rename(sources[0], target, tally.ended, replace=options.force, keep=keep)
+        if keep or not await rename_in_cluster(client, under(sources[0]), under(target), options.force, tally):
+            await client.trees.rename(sources[0], target, tally.ended, replace=options.force, keep=keep)
         if not tally.counts:
             raise nothing_below(sources[0])
         return tally.finish(f"{printable(under(sources[0]))} to {printable(under(target))}")
@@ -188,9 +190,26 @@ async def rename(client: Client, options: argparse.Namespace) -> int:
         )
     if options.recursive:
         check_not_within(sources, target)
+    if is_one and not keep and not await is_file(client, sources[0].removesuffix("/") or "/"):
+        folder = under(sources[0])
+        if await rename_in_cluster(client, folder, under(within(target, folder)), options.force, tally):
+            return tally.finish(f"{printable(sources[0])} to {printable(target)}")
     for folder, found in Groups(client, options, sources, tally):
         await client.trees.rename(folder, target, tally.ended, replace=options.force, files=found, keep=keep)
     return tally.finish(f"{printable(names.title(sources))} to {printable(target)}")
+
+
+async def rename_in_cluster(client: Client, folder: str, target: str, replace: bool, tally: Tally) -> bool:
+    """Let the cluster rename a folder; whether all of it is done.  If not, the files are tried one by one, which says
+    what is wrong with each and works with older servers too."""
+    if folder.startswith(target) or target.startswith(folder):
+        return False
+    try:
+        done = await client.folders.rename(folder, target, replace, lambda now: tally.reached(now.moved, now.bytes))
+    except (FileNotFound, UnknownRequest):
+        return False
+    tally.reached(done.moved, done.bytes)
+    return not done.left
 
 
 def check_not_within(sources: list[str], target: str) -> None:

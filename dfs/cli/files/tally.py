@@ -57,6 +57,11 @@ class Tally:
         if self._is_counting:
             self._bar.show(lambda: count(self.counts["files"], "file"))
 
+    def reached(self, files: int, size: int) -> None:
+        """So many files are done in all, where the cluster does the work."""
+        self.counts["files"], self.bytes, self._moved = files, size, size
+        self._bar.show(lambda: count(files, "file"))
+
     def failed(self, name: str, error: DFSError) -> None:
         """Something that was asked for is not done."""
         self.counts["failed"] += 1

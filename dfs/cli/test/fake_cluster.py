@@ -25,7 +25,7 @@ from dfs.client.small.many import Ended
 from dfs.client.test.fake_listing import page_of
 from dfs.client.trees import Trees, relative_path
 from dfs.protocol import messages as m
-from dfs.protocol.errors import DFSError
+from dfs.protocol.errors import DFSError, UnknownRequest
 from dfs.protocol.values import FileId
 from dfs.runtime.options import SHARED
 from dfs.runtime.settings import resolve
@@ -103,6 +103,10 @@ class FakeClient:
     def __init__(self, cluster: FakeCluster) -> None:
         self._cluster = cluster
         self.trees = FakeTrees(cluster)
+        self.folders = SimpleNamespace(rename=self._as_older_servers)
+
+    async def _as_older_servers(self, *arguments: Any) -> None:
+        raise UnknownRequest("this node knows no such message")
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._cluster, name)

@@ -1,0 +1,173 @@
+"""Commands on whole folders: `dfs mkdir`, `rmdir`, `du`, `tree`, `quota` and `expire`."""
+
+from __future__ import annotations
+
+import argparse
+import time
+from collections import Counter
+from collections.abc import AsyncIterator
+from contextlib import suppress
+
+from attrs import asdict, evolve
+
+from dfs.cli.errors import UsageError
+from dfs.cli.files.find import is_file, nothing_below
+from dfs.cli.output import count, print_json, printable, table
+from dfs.client.api import Client
+from dfs.client.errors import FileExists, FileNotFound
+from dfs.client.folders import Folder, is_marker, under
+from dfs.protocol.messages import ExpiryRule, FileInfo, Usage
+from dfs.protocol.messages.folders import top_folder
+from dfs.runtime.units import format_duration, format_size
+
+MAX_DEPTH = 100  # levels that `dfs tree` shows
+
+
+def folder_named(word: str) -> str:
+    """``/`` is the top level."""
+    return "" if word == "/" else under(word)
+
+
+async def make(client: Client, options: argparse.Namespace) -> int:
+    """`dfs mkdir`.  A folder that is there already is no error: from now on it stays when its last file goes."""
+    for folder in map(under, options.folders):
+        if {"", ".", ".."} & set(folder[:-1].split("/")):
+            raise UsageError(f"{folder!r} has a part that is empty, . or ..", "name it as in reports/2026")
+        if await is_file(client, folder[:-1]):
+            raise FileExists(f"{folder[:-1]!r} is a file", "choose another name")
+        with suppress(FileExists):
+            await client.folders.make(folder)
+        _report(options, f"made {printable(folder)}", name=folder)
+    return 0
+
+
+async def remove(client: Client, options: argparse.Namespace) -> int:
+    """`dfs rmdir`."""
+    for folder in map(under, options.folders):
+        await client.folders.remove(folder)
+        _report(options, f"removed {printable(folder)}", name=folder)
+    return 0
+
+
+def _report(options: argparse.Namespace, sentence: str, **fields: object) -> None:
+    if options.json:
+        print_json(fields)
+    else:
+        print(sentence)
+
+
+async def disk_usage(client: Client, options: argparse.Namespace) -> int:
+    """`dfs du`.  The cluster keeps the sums of top folders; those of others come from a listing."""
+    folder = folder_named(options.folder)
+    usages = await _listed_usage(client, folder) if folder else [each async for each in client.folders.usage()]
+    total = Usage(folder, sum(each.files for each in usages), sum(each.bytes for each in usages), None)
+    shown = [] if options.summarize else [each for each in usages if each.folder != folder]
+    _show_usage([*shown, total], options.json)
+    return 0
+
+
+async def _listed_usage(client: Client, folder: str) -> list[Usage]:
+    files: Counter[str] = Counter()
+    sizes: Counter[str] = Counter()
+    async for info in client.list(folder):
+        below = folder + top_folder(info.name.removeprefix(folder))
+        files[below] += 1
+        sizes[below] += info.size
+    if not files:
+        raise nothing_below(folder)
+    return [Usage(name, files[name], sizes[name], None) for name in files]
+
+
+def _show_usage(usages: list[Usage], as_json: bool) -> None:
+    rows: list[tuple[str, ...]] = [("size", "names", "quota", "folder")]
+    for each in usages:
+        if as_json:
+            print_json(asdict(each))
+        limit = "-" if each.quota is None else format_size(each.quota)
+        rows.append((format_size(each.bytes), str(each.files), limit, printable(each.folder or "/")))
+    if not as_json:
+        print(table(rows))
+
+
+async def tree(client: Client, options: argparse.Namespace) -> int:
+    """`dfs tree`."""
+    folder = folder_named(options.folder)
+    if folder and not await client.folders.exists(folder):
+        raise nothing_below(folder)
+    _report(options, printable(folder or "/"), name=folder, folder=True)
+    async for line, found in _branches(client, folder, "", min(options.depth or MAX_DEPTH, MAX_DEPTH)):
+        if isinstance(found, Folder):
+            _report(options, line, name=found.name, folder=True)
+        else:
+            _report(options, f"{line}  {format_size(found.size)}", name=found.name, size=found.size)
+    return 0
+
+
+async def _branches(
+    client: Client, folder: str, indent: str, depth: int
+) -> AsyncIterator[tuple[str, FileInfo | Folder]]:
+    level = client.level(folder)
+    following = await anext(level, None)
+    while (found := following) is not None:
+        following = await anext(level, None)
+        yield indent + ("|-- " if following else "`-- ") + printable(found.name.removeprefix(folder)), found
+        if isinstance(found, Folder) and depth > 1:
+            async for below in _branches(client, found.name, indent + ("|   " if following else "    "), depth - 1):
+                yield below
+
+
+async def quota(client: Client, options: argparse.Namespace) -> int:
+    """`dfs quota list`, `set` and `remove`."""
+    if options.action == "list":
+        _show_usage([each async for each in client.folders.usage() if each.quota is not None], options.json)
+        return 0
+    folder, limit = folder_named(options.folder), getattr(options, "size", None)
+    if folder != top_folder(folder):
+        raise UsageError("only top folders have a quota", f"name {top_folder(folder.lstrip('/'))!r}")
+    await client.folders.set_quota(folder, limit)
+    said = "any amount" if limit is None else format_size(limit)
+    _report(options, f"{printable(folder) or 'names without a folder'} may hold {said}", folder=folder, quota=limit)
+    return 0
+
+
+async def expire(client: Client, options: argparse.Namespace) -> int:
+    """`dfs expire`: show the rules of a folder, set one or remove one."""
+    folder = under(options.folder)
+    if not folder or folder.startswith("/"):
+        raise UsageError("name a folder, without a / in front", "as in `dfs expire logs/ --after 30d`")
+    if options.dry_run:
+        return await _try_expiry(client, folder, options)
+    former = await client.folders.expiry(top_folder(folder))
+    rules = [rule for rule in former if rule.prefix != folder]
+    own = next((rule for rule in former if rule.prefix == folder), None)
+    if options.never and own is None:
+        raise FileNotFound(f"{folder!r} has no rule of its own", f"`dfs expire {top_folder(folder)}` shows the rules")
+    if options.after:
+        rules.append(evolve(own or ExpiryRule(folder, 0), after_ms=int(options.after * 1000), enabled=True))
+    if options.after or options.never:
+        await client.folders.set_expiry(top_folder(folder), rules, former)
+    else:
+        rules = list(former)
+    rules = [rule for rule in rules if rule.prefix.startswith(folder) or folder.startswith(rule.prefix)]
+    for rule in rules:
+        _report(options, _sentence(rule), **asdict(rule))
+    if not rules and not options.json:
+        print(f"no file of {printable(folder)} expires")
+    return 0
+
+
+def _sentence(rule: ExpiryRule) -> str:
+    ages = (("files are deleted", rule.after_ms), ("unfinished uploads are aborted", rule.uploads_after_ms))
+    said = ", ".join(f"{what} when they are {format_duration(ms / 1000)} old" for what, ms in ages if ms)
+    return f"{printable(rule.prefix)}: {said}{'' if rule.enabled else ' (switched off)'}"
+
+
+async def _try_expiry(client: Client, folder: str, options: argparse.Namespace) -> int:
+    if not options.after:
+        raise UsageError("--dry-run needs --after")
+    before_ms, files, size = (time.time() - options.after) * 1000, 0, 0
+    async for info in client.list(folder):
+        if info.created_ms <= before_ms and not is_marker(info):
+            files, size = files + 1, size + info.size
+    _report(options, f"{count(files, 'file')} with {format_size(size)} would be deleted now", files=files, bytes=size)
+    return 0
