@@ -45,6 +45,7 @@ from dfs.disk.interfaces import IDisk
 from dfs.protocol.connecting.leader import LeaderCaller
 from dfs.protocol.connecting.listen import ServerFactory
 from dfs.protocol.connecting.pool import BulkPool
+from dfs.protocol.counters import CountedService
 from dfs.protocol.errors import DFSError, InternalError, Unavailable
 from dfs.protocol.interfaces import Identity
 from dfs.protocol.messages import JudgeQuarantined, QuarantineJudged, QuarantineVerdict, ReportDamage, SetAside
@@ -189,7 +190,8 @@ class ChunkServer(Service):
         )
         status.clients = lambda now: (service.clients, gets.traffic.rate(now))
         store.damage.on_damage = partial(self._report_damage, status)
-        self._factory = ServerFactory(runtime, identity, service, self.cluster_time_ms)
+        counted = CountedService(service, service.counters)
+        self._factory = ServerFactory(runtime, identity, counted, self.cluster_time_ms)
         await self._listen(self._factory)
         if config.short_circuit:
             self._file_server = short_circuit.listen(runtime.reactor, self.cluster, config.node, store, gets.traffic)

@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Coroutine
 from typing import Any
 
-from twisted.internet.defer import Deferred
+from attrs import evolve
+from twisted.internet.defer import Deferred, succeed
 from zope.interface import implementer
 
 from dfs.chunkserver.clock import ClusterClock
@@ -14,12 +15,14 @@ from dfs.chunkserver.transfer.get import Gets
 from dfs.chunkserver.transfer.put import ChunkPayload, Payload, Put, PutServices
 from dfs.chunkserver.transfer.put_batch import BatchPayload
 from dfs.chunkserver.transfer.targets import check_tree
+from dfs.protocol.counters import RequestCounters
 from dfs.protocol.errors import BadRequest, Busy, Forbidden, Unavailable, UnknownRequest, WrongCluster
 from dfs.protocol.interfaces import IBlockSink, IConnection, IIncomingStream, IOutgoingStream, IService
 from dfs.protocol.limits import MAX_BATCH, MAX_SMALL
 from dfs.protocol.messages import (
     AdoptCluster,
     GetChunk,
+    GetChunkMetrics,
     GetChunks,
     ListReplicas,
     PutChunk,
@@ -48,6 +51,7 @@ class ChunkService:
         self._puts: set[Put] = set()
         self._hanging: list[Put] = []
         self.rebuilding: RebuildRequests | None = None
+        self.counters = RequestCounters(services.runtime.reactor.seconds)
         self._verifies = 0
         self._draining = False
         self._drained: list[Deferred[None]] = []
@@ -72,8 +76,7 @@ class ChunkService:
 
     def _put_finished(self, put: Put) -> None:
         self._puts.discard(put)
-        if put.is_clients:
-            self._gets.traffic.count(put.received)
+        self._gets.traffic.count_put(put.received, put.is_clients)
         if put.hangs:
             self._hanging.append(put)
         self._tell_drained()
@@ -91,7 +94,10 @@ class ChunkService:
         """Its streams are told by the connection."""
 
     def handle(self, connection: IConnection, request: object) -> Deferred[object]:
-        """Answer VerifyChunk, and what a rebuild asks."""
+        """Answer VerifyChunk, GetChunkMetrics, and what a rebuild asks."""
+        if isinstance(request, GetChunkMetrics):
+            metrics = self.counters.metrics(self._gets.traffic.received, self._gets.traffic.sent)
+            return succeed(evolve(metrics, in_flight=self.streams))
         if isinstance(request, ListReplicas | AdoptCluster) and self.rebuilding is not None:
             return shielded(self.rebuilding.answer(request))
         return shielded(self._verify(request))

@@ -99,6 +99,10 @@ async def without_client(options: argparse.Namespace, settings: Settings, reacto
         from dfs.cli.cluster.change import ACTIONS
 
         return await ACTIONS[options.action](options, real_runtime(reactor), say)
+    if options.command == "metrics" and options.template:
+        from dfs.cli.commands.metrics import print_template
+
+        return print_template(options.template)
     if options.command == "init":
         from dfs.cli.commands.init import init
 
@@ -129,15 +133,19 @@ async def run(options: argparse.Namespace, settings: Settings, reactor: Any, bar
         from dfs.cli.commands.status import show_status
 
         return await show_status(runtime, addresses, options.json)
-    if options.command == "metrics":
-        from dfs.cli.commands.metrics import metrics
-
-        return await metrics(reactor, runtime, addresses, options)
     from dfs.cli.connect import open_client
     from dfs.cli.waiting import explained
     from dfs.runtime.options import PATIENCE
 
     client = open_client(addresses, settings, runtime)
+    if options.command in ("metrics", "top"):  # they go on while the cluster is away
+        from dfs.cli.commands.metrics import metrics
+        from dfs.cli.commands.top import top
+
+        try:
+            return await {"metrics": metrics, "top": top}[options.command](client.monitor, reactor, options)
+        finally:
+            await client.close()
     with explained(reactor, client.obstacle, settings[PATIENCE], bar.end) if not options.json else nullcontext():
         async with client:
             return await with_client(client, options, settings, runtime, bar)

@@ -363,6 +363,16 @@ def _metrics(parser: Parser) -> None:
     parser.add_argument(
         "--listen", metavar="ENDPOINT", help="serve them to scrapers, as in tcp:9464:interface=127.0.0.1"
     )
+    for option, name, text in (
+        ("--dashboard", "dashboard.json", "print a dashboard for Grafana"),
+        ("--alerts", "alerts.yml", "print alert rules for Prometheus"),
+    ):
+        parser.add_argument(option, dest="template", action="store_const", const=name, help=text)
+
+
+def _top(parser: Parser) -> None:
+    parser.add_argument("--interval", type=positive, default=2.0, metavar="SECONDS", help="between screens (default 2)")
+    parser.add_argument("-n", "--count", type=at_least_one, metavar="N", help="end after N screens (in a pipe: 1)")
 
 
 def _init(parser: Parser) -> None:
@@ -572,6 +582,7 @@ GROUPS: dict[str, tuple[Command, ...]] = {
     ),
     "look after a cluster": (
         Command("status", "Leader, servers and their state, space, missing copies.", _nothing),
+        Command("top", "Requests, bytes, errors and latencies of each server, live.", _top),
         Command("fsck", "Which files are affected by what is missing or bad, and what to do next.", _fsck),
         Command("explain", "Why chunks lie where they lie, what is missing, and what happens next.", _explain),
         Command("events", "What happened to the chunk servers, and what was moved.", _events),
@@ -607,7 +618,7 @@ GROUPS: dict[str, tuple[Command, ...]] = {
                 Command("transfer-leader", "Hand leadership over, without the pause of an election.", _transfer_leader),
             ),
         ),
-        Command("metrics", "The figures of `dfs status` as Prometheus reads them.", _metrics),
+        Command("metrics", "The figures of all servers as Prometheus reads them.", _metrics),
         Command("rebuild", "With every metadata server lost: a new namespace from the chunk servers.", _rebuild),
     ),
     "start a cluster": (

@@ -29,6 +29,7 @@ from twisted.internet.defer import Deferred, DeferredList
 from dfs.client.admin.check import Finding
 from dfs.client.admin.fsck import Report, check_files
 from dfs.client.admin.members import Membership
+from dfs.client.admin.monitor import Monitor
 from dfs.client.admin.nodes import Operator
 from dfs.client.admin.survey import Part, parts
 from dfs.client.concurrency import ByteSemaphore, at_most
@@ -448,6 +449,11 @@ class Client:
     def operator(self) -> Operator:
         """Nodes and their states, rebalancing, events."""
         return Operator(self._context)
+
+    @property
+    def monitor(self) -> Monitor:
+        """The status and the counters of all servers.  It works without ``async with``, and without a leader."""
+        return Monitor(self._context, self.folders)
 
     def survey(self, prefix: str = "") -> AsyncIterator[Part]:
         """Every file with where its chunks lie, in parts of bounded size: for whoever judges redundancy."""

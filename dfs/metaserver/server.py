@@ -41,6 +41,7 @@ from dfs.metaserver.startup import (
     open_machine,
 )
 from dfs.protocol.connecting.listen import ServerFactory, server_factory
+from dfs.protocol.counters import CountedService
 from dfs.protocol.interfaces import Identity
 from dfs.protocol.security.keys import KeyRing
 from dfs.protocol.values import Role
@@ -126,7 +127,8 @@ class MetaServer(Service):
         )  # fmt: skip
         if not (self._identities.admits(config.node, identity.incarnation) and self._identities.founded(founding)):
             raise StorageCorrupt(f"{config.folder}/raft was lost or replaced beside the tables that remember another")
-        self._factory = server_factory(self._runtime, identity, service, self.cluster_time_ms)
+        counted = CountedService(service, service.metrics.counters)
+        self._factory = server_factory(self._runtime, identity, counted, self.cluster_time_ms)
         self._port = await server_endpoint(self._runtime.reactor, config.listen).listen(self._factory)
         service.status.start()
         self._transport.start(raft, identity, service, self.cluster_time_ms)

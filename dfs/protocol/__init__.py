@@ -4,6 +4,7 @@
 
     connecting     how connections come and stay: dial and listen, pools, the way to the leader
     connection     one open connection: frames, Hello, requests, streams of blocks, transports
+    counters       requests, errors and latencies of a server
     security       the cluster's key, grants and orders under their MACs
     messages       every message, its bytes and its code; errors as bytes
     interfaces     what a server provides to a connection, and a connection to a server

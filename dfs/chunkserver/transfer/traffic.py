@@ -7,16 +7,26 @@ WINDOW = 2.0
 
 
 class ClientTraffic:
-    """Bytes of client transfers that ended, as a rate."""
+    """Bytes of client transfers that ended, as a rate.
+
+    :ivar received, sent: bytes since the start; those received include what other servers sent.
+    """
 
     def __init__(self) -> None:
-        self._bytes = 0
+        self.received = self.sent = self._bytes = 0
         self._since: float | None = None
         self._rate = 0
 
     def count(self, length: int) -> None:
-        """A transfer of so many bytes ended."""
+        """A read of so many bytes ended."""
+        self.sent += length
         self._bytes += length
+
+    def count_put(self, length: int, is_clients: bool) -> None:
+        """A put of so many bytes ended."""
+        self.received += length
+        if is_clients:
+            self._bytes += length
 
     def rate(self, now: float) -> int:
         """Bytes/s over the last window that is full."""

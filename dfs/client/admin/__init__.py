@@ -1,6 +1,7 @@
 """What operators ask of a cluster.
 
 - :mod:`~dfs.client.admin.status`: how the cluster stands, also without a leader;
+  :mod:`~dfs.client.admin.monitor` adds every server's counters, :mod:`~dfs.client.admin.prometheus` writes them;
 - :mod:`~dfs.client.admin.nodes`: chunk servers and their states, rebalancing, events;
 - :mod:`~dfs.client.admin.members`: who belongs to the metadata cluster;
 - :mod:`~dfs.client.admin.fsck`: whether files are whole, by :mod:`~dfs.client.admin.check`; and

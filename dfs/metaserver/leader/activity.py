@@ -21,9 +21,12 @@ from dfs.metaserver.tables.queries import ChunkCopies
 from dfs.metaserver.tables.records import Balancing, EventRecord, event_codec
 from dfs.protocol.limits import MAX_PAGE
 from dfs.protocol.messages import EventKind
+from dfs.protocol.messages.metrics import MAX_ROUTES
 
 MAX_SUMS = 1_000
 """Kinds, nodes and reasons that are summed up apart; more are not recorded until the next round."""
+
+ROUTE_SECONDS = 5.0  # that a copy is shown after its end
 
 REBALANCED = "balance"
 REASONS: Mapping[int, str] = {Need.LEAVING: "drained", Need.RACK: "too close to others", Need.BALANCE: REBALANCED}
@@ -38,12 +41,20 @@ class Activity:
     def __init__(self) -> None:
         self.healing, self.rebalancing = Meter(), Meter()
         self._sums: dict[tuple[EventKind, int, str], tuple[int, int]] = {}
+        self._routes: dict[tuple[int, int], float] = {}
+
+    def routes(self, now: float) -> list[tuple[int, int]]:
+        """Sources and targets of the latest copies."""
+        return sorted(route for route, ended in self._routes.items() if now - ended < ROUTE_SECONDS)
 
     def copied(self, copy: Copy, now: float) -> None:
         """A copy ended well."""
         if not copy.is_restore:
             meter = self.rebalancing if copy.urgency == Need.BALANCE else self.healing
             meter.add(copy.chunk.length, now)
+            self._routes[copy.source, copy.target] = now
+            if len(self._routes) > MAX_ROUTES:
+                del self._routes[next(iter(self._routes))]
         kind = EventKind.RESTORED if copy.is_restore else EventKind.COPIED
         self.add(kind, copy.target, copy.chunk.length, REASONS.get(copy.urgency, "lacked copies"))
 

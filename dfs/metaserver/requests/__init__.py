@@ -8,6 +8,7 @@
     folders.py          folders: remove, rename, usage, quota, expiry
     explain.py          why a chunk is not healed yet
     status.py           `dfs status`; answered by any member at any time
+    metrics.py          monitoring: counters, gateways, the overview of the console
     nodes.py            operators: chunk servers, rebalancing, redundancy, events
     members.py          operators: metadata members
     chunk_servers.py    chunk servers register and send heartbeats

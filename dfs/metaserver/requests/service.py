@@ -23,6 +23,7 @@ from dfs.metaserver.requests.files import FileRequests
 from dfs.metaserver.requests.folders import FolderRequests
 from dfs.metaserver.requests.inventories import InventoryRequests
 from dfs.metaserver.requests.members import MemberRequests
+from dfs.metaserver.requests.metrics import MetricsRequests
 from dfs.metaserver.requests.multipart import MultipartRequests
 from dfs.metaserver.requests.nodes import NodeRequests
 from dfs.metaserver.requests.status import StatusRequests
@@ -52,6 +53,7 @@ class MetaService:
         folders = FolderRequests(services, self.leading)
         multipart = MultipartRequests(services, self.leading)
         inventories = InventoryRequests(services, self.leading)
+        self.metrics = metrics = MetricsRequests(services, self.leading)
         chunk_servers = ChunkServerRequests(
             services, self.leading, self._leader, lambda: status.cluster_time_ms
         )  # fmt: skip
@@ -101,6 +103,9 @@ class MetaService:
             m.ReportCorrupt: damage.report_corrupt,
             m.GetStatus: status.status,
             m.GetCheckpoints: status.checkpoints,
+            m.GetMetrics: metrics.metrics,
+            m.ReportGateway: metrics.report_gateway,
+            m.GetOverview: metrics.overview,
             m.GetMembers: members.members,
             m.ChangeMember: members.change,
             m.TransferLeadership: members.transfer,

@@ -206,6 +206,11 @@ class LeaderCaller:
         return self._connections.cluster
 
     @property
+    def addresses(self) -> tuple[str, ...]:
+        """Those that were given."""
+        return self._addresses
+
+    @property
     def leader(self) -> str:
         """The address that is taken for the leader's, "" when there is no reason to prefer one."""
         return self._route.leader

@@ -10,6 +10,7 @@
     health    damage, disks, quarantine, comparison of inventories
     nodes     operators: drain, maintenance, rebalancing, events, redundancy
     members   metadata servers: membership, status, checkpoints
+    metrics   counters of requests; the overview of the console
     explain   why a chunk lies where it lies
     rebuild   a namespace from chunk servers alone
     removal   the order to take one healthy replica away, and when it is obeyed
@@ -179,6 +180,16 @@ from dfs.protocol.messages.members import (
     TransferLeadership,
     Understood,
 )
+from dfs.protocol.messages.metrics import (
+    CopyRoute,
+    GetChunkMetrics,
+    GetMetrics,
+    GetOverview,
+    MetaMetrics,
+    Metrics,
+    Overview,
+    ReportGateway,
+)
 from dfs.protocol.messages.multipart import (
     AbortMultipart,
     BeginMultipart,
@@ -268,5 +279,6 @@ __all__ = [
     "AbortMultipart", "BeginMultipart", "ChosenPart", "CompleteMultipart", "Completion", "CopyPart", "ListMultiparts",
     "ListParts", "LocatePart", "MultipartPage", "MultipartUpload", "Part", "PartPage", "PartRange",
     "LocatedExtent", "OpenRange", "RangeOpened",
+    "CopyRoute", "GetChunkMetrics", "GetMetrics", "GetOverview", "MetaMetrics", "Metrics", "Overview", "ReportGateway",
     "Removal", "RemovalKind", "Survivor",
 ]

@@ -101,6 +101,7 @@ TABLE: dict[int, Entry] = {
     0x49: Entry(m.GetChunks, ANYONE, BULK, (m.ChunksHead,)),
     0x4A: Entry(m.ListReplicas, META_SERVERS, CONTROL, (m.ReplicaPage,)),
     0x4B: Entry(m.AdoptCluster, META_SERVERS, CONTROL, (m.Done,)),
+    0x4C: Entry(m.GetChunkMetrics, ANYONE, BULK, (m.Metrics,)),
     0x50: Entry(m.RemoveFolder, ANYONE, CONTROL, (m.Done,)),
     0x51: Entry(m.RenameFolder, ANYONE, CONTROL, (m.FolderRename,)),
     0x52: Entry(m.GetFolderRename, ANYONE, CONTROL, (m.FolderRename,)),
@@ -116,6 +117,9 @@ TABLE: dict[int, Entry] = {
     0x5D: Entry(m.LocatePart, ANYONE, CONTROL, (m.PartRange,)),
     0x5E: Entry(m.AbortMultipart, ANYONE, CONTROL, (m.Done,)),
     0x5F: Entry(m.OpenRange, ANYONE, CONTROL, (m.RangeOpened,)),
+    0x78: Entry(m.GetMetrics, ANYONE, CONTROL, (m.MetaMetrics,)),
+    0x79: Entry(m.ReportGateway, ANYONE, CONTROL, (m.Done,)),
+    0x7A: Entry(m.GetOverview, ANYONE, CONTROL, (m.Overview,)),
     0x80: Entry(m.Done),
     0x81: Entry(m.UploadGranted),
     0x82: Entry(m.Placements),
@@ -168,6 +172,9 @@ TABLE: dict[int, Entry] = {
     0xDC: Entry(m.MultipartPage),
     0xDD: Entry(m.PartRange),
     0xDF: Entry(m.RangeOpened),
+    0xF8: Entry(m.Metrics),
+    0xF9: Entry(m.MetaMetrics),
+    0xFA: Entry(m.Overview),
 }
 
 _CODES: dict[type[Any], int] = {entry.cls: code for code, entry in TABLE.items()}

@@ -14,7 +14,9 @@ from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
 from twisted.web.server import Site
 
-from dfs.cli.commands.metrics import MetricsPage, exposition
+from dfs.cli.commands.metrics import MetricsPage
+from dfs.client.admin.monitor import Snapshot
+from dfs.client.admin.prometheus import exposition
 from dfs.client.admin.status import status
 from dfs.client.errors import Unavailable
 from dfs.simulation.cluster.cluster import SimulatedCluster
@@ -41,7 +43,7 @@ class ExpositionTests(SynchronousTestCase):
             status(world.host("reader").runtime, list(cluster.peers.values()))
         )
         assert document is not None
-        found = read(exposition(document))
+        found = read(exposition(Snapshot(document)))
         self.assertEqual(found["dfs_up",], 1)
         self.assertEqual(found["dfs_has_leader",], 1)
         self.assertEqual(found["dfs_debt_single_copy_chunks",], 0)
@@ -58,9 +60,9 @@ class ExpositionTests(SynchronousTestCase):
             "leader": "a", "term": 1, "files": 0, "bytes": 0, "alarms": [], "meta": [], "chunk_servers": [],
             "debt": {"single_copy": 0}, "healing": {"counting": True, "rate": 0},
         }  # fmt: skip
-        self.assertNotIn(("dfs_debt_single_copy_chunks",), read(exposition(document)))
+        self.assertNotIn(("dfs_debt_single_copy_chunks",), read(exposition(Snapshot(document))))
         document["healing"]["counting"] = False
-        self.assertIn(("dfs_debt_single_copy_chunks",), read(exposition(document)))
+        self.assertIn(("dfs_debt_single_copy_chunks",), read(exposition(Snapshot(document))))
 
     def test_nobody_answers(self) -> None:
         """A cluster that is away is a value, not a missing one."""
@@ -74,7 +76,7 @@ class ExpositionTests(SynchronousTestCase):
             "leader": None, "term": 1, "files": 0, "bytes": 0, "alarms": [], "meta": [], "debt": {},
             "chunk_servers": [{**server, "quarantined": 0, "quarantined_bytes": 0}],
         }  # fmt: skip
-        found = read(exposition(document))
+        found = read(exposition(Snapshot(document)))
         self.assertEqual(found["dfs_chunk_server_used_bytes", "chunk-1", rack], 1)
         self.assertEqual(found["dfs_has_leader",], 0)
 
@@ -88,7 +90,7 @@ class ExpositionTests(SynchronousTestCase):
                 "leader": None, "term": 1, "files": 0, "bytes": 0, "alarms": [], "meta": [], "debt": {},
                 "chunk_servers": servers,
             }  # fmt: skip
-            text = exposition(document)
+            text = exposition(Snapshot(document))
             self.assertEqual(text.count("dfs_chunk_server_used_bytes{"), 1)
             self.assertEqual(read(text)["dfs_chunk_server_used_bytes", "a", ""], len("alive"))
 

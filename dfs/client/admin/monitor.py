@@ -1,0 +1,112 @@
+"""One look at a whole cluster, for Prometheus, `dfs top` and the console.
+
+Nothing here waits for an election or for a dead server: what does not answer within seconds is left out.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Coroutine
+from typing import Any
+
+from attrs import Factory, define
+from twisted.internet.defer import Deferred
+
+from dfs.client.admin.status import TIMEOUT, ask, status
+from dfs.client.concurrency import cancellable, gather
+from dfs.client.context import Context
+from dfs.client.errors import DFSError
+from dfs.client.folders import Folders
+from dfs.protocol.messages import (
+    Done,
+    GetChunkMetrics,
+    GetMetrics,
+    GetOverview,
+    MetaMetrics,
+    Metrics,
+    Overview,
+    ReportGateway,
+    Usage,
+)
+from dfs.runtime.errors import DeadlineExceeded
+from dfs.runtime.timeout import deadline
+
+MAX_BUCKETS = 200
+"""First folders whose usage is exported: each is three series in Prometheus."""
+
+
+@define
+class Snapshot:
+    """:ivar status: the document of ``dfs status --json``.
+    :ivar servers: the counters of each process, by role and name."""
+
+    status: dict[str, Any]
+    servers: dict[str, dict[str, Metrics]] = Factory(lambda: {"s3": {}, "meta": {}, "chunk": {}})
+    buckets: list[Usage] = Factory(list)
+
+
+class Monitor:
+    """See dfs.client.api.Client.monitor.  Everything raises DFSError."""
+
+    def __init__(self, context: Context, folders: Folders) -> None:
+        self._context, self._folders = context, folders
+
+    async def status(self) -> dict[str, Any]:
+        """The document of ``dfs status --json``."""
+        return await status(self._context.runtime, list(self._context.caller.addresses))
+
+    async def overview(self) -> Overview:
+        """How many chunks there are, and who copies to whom."""
+        return await self._context.ask(GetOverview(), Overview)
+
+    async def report(self, report: ReportGateway) -> None:
+        """Tell the leader of a gateway."""
+        await self._context.ask(report, Done)
+
+    async def gateways(self) -> tuple[ReportGateway, ...]:
+        """Those that report to the leader."""
+        document = await self.status()
+        leading = [member for member in document["meta"] if member["name"] == document["leader"]]
+        return (await self._ask_member(leading[0])).gateways if leading else ()
+
+    async def snapshot(self) -> Snapshot:
+        """The status, and the counters of every process that answers."""
+        found = Snapshot(await self.status())
+        document = found.status
+        questions = [self._member(found, each) for each in document["meta"] if each["role"] != "unreachable"]
+        questions += [self._node(found, each) for each in document["chunk_servers"] if each["state"] != "dead"]
+        if document["leader"] is not None:
+            questions.append(self._buckets(found))
+        await gather(self._context.runtime.reactor, map(self._if_answered, questions))
+        return found
+
+    async def _if_answered(self, question: Coroutine[Any, Any, None]) -> None:
+        try:
+            await deadline(Deferred.fromCoroutine(question), TIMEOUT, self._context.runtime.reactor)
+        except (DFSError, DeadlineExceeded):
+            return  # it is away or of an older version: its series are missing, which is how Prometheus says so
+
+    async def _ask_member(self, member: dict[str, Any]) -> MetaMetrics:
+        return await ask(self._context.runtime, member["address"], GetMetrics(), MetaMetrics)
+
+    async def _member(self, into: Snapshot, member: dict[str, Any]) -> None:
+        answer = await self._ask_member(member)
+        into.servers["meta"][member["name"]] = answer.own
+        if member["name"] == into.status["leader"]:  # a former leader has older counts
+            into.servers["s3"] = {gateway.name: gateway.metrics for gateway in answer.gateways}
+
+    async def _node(self, into: Snapshot, node: dict[str, Any]) -> None:
+        pool = self._context.pool
+        connection = await cancellable(pool.acquire(node["address"], node["name"]), pool.release)
+        try:
+            answer = await cancellable(connection.call(GetChunkMetrics(), TIMEOUT))
+        finally:
+            pool.release(connection)
+        assert isinstance(answer, Metrics)
+        into.servers["chunk"][node["name"]] = answer
+
+    async def _buckets(self, into: Snapshot) -> None:
+        async for usage in self._folders.usage():
+            if len(into.buckets) == MAX_BUCKETS:
+                return
+            if usage.folder:
+                into.buckets.append(usage)

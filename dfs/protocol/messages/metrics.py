@@ -1,0 +1,104 @@
+"""What servers and gateways count of their requests, and what the console shows of healing."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+from dfs.codec.fields import U32, U64, AtMost, Text
+from dfs.codec.record import record
+from dfs.protocol.values import NodeName
+
+BOUNDS = (0.001, 0.0025, 0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 1.0, 2.5, 10.0, 60.0)
+"""The upper ends of a histogram's buckets, in seconds.  They are part of the protocol."""
+
+MAX_OPERATIONS = 96
+MAX_CODES = 128
+MAX_GATEWAYS = 24
+MAX_ROUTES = 50
+
+Word = Annotated[str, Text(64)]
+
+
+@record
+class Histogram:
+    """``counts`` has one number for each of BOUNDS and one for the rest; they are not cumulative."""
+
+    operation: Word
+    counts: Annotated[tuple[U64, ...], AtMost(len(BOUNDS) + 1)]
+    sum_us: U64
+
+
+@record
+class ErrorCount:
+    """How often an operation ended with the error of this name."""
+
+    operation: Word
+    code: Word
+    count: U64
+
+
+@record
+class Metrics:
+    """The counters of one process since its start.  ``faults`` are those errors that the client is not to blame for;
+    ``received`` and ``sent`` are bytes of files."""
+
+    uptime_ms: U64
+    in_flight: U32
+    faults: U64
+    received: U64
+    sent: U64
+    requests: Annotated[tuple[Histogram, ...], AtMost(MAX_OPERATIONS)]
+    errors: Annotated[tuple[ErrorCount, ...], AtMost(MAX_CODES)]
+    first_byte: Histogram | None
+
+
+@record
+class ReportGateway:
+    """A gateway tells the leader where it serves and what it counted.  The leader keeps that in memory."""
+
+    name: NodeName
+    url: Annotated[str, Text(1024)]
+    metrics: Metrics
+
+
+@record
+class GetMetrics:
+    """Any metadata server answers for itself."""
+
+
+@record
+class MetaMetrics:
+    """``gateways``: those that reported to this server in the last seconds."""
+
+    own: Metrics
+    gateways: Annotated[tuple[ReportGateway, ...], AtMost(MAX_GATEWAYS)]
+
+
+@record
+class GetChunkMetrics:
+    """A chunk server answers with its Metrics."""
+
+
+@record
+class GetOverview:
+    """What the console shows beside Status and Redundancy; the leader knows."""
+
+
+@record
+class CopyRoute:
+    """Two chunk servers between which chunks were copied in the last seconds."""
+
+    source: NodeName
+    target: NodeName
+
+
+@record
+class Overview:
+    """``replicas`` of the ``chunks`` are recorded on nodes that are not dead.  ``dead_in_ms``: until the first suspect
+    node counts as dead.  ``keep_ms``: how long deleted files can be restored."""
+
+    chunks: U64
+    replicas: U64
+    routes: Annotated[tuple[CopyRoute, ...], AtMost(MAX_ROUTES)]
+    dead_in_ms: U64 | None
+    keep_ms: U64
