@@ -170,6 +170,11 @@ class AsyncioClient:
         return Calls(self._run, "multipart")
 
     @property
+    def users(self) -> Calls:
+        """See :class:`dfs.client.admin.users.Users`."""
+        return Calls(self._run, "users")
+
+    @property
     def folders(self) -> Calls:
         """See :class:`dfs.client.folders.Folders`."""
         return Calls(self._run, "folders")

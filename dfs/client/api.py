@@ -19,6 +19,7 @@ import io
 import os
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
 from contextlib import suppress
+from functools import lru_cache
 from types import TracebackType
 from typing import Any
 from weakref import WeakKeyDictionary
@@ -32,9 +33,11 @@ from dfs.client.admin.members import Membership
 from dfs.client.admin.monitor import Monitor
 from dfs.client.admin.nodes import Operator
 from dfs.client.admin.survey import Part, parts
+from dfs.client.admin.users import Users
 from dfs.client.concurrency import ByteSemaphore, at_most
 from dfs.client.context import UPLOAD_MEMORY, Context
 from dfs.client.context.any_member import AnyMember
+from dfs.client.context.as_user import as_user
 from dfs.client.context.corruption_reports import Reports
 from dfs.client.context.session import Session
 from dfs.client.download.chunk_list import ChunkList, find_file, is_composed, retry_if_replaced
@@ -79,6 +82,7 @@ from dfs.protocol.messages import (
     TrashedFile,
     TrashPage,
 )
+from dfs.protocol.security.logins import key_number
 from dfs.protocol.values import APPEND, FileId, Properties, Role
 from dfs.runtime.address import parse_addresses
 from dfs.runtime.interfaces import IThreads, Runtime
@@ -90,6 +94,7 @@ _upload_memory: WeakKeyDictionary[Any, ByteSemaphore] = WeakKeyDictionary()
 """What the uploads of all clients on one reactor share, but those that are given a runtime."""
 
 PAGE = 1000
+MAX_ACTED_FOR = 1024  # users whose clients a gateway keeps
 CLOSING = 0.5  # seconds that the ends of connections are waited for
 
 
@@ -126,6 +131,8 @@ class Client:
     def __init__(self, context: Context, threads: IThreads | None = None) -> None:
         self._context = context
         self._threads = threads
+        self.users = Users(context)
+        self._acting_as = lru_cache(MAX_ACTED_FOR)(lambda key: Client(as_user(context, key)))
         self._requests = SharedRequests(context)
         self._seconds = context.runtime.reactor.seconds
 
@@ -153,6 +160,11 @@ class Client:
         await at_most(context.runtime.reactor, CLOSING, DeferredList(ends, consumeErrors=True))
         if self._threads is not None:
             self._threads.stop()  # type: ignore[unused-awaitable]  # one may wait for a pipe, or for a name server
+
+    def acting_as(self, access_key_id: str | None) -> Client:
+        """For gateways: a client with the rights of this key's user, or with None of a guest.  It shares this one's
+        connections, so it is neither entered nor closed.  Raises PermissionDenied."""
+        return self._acting_as(None if access_key_id is None else key_number(access_key_id))
 
     def obstacle(self, after: float) -> str:
         """Why something has not been done for more than ``after`` seconds, "" where nothing waits."""

@@ -59,6 +59,9 @@ class MetaConfig:
     lease: float = 60.0
     upload_ttl: float = 86400.0
     keep_deleted: float = 0.0
+    protect: bool = False  # a cluster that it founds refuses guests
+    audit_size: int = 64 << 20
+    audit_reads: bool = False
     repair_streams: int = 2
     move_rate: int = 0  # bytes/s that all copies together may take; 0: no limit
     node_move_rate: int = 100 << 20  # the same of one node

@@ -18,6 +18,7 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from dfs.disk.interfaces import IDisk, IDiskLock
+from dfs.metaserver.access.audit import AuditLog
 from dfs.metaserver.apply.machine import MetadataMachine
 from dfs.metaserver.background.leadership import Leadership
 from dfs.metaserver.cluster.alarms import Alarms
@@ -88,6 +89,7 @@ class MetaServer(Service):
         self._leadership: Leadership | None = None
         self._members = Members(config.peers)
         self._alarms = Alarms()
+        self._audit = AuditLog(runtime, disk, config.folder, config.audit_size)
         self._identities = MemberIdentities(self._members, self._founding_learnt)
         self._transport = RaftTransport(
             runtime, config.node, self._members, self._identities.admits, self._alarms, self._foreign
@@ -115,7 +117,7 @@ class MetaServer(Service):
             self._raft_failed,
             lane,
         )
-        self._service = service = MetaService(self._services(machine, raft), self._transport, raft)
+        self._service = service = MetaService(self._services(machine, raft), self._transport, raft, self._audit)
         self._identities.read(await lane.run(lambda: members(machine.store)))
         raft.watch_leadership(self)
         await raft.start()
@@ -208,6 +210,7 @@ class MetaServer(Service):
             await self._raft.stop()
         self._transport.stop()
         await _when(self._peers.stop())
+        await self._audit.stop()
         if self._lane is not None:
             await self._lane.run(self._release)
             await self._lane.stop()

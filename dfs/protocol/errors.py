@@ -219,6 +219,13 @@ class PreconditionFailed(DFSError):
     exit_code = 4
 
 
+class PermissionDenied(Forbidden):
+    """The login is missing or was revoked, or its user lacks the right.  No other try or node mends it."""
+
+    code = 25
+    exit_code = 7
+
+
 class QuotaExceeded(DFSError, OSError):
     """The file does not fit the quota of its top folder."""
 
@@ -260,6 +267,7 @@ BY_CODE: dict[int, type[DFSError]] = {
     22: DiskFailed,
     23: UnknownRequest,
     24: PreconditionFailed,
+    25: PermissionDenied,
     26: QuotaExceeded,
     27: FolderNotEmpty,
 }

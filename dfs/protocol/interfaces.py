@@ -33,6 +33,8 @@ class PeerInfo:
     trusted: bool
     address: str  # of the socket, for logs
     founding: bytes = b""  # of its cluster, b"" where it does not know
+    user: str = ""  # whose login it proved, "" for none
+    key: int = 0  # the number of that login's key
 
 
 @frozen

@@ -28,6 +28,7 @@ from attrs import frozen
 
 from dfs.codec.compile import Codec, Malformed, UnknownVersion
 from dfs.codec.fields import U8, U16, U32, U64, Absent, AtMost, Bytes16, Forms, Since
+from dfs.metaserver.tables.accounts import KeyRecord
 from dfs.metaserver.tables.records import Short
 from dfs.protocol import messages
 from dfs.protocol.limits import MAX_COMMITS, MAX_PLACEMENTS, MAX_TOGETHER, Sentence
@@ -49,6 +50,7 @@ from dfs.protocol.messages import (
     SetProperties,
 )
 from dfs.protocol.messages.chunks import DurableReplicas
+from dfs.protocol.messages.users import User, UserName
 from dfs.protocol.values import MAX_REPLICATION, NOTHING, Name, PartKey, Properties, Replaces
 
 MAX_MOVES = 256  # of RetireReplicas, TrimmedReplicas, ForgetReplicas
@@ -230,6 +232,7 @@ class BeginHistory:
 
     incarnation: U16
     history: U32
+    protected: Annotated[bool, Since(4)] = False
 
 
 @frozen
@@ -441,6 +444,25 @@ class EndMultipart:
     idle_since_ms: U64
 
 
+@frozen
+class AddKey:
+    """The request, with the key that the leader drew."""
+
+    operation: Operation
+    user: User
+    is_new: bool
+    key: KeyRecord
+
+
+@frozen
+class ReplaceKey:
+    """A user's key is sealed again, or with None has expired."""
+
+    name: UserName
+    former: KeyRecord
+    key: KeyRecord | None
+
+
 Command = (
     CreateUpload | ResumeUpload | AllocateChunks | ReplaceChunk | CommitChunks | AddReplicas | RemoveReplicas
     | CommitFile | AbortUpload | DeleteFile | ExpireUpload | RegisterNode | NodeDied | NodeReturned | PinMember
@@ -452,6 +474,7 @@ Command = (
     | messages.RemoveFolder | messages.RenameFolder | ContinueRename | CountNames | messages.SetQuota | SetExpiry
     | ExpireFiles
     | BeginMultipart | CopyPart | CompleteMultipart | messages.AbortMultipart | EndMultipart
+    | AddKey | ReplaceKey | messages.ChangeUser | messages.RevokeKeys | messages.Protect
 )  # fmt: skip
 
 #: The literal table.  Codes are never reused.
@@ -512,6 +535,11 @@ BY_CODE: dict[int, type[Any]] = {
     92: CompleteMultipart,
     93: messages.AbortMultipart,
     94: EndMultipart,
+    105: AddKey,
+    106: ReplaceKey,
+    107: messages.ChangeUser,
+    108: messages.RevokeKeys,
+    109: messages.Protect,
 }
 
 FORMS: Forms = {

@@ -15,6 +15,7 @@ from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import BeginHistory
 from dfs.metaserver.tables import queries
+from dfs.metaserver.tables.accounts import AccessRecord
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest
 from dfs.protocol.values import HISTORY_SHIFT
@@ -23,13 +24,14 @@ INCARNATIONS = 31
 HISTORIES = (1 << 24) - 1
 
 
-def draw(entropy: Callable[[int], bytes]) -> BeginHistory:
+def draw(entropy: Callable[[int], bytes], protected: bool = False) -> BeginHistory:
     """The proposer's choice.
 
     :param entropy: see Runtime.entropy.
+    :param protected: the cluster refuses guests from its first moment.
     """
     incarnation = int.from_bytes(entropy(4), "big") % INCARNATIONS + 1
-    return BeginHistory(incarnation, int.from_bytes(entropy(6), "big") % HISTORIES + 1)
+    return BeginHistory(incarnation, int.from_bytes(entropy(6), "big") % HISTORIES + 1, protected)
 
 
 def is_begun(store: IKeyValueStore) -> bool:
@@ -47,4 +49,6 @@ def begin(state: Transaction, command: BeginHistory) -> Changed:
         return Changed(0)
     head.incarnation = command.incarnation
     head.generation = command.history << HISTORY_SHIFT
+    if command.protected:
+        state.put_access(AccessRecord(protected=True))
     return Changed(1)

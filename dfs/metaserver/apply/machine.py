@@ -38,11 +38,13 @@ from dfs.metaserver.apply import (
     rebuild,
     trims,
     uploads,
+    users,
 )
 from dfs.metaserver.apply.answers import Changed, encode_answer
 from dfs.metaserver.apply.checkpoints import Checkpoints
 from dfs.metaserver.apply.sessions import MAX_SESSIONS, Sessions
 from dfs.metaserver.tables import keys as tables
+from dfs.metaserver.tables.accounts import read_accounts
 from dfs.metaserver.tables.overlay import Overlay
 from dfs.metaserver.tables.records import Head, head_codec
 from dfs.metaserver.tables.snapshot import IStoreFolder, Sink, Source
@@ -118,6 +120,11 @@ RULES: dict[type[Any], Callable[[Transaction, Any], object]] = {
     messages.SetQuota: folders.set_quota,
     commands.SetExpiry: folders.set_expiry,
     commands.ExpireFiles: folders.expire,
+    commands.AddKey: users.add_key,
+    commands.ReplaceKey: users.replace_key,
+    messages.ChangeUser: users.change,
+    messages.RevokeKeys: users.revoke,
+    messages.Protect: users.protect,
 }
 
 
@@ -170,6 +177,7 @@ class MetadataMachine:
             raise WrongCluster(f"the tables belong to cluster {head.cluster_id.hex()}, not {self._cluster_id.hex()}")
         self._store = store
         self._head = head
+        self.accounts = read_accounts(store)
 
     @property
     def store(self) -> IKeyValueStore:
@@ -216,6 +224,8 @@ class MetadataMachine:
         batch.put(tables.HEAD, head_codec.encode(state.head))
         self._store.apply(batch)
         self._head = state.head
+        if state.accounts_changed:
+            self.accounts = read_accounts(self._store)
         self._note(state)
         return answers
 

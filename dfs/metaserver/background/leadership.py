@@ -26,6 +26,7 @@ from dfs.metaserver.background import (
     repair,
     table_changes,
     trims,
+    user_keys,
     warnings,
 )
 from dfs.metaserver.cluster.identity import members as pinned_members
@@ -61,6 +62,7 @@ JOBS: dict[str, tuple[float, Round]] = {
     "folder renames": (10.0, folders.continue_renames),
     "expired files": (10.0, folders.expire_files),
     "room": (30.0, housekeeping.make_room),  # so that a round knows what space the last one gave back
+    "user keys": (2.0, user_keys.round),
     "cluster time": (1.0, housekeeping.advance_time),
     "member identities": (2.0, lambda leader: leader.services.identities.pin(leader.services.database)),
     "feature level": (1.0, lambda leader: leader.feature_level.ask()),
@@ -116,7 +118,7 @@ class Leadership:
         head = await database.look(queries.head)
         leader.clock = ClusterClock(head.time_ms if head is not None else 0, services.seconds())
         if not await database.look(history.is_begun):
-            await database.propose(history.draw(services.runtime.entropy), Changed)
+            await database.propose(history.draw(services.runtime.entropy, services.config.protect), Changed)
         services.identities.read(await database.look(pinned_members))
         await table_changes.load(leader)
         if leader.active:

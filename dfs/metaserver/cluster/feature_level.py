@@ -37,6 +37,9 @@ FOLDERS = 4
 PARTS = 4
 """Multipart uploads, properties that come with the commit, deletes with a condition."""
 
+USERS = 4
+"""Users, their keys, and protection."""
+
 LEVEL = 4
 """What this version understands: raised with each release that adds commands."""
 

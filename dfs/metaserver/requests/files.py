@@ -17,6 +17,7 @@ from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables import queries
 from dfs.metaserver.tables.survey import survey
+from dfs.metaserver.tables.visible import within
 from dfs.protocol import messages as m
 from dfs.protocol.errors import FileNotFound, Unavailable
 from dfs.protocol.messages import ChunkPage, FileInfo, FilePage, FilesOpened, OpenedFile, Replica, SurveyPage
@@ -42,10 +43,10 @@ class FileRequests:
         self._leading()
         return await self._database.read(queries.get_file, request.name, request.file_id, request.properties)
 
-    async def list_files(self, request: m.ListFiles) -> FilePage:
+    async def list_files(self, request: m.ListFiles, user: m.User) -> FilePage:
         """See ListFiles."""
         self._leading()
-        return await self._database.read(queries.list_files, *_names(request))
+        return await self._database.read(within, user, queries.list_files, *_names(request))
 
     async def list_extents(self, request: m.ListExtents) -> m.ExtentPage:
         """See ListExtents."""
@@ -84,9 +85,10 @@ class FileRequests:
         names = asked.name, asked.file_id, asked.properties
         return m.FileAt(*await self._read_at(request.at_least, queries.get_file, *names))
 
-    async def list_files_at(self, request: m.ListFilesAt) -> m.FilePageAt:
+    async def list_files_at(self, request: m.ListFilesAt, user: m.User) -> m.FilePageAt:
         """See ListFilesAt."""
-        return m.FilePageAt(*await self._read_at(request.at_least, queries.list_files, *_names(request.request)))
+        arguments = user, queries.list_files, *_names(request.request)
+        return m.FilePageAt(*await self._read_at(request.at_least, within, *arguments))
 
     async def list_chunks_at(self, request: m.ListChunksAt) -> m.ChunkPageAt:
         """See ListChunksAt.  The states of nodes are this member's opinion."""

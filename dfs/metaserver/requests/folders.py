@@ -9,6 +9,7 @@ from dfs.metaserver.cluster.feature_level import FOLDERS
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables import folders
+from dfs.metaserver.tables.visible import within
 from dfs.protocol import messages as m
 
 
@@ -40,10 +41,10 @@ class FolderRequests:
         self._leading()
         return await self._database.read(folders.rename_progress, request.folder, request.number)
 
-    async def usage(self, request: m.ListUsage) -> m.UsagePage:
+    async def usage(self, request: m.ListUsage, user: m.User) -> m.UsagePage:
         """See ListUsage."""
         await (await self._leader()).run("usage")
-        return await self._database.read(folders.list_usage, request.prefix, request.token)
+        return await self._database.read(within, user, folders.list_usage, request.prefix, request.token)
 
     async def set_quota(self, request: m.SetQuota) -> m.Done:
         """See SetQuota."""

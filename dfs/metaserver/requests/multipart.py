@@ -12,6 +12,7 @@ from dfs.metaserver.cluster.feature_level import PARTS
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables import multipart
+from dfs.metaserver.tables.visible import within
 from dfs.protocol import messages as m
 
 Answer = TypeVar("Answer")
@@ -46,10 +47,10 @@ class MultipartRequests:
         self._leading()
         return await self._database.read(multipart.list_parts, request)
 
-    async def list_uploads(self, request: m.ListMultiparts) -> m.MultipartPage:
+    async def list_uploads(self, request: m.ListMultiparts, user: m.User) -> m.MultipartPage:
         """See ListMultiparts."""
         self._leading()
-        return await self._database.read(multipart.list_uploads, request)
+        return await self._database.read(within, user, multipart.list_uploads, request)
 
     async def locate_part(self, request: m.LocatePart) -> m.PartRange:
         """See LocatePart."""

@@ -1,16 +1,20 @@
 """All requests that a metadata server answers: one literal table from request to handler.
 
 Who may ask what is in the protocol's table; a peer that proved the cluster's key is a server, anybody else a client.
+Each request of a client passes the guard first, which checks its user's rights.
 """
 
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from functools import partial
 from typing import Any, NoReturn
 
 from twisted.internet.defer import Deferred
 from zope.interface import implementer
 
+from dfs.metaserver.access.audit import AuditLog
+from dfs.metaserver.access.guard import Guard
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.cluster import feature_level
 from dfs.metaserver.cluster.raft_transport import RaftTransport
@@ -28,11 +32,13 @@ from dfs.metaserver.requests.multipart import MultipartRequests
 from dfs.metaserver.requests.nodes import NodeRequests
 from dfs.metaserver.requests.status import StatusRequests
 from dfs.metaserver.requests.uploads import UploadRequests
+from dfs.metaserver.requests.users import UserRequests
 from dfs.metaserver.services import Services
 from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, Unavailable, UnknownRequest
 from dfs.protocol.interfaces import IBlockSink, IConnection, IIncomingStream, IOutgoingStream, IService, PeerInfo
 from dfs.protocol.messages import CommitOutcomes, Done
+from dfs.protocol.messages.users import ADMIN
 from dfs.raft.errors import RaftError
 from dfs.raft.node import RaftNode
 
@@ -41,7 +47,7 @@ from dfs.raft.node import RaftNode
 class MetaService:
     """:ivar leader: the present leadership of this server, or None."""
 
-    def __init__(self, services: Services, transport: RaftTransport, raft: RaftNode) -> None:
+    def __init__(self, services: Services, transport: RaftTransport, raft: RaftNode, audit: AuditLog) -> None:
         self.services = services
         self.leader: Leader | None = None
         self._transport, self._raft = transport, raft
@@ -52,6 +58,8 @@ class MetaService:
         damage = DamageRequests(services, self.leading, self._leader)
         folders = FolderRequests(services, self.leading)
         multipart = MultipartRequests(services, self.leading)
+        self.guard = Guard(services, audit, self.leading)
+        users = UserRequests(services, self.leading, self.guard.guests)
         inventories = InventoryRequests(services, self.leading)
         self.metrics = metrics = MetricsRequests(services, self.leading)
         chunk_servers = ChunkServerRequests(
@@ -76,7 +84,6 @@ class MetaService:
             m.CopyPart: multipart.copy_part,
             m.CompleteMultipart: multipart.complete,
             m.ListParts: multipart.list_parts,
-            m.ListMultiparts: multipart.list_uploads,
             m.LocatePart: multipart.locate_part,
             m.AbortMultipart: multipart.abort,
             m.CreateUploads: uploads.create_batch,
@@ -84,23 +91,27 @@ class MetaService:
             m.FinishUploads: uploads.finish_batch,
             m.DeleteFiles: uploads.delete_batch,
             m.GetFile: files.get_file,
-            m.ListFiles: files.list_files,
             m.ListChunks: files.list_chunks,
             m.OpenFiles: files.open,
             m.OpenRange: files.open_range,
             m.GetFileAt: files.get_file_at,
-            m.ListFilesAt: files.list_files_at,
             m.ListChunksAt: files.list_chunks_at,
             m.Survey: files.survey,
             m.RemoveFolder: folders.remove,
             m.RenameFolder: folders.rename,
             m.GetFolderRename: folders.rename_progress,
-            m.ListUsage: folders.usage,
             m.SetQuota: folders.set_quota,
             m.GetExpiry: folders.expiry,
             m.SetExpiry: folders.set_expiry,
             m.Explain: explain.explain,
             m.ReportCorrupt: damage.report_corrupt,
+            m.ListUsers: users.list_users,
+            m.AddKey: users.add_key,
+            m.ChangeUser: users.change,
+            m.RevokeKeys: users.change,
+            m.Protect: users.change,
+            m.ListGuests: users.guests,
+            m.GetSigningKey: users.signing_key,
             m.GetStatus: status.status,
             m.GetCheckpoints: status.checkpoints,
             m.GetMetrics: metrics.metrics,
@@ -121,6 +132,14 @@ class MetaService:
             m.GetUnderstood: self._understood,
             m.GetRoom: self._room,
         }
+        self._handlers_of_users: dict[type[Any], Callable[[Any, m.User], Awaitable[object]]] = {
+            m.ListMultiparts: multipart.list_uploads,
+            m.ListFiles: files.list_files,
+            m.ListFilesAt: files.list_files_at,
+            m.ListUsage: folders.usage,
+            m.GetAccess: users.access,
+        }
+        """Those whose answer depends on the user."""
         self._handlers_of_peers: dict[type[Any], Callable[[PeerInfo, Any], Awaitable[object]]] = {
             m.Register: chunk_servers.register,
             m.Heartbeat: chunk_servers.heartbeat,
@@ -182,6 +201,9 @@ class MetaService:
 
     def connected(self, connection: IConnection) -> None:
         """See IService."""
+        peer = connection.peer
+        if peer.user:
+            self.guard.note_login(peer.user, peer.key, peer.address)
 
     def disconnected(self, connection: IConnection) -> None:
         """See IService."""
@@ -189,16 +211,21 @@ class MetaService:
 
     def handle(self, connection: IConnection, request: object) -> Deferred[object]:
         """See IService."""
-        kind = type(request)
-        if kind in self._handlers:
-            return Deferred.fromCoroutine(self._answer(self._handlers[kind](request)))
-        if kind in self._handlers_of_peers:
-            return Deferred.fromCoroutine(self._answer(self._handlers_of_peers[kind](connection.peer, request)))
-        raise UnknownRequest(f"a metadata server does not serve {kind.__name__}")
+        peer = connection.peer
+        if peer.trusted:
+            return Deferred.fromCoroutine(self._answer(peer, request, ADMIN))
+        return Deferred.fromCoroutine(self.guard.serve(peer, request, partial(self._answer, peer)))
 
-    async def _answer(self, answer: Awaitable[object]) -> object:
+    async def _answer(self, peer: PeerInfo, request: object, user: m.User) -> object:
+        kind = type(request)
         try:
-            return await answer
+            if kind in self._handlers:
+                return await self._handlers[kind](request)
+            if kind in self._handlers_of_users:
+                return await self._handlers_of_users[kind](request, user)
+            if kind in self._handlers_of_peers:
+                return await self._handlers_of_peers[kind](peer, request)
+            raise UnknownRequest(f"a metadata server does not serve {kind.__name__}")
         except RaftError as error:
             raise translate(error, self.services.members) from error
 

@@ -39,6 +39,8 @@ letter  key after it                    value
 ``c``   (nothing)                       the last name that the usage covers; 0xff for all
 ``l``   top folder                      its rules of expiry
 ``m``   number (8)                      the rename of a folder
+``u``   user name                       the user, with rules and sealed keys
+``a``   (nothing)                       whether the cluster is protected; the keys that were revoked last
 ``M``   (nothing)                       the head
 ======  ==============================  ==========================================================
 """
@@ -67,6 +69,8 @@ ACTIVITY = b"T"
 RETIRED = b"Q"
 CARE = b"O"
 REBUILD = b"B"
+USERS = b"u"
+ACCESS = b"a"
 USAGE = b"q"
 COUNTED = b"c"
 EXPIRY = b"l"

@@ -12,6 +12,7 @@ from collections.abc import Sequence
 from attrs import evolve, frozen
 
 from dfs.metaserver.tables import keys as tables
+from dfs.metaserver.tables.accounts import AccessRecord, AccountRecord, access_codec, account_codec
 from dfs.metaserver.tables.overlay import Overlay
 from dfs.metaserver.tables.records import (
     CareRecord,
@@ -114,6 +115,7 @@ class Transaction:
         self.head = head
         self.index = 0
         self.events: deque[Event] = deque()
+        self.accounts_changed = False
         self._saved = head
         self._saved_events = 0
 
@@ -465,6 +467,22 @@ class Transaction:
 
     def put_member(self, name: str, record: MemberRecord) -> None:
         self._overlay.write(tables.member_key(name), member_codec, record)
+
+    # ---- users
+
+    def account(self, name: str) -> AccountRecord | None:
+        return self._overlay.read(tables.USERS + name.encode(), account_codec)
+
+    def put_account(self, name: str, record: AccountRecord | None) -> None:
+        self._overlay.write(tables.USERS + name.encode(), account_codec, record)
+        self.accounts_changed = True
+
+    def access(self) -> AccessRecord:
+        return self._overlay.read(tables.ACCESS, access_codec) or AccessRecord()
+
+    def put_access(self, record: AccessRecord) -> None:
+        self._overlay.write(tables.ACCESS, access_codec, record)
+        self.accounts_changed = True
 
     # ---- raw, for sessions
 

@@ -210,12 +210,21 @@ class ChunkInfo:
 
 
 @record
+class ShownBy:
+    """A composed file, and an offset at which it shows some content: who may read the file may read that content."""
+
+    file_id: FileId
+    offset: U64
+
+
+@record
 class ListChunks:
     """Committed chunks of a file or of an upload in progress, at most ``limit`` (1 to 1,000) from ``first_index``."""
 
     file_id: FileId
     first_index: U32
     limit: U16
+    shown_by: Annotated[ShownBy | None, Since(4)] = None
 
 
 @record

@@ -19,6 +19,7 @@ from dfs.codec.compile import Codec, Malformed
 from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, UnknownRequest
 from dfs.protocol.limits import MAX_BODY
+from dfs.protocol.messages.users import PIECE_LENGTH
 from dfs.protocol.values import Purpose, Role
 
 ANYONE = frozenset((Role.CLIENT, Role.META, Role.CHUNK))
@@ -120,6 +121,15 @@ TABLE: dict[int, Entry] = {
     0x78: Entry(m.GetMetrics, ANYONE, CONTROL, (m.MetaMetrics,)),
     0x79: Entry(m.ReportGateway, ANYONE, CONTROL, (m.Done,)),
     0x7A: Entry(m.GetOverview, ANYONE, CONTROL, (m.Overview,)),
+    0x66: Entry(m.GetAccess, ANYONE, CONTROL, (m.Access,)),
+    0x67: Entry(m.ListUsers, ANYONE, CONTROL, (m.AccountPage,)),
+    0x68: Entry(m.AddKey, ANYONE, CONTROL, (m.NewKey,)),
+    0x69: Entry(m.ChangeUser, ANYONE, CONTROL, (m.Done,)),
+    0x6A: Entry(m.RevokeKeys, ANYONE, CONTROL, (m.Done,)),
+    0x6B: Entry(m.Protect, ANYONE, CONTROL, (m.Done,)),
+    0x6C: Entry(m.ListGuests, ANYONE, CONTROL, (m.Guests,)),
+    0x6D: Entry(m.GetSigningKey, ANYONE, CONTROL, (m.SigningKey,)),
+    0x6E: Entry(m.AsUser, ANYONE, CONTROL, (m.Done,)),  # and whatever answers the request within
     0x80: Entry(m.Done),
     0x81: Entry(m.UploadGranted),
     0x82: Entry(m.Placements),
@@ -175,6 +185,11 @@ TABLE: dict[int, Entry] = {
     0xF8: Entry(m.Metrics),
     0xF9: Entry(m.MetaMetrics),
     0xFA: Entry(m.Overview),
+    0xE6: Entry(m.Access),
+    0xE7: Entry(m.AccountPage),
+    0xE8: Entry(m.NewKey),
+    0xE9: Entry(m.Guests),
+    0xEA: Entry(m.SigningKey),
 }
 
 _CODES: dict[type[Any], int] = {entry.cls: code for code, entry in TABLE.items()}
@@ -223,4 +238,19 @@ def may_ask(role: Role, purpose: Purpose, code: int) -> bool:
 
 def answers_of(request: object) -> tuple[type[Any], ...]:
     """The classes that may answer a request."""
-    return TABLE[_CODES[type(request)]].answers
+    return TABLE[request.code if isinstance(request, m.AsUser) else _CODES[type(request)]].answers
+
+
+def wrap(key: int | None, request: object) -> m.AsUser:
+    """The request in the name of a key's user.  Raises BadRequest."""
+    data = encode(request)
+    pieces = tuple(data[start : start + PIECE_LENGTH] for start in range(0, len(data), PIECE_LENGTH))
+    return m.AsUser(key, code_of(type(request)), pieces)
+
+
+def unwrap(wrapped: m.AsUser) -> object:
+    """The request within, which is one that a client may send.  Raises BadRequest, UnknownRequest."""
+    request = decode(wrapped.code, b"".join(wrapped.pieces))
+    if isinstance(request, m.AsUser) or not may_ask(Role.CLIENT, CONTROL, wrapped.code):
+        raise BadRequest(f"{type(request).__name__} cannot be asked in a user's name")
+    return request

@@ -1,0 +1,135 @@
+"""Users, their rights and keys, and the cluster's protection: ``fs.users``.  Most of it is for admins."""
+
+from __future__ import annotations
+
+import builtins
+from collections.abc import Iterable
+
+from attrs import evolve
+
+from dfs.client.context import Context
+from dfs.client.errors import BadName, FileNotFound
+from dfs.client.names import check_name
+from dfs.protocol import messages as m
+from dfs.protocol.messages import Right, Rule, User
+from dfs.protocol.messages.users import is_user_name
+from dfs.protocol.security.logins import Login, key_number
+
+SIGNING_KEY_LIFE = 5.0  # seconds for which a signing key is not asked for again
+MAX_SIGNING_KEYS = 1024
+
+Allow = Iterable[str | Rule]
+
+
+def parse_rule(text: str) -> Rule:
+    """``reports/:read,list``; the prefix of all names is empty, or ``*``.  Raises BadName."""
+    prefix, colon, words = text.rpartition(":")
+    rights = [Right.__members__.get(word.strip().upper(), 0) for word in words.split(",")]
+    if not colon or not all(rights):
+        hint = "write PREFIX:RIGHTS, as in reports/:read,list; the rights are read, write, list, delete and all"
+        raise BadName(f"{text!r} is no rule", hint)
+    prefix = prefix.removesuffix("*")
+    if "*" in prefix or prefix.startswith("/"):
+        hint = "write the beginning of names, as in reports/, or * for all names"
+        raise BadName(f"{prefix!r} is a pattern or a path, and a rule takes a prefix", hint)
+    if prefix:
+        check_name(prefix)
+    return Rule(prefix, sum(right.value for right in Right if any(right & each for each in rights)))
+
+
+def show_rule(rule: Rule) -> str:
+    """As :func:`parse_rule` reads it."""
+    return f"{rule.prefix or '*'}:{','.join(str(right.name).lower() for right in Right(rule.rights))}"
+
+
+def _rules(allow: Allow) -> tuple[Rule, ...]:
+    rules = [allow] if isinstance(allow, str) else allow
+    return tuple(parse_rule(rule) if isinstance(rule, str) else rule for rule in rules)
+
+
+class Users:
+    """Each call raises PermissionDenied, and FileNotFound for a user that is not there.  Lifetimes are seconds."""
+
+    def __init__(self, context: Context) -> None:
+        self._context = context
+        self._signing_keys: dict[m.GetSigningKey, tuple[float, bytes]] = {}
+
+    async def whoami(self) -> m.Access:
+        """This client's user and rights, and whether the cluster is protected."""
+        return await self._context.ask(m.GetAccess(), m.Access)
+
+    async def list(self) -> builtins.list[m.Account]:
+        """All users by name, with their keys; never with secrets."""
+        found: builtins.list[m.Account] = []
+        while True:
+            page = await self._context.ask(m.ListUsers(found[-1].user.name if found else ""), m.AccountPage)
+            if not page.accounts:
+                return found
+            found += page.accounts
+
+    async def add(
+        self, name: str, allow: Allow = (), *, admin: bool = False, gateway: bool = False, lifetime: float | None = None
+    ) -> Login:
+        """Make a user with a first key; its login is told only this once.  Raises FileExists."""
+        if not is_user_name(name):
+            raise BadName(f"no user can be called {name!r}", "use up to 64 letters, digits and . _ @ -, but not guest")
+        return await self._add_key(User(name, _rules(allow), admin, gateway), True, lifetime)
+
+    async def new_key(self, name: str, lifetime: float | None = None) -> Login:
+        """One key more; the user's others go on working."""
+        return await self._add_key(User(name), False, lifetime)
+
+    async def _add_key(self, user: User, is_new: bool, lifetime: float | None) -> Login:
+        context, lifetime_ms = self._context, 0 if lifetime is None else max(1, int(lifetime * 1000))
+        status = await context.ask(m.GetStatus(), m.Status)
+        key = await context.mutate(lambda operation: m.AddKey(operation, user, is_new, lifetime_ms), m.NewKey, False)
+        meta = tuple(member.address for member in status.members if member.address)
+        return Login(status.cluster_id, user.name, key.number, key.secret, meta)
+
+    async def change(
+        self, name: str, allow: Allow | None = None, *, admin: bool | None = None, gateway: bool | None = None
+    ) -> User:
+        """``allow`` replaces all rules of the user; what is None stays as it is."""
+        former = next((account.user for account in await self.list() if account.user.name == name), None)
+        if former is None:
+            raise FileNotFound(f"there is no user {name!r}", "`dfs user list` shows them")
+        user = evolve(
+            former,
+            rules=former.rules if allow is None else _rules(allow),
+            admin=former.admin if admin is None else admin,
+            gateway=former.gateway if gateway is None else gateway,
+        )
+        await self._context.mutate(lambda operation: m.ChangeUser(operation, user, former), m.Done, False)
+        return user
+
+    async def revoke(self, name: str, key: int | None = None) -> None:
+        """End one key of a user, or all.  The user and the rights stay."""
+        await self._context.mutate(lambda operation: m.RevokeKeys(operation, name, key, False), m.Done, False)
+
+    async def remove(self, name: str) -> None:
+        """End a user with all keys.  Files stay: they have no owner."""
+        await self._context.mutate(lambda operation: m.RevokeKeys(operation, name, None, True), m.Done, False)
+
+    async def protect(self, on: bool = True) -> None:
+        """Refuse whoever has no login; or let them do everything again."""
+        await self._context.mutate(lambda operation: m.Protect(operation, on), m.Done)
+
+    async def guests(self) -> tuple[m.Guest, ...]:
+        """The machines that came without a login since the metadata servers started, the latest first."""
+        return (await self._context.ask(m.ListGuests(True), m.Guests)).guests
+
+    async def signing_key(self, access_key_id: str, day: str, region: str, service: str = "s3") -> bytes:
+        """For gateways: what :meth:`Login.signing_key` gives the key's owner.
+
+        :raises PermissionDenied: the key is not known, or was revoked.
+        :raises BadRequest: the day is not from a week ago to tomorrow.
+        """
+        request = m.GetSigningKey(key_number(access_key_id), day, region, service)
+        now = self._context.runtime.reactor.seconds()
+        until, key = self._signing_keys.get(request, (now, b""))
+        if until <= now:
+            key = (await self._context.ask(request, m.SigningKey)).key
+            if len(self._signing_keys) >= MAX_SIGNING_KEYS:
+                self._signing_keys.clear()
+            self._signing_keys[request] = now + SIGNING_KEY_LIFE, key
+        return key

@@ -1,0 +1,34 @@
+"""A gateway's requests in the name of one of its users: they share its connections, and metadata checks the rights."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from attrs import evolve
+from twisted.internet.defer import Deferred
+
+from dfs.client.context.any_member import AnyMember
+from dfs.client.context.context import Context
+from dfs.client.context.session import Session
+from dfs.protocol.connecting.leader import LeaderCaller
+from dfs.protocol.messages import table
+
+
+class _UserCaller:
+    """A LeaderCaller that sends each request within an AsUser."""
+
+    def __init__(self, caller: LeaderCaller, key: int | None) -> None:
+        self._caller, self._key = caller, key
+
+    def __getattr__(self, name: str) -> Any:
+        return getattr(self._caller, name)
+
+    def call(self, request: object, *arguments: Any, **options: Any) -> Deferred[object]:
+        return self._caller.call(table.wrap(self._key, request), *arguments, **options)
+
+
+def as_user(context: Context, key: int | None) -> Context:
+    """The same context for the user of a key, or with None for a guest."""
+    caller: Any = _UserCaller(context.caller, key)
+    session = Session(context.runtime.entropy, caller.cluster_time_ms)
+    return evolve(context, caller=caller, session=session, any_member=context.any_member and AnyMember(caller))

@@ -1,0 +1,94 @@
+"""Which login a client takes, and where logins are kept.  Everything here blocks.
+
+A login that is given, or DFS_LOGIN, is taken as it is.  Without one the client asks the cluster for its id first, and
+takes what :func:`find` finds: so any address or name of a metadata server leads to the same login.
+"""
+
+from __future__ import annotations
+
+import os
+import tempfile
+from collections.abc import Collection
+
+from dfs.client.errors import LocalFileError
+from dfs.protocol.security.logins import Login
+from dfs.runtime.errors import SettingError
+from dfs.runtime.local_cluster import DEFAULT_FOLDER
+from dfs.runtime.settings import text_of
+
+__all__ = ["ADMIN_FILE", "Login", "find", "given", "path_of", "read", "saved", "write"]
+
+ADMIN_FILE = "admin.login"
+"""In the folder of a local cluster."""
+
+MAX_LENGTH = 16 << 10
+
+
+def given(login: Login | str | None = None) -> Login | None:
+    """This one, else that of DFS_LOGIN: a line, or the path of a file that has one.  Raises SettingError."""
+    if isinstance(login, Login):
+        return login
+    text, source = (login, "login") if login else (os.environ.get("DFS_LOGIN", ""), "DFS_LOGIN")
+    if not text:
+        return None
+    try:
+        return (read(text) if os.path.isfile(text) else None) or Login.parse(text)
+    except SettingError:
+        raise
+    except ValueError as error:
+        raise SettingError(f"{source}: {error}, or the path of a readable file that has it") from None
+
+
+def find(cluster: bytes, addresses: Collection[str]) -> Login | None:
+    """The saved login for a cluster, else admin's of ``./dfs-cluster`` if it is that one.  Raises SettingError.
+
+    Failing that, a login that was saved for one of these addresses: it will not fit, but somebody who poses as another
+    cluster there cannot make the client go on without a login."""
+    for path in (path_of(cluster), os.path.join(DEFAULT_FOLDER, ADMIN_FILE)):
+        if (login := read(path)) is not None and login.cluster == cluster:
+            return login
+    return next((login for login in saved() if not set(login.meta).isdisjoint(addresses)), None)
+
+
+def saved() -> list[Login]:
+    """All that were saved.  Raises SettingError."""
+    names = sorted(os.listdir(_folder())) if os.access(_folder(), os.R_OK) else []
+    found = (read(os.path.join(_folder(), name)) for name in names if name.endswith(".login"))
+    return [login for login in found if login is not None]
+
+
+def path_of(cluster: bytes) -> str:
+    """Where the login for a cluster is saved."""
+    return os.path.join(_folder(), f"{cluster.hex()}.login")
+
+
+def _folder() -> str:
+    home = os.environ.get("XDG_CONFIG_HOME") or os.path.join(os.path.expanduser("~"), ".config")
+    return os.path.join(home, "dfs", "logins")
+
+
+def read(path: str) -> Login | None:
+    """None where there is no such file, or it is somebody else's.  Raises SettingError."""
+    try:
+        with open(path, "rb") as file:
+            return Login.parse(text_of(file.read(MAX_LENGTH)))
+    except (FileNotFoundError, NotADirectoryError, PermissionError):
+        return None
+    except OSError as error:
+        raise SettingError(f"cannot read {path}: {error.strerror}") from error
+    except ValueError:
+        raise SettingError(f"{path} holds no login: delete it, and run `dfs login` again") from None
+
+
+def write(login: Login, path: str = "") -> None:
+    """Whole or not at all, readable by its owner only; by default where :func:`find` looks.  Raises LocalFileError."""
+    path = path or path_of(login.cluster)
+    try:
+        os.makedirs(os.path.dirname(path), mode=0o700, exist_ok=True)
+        with tempfile.NamedTemporaryFile("w", dir=os.path.dirname(path), delete=False) as file:
+            print(login.line(), file=file, flush=True)
+            os.fsync(file.fileno())
+        os.replace(file.name, path)
+    except OSError as error:
+        hint = "set XDG_CONFIG_HOME to a folder of yours, or give the login in DFS_LOGIN"
+        raise LocalFileError(f"cannot save the login in {path}: {error.strerror}", hint) from error

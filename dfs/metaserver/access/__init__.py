@@ -1,0 +1,9 @@
+"""Who asks, and whether they may (doc/security.md).
+
+::
+
+    guard       the one place where rights are checked, by the table in dfs.protocol.messages.rights
+    user_keys   whose key a number is, and its secret, which the tables hold sealed
+    audit       the log of who did what
+    guests      who still comes without a login
+"""

@@ -1,0 +1,216 @@
+"""The one place where a metadata server checks rights: each request of a client passes :meth:`Guard.serve`.
+
+Users and rules are in memory, so a request by name costs no read; one by file id costs one, unless an admin asks.  A
+batch is refused whole.  A member's memory may lag behind the log, so:
+
+- it catches up before it refuses;
+- a read, which catches up by itself, is checked again if the users changed meanwhile;
+- only a leader that has applied the entries of former terms takes a change.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from typing import Any
+
+from attrs import evolve, frozen
+from twisted.internet.defer import CancelledError
+
+from dfs.metaserver.access.audit import AuditLog, Line, describe
+from dfs.metaserver.access.guests import GuestList
+from dfs.metaserver.access.user_keys import UserKeys
+from dfs.metaserver.services import Services
+from dfs.metaserver.tables import queries, visible
+from dfs.protocol import messages as m
+from dfs.protocol.errors import DFSError, FileNotFound, Forbidden, NotLeader, PermissionDenied, Unavailable
+from dfs.protocol.interfaces import PeerInfo
+from dfs.protocol.messages import Right, User, table
+from dfs.protocol.messages.rights import ADMIN_CHANGE, RIGHTS, Below, Chunks, Need, Rank, Row
+from dfs.protocol.messages.users import GUEST
+from dfs.protocol.security.logins import access_key_id
+
+LOG_IN = "run `dfs login` with the line from `dfs user add`, or `dfs login --key-file FILE` with the cluster's key"
+ASK_ADMIN = "`dfs login --show` shows your rights; an admin changes them with `dfs user change`"
+OPEN_GUEST = evolve(GUEST, admin=True)
+
+Handler = Callable[[Any, User], Awaitable[object]]
+
+
+@frozen
+class Caller:
+    """``key`` is None for a guest; ``gateway`` is who asks in this caller's name."""
+
+    key: int | None
+    gateway: Caller | None = None
+
+
+class Guard:
+    """:param leading: raises NotLeader or Unavailable unless this member leads."""
+
+    def __init__(self, services: Services, audit: AuditLog, leading: Callable[[], object]) -> None:
+        self._services, self._audit, self._leading = services, audit, leading
+        self._keys = UserKeys(services)
+        self.guests = GuestList()
+
+    def secret(self, user: str, key: int, address: str) -> bytes:
+        """For Hello: what a client has to prove.  Raises PermissionDenied; NotLeader or Unavailable where the key may
+        be newer than this member's memory."""
+        if self._keys.find(key) is None and key not in self._services.machine.accounts.revoked:
+            self._leading()
+        try:
+            login = self._keys.login(key)
+            if login.user != user:
+                raise PermissionDenied(f"permission denied: this is no key of {user!r}", LOG_IN)
+        except PermissionDenied:
+            self.note_login(user, key, address, is_refused=True)
+            raise
+        return login.secret
+
+    def note_login(self, user: str, key: int, address: str, is_refused: bool = False) -> None:
+        line: Line = {"user": user, "key": access_key_id(key), "address": address, "request": "Login"}
+        self._audit.note(line | {"outcome": "PermissionDenied" if is_refused else "ok"}, is_refused)
+
+    async def serve(self, peer: PeerInfo, request: object, handler: Handler) -> object:
+        """The handler's answer, as far as the peer may see it.  Raises PermissionDenied."""
+        caller = Caller(peer.key if peer.user else None)
+        if isinstance(request, m.AsUser):
+            caller, request = Caller(request.key, caller), table.unwrap(request)
+        row = RIGHTS.get(type(request), ADMIN_CHANGE)
+        if caller.key is None and row.rank is not Rank.GUEST:
+            self.guests.came(peer.address.rpartition(":")[0], type(request).__name__, self._services.seconds())
+        try:
+            answer = await self._serve(caller, row, request, handler)
+        except (DFSError, CancelledError) as error:
+            if isinstance(error, PermissionDenied) or (row.changes and not isinstance(error, NotLeader)):
+                self._note(peer, caller, row, request, error)
+            if isinstance(error, PermissionDenied) and not peer.user:  # older clients would retry an unknown error
+                raise Forbidden(error.message, error.hint) from None
+            raise
+        if row.changes or (self._services.config.audit_reads and row.needs(request)):
+            self._note(peer, caller, row, request, answer)
+        return answer
+
+    async def _serve(self, caller: Caller, row: Row, request: object, handler: Handler) -> object:
+        machine = self._services.machine
+        if row.changes:
+            self._leading()
+        accounts = machine.accounts
+        try:
+            user, request = await self._check(caller, row, request)
+        except PermissionDenied:
+            await self._catch_up(caller)
+            user, request = await self._check(caller, row, request)
+        if row.changes:
+            return await handler(request, user)
+        try:
+            return _visible(await handler(request, user), user)
+        finally:  # an error tells something too
+            if machine.accounts is not accounts and self._user(caller) != user:
+                raise Unavailable("the user's rights changed during the request", hint="ask again")
+
+    async def _catch_up(self, caller: Caller) -> None:
+        try:
+            await self._services.database.read(queries.head)
+        except DFSError:
+            if caller.key is not None:  # a guest is refused at once, also while nobody leads
+                raise
+
+    async def _check(self, caller: Caller, row: Row, request: object) -> tuple[User, object]:
+        """Who asks, and the request as the handler is to get it.  Raises PermissionDenied."""
+        user = self._user(caller)
+        if row.login and None in (caller.key, (caller.gateway or caller).key):
+            raise PermissionDenied("permission denied: this needs a login, also while the cluster is open", LOG_IN)
+        if user.admin:
+            return user, request
+        _check_rank(user, row.rank)
+        needs = asked = list(row.needs(request))
+        if any(isinstance(subject, int | Chunks) for _, subject in asked):
+            needs, unknown = await self._services.database.read(visible.by_name, asked)
+            request = _without(request, unknown) if unknown else request
+        for need in needs:
+            if not _has(user, need):
+                raise _refusal(user, need, is_named=need in asked)
+        return user, request
+
+    def _user(self, caller: Caller) -> User:
+        """Raises PermissionDenied."""
+        if caller.key is not None:
+            user = self._keys.owner(caller.key)
+        else:
+            user = GUEST if self._services.machine.accounts.protected else OPEN_GUEST
+        if caller.gateway is not None:
+            gateway = self._user(caller.gateway)
+            _check_rank(gateway, RIGHTS[m.AsUser].rank)
+            if user.admin and not gateway.admin:
+                return User(user.name, (m.Rule("", Right.ALL),))
+        return user
+
+    def _note(self, peer: PeerInfo, caller: Caller, row: Row, request: object, outcome: object) -> None:
+        name, owner = peer.user or GUEST.name, self._keys.find(caller.key)
+        line: Line = {
+            "user": (owner or GUEST).name if caller.gateway else name,
+            "key": caller.key is not None and access_key_id(caller.key),
+            "gateway": caller.gateway and name,
+            "address": peer.address,
+            "request": type(request).__name__,
+        }
+        if self._services.machine.accounts.protected and owner is None and (caller.gateway or not peer.user):
+            self._audit.note(line | {"outcome": type(outcome).__name__}, is_stranger=True)
+        else:
+            self._audit.note(line | describe(row, request, outcome))
+
+
+def _check_rank(user: User, rank: Rank) -> None:
+    if user.admin or rank is Rank.GUEST:
+        return
+    if user is GUEST:
+        raise PermissionDenied("permission denied: this cluster is protected, and you are not logged in", LOG_IN)
+    if not (rank is Rank.USER or (rank is Rank.GATEWAY and user.gateway)):
+        raise PermissionDenied(f"permission denied: {user.name} is no {rank.name.lower()}", ASK_ADMIN)
+
+
+def _has(user: User, need: Need) -> bool:
+    right, subject = need
+    if isinstance(subject, Below):
+        return user.may(right, subject.prefix) or any(each.startswith(subject.prefix) for each in user.prefixes(right))
+    return isinstance(subject, str) and user.may(right, subject)
+
+
+def _refusal(user: User, need: Need, is_named: bool) -> DFSError:
+    """:param is_named: the request has the name, so the sentence may tell it."""
+    right, subject = need
+    name = subject.prefix if isinstance(subject, Below) else subject
+    if right is Right.ALL and is_named and _has(user, (right, Below(f"{str(name).rstrip('/')}/"))):
+        return FileNotFound(f"there is no file named {name!r}")  # tools ask so about each folder on their way
+    verb = "see" if right is Right.ALL else str(next(iter(right)).name).lower()
+    what = "this file" if not is_named else repr(name) if name else "files"
+    return PermissionDenied(f"permission denied: {user.name} may not {verb} {what}", ASK_ADMIN)
+
+
+def _visible(answer: object, user: User) -> object:
+    """Without the names that the user may not see.  Listings by name never read them (tables.visible.within)."""
+    if user.admin:
+        return answer
+    match answer:
+        case m.TrashPage(files=files):
+            return evolve(answer, files=tuple(file for file in files if user.may(Right.LIST, file.info.name)))
+        case m.ExtentPage(extents=extents):
+            return evolve(answer, extents=tuple(map(_unnamed, extents)))
+        case m.RangeOpened(extents=located):
+            return evolve(answer, extents=tuple(evolve(each, extent=_unnamed(each.extent)) for each in located))
+    return answer
+
+
+def _unnamed(extent: m.Extent) -> m.Extent:
+    """The content may have another name than the file that shows it."""
+    return evolve(extent, content=evolve(extent.content, name=""))
+
+
+def _without(request: Any, unknown: set[int]) -> Any:
+    """With 0, which no file has, for the ids that had no name to check.  A file may get such an id before the handler
+    runs; this way the handler says that there is none, or repeats the answer that it gave to the operation before."""
+    if hasattr(request, "request"):
+        return evolve(request, request=_without(request.request, unknown))
+    if hasattr(request, "files"):
+        return evolve(request, files=tuple(_without(file, unknown) for file in request.files))
+    return evolve(request, file_id=0) if request.file_id in unknown else request

@@ -1,0 +1,71 @@
+"""Whose key a number is, and its secret.
+
+A hash of a secret would not do, since Hello and S3's signatures need the secret itself.  So the tables and the log hold
+it sealed: XOR an HMAC of the key's number under a key derived from the cluster's.  Numbers are random and 64 bits long,
+so no pad is used twice.  A copy of a metadata folder lets nobody log in.
+"""
+
+from __future__ import annotations
+
+import hmac
+
+from dfs.metaserver.services import Services
+from dfs.metaserver.tables.accounts import KeyRecord
+from dfs.protocol.errors import PermissionDenied
+from dfs.protocol.messages.users import ADMIN, KeyInfo, User
+from dfs.protocol.security.logins import FIRST_USER_KEY, Login, access_key_id, admin_login
+
+
+class UserKeys:
+    """Answers from this member's memory, which may lag behind the log."""
+
+    def __init__(self, services: Services) -> None:
+        self._services = services
+
+    def _cluster_keys(self) -> dict[int, bytes]:
+        return {0: self._services.config.cluster_key}
+
+    def find(self, number: int | None) -> User | None:
+        """The key's owner, if it has one."""
+        if number is None or number < FIRST_USER_KEY:
+            return ADMIN if number in self._cluster_keys() else None
+        found = self._services.machine.accounts.by_key.get(number)
+        return None if found is None else found[0]
+
+    def owner(self, number: int) -> User:
+        """Raises PermissionDenied."""
+        user = self.find(number)
+        if user is None:
+            raise PermissionDenied(
+                f"permission denied: the key {access_key_id(number)} was revoked, has expired or is not known",
+                "get a new one from an admin (`dfs user key NAME`), or run `dfs login --key-file FILE`",
+            )
+        return user
+
+    def login(self, number: int) -> Login:
+        """Raises PermissionDenied."""
+        user, cluster = self.owner(number), self._services.config.cluster_id
+        found = self._services.machine.accounts.by_key.get(number)
+        if found is None:
+            return admin_login(self._cluster_keys()[number])
+        return Login(cluster, user.name, number, self.unseal(found[1]))
+
+    def new(self, lifetime_ms: int) -> KeyRecord:
+        entropy, now_ms = self._services.runtime.entropy, self._services.wall_ms()
+        number = int.from_bytes(entropy(8)) | FIRST_USER_KEY
+        return self._seal(KeyInfo(number, now_ms, lifetime_ms and now_ms + lifetime_ms), entropy(32))
+
+    def resealed(self, key: KeyRecord) -> KeyRecord:
+        """Under the present cluster key; the very same object if it is so already."""
+        return key if key.sealed_by == max(self._cluster_keys()) else self._seal(key.info, self.unseal(key))
+
+    def unseal(self, key: KeyRecord) -> bytes:
+        return self._xor(key.sealed, key.info.number, key.sealed_by)
+
+    def _seal(self, info: KeyInfo, secret: bytes) -> KeyRecord:
+        present = max(self._cluster_keys())
+        return KeyRecord(info, present, self._xor(secret, info.number, present))
+
+    def _xor(self, data: bytes, number: int, cluster_key: int) -> bytes:
+        pad = hmac.digest(self._cluster_keys()[cluster_key], b"dfs user key 1" + number.to_bytes(8), "sha256")
+        return bytes(a ^ b for a, b in zip(data, pad, strict=True))

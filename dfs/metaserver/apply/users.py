@@ -1,0 +1,99 @@
+"""The rules of users and their keys.  The user ``admin`` is always there, so nobody can lock everybody out."""
+
+from __future__ import annotations
+
+from attrs import evolve
+
+from dfs.metaserver.apply import commands
+from dfs.metaserver.apply.quoting import quoted
+from dfs.metaserver.tables.accounts import MAX_REVOKED, AccountRecord, KeyRecord
+from dfs.metaserver.tables.transaction import Transaction
+from dfs.protocol.errors import BadRequest, FileExists, FileNotFound, PreconditionFailed
+from dfs.protocol.messages import ChangeUser, Done, Protect, RevokeKeys, Right, User
+from dfs.protocol.messages.users import ADMIN, MAX_KEYS, MAX_RULE_BYTES, MAX_USERS, is_user_name
+
+
+def add_key(state: Transaction, command: commands.AddKey) -> KeyRecord:
+    """The answer is remembered, so a client that asks again gets the same key."""
+    account = _new_account(state, command.user) if command.is_new else _account(state, command.user.name)
+    name = account.user.name
+    if len(account.keys) >= MAX_KEYS:
+        raise BadRequest(f"{name} has {MAX_KEYS} keys already", hint=f"end one: `dfs user revoke {name} --key ID`")
+    state.put_account(name, evolve(account, keys=(*account.keys, command.key)))
+    return command.key
+
+
+def change(state: Transaction, command: ChangeUser) -> Done:
+    _check(command.user)
+    account = _account(state, command.user.name)
+    if account.user == ADMIN:
+        raise BadRequest("the rights of admin cannot be changed", hint="add another user with `dfs user add`")
+    if account.user != command.former:
+        raise PreconditionFailed(f"somebody else changed the rights of {account.user.name}", hint="try again")
+    state.put_account(command.user.name, evolve(account, user=command.user))
+    return Done()
+
+
+def revoke(state: Transaction, command: RevokeKeys) -> Done:
+    account = _account(state, command.name)
+    ended = [key for key in account.keys if command.remove or command.key in (None, key.info.number)]
+    if account.user == ADMIN and (command.remove or command.key is None or not ended):
+        hint = "`dfs key rotate` replaces that key; revoke the others one by one with --key"
+        raise BadRequest("admin always has a key, which follows from the cluster's", hint)
+    if command.key is not None and not ended:
+        raise FileNotFound(f"{command.name} has no such key", hint="`dfs user list` shows the keys")
+    _end_keys(state, account, ended)
+    if command.remove:
+        state.put_account(command.name, None)
+        state.put_access(evolve(state.access(), users=state.access().users - 1))
+    return Done()
+
+
+def replace_key(state: Transaction, command: commands.ReplaceKey) -> Done:
+    """A key that was revoked meanwhile stays revoked."""
+    account = state.account(command.name)
+    if account is not None and command.former in account.keys:
+        if command.key is None:
+            _end_keys(state, account, [command.former])
+        else:
+            keys = tuple(command.key if key == command.former else key for key in account.keys)
+            state.put_account(command.name, evolve(account, keys=keys))
+    return Done()
+
+
+def protect(state: Transaction, command: Protect) -> Done:
+    state.put_access(evolve(state.access(), protected=command.on))
+    return Done()
+
+
+def _end_keys(state: Transaction, account: AccountRecord, ended: list[KeyRecord]) -> None:
+    state.put_account(account.user.name, evolve(account, keys=tuple(key for key in account.keys if key not in ended)))
+    revoked = (*state.access().revoked, *(key.info.number for key in ended))
+    state.put_access(evolve(state.access(), revoked=revoked[-MAX_REVOKED:]))
+
+
+def _account(state: Transaction, name: str) -> AccountRecord:
+    account = state.account(name)
+    if account is None and name != ADMIN.name:
+        raise FileNotFound(f"there is no user {quoted(name)}", hint="`dfs user list` shows them")
+    return account or AccountRecord(ADMIN)
+
+
+def _new_account(state: Transaction, user: User) -> AccountRecord:
+    _check(user)
+    if user.name == ADMIN.name or state.account(user.name) is not None:
+        raise FileExists(f"there is a user {user.name} already", hint=f"`dfs user key {user.name}` makes a new key")
+    access = state.access()
+    if access.users >= MAX_USERS:
+        raise BadRequest(f"there are {MAX_USERS} users already", hint="remove some with `dfs user remove`")
+    state.put_access(evolve(access, users=access.users + 1))
+    return AccountRecord(user)
+
+
+def _check(user: User) -> None:
+    if not is_user_name(user.name):
+        raise BadRequest(f"no user can be called {quoted(user.name)}", hint="use letters, digits and . _ @ -")
+    if any(not 0 < rule.rights <= Right.ALL for rule in user.rules):
+        raise BadRequest("a rule gives no right, or one that is not known")
+    if sum(len(rule.prefix.encode()) for rule in user.rules) > MAX_RULE_BYTES:
+        raise BadRequest(f"the prefixes of one user have at most {MAX_RULE_BYTES} bytes together")

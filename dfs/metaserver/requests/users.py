@@ -1,0 +1,69 @@
+"""Requests about users and their keys; see dfs.protocol.messages.users.  Who may ask was checked before."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from datetime import UTC, datetime, timedelta
+
+from dfs.metaserver.access.guests import GuestList
+from dfs.metaserver.access.user_keys import UserKeys
+from dfs.metaserver.apply import commands
+from dfs.metaserver.cluster.feature_level import USERS
+from dfs.metaserver.leader.leader import Leader
+from dfs.metaserver.services import Services
+from dfs.metaserver.tables.accounts import Accounts, KeyRecord
+from dfs.protocol import messages as m
+from dfs.protocol.errors import BadRequest
+from dfs.protocol.messages.users import MAX_ACCOUNTS
+
+SIGNING_DAYS = range(-7, 2)
+"""From today: a presigned link lives for up to a week, and a client's clock may be ahead."""
+
+
+class UserRequests:
+    """:param leading: the present leadership; raises NotLeader or Unavailable."""
+
+    def __init__(self, services: Services, leading: Callable[[], Leader], guests: GuestList) -> None:
+        self._services, self._database, self._leading = services, services.database, leading
+        self._keys, self._guests = UserKeys(services), guests
+
+    async def access(self, request: m.GetAccess, user: m.User) -> m.Access:
+        """See GetAccess."""
+        return m.Access(user, self._services.machine.accounts.protected)
+
+    async def list_users(self, request: m.ListUsers) -> m.AccountPage:
+        """See ListUsers."""
+        by_name = (await self._accounts()).by_name
+        page = [by_name[name] for name in sorted(by_name) if name > request.after][:MAX_ACCOUNTS]
+        return m.AccountPage(tuple(m.Account(each.user, tuple(key.info for key in each.keys)) for each in page))
+
+    async def add_key(self, request: m.AddKey) -> m.NewKey:
+        """See AddKey."""
+        await self._leading().feature_level.require(USERS)
+        command = commands.AddKey(request.operation, request.user, request.is_new, self._keys.new(request.lifetime_ms))
+        key = await self._database.propose(command, KeyRecord)
+        return m.NewKey(key.info.number, self._keys.unseal(key))
+
+    async def change(self, request: m.ChangeUser | m.RevokeKeys | m.Protect) -> m.Done:
+        """The request is the command."""
+        await self._leading().feature_level.require(USERS)
+        return await self._database.propose(request, m.Done)
+
+    async def guests(self, request: m.ListGuests) -> m.Guests:
+        """See ListGuests."""
+        others = await self._services.peers.ask_all(m.ListGuests(False), m.Guests) if request.everywhere else {}
+        theirs = [guest for answer in others.values() for guest in answer.guests]
+        return m.Guests(self._guests.merged(theirs, self._services.seconds()))
+
+    async def signing_key(self, request: m.GetSigningKey) -> m.SigningKey:
+        """See GetSigningKey."""
+        await self._accounts()
+        login = self._keys.login(request.key)
+        today = datetime.fromtimestamp(self._services.runtime.wall_time(), UTC)
+        if request.day not in [f"{today + timedelta(days):%Y%m%d}" for days in SIGNING_DAYS]:
+            raise BadRequest(f"{request.day!r} is no day of the last week", hint="check the clock of whoever signed")
+        return m.SigningKey(login.signing_key(request.day, request.region, request.service))
+
+    async def _accounts(self) -> Accounts:
+        """As new as this call."""
+        return await self._database.read(lambda _: self._services.machine.accounts)

@@ -1,0 +1,72 @@
+"""What the check of rights asks of the tables: the names behind file ids, and listings that see only some prefixes."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any, TypeVar
+
+from dfs.kv.interfaces import IKeyValueStore, prefix_end
+from dfs.metaserver.tables import keys as tables
+from dfs.metaserver.tables import queries
+from dfs.metaserver.tables.records import FileRecord, file_codec
+from dfs.protocol.errors import FileNotFound
+from dfs.protocol.messages import Right, User
+from dfs.protocol.messages.rights import Chunks, Need
+
+Found = TypeVar("Found")
+
+
+
+def by_name(store: IKeyValueStore, needs: list[Need]) -> tuple[list[Need], set[int]]:
+    """The same needs with names in place of file ids, and the ids that no file or upload has."""
+    unknown: set[int] = set()
+    found: list[Need] = []
+    for need in needs:
+        right, subject = _owner(store, need[1]) if isinstance(need[1], Chunks) else need
+        if not isinstance(subject, int):
+            found.append(need)
+        elif (record := _file(store, subject) or queries.upload(store, subject)) is not None:
+            found.append((right, record.name))
+        else:
+            unknown.add(subject)
+    return found, unknown
+
+
+def _file(store: IKeyValueStore, file_id: int) -> FileRecord | None:
+    raw = store.get(tables.file_key(file_id))
+    return None if raw is None else file_codec.decode(raw)
+
+
+def _owner(store: IKeyValueStore, chunks: Chunks) -> Need:
+    """The file whose name decides about these chunks.  Raises FileNotFound, BadRequest."""
+    if chunks.shown_by is None:
+        return Right.READ if queries.upload(store, chunks.file_id) is None else Right.WRITE, chunks.file_id
+    page = queries.list_extents(store, chunks.shown_by.file_id, chunks.shown_by.offset, 1)
+    if [extent.content.file_id for extent in page.extents] != [chunks.file_id]:
+        raise FileNotFound(f"file {chunks.shown_by.file_id} does not show file {chunks.file_id} there")
+    return Right.READ, chunks.shown_by.file_id
+
+
+def within(store: IKeyValueStore, user: User, question: Callable[..., Found], *arguments: Any) -> Found:
+    """Ask a question that scans a table by names as if only those that the user may list were there.  So neither an
+    entry nor a page's token shows another name, and hidden names cost no time."""
+    prefixes = user.prefixes(Right.LIST)
+    return question(store if "" in prefixes else _Visible(store, prefixes), *arguments)
+
+
+class _Visible:
+    """The two calls of a store that listings use."""
+
+    def __init__(self, store: IKeyValueStore, prefixes: tuple[str, ...]) -> None:
+        self._store, self.get = store, store.get
+        self._prefixes = sorted(prefix.encode() for prefix in prefixes)
+
+    def scan(self, start: bytes, end: bytes, limit: int) -> list[tuple[bytes, bytes]]:
+        table = start[:1]
+        pairs: list[tuple[bytes, bytes]] = []
+        for prefix in self._prefixes:
+            low, high = max(start, table + prefix), min(end, prefix_end(table + prefix) or end)
+            if low < high and len(pairs) < limit:
+                pairs += self._store.scan(low, high, limit - len(pairs))
+                start = high  # the next prefix may lie within this one
+        return pairs

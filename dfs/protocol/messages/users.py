@@ -1,0 +1,203 @@
+"""Users, their rights and keys; whether the cluster is protected; what a gateway asks for its users."""
+
+from __future__ import annotations
+
+import enum
+import re
+from typing import Annotated
+
+from dfs.codec.fields import U8, U64, AtMost, Blob, Bytes32, Text
+from dfs.codec.record import record
+from dfs.protocol.messages.files import Operation
+from dfs.protocol.values import Address, Name
+
+MAX_USERS = 1000
+MAX_RULES = 64  # of one user
+MAX_RULE_BYTES = 8192  # of the prefixes of one user
+MAX_KEYS = 8  # of one user
+MAX_ACCOUNTS = 50  # on one page
+MAX_GUESTS = 256
+PIECE_LENGTH = 0xFFFF
+
+UserName = Annotated[str, Text(64)]
+Word = Annotated[str, Text(64)]
+
+
+class Right(enum.IntFlag):
+    """What a rule allows; doc/security.md says what each one covers."""
+
+    READ = 1
+    WRITE = 2
+    LIST = 4
+    DELETE = 8
+    ALL = 15
+
+
+@record
+class Rule:
+    """Rights, a sum of :class:`Right`, to all names that begin with ``prefix``."""
+
+    prefix: Name
+    rights: U8
+
+
+@record
+class User:
+    """An ``admin`` may do everything.  A ``gateway`` may act as any user."""
+
+    name: UserName
+    rules: Annotated[tuple[Rule, ...], AtMost(MAX_RULES)] = ()
+    admin: bool = False
+    gateway: bool = False
+
+    def prefixes(self, rights: int) -> tuple[str, ...]:
+        """Where the user has at least one of these rights."""
+        return ("",) if self.admin else tuple([rule.prefix for rule in self.rules if rule.rights & int(rights)])
+
+    def may(self, rights: int, name: str) -> bool:
+        """Whether the user has at least one of these rights to a name, and so to all names that begin with it."""
+        return name.startswith(self.prefixes(rights))
+
+
+ADMIN = User("admin", admin=True)
+"""Is always there, and has a key that follows from the cluster's."""
+
+GUEST = User("guest")
+"""Whoever comes without a login."""
+
+
+def is_user_name(name: str) -> bool:
+    return re.fullmatch(r"[A-Za-z0-9][A-Za-z0-9._@-]{0,63}", name) is not None and name != GUEST.name
+
+
+@record
+class KeyInfo:
+    """One key of a user.  Times are wall time; ``expires_ms`` 0 is never."""
+
+    number: U64
+    created_ms: U64
+    expires_ms: U64
+
+
+@record
+class Account:
+    user: User
+    keys: Annotated[tuple[KeyInfo, ...], AtMost(MAX_KEYS)]
+
+
+@record
+class GetAccess:
+    """Who am I here?  Any member answers, to guests too."""
+
+
+@record
+class Access:
+    user: User
+    protected: bool
+
+
+@record
+class ListUsers:
+    """Those whose names come ``after`` this one."""
+
+    after: UserName
+
+
+@record
+class AccountPage:
+    """In the order of names; an empty page is the end."""
+
+    accounts: Annotated[tuple[Account, ...], AtMost(MAX_ACCOUNTS)]
+
+
+@record
+class AddKey:
+    """Make a key that lasts ``lifetime_ms``, 0 for ever.  With ``is_new`` the user is made in the same step; without
+    it only the user's name counts."""
+
+    operation: Operation
+    user: User
+    is_new: bool
+    lifetime_ms: U64
+
+
+@record
+class NewKey:
+    """The only message that has a user's secret."""
+
+    number: U64
+    secret: Bytes32
+
+
+@record
+class ChangeUser:
+    """Replace a user's rights.  Refused where they are not those of ``former`` any more."""
+
+    operation: Operation
+    user: User
+    former: User
+
+
+@record
+class RevokeKeys:
+    """End one key of a user, or with None all; ``remove`` ends the user too."""
+
+    operation: Operation
+    name: UserName
+    key: U64 | None
+    remove: bool
+
+
+@record
+class Protect:
+    """Refuse guests, or let them do everything."""
+
+    operation: Operation
+    on: bool
+
+
+@record
+class ListGuests:
+    """Who came without a login since the member started; with ``everywhere`` it asks the other members too."""
+
+    everywhere: bool
+
+
+@record
+class Guest:
+    """A machine, how many requests it sent, and the last one: its kind and how long ago."""
+
+    host: Address
+    count: U64
+    request: Word
+    ago_ms: U64
+
+
+@record
+class Guests:
+    guests: Annotated[tuple[Guest, ...], AtMost(MAX_GUESTS)]
+
+
+@record
+class GetSigningKey:
+    """The key with which a user signs S3 requests on one ``day`` (as in 20261231), from a week ago to tomorrow."""
+
+    key: U64
+    day: Word
+    region: Word
+    service: Word
+
+
+@record
+class SigningKey:
+    key: Bytes32
+
+
+@record
+class AsUser:
+    """A gateway asks in the name of a key's user, or with None of a guest: the request of ``code``, whose bytes are
+    the joined ``pieces``.  The answer is that request's."""
+
+    key: U64 | None
+    code: U8
+    pieces: Annotated[tuple[Annotated[bytes, Blob(PIECE_LENGTH)], ...], AtMost(16)]

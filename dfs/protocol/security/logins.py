@@ -1,0 +1,86 @@
+"""A user's login, and what is derived from its secret for S3.
+
+A login is one line: ``dfs1:USER:KEY@HOST:PORT,...``.  KEY is base32 of the cluster id (16 bytes), the key's number (8),
+its secret (32) and the first 4 bytes of the SHA-256 of the user's name and these, which find a line that was cut or
+mistyped.  The addresses may be changed by hand, or left out with their ``@``.
+"""
+
+from __future__ import annotations
+
+import base64
+import hashlib
+import hmac
+import re
+import struct
+
+from attrs import field, frozen
+
+from dfs.protocol.errors import PermissionDenied
+from dfs.protocol.messages.users import ADMIN
+from dfs.protocol.values import cluster_id_of
+
+FIRST_USER_KEY = 1 << 32
+"""A lower number is that of a cluster key, and stands for the key of admin that follows from it."""
+
+_KEY = struct.Struct(">16sQ32s")
+_LINE = re.compile(r"dfs1:([!-9;-~]+):([a-z2-7]{96})(?:@([!-~]+))?")
+
+
+@frozen
+class Login:
+    """``meta``: the addresses of the cluster's metadata servers, where they are known."""
+
+    cluster: bytes
+    user: str
+    key: int
+    secret: bytes = field(repr=False)
+    meta: tuple[str, ...] = ()
+
+    def line(self) -> str:
+        """For `dfs login` and DFS_LOGIN.  It holds the secret."""
+        key = _KEY.pack(self.cluster, self.key, self.secret)
+        text = base64.b32encode(key + hashlib.sha256(self.user.encode() + key).digest()[:4]).decode().lower()
+        return f"dfs1:{self.user}:{text}" + (f"@{','.join(self.meta)}" if self.meta else "")
+
+    @classmethod
+    def parse(cls, line: str) -> Login:
+        """Raises ValueError, which does not repeat the line."""
+        if found := _LINE.fullmatch(line.strip()):
+            cluster, key, secret = _KEY.unpack_from(base64.b32decode(found[2].upper()))
+            login = cls(cluster, found[1], key, secret, tuple(found[3].split(",")) if found[3] else ())
+            if login.line() == found[0]:
+                return login
+        raise ValueError("this is no login: give the whole line that `dfs user add` printed, which begins with dfs1:")
+
+    @property
+    def access_key_id(self) -> str:
+        return access_key_id(self.key)
+
+    @property
+    def secret_access_key(self) -> str:
+        """For S3 clients.  The login's secret does not follow from it."""
+        return hmac.digest(self.secret, b"dfs s3 secret 1", "sha256")[:20].hex()
+
+    def signing_key(self, day: str, region: str, service: str = "s3") -> bytes:
+        """Of AWS Signature Version 4; ``day`` as in 20261231."""
+        key = f"AWS4{self.secret_access_key}".encode()
+        for part in (day, region, service, "aws4_request"):
+            key = hmac.digest(key, part.encode(), "sha256")
+        return key
+
+
+def access_key_id(key: int) -> str:
+    """A key's number as people and S3 clients see it."""
+    return f"DFS{key:017X}"
+
+
+def key_number(access_key: str) -> int:
+    """Raises PermissionDenied."""
+    if not re.fullmatch(r"DFS0[0-9A-F]{16}", access_key):
+        raise PermissionDenied("permission denied: this is no access key id of dfs", "`dfs login --s3` prints yours")
+    return int(access_key[3:], 16)
+
+
+def admin_login(cluster_key: bytes) -> Login:
+    """Whoever has the cluster's key can log in as admin.  The cluster's key does not follow from the login."""
+    return Login(cluster_id_of(cluster_key), ADMIN.name, 0, hmac.digest(cluster_key, b"dfs admin 1", "sha256"))
