@@ -5,6 +5,7 @@ from __future__ import annotations
 import enum
 import hashlib
 import hmac
+import re
 from collections.abc import Mapping
 from typing import Annotated, NewType
 
@@ -24,6 +25,7 @@ MAX_CHUNK_SIZE = 64 << 20
 PIECE = 64 << 10  # bytes that one CRC-32C covers
 BLOCK = 1 << 20  # most data bytes in one BLOCK frame: 16 pieces
 MAX_PROPERTIES = 8192  # bytes of UTF-8, keys and values together
+LOST = "lost+found"  # the folder of what a rebuild cannot give its own name
 MAX_OWN = 64  # own properties of a file
 MAX_NAME = 4096  # bytes of UTF-8
 MAX_NODE_NAME = 255  # bytes of UTF-8, also of a rack
@@ -225,10 +227,11 @@ class Label:
 
 @frozen
 class PartKey:
-    """Which part of which multipart upload."""
+    """Which part of which multipart upload.  Number 0 is a recipe of the file ``owner``, from ``first_row`` on."""
 
     owner: U64
     number: U16
+    first_row: U32 = 0
 
 
 def label_name(name: str, part: PartKey | None) -> str:
@@ -236,6 +239,12 @@ def label_name(name: str, part: PartKey | None) -> str:
     if part is None:
         return name
     return f"{part.owner:016x}.{part.number:05}\0{name}".encode()[:MAX_NAME].decode(errors="ignore")
+
+
+def parse_label_name(text: str) -> tuple[str, PartKey | None]:
+    """The reverse of :func:`label_name`, but for ``first_row`` and the end of a very long name."""
+    found = re.match(r"([0-9a-f]{16})\.([0-9]{5})\0", text)
+    return (text[found.end() :], PartKey(int(found[1], 16), int(found[2]))) if found else (text, None)
 
 
 @frozen

@@ -473,7 +473,7 @@ Command = (
     | SetProperties | ComposeFile | EndExtents
     | messages.RemoveFolder | messages.RenameFolder | ContinueRename | CountNames | messages.SetQuota | SetExpiry
     | ExpireFiles
-    | BeginMultipart | CopyPart | CompleteMultipart | messages.AbortMultipart | EndMultipart
+    | BeginMultipart | CopyPart | CompleteMultipart | messages.AbortMultipart | EndMultipart | messages.RecoverRecipe
     | AddKey | ReplaceKey | messages.ChangeUser | messages.RevokeKeys | messages.Protect
 )  # fmt: skip
 
@@ -535,6 +535,7 @@ BY_CODE: dict[int, type[Any]] = {
     92: CompleteMultipart,
     93: messages.AbortMultipart,
     94: EndMultipart,
+    95: messages.RecoverRecipe,
     105: AddKey,
     106: ReplaceKey,
     107: messages.ChangeUser,

@@ -17,8 +17,9 @@ from dfs.metaserver.apply.quoting import quoted
 from dfs.metaserver.apply.uploads import RECOVERED, bury, named_file, new_id, open_multipart
 from dfs.metaserver.tables.records import KEPT, ExtentList, ExtentRecord, FileRecord, PartRecord
 from dfs.metaserver.tables.transaction import Transaction
-from dfs.protocol.errors import BadRequest
+from dfs.protocol.errors import BadRequest, FileNotFound
 from dfs.protocol.messages import Source
+from dfs.protocol.messages.recipes import RECIPE_ROWS
 from dfs.protocol.values import NO_DIGEST, PartKey, extended_digest, file_digest
 
 MAX_ROWS = 256
@@ -35,20 +36,25 @@ class Row:
     part: int = 0
 
 
+def _row(state: Transaction, extents: int, number: int) -> ExtentRecord:
+    record = state.extent(extents, number)
+    assert record is not None
+    return record
+
+
+def _rows_before(state: Transaction, extents: int, offset: int) -> int:
+    """How many rows end at this offset or before."""
+    return bisect_right(range(state.extent_list(extents).rows), offset, key=lambda row: _row(state, extents, row).end)
+
+
 def first_rows(state: Transaction, content: int, extents: int, offset: int, length: int, limit: int) -> list[Row]:
     """At most ``limit`` rows of a range of the list ``extents``, or of ``content`` where that is 0."""
     if not extents:
         return [Row(content, offset, length)] if length else []
-
-    def row(number: int) -> ExtentRecord:
-        record = state.extent(extents, number)
-        assert record is not None
-        return record
-
     found: list[Row] = []
-    first = bisect_right(range(state.extent_list(extents).rows), offset, key=lambda number: row(number).end)
+    first = _rows_before(state, extents, offset)
     while length and len(found) < limit:
-        record = row(first + len(found))
+        record = _row(state, extents, first + len(found))
         skip = offset - (record.end - record.length)
         taken = min(record.length - skip, length)
         found.append(Row(record.content, record.offset + skip, taken))
@@ -144,15 +150,40 @@ def compose(state: Transaction, sources: tuple[Source, ...], target: tuple[int, 
     return composed(state, first, rows) if target is None else appended(state, *target, rows)
 
 
-# ---- parts of multipart uploads
+# ---- parts of multipart uploads, and recipes
 
 
 def keep_part(state: Transaction, name: str, key: PartKey, part: PartRecord) -> None:
     """In place of the part that has its number.  Raises UploadGone."""
     open_multipart(state, name, key.owner)
+    _put_part(state, key.owner, key.number, part)
+
+
+def keep_recipe(state: Transaction, name: str, key: PartKey, content: int) -> None:
+    """The file holds its latest recipe, and the list each one with rows that no other has.  Raises FileNotFound."""
+    file = state.file(key.owner)
+    if file is None or file.name != name or not file.extents:
+        raise FileNotFound(f"{quoted(name)} is another file by now")
+    end = min(key.first_row + RECIPE_ROWS, _rows_before(state, file.extents, file.size))
+    if key.first_row <= state.extent_list(file.extents).recorded < end:
+        record_rows(state, file.extents, end, content)
+    hold_recipe(state, key.owner, 0, content)
+
+
+def record_rows(state: Transaction, extents: int, end: int, content: int) -> None:
+    """With this recipe, chunk servers have the first ``end`` rows of the list."""
+    state.put_extent_list(extents, evolve(state.extent_list(extents), recorded=end))
+    hold_recipe(state, extents, end - 1, content)
+
+
+def hold_recipe(state: Transaction, owner: int, number: int, content: int) -> None:
+    _put_part(state, owner, number, PartRecord(content, content, 0, 0, 0, 0, None))
+
+
+def _put_part(state: Transaction, owner: int, number: int, part: PartRecord) -> None:
     _count_part(state, part, 1)
-    drop_part(state, key.owner, key.number)
-    state.put_part(key.owner, key.number, part)
+    drop_part(state, owner, number)
+    state.put_part(owner, number, part)
 
 
 def drop_part(state: Transaction, owner: int, number: int) -> None:
@@ -176,6 +207,9 @@ def release(state: Transaction, file_id: int, file: FileRecord) -> None:
     if file.extents:
         state.put_file(file_id, None)
         hold(state, file.extents, -1)
+        drop_part(state, file_id, 0)
+        if (rebuild := state.rebuild()) is not None and file_id <= rebuild.file_id:
+            state.put_deleted(file_id)
     elif state.references(file_id):
         state.put_file(file_id, evolve(file, ends_ms=KEPT))
     else:
@@ -197,8 +231,8 @@ def end(state: Transaction, command: EndExtents) -> Changed:
         return Changed(0)
     first = max(0, record.rows - MAX_ROWS)
     for number in reversed(range(first, record.rows)):
-        row = state.extent(command.extents, number)
-        assert row is not None
+        row = _row(state, command.extents, number)
+        drop_part(state, command.extents, number)
         state.put_extent(command.extents, number, None)
         refer(state, row.content, -1)
     state.put_extent_list(command.extents, evolve(record, rows=first) if first else None)

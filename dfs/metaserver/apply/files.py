@@ -98,7 +98,10 @@ def _keep_content(state: Transaction, command: CommitFile, upload: UploadRecord)
 def _keep_part(state: Transaction, command: CommitFile, upload: UploadRecord, key: PartKey) -> FileInfo:
     content = _keep_content(state, command, upload)
     part = PartRecord(command.file_id, command.file_id, 0, 0, command.size, command.wall_ms, upload.properties)
-    extents.keep_part(state, upload.name, key, part)
+    if key.number:
+        extents.keep_part(state, upload.name, key, part)
+    else:
+        extents.keep_recipe(state, upload.name, key, command.file_id)
     return describe(command.file_id, content, True)
 
 

@@ -102,6 +102,7 @@ RULES: dict[type[Any], Callable[[Transaction, Any], object]] = {
     messages.DeleteFiles: batches.delete,
     messages.BeginRebuild: rebuild.begin,
     messages.RecoverFile: rebuild.recover,
+    messages.RecoverRecipe: rebuild.recover_recipe,
     commands.KeepDeleted: files.keep,
     commands.EndWaiting: files.end_waiting,
     messages.RestoreFile: files.restore,

@@ -16,16 +16,16 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from dfs.metaserver.apply import files
+from dfs.metaserver.apply import extents, files
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import CommitFile
 from dfs.metaserver.apply.quoting import quoted
 from dfs.metaserver.apply.uploads import RECOVERED, check_shape
-from dfs.metaserver.tables.records import ChunkRecord, RebuildRecord, UploadRecord
+from dfs.metaserver.tables.records import KEPT, ChunkRecord, FileRecord, RebuildRecord, UploadRecord
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest, FileExists, FileNotFound, Forbidden
-from dfs.protocol.messages import BeginRebuild, CommittedChunk, Operation, RecoverFile
-from dfs.protocol.values import check_name
+from dfs.protocol.messages import BeginRebuild, CommittedChunk, Operation, Recipe, RecoverFile, RecoverRecipe
+from dfs.protocol.values import LOST, NO_DIGEST, check_name, check_properties
 
 LEAP = 1 << 32
 """Ids and generations that may have been issued beyond the highest that was seen."""
@@ -54,9 +54,7 @@ def begin(state: Transaction, command: BeginRebuild) -> Changed:
 
 def recover(state: Transaction, command: RecoverFile) -> Changed:
     """How many chunks of the part were not recorded before; the last part counts the name as well."""
-    rebuild = state.rebuild()
-    if rebuild is None:
-        raise Forbidden("no rebuild was begun here", hint="dfs rebuild does both")
+    rebuild = _begun(state)
     file_id, head = command.file_id, state.head
     if rebuild.file_id < file_id <= head.incarnation << 48 | head.file_counter:
         return Changed(0)
@@ -76,6 +74,13 @@ def recover(state: Transaction, command: RecoverFile) -> Changed:
     fields = (file_id, RECOVERED, command.size, command.count, command.digest, command.created_ms)
     files.appear(state, CommitFile(NOBODY, *fields), upload)
     return Changed(new + 1)
+
+
+def _begun(state: Transaction) -> RebuildRecord:
+    rebuild = state.rebuild()
+    if rebuild is None:
+        raise Forbidden("no rebuild was begun here", hint="dfs rebuild does both")
+    return rebuild
 
 
 def _check(command: RecoverFile, rebuild: RebuildRecord) -> None:
@@ -137,3 +142,81 @@ def _is_new(state: Transaction, file_id: int, chunk: CommittedChunk) -> bool:
     if (known.generation, known.length, known.sha256) != (chunk.generation, chunk.length, chunk.sha256):
         raise BadRequest(f"chunk {chunk.index} was recovered as generation {known.generation} before")
     return False
+
+
+# ---- composed files
+
+
+def recover_recipe(state: Transaction, command: RecoverRecipe) -> Changed:
+    """Whether anything was new.  A list has no holder until its first file is recovered, and is kept meanwhile."""
+    recipe, info = command.recipe, command.recipe.file
+    if max(command.content, recipe.extents, info.file_id) > _begun(state).file_id:
+        return Changed(0)  # this namespace made it
+    if state.has_ended_list(recipe.extents) or (command.name and state.deleted(info.file_id)):
+        raise FileNotFound(f"{quoted(info.name)} was deleted since it was recovered")
+    if command.name and state.file(info.file_id) is not None:
+        return Changed(0)
+    _content(state, command.content)
+    added = _put_rows(state, recipe)
+    if added:
+        extents.record_rows(state, recipe.extents, recipe.first_row + len(recipe.rows), command.content)
+    if command.name:
+        _put_composed(state, recipe, command.name)
+        extents.hold_recipe(state, info.file_id, 0, command.content)
+    if state.references(command.content):
+        _hide(state, command.content)
+    return Changed(added + bool(command.name))
+
+
+def _content(state: Transaction, file_id: int) -> FileRecord:
+    file = state.file(file_id)
+    if file is None or file.extents:
+        raise FileNotFound(f"its part {file_id:016x} was not recovered, or was deleted since")
+    return file
+
+
+def _put_rows(state: Transaction, recipe: Recipe) -> int:
+    """Those that the list lacks; how many.  Raises BadRequest where the others differ."""
+    record = state.extent_list(recipe.extents)
+    if not recipe.extents or recipe.first_row > record.rows:
+        raise BadRequest("recipes are recovered in the order of their rows")
+    fresh = []
+    for number, row in enumerate(recipe.rows, recipe.first_row):
+        known = state.extent(recipe.extents, number)
+        if known is None and 0 < row.length <= _content(state, row.content).size - row.offset:
+            fresh.append(extents.Row(row.content, row.offset, row.length, row.part))
+        elif known is None or (known.content, known.offset, known.length) != (row.content, row.offset, row.length):
+            raise BadRequest(f"part {number + 1} of {quoted(recipe.file.name)} does not fit what is there now")
+        if row.nameless:
+            _hide(state, row.content)
+    if fresh:
+        state.put_extent_list(recipe.extents, evolve(record, parts=recipe.parts))
+        extents.add_rows(state, recipe.extents, fresh, NO_DIGEST)
+    return len(fresh)
+
+
+def _put_composed(state: Transaction, recipe: Recipe, name: str) -> None:
+    info = recipe.file
+    check_name(name)
+    check_properties(info.properties)
+    check_shape(None, info.chunk_size, info.replication, 1)
+    last = state.extent(recipe.extents, max(0, recipe.count - 1))
+    if last is None or last.end != info.size or state.upload(info.file_id) is not None:
+        raise BadRequest(f"the parts of {quoted(name)} do not give its size")
+    if state.name(name) is not None:
+        raise FileExists(f"{quoted(name)} belongs to another file")
+    file = FileRecord(
+        name, info.size, info.digest, info.replication, info.chunk_size, 0, info.created_ms, RECOVERED,
+        properties=info.properties, extents=recipe.extents,
+    )  # fmt: skip
+    extents.hold(state, recipe.extents, 1)
+    state.put_file(info.file_id, file)
+    state.link(info.file_id, file)
+
+
+def _hide(state: Transaction, file_id: int) -> None:
+    """Content that a composed file holds leaves lost+found."""
+    file, place = _content(state, file_id), f"{LOST}/{file_id:016x}"
+    if not file.ends_ms and file.name.startswith(place):
+        state.unlink(file)
+        state.put_file(file_id, evolve(file, name=file.name[len(place) + 1 :] or place, ends_ms=KEPT))

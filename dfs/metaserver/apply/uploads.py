@@ -149,12 +149,13 @@ def open_multipart(state: Transaction, name: str, upload_id: int) -> MultipartRe
 def create(state: Transaction, command: CreateUpload) -> UploadGranted:
     check_name(command.name)
     check_shape(command.size, command.chunk_size, command.replication, command.quorum)
-    if command.replaces == NOTHING and state.name(command.name) is not None:
+    if command.replaces == NOTHING and command.part is None and state.name(command.name) is not None:
         raise FileExists(f"{quoted(command.name)} exists already", hint="delete it first, or choose another name")
     check_version(state, command.name, command.replaces)
     file_id, upload = enter(state, command, command)
     if command.part is not None:
-        open_multipart(state, command.name, command.part.owner)
+        if command.part.number:
+            open_multipart(state, command.name, command.part.owner)
         upload = evolve(upload, part=command.part)
         state.put_upload(file_id, upload)
     return granted(file_id, upload, allocate_range(state, file_id, upload, 0, command.placements))

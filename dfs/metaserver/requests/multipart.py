@@ -1,4 +1,4 @@
-"""Requests about multipart uploads.  The bytes of a part come by an ordinary upload."""
+"""Requests about multipart uploads and recipes.  The bytes of both come by an ordinary upload."""
 
 from __future__ import annotations
 
@@ -8,6 +8,7 @@ from typing import Any, TypeVar
 from attrs import asdict
 
 from dfs.metaserver.apply import commands
+from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.cluster.feature_level import PARTS
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.services import Services
@@ -56,6 +57,16 @@ class MultipartRequests:
         """See LocatePart."""
         self._leading()
         return await self._database.read(multipart.locate_part, request)
+
+    async def get_recipe(self, request: m.GetRecipe) -> m.Recipe | m.Done:
+        """See GetRecipe."""
+        self._leading()
+        return await self._database.read(multipart.next_recipe, request.name)
+
+    async def recover_recipe(self, request: m.RecoverRecipe) -> m.Recovered:
+        """See RecoverRecipe."""
+        await self._leading().feature_level.require(PARTS)
+        return m.Recovered((await self._database.propose(request, Changed)).count > 0)
 
     async def _propose(self, command: Callable[..., commands.Command], request: Any, answer: type[Answer]) -> Answer:
         """The command is the request with the time at which it came."""

@@ -86,6 +86,8 @@ class MetaService:
             m.ListParts: multipart.list_parts,
             m.LocatePart: multipart.locate_part,
             m.AbortMultipart: multipart.abort,
+            m.GetRecipe: multipart.get_recipe,
+            m.RecoverRecipe: multipart.recover_recipe,
             m.CreateUploads: uploads.create_batch,
             m.CommitFiles: uploads.commit_batch,
             m.FinishUploads: uploads.finish_batch,

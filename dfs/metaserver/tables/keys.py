@@ -19,6 +19,8 @@ letter  key after it                    value
 ``J``   list (8)                        b"": lists that nobody shows any more, until they are taken apart
 ``p``   upload (8)                      a multipart upload
 ``z``   upload (8), number (4)          one of its parts
+``z``   file id (8), 0 (4)              the recipe that names a composed file
+``z``   list (8), row (4)               the recipe whose rows end with this one
 ``x``   name, NUL, upload (8)           b"": open multipart uploads by name
 ``y``   active ms (8), upload (8)       b"": multipart uploads by their last use, for expiry
 ``G``   file id (8)                     garbage: a file that ended and whose chunks are still there

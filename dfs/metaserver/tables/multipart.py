@@ -1,4 +1,4 @@
-"""Reads of multipart uploads and their parts.  Each call reads one bounded page."""
+"""Reads of multipart uploads, their parts, and recipes.  Each call reads one bounded page."""
 
 from __future__ import annotations
 
@@ -7,10 +7,11 @@ from bisect import bisect_right
 from dfs.kv.interfaces import IKeyValueStore, prefix_end
 from dfs.metaserver.tables import keys, queries
 from dfs.metaserver.tables.queries import MAX_PAGE, PAGE_BYTES, ROW_BYTES
-from dfs.metaserver.tables.records import MultipartRecord, PartRecord, multipart_codec, part_codec
+from dfs.metaserver.tables.records import KEPT, MultipartRecord, PartRecord, multipart_codec, part_codec
 from dfs.protocol import messages as m
 from dfs.protocol.errors import UploadGone
-from dfs.protocol.values import length_of, with_checksums
+from dfs.protocol.messages.recipes import RECIPE_ROWS
+from dfs.protocol.values import FileId, length_of, with_checksums
 
 
 def known(record: MultipartRecord | None, name: str) -> MultipartRecord:
@@ -95,3 +96,22 @@ def locate_part(store: IKeyValueStore, request: m.LocatePart) -> m.PartRange:
         if first.length == first.content.size == length:
             checksums = with_checksums(None, queries.readable_file(store, first.content.file_id).properties)
     return m.PartRange(start, length, extents.parts, checksums)
+
+
+def next_recipe(store: IKeyValueStore, name: str) -> m.Recipe | m.Done:
+    """See GetRecipe.  Raises FileNotFound."""
+    info = queries.get_file(store, name, None, True)
+    list_id = queries.readable_file(store, info.file_id).extents
+    if not list_id:
+        return m.Done()
+    extents = queries.extent_list(store, list_id)
+    count = bisect_right(range(extents.rows), info.size, key=lambda row: queries.extent(store, list_id, row).end)
+    first, stored = min(extents.recorded, count), store.get(keys.part_key(info.file_id, 0))
+    if first == count and stored and queries.readable_file(store, part_codec.decode(stored).content).name == name:
+        return m.Done()
+    rows = []
+    for number in range(first, min(count, first + RECIPE_ROWS)):
+        row = queries.extent(store, list_id, number)
+        nameless = queries.readable_file(store, row.content).ends_ms == KEPT
+        rows.append(m.RecipeRow(FileId(row.content), row.offset, row.length, row.part, nameless))
+    return m.Recipe(info, list_id, extents.parts, count, first, tuple(rows))

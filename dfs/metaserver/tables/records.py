@@ -94,6 +94,7 @@ class ExtentList:
     rows: U32
     length: U64
     parts: Annotated[U16, Since(4)] = 0  # of the multipart upload that made it
+    recorded: Annotated[U32, Since(4)] = 0  # rows that recipes on chunk servers have
 
 
 @frozen

@@ -14,6 +14,7 @@
     users     users, rights and keys; what gateways ask
     explain   why a chunk lies where it lies
     rebuild   a namespace from chunk servers alone
+    recipes   what chunk servers keep of composed files, for a rebuild
     removal   the order to take one healthy replica away, and when it is obeyed
     failures  errors as bytes
     table     the code of each message, who may ask for it, and what may be answered
@@ -236,6 +237,7 @@ from dfs.protocol.messages.rebuild import (
     RecoverFile,
     ReplicaPage,
 )
+from dfs.protocol.messages.recipes import GetRecipe, Recipe, RecipeRow, RecoverRecipe
 from dfs.protocol.messages.removal import (
     Removal,
     RemovalKind,
@@ -265,6 +267,10 @@ from dfs.protocol.messages.users import (
 )
 
 __all__ = [
+    "GetRecipe",
+    "Recipe",
+    "RecipeRow",
+    "RecoverRecipe",
     "AbortMultipart", "AbortUpload", "Access", "Account", "AccountPage", "AddKey", "AddReplicas", "AdoptCluster",
     "AllocateChunks", "AsUser", "BeginMultipart", "BeginRebuild", "ChangeMember", "ChangeNode", "ChangeUser",
     "Checkpoint", "Checkpoints", "ChosenPart", "ChunkCommit", "ChunkHead", "ChunkInfo", "ChunkOutcome", "ChunkPage",

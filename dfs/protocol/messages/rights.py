@@ -91,6 +91,7 @@ RIGHTS: dict[type[Any], Row] = {
     m.CopyPart: Row(lambda r: [(READ, r.source.name), (WRITE, r.name)], changes=True),
     m.CompleteMultipart: Row(lambda r: [(WRITE, r.name)], changes=True),
     m.AbortMultipart: Row(lambda r: [(WRITE, r.name)], changes=True),
+    m.GetRecipe: Row(lambda r: [(WRITE, r.name)]),
     m.ListParts: Row(lambda r: [(WRITE | LIST, r.name)]),
     m.ListMultiparts: Row(lambda r: [(LIST, Below(r.prefix))]),
     # reads

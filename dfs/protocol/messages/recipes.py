@@ -1,0 +1,61 @@
+"""Recipes: what chunk servers keep of a composed file, so that a rebuild finds it (doc/adr/rebuild.md).
+
+A client asks metadata for a recipe and stores its bytes as nameless content, which metadata keeps while it is needed.
+"""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+from dfs.codec.compile import Codec
+from dfs.codec.fields import U16, U32, U64, AtMost
+from dfs.codec.record import record
+from dfs.protocol.messages.files import FileInfo
+from dfs.protocol.values import FileId, Name
+
+RECIPE_ROWS = 256
+
+
+@record
+class GetRecipe:
+    """The next recipe that the file lacks; Done where it lacks none."""
+
+    name: Name
+
+
+@record
+class RecipeRow:
+    """A row of a list of extents.  ``nameless``: its content is no file of its own."""
+
+    content: FileId
+    offset: U64
+    length: U64
+    part: U16
+    nameless: bool
+
+
+@record
+class Recipe:
+    """``file`` shows ``count`` rows of the list ``extents``.  ``rows`` are some from ``first_row`` on; other recipes of
+    that list have the others.  ``parts``: of the multipart upload that made the list."""
+
+    file: FileInfo
+    extents: U64
+    parts: U16
+    count: U32
+    first_row: U32
+    rows: Annotated[tuple[RecipeRow, ...], AtMost(RECIPE_ROWS)]
+
+
+@record
+class RecoverRecipe:
+    """Record the rows of the recipe that ``content`` holds; and its file under ``name``, unless that is "".
+
+    All content was recovered before.  The recipe's own and that of nameless rows lose their names in lost+found."""
+
+    content: FileId
+    recipe: Recipe
+    name: Name
+
+
+recipe_codec = Codec(Recipe, version=1)
