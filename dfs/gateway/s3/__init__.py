@@ -1,0 +1,12 @@
+"""The S3 API over dfs.client: the object ``k`` of the bucket ``b`` is the file ``b/k`` (doc/s3.md).
+
+api          the table of operations; authenticates a request and calls its operation
+buckets, listing, objects, multipart, lifecycle, tags, cors
+             the operations
+call         one authenticated request, as an operation sees it
+payload      a request's body: ``aws-chunked``, and every check of its bytes
+conditions   If-Match and the like, and ranges
+metadata     headers as properties of a file, and back
+signature    Signature Version 4
+checksums, documents, errors
+"""

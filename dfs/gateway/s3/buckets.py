@@ -1,0 +1,104 @@
+"""Buckets: list, make and remove them; and the fixed answers about what they do not have."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+
+from dfs.gateway.http import Response
+from dfs.gateway.s3.call import Call, is_bucket_name
+from dfs.gateway.s3.documents import OWNER, answer, timestamp
+from dfs.gateway.s3.errors import S3Error, number
+from dfs.gateway.s3.metadata import S3, checked
+from dfs.gateway.s3.signature import REGION
+from dfs.protocol.values import Properties
+
+LOCATION = f"{S3}location"
+MAX_BUCKETS = 10_000  # of one page
+PRIVATE = ("private", "bucket-owner-read", "bucket-owner-full-control")
+
+
+async def list_buckets(call: Call) -> Response:
+    """Those in which the user has any right."""
+    limit = number(call.query.get("max-buckets", str(MAX_BUCKETS)), "max-buckets", 1, MAX_BUCKETS)
+    prefix, after = call.query.get("prefix"), call.query.get("continuation-token", "")
+    visible, token = await call.visible(), None
+    found: list[dict[str, str]] = []
+    async for entry in (await call.services.client()).level(prefix or ""):
+        name = entry.name.removesuffix("/")
+        if name != entry.name and entry.name > after and is_bucket_name(name) and visible(entry.name):
+            if len(found) == limit:
+                token = f"{found[-1]['Name']}/"
+                break
+            if bucket := await call.buckets.find(name, cached=True):
+                found.append({"Name": name, "CreationDate": timestamp(bucket.created_ms)})
+    result = {"Owner": OWNER, "Buckets": {"Bucket": found}, "ContinuationToken": token, "Prefix": prefix}
+    return answer("ListAllMyBucketsResult", result)
+
+
+async def create_bucket(call: Call) -> Response:
+    """It succeeds for a bucket that the user has already: rclone and Arrow ask before each write."""
+    location = (await call.document()).findtext("LocationConstraint")
+    if await call.buckets.find(call.bucket) is None:
+        if not is_bucket_name(call.bucket):
+            raise S3Error("InvalidBucketName", "a bucket is named like a host: 3 to 63 of a-z, 0-9, '.' and '-'")
+        await call.buckets.mark(call.bucket, call.fs, checked(Properties().changed({LOCATION: location or None})))
+    elif not (await call.visible())(call.folder):
+        raise S3Error("BucketAlreadyExists", f"the bucket exists, and this key has no right in {call.folder}")
+    return Response()
+
+
+async def head_bucket(call: Call) -> Response:
+    await call.own_bucket()
+    return Response(headers={"x-amz-bucket-region": call.signature.region or REGION})
+
+
+async def delete_bucket(call: Call) -> Response:
+    """Its rules of expiry go with it: they would delete the files of the next bucket of this name."""
+    await call.fs.folders.remove(call.folder)
+    call.buckets.forget(call.bucket)
+    if await call.fs.folders.expiry(call.folder):
+        await call.fs.folders.set_expiry(call.folder, ())
+    multipart = (await call.services.client()).multipart
+    async for upload in multipart.list(call.folder):
+        await multipart.abort(upload)
+    return Response(204)
+
+
+async def get_location(call: Call) -> Response:
+    return answer("LocationConstraint", (await call.own_bucket()).properties.get(LOCATION))
+
+
+async def get_acl(call: Call) -> Response:
+    await (call.fs.stat(call.name) if call.key else call.own_bucket())
+    grantee = 'Grantee xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance" xsi:type="CanonicalUser"'
+    grant = {grantee: OWNER, "Permission": "FULL_CONTROL"}
+    return answer("AccessControlPolicy", {"Owner": OWNER, "AccessControlList": {"Grant": grant}})
+
+
+async def put_acl(call: Call) -> Response:
+    """Only the one that everything has."""
+    await get_acl(call)
+    grantees = {each.findtext("ID") for each in (await call.document()).iter("Grantee")}
+    if call.headers.get("x-amz-acl") not in PRIVATE and grantees != {OWNER["ID"]}:
+        raise S3Error("NotImplemented", "dfs has no ACLs: give rights with `dfs user`, or share a presigned link")
+    return Response()
+
+
+def fixed(root: str, **elements: str) -> Callable[[Call], Awaitable[Response]]:
+    """The operation that gets a setting which is the same for all buckets."""
+
+    async def get(call: Call) -> Response:
+        await call.own_bucket()
+        return answer(root, elements)
+
+    return get
+
+
+def absent(code: str) -> Callable[[Call], Awaitable[Response]]:
+    """The operation that gets a setting which no bucket has."""
+
+    async def get(call: Call) -> Response:
+        await call.own_bucket()
+        raise S3Error(code, "buckets of dfs have no such setting")
+
+    return get

@@ -1,0 +1,152 @@
+"""One authenticated request, as an operation sees it; and which buckets exist."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Callable
+from contextlib import suppress
+from xml.etree.ElementTree import Element
+
+from attrs import field, frozen
+
+from dfs.client.api import Client
+from dfs.gateway.http import Request
+from dfs.gateway.s3 import checksums, documents
+from dfs.gateway.s3.errors import S3Error, number
+from dfs.gateway.s3.metadata import properties_of
+from dfs.gateway.s3.payload import Payload
+from dfs.gateway.s3.signature import Signature
+from dfs.gateway.services import Services
+from dfs.protocol.errors import FileExists, PreconditionFailed
+from dfs.protocol.messages import FileInfo
+from dfs.protocol.values import Properties
+
+MAX_PAGE = 1000
+FRESH = 1.0  # seconds for which writes take a bucket that was seen to exist
+MAX_SEEN = 1024
+TRIES = 5  # of a change that others get in the way of
+
+_BUCKET = re.compile(r"(?!(\d+\.){3}\d+$)(?!.*(\.\.|\.-|-\.))[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]")
+
+
+def is_bucket_name(name: str) -> bool:
+    return _BUCKET.fullmatch(name) is not None
+
+
+@frozen
+class Bucket:
+    """A top folder.  Its settings are the properties of its marker, which it lacks if `dfs put` made it."""
+
+    created_ms: int
+    has_marker: bool
+    properties: Properties
+
+
+class Buckets:
+    """Looks for buckets with the gateway's own rights: a user may write where they may not list."""
+
+    def __init__(self, services: Services) -> None:
+        self._services = services
+        self._seen: dict[str, tuple[float, Bucket]] = {}
+
+    async def find(self, name: str, cached: bool = False) -> Bucket | None:
+        now = self._services.runtime.reactor.seconds()
+        if cached and name in self._seen and now < self._seen[name][0] + FRESH:
+            return self._seen[name][1]
+        page = await (await self._services.client()).folders.page(f"{name}/", delimiter="", limit=1)
+        self.forget(name)
+        if not page.files:
+            return None
+        first = page.files[0]
+        has_marker = first.name == f"{name}/"
+        bucket = Bucket(first.created_ms, has_marker, properties_of(first) if has_marker else Properties())
+        if len(self._seen) >= MAX_SEEN:
+            self._seen.clear()
+        self._seen[name] = now, bucket
+        return bucket
+
+    async def get(self, name: str, cached: bool = False) -> Bucket:
+        """Raises S3Error."""
+        if (bucket := await self.find(name, cached)) is None:
+            raise S3Error("NoSuchBucket", f"there is no bucket {name}", BucketName=name)
+        return bucket
+
+    async def mark(self, name: str, fs: Client, properties: Properties | None = None) -> None:
+        """Give it a marker unless it has one."""
+        with suppress(FileExists):
+            await fs.folders.make(name, properties)
+        self.forget(name)
+
+    def forget(self, name: str) -> None:
+        self._seen.pop(name, None)
+
+
+@frozen
+class Call:
+    """``fs`` acts as the user who signed: the cluster checks the rights, not the gateway."""
+
+    services: Services
+    buckets: Buckets
+    request: Request
+    signature: Signature
+    signing_key: bytes = field(repr=False)
+    fs: Client
+    bucket: str
+    key: str
+
+    @property
+    def folder(self) -> str:
+        return f"{self.bucket}/"
+
+    @property
+    def name(self) -> str:
+        """Of the object's file, or of the bucket's marker."""
+        return self.folder + self.key
+
+    @property
+    def headers(self) -> dict[str, str]:
+        return self.request.headers
+
+    @property
+    def query(self) -> dict[str, str]:
+        return self.request.query
+
+    def limit(self, parameter: str) -> int:
+        """How many entries a page is to have."""
+        return min(MAX_PAGE, number(self.query.get(parameter) or str(MAX_PAGE), parameter))
+
+    def payload(self, algorithm: str = "", own_checksum: bool = True) -> Payload:
+        """:param own_checksum: a checksum in the headers is that of the body."""
+        claimed = checksums.claimed(self.headers) if own_checksum else None
+        threads = self.services.runtime.threads
+        return Payload(self.request, self.signature, self.signing_key, threads, claimed, algorithm)
+
+    async def document(self, own_checksum: bool = True) -> Element:
+        return await documents.parse(self.payload(own_checksum=own_checksum).pieces())
+
+    async def visible(self) -> Callable[[str], bool]:
+        """Tells of a folder whether the user has any right in it."""
+        access = await self.fs.users.whoami()
+        if access.user.admin or not access.protected:
+            return lambda folder: True
+        prefixes = [rule.prefix for rule in access.user.rules]
+        return lambda folder: any(folder.startswith(prefix) or prefix.startswith(folder) for prefix in prefixes)
+
+    async def own_bucket(self) -> Bucket:
+        """The bucket, for a user who has any right in it.  Raises S3Error."""
+        if not (await self.visible())(self.folder):
+            raise S3Error("AccessDenied", f"this key has no right in {self.folder}")
+        return await self.buckets.get(self.bucket)
+
+    async def change_properties(self, change: Callable[[Properties], Properties]) -> FileInfo:
+        """Of the object or the bucket, without losing what another changes at the same time."""
+        if not self.key and not (await self.own_bucket()).has_marker:
+            await self.buckets.mark(self.bucket, self.fs)
+        for _ in range(TRIES):
+            info = await self.fs.stat(self.name)
+            former = properties_of(info)
+            with suppress(PreconditionFailed):
+                info = await self.fs.set_properties(self.name, change(former), if_version=info.file_id, former=former)
+                self.buckets.forget(self.bucket)
+                return info
+        raise S3Error("OperationAborted", "others are changing it at the same time; try again")

@@ -1,0 +1,80 @@
+"""Conditional requests and ranges (RFC 9110, sections 13 and 14)."""
+
+from __future__ import annotations
+
+import re
+from email.utils import mktime_tz, parsedate_tz
+
+from dfs.client.api import Client
+from dfs.gateway.s3.errors import S3Error
+from dfs.gateway.s3.metadata import etag_of
+from dfs.protocol.errors import FileNotFound
+from dfs.protocol.messages import FileInfo
+from dfs.protocol.values import ANYTHING, NOTHING
+
+
+def matches(etags: str, info: FileInfo) -> bool:
+    return any(each.strip().removeprefix("W/").strip('"') in ("*", etag_of(info)) for each in etags.split(","))
+
+
+def failed() -> S3Error:
+    return S3Error("PreconditionFailed", "At least one of the pre-conditions you specified did not hold")
+
+
+def _seconds(date: str | None) -> int | None:
+    """A date that cannot be read counts as absent."""
+    try:
+        return mktime_tz(parsed) if date and (parsed := parsedate_tz(date)) else None
+    except (ValueError, OverflowError):
+        return None
+
+
+def is_wanted(headers: dict[str, str], info: FileInfo, prefix: str = "") -> bool:
+    """False where the reader has this file already.  Raises S3Error where it asks for another."""
+    modified = info.created_ms // 1000
+    if (etags := headers.get(f"{prefix}if-match")) is not None:
+        if not matches(etags, info):
+            raise failed()
+    elif (since := _seconds(headers.get(f"{prefix}if-unmodified-since"))) is not None and modified > since:
+        raise failed()
+    if (etags := headers.get(f"{prefix}if-none-match")) is not None:
+        return not matches(etags, info)
+    return (since := _seconds(headers.get(f"{prefix}if-modified-since"))) is None or modified > since
+
+
+async def replaceable(fs: Client, name: str, headers: dict[str, str]) -> int:
+    """The ``if_version`` of a write.  The log entry that makes the name checks it, so one of several writers wins."""
+    wanted, unwanted = headers.get("if-match"), headers.get("if-none-match")
+    if wanted is None and unwanted in (None, "*"):
+        return ANYTHING if unwanted is None else NOTHING
+    try:
+        info = await fs.stat(name)
+    except FileNotFound:
+        if wanted is None:
+            return NOTHING
+        raise
+    if (wanted is not None and not matches(wanted, info)) or (unwanted is not None and matches(unwanted, info)):
+        raise failed()
+    return info.file_id
+
+
+def parse_range(header: str) -> tuple[int | None, int | None]:
+    """The numbers before and behind the dash.  As in S3 a malformed header, or several ranges, count as absent."""
+    found = re.fullmatch("bytes=([0-9]{0,30})-([0-9]{0,30})", header)
+    first, last = (min(int(text), 1 << 62) if text else None for text in (found.groups() if found else ("", "")))
+    return (None, None) if first is not None and last is not None and last < first else (first, last)
+
+
+def wanted_range(headers: dict[str, str], info: FileInfo) -> tuple[int, int] | None:
+    """Offset and length, None for the whole file.  Raises S3Error."""
+    first, last = parse_range(headers.get("range", ""))
+    known = headers.get("if-range")
+    if known is not None and not matches(known, info) and _seconds(known) != info.created_ms // 1000:
+        return None
+    if first is None:
+        if last is None:
+            return None
+        first, last = max(0, info.size - last), None
+    if first >= info.size:
+        raise S3Error("InvalidRange", f"the object has {info.size} bytes", {"Content-Range": f"bytes */{info.size}"})
+    return first, (info.size if last is None else min(last + 1, info.size)) - first

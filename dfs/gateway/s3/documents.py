@@ -1,0 +1,85 @@
+"""The XML documents of requests and responses."""
+
+from __future__ import annotations
+
+import re
+import time
+from collections.abc import AsyncIterator
+from typing import Any
+from xml.etree.ElementTree import Element, ParseError, TreeBuilder, XMLParser
+
+from dfs.gateway.http import Response
+from dfs.gateway.s3.errors import S3Error
+
+NAMESPACE = "http://s3.amazonaws.com/doc/2006-03-01/"
+MAX_DOCUMENT = 4 << 20  # 10,000 parts with their checksums fit
+MAX_ELEMENTS = 60_000
+OWNER = {"ID": "dfs", "DisplayName": "dfs"}
+"""Files have no owner: rights go by prefix."""
+
+_SPECIAL = re.compile('[&<>"\x00-\x1f\ufffe\uffff]')
+_ENTITIES = {"&": "&amp;", "<": "&lt;", ">": "&gt;", '"': "&quot;"}
+
+
+class Markup(str):
+    """Text that is XML already."""
+
+
+def escape(text: str) -> str:
+    return _SPECIAL.sub(lambda found: _ENTITIES.get(found[0]) or f"&#{ord(found[0])};", text)
+
+
+def element(tag: str, value: Any) -> str:
+    """A dict gives children, a list repeats the element, and None leaves it out.  ``tag`` may have attributes."""
+    if value is None:
+        return ""
+    if isinstance(value, list):
+        return "".join([element(tag, each) for each in value])
+    if isinstance(value, dict):
+        value = "".join([element(*child) for child in value.items()])
+    elif not isinstance(value, Markup):
+        value = str(value).lower() if isinstance(value, int) else escape(value)
+    return f"<{tag}>{value}</{tag.partition(' ')[0]}>"
+
+
+def answer(root: str, value: Any, headers: dict[str, str] | None = None, status: int = 200) -> Response:
+    text = element(root if root == "Error" else f'{root} xmlns="{NAMESPACE}"', value)
+    body = f'<?xml version="1.0" encoding="UTF-8"?>\n{text}'.encode()
+    return Response(status, {"Content-Type": "application/xml", **(headers or {})}, body)
+
+
+def timestamp(wall_ms: int) -> str:
+    """In whole seconds, so that a listing and Last-Modified agree."""
+    return time.strftime("%Y-%m-%dT%H:%M:%S.000Z", time.gmtime(wall_ms // 1000))
+
+
+class _Builder(TreeBuilder):
+    """Drops namespaces, and refuses a DOCTYPE, by which a small document could grow without bound."""
+
+    count = 0
+
+    def start(self, tag: str, attributes: dict[str, str], /) -> Element:
+        self.count += 1
+        if self.count > MAX_ELEMENTS:
+            raise ParseError("it has too many elements")
+        return super().start(tag.rpartition("}")[2], {})
+
+    def end(self, tag: str, /) -> Element:
+        return super().end(tag.rpartition("}")[2])
+
+    def doctype(self, *_: object) -> None:
+        raise ParseError("it has a DOCTYPE")
+
+
+async def parse(pieces: AsyncIterator[bytes]) -> Element:
+    """An empty body gives an element without children.  Raises S3Error."""
+    parser, length = XMLParser(target=_Builder()), 0
+    try:
+        async for piece in pieces:
+            if (length := length + len(piece)) > MAX_DOCUMENT:
+                raise S3Error("MaxMessageLengthExceeded", f"a document has at most {MAX_DOCUMENT} bytes")
+            parser.feed(piece)
+        root: Element = parser.close() if length else Element("")
+    except (ParseError, ValueError, LookupError) as error:  # the last two for its encoding
+        raise S3Error("MalformedXML", f"the body is no valid document: {error}") from None
+    return root

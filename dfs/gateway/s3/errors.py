@@ -1,0 +1,77 @@
+"""The errors of S3, and which of them stands for an error of the cluster.
+
+SDKs repeat a request after 500 and 503, so whatever would fail again has another status.
+"""
+
+from __future__ import annotations
+
+from dfs.protocol import errors as dfs
+
+STATUS = {
+    "AccessDenied": 403,
+    "AccessForbidden": 403,
+    "InvalidAccessKeyId": 403,
+    "QuotaExceeded": 403,
+    "RequestTimeTooSkewed": 403,
+    "SignatureDoesNotMatch": 403,
+    "NoSuchBucket": 404,
+    "NoSuchBucketPolicy": 404,
+    "NoSuchCORSConfiguration": 404,
+    "NoSuchKey": 404,
+    "NoSuchLifecycleConfiguration": 404,
+    "NoSuchTagSet": 404,
+    "NoSuchUpload": 404,
+    "NoSuchVersion": 404,
+    "ObjectLockConfigurationNotFoundError": 404,
+    "ServerSideEncryptionConfigurationNotFoundError": 404,
+    "BucketAlreadyExists": 409,
+    "BucketNotEmpty": 409,
+    "OperationAborted": 409,
+    "MissingContentLength": 411,
+    "PreconditionFailed": 412,
+    "InvalidRange": 416,
+    "InternalError": 500,
+    "NotImplemented": 501,
+    "ServiceUnavailable": 503,
+    "SlowDown": 503,
+    "InsufficientStorage": 507,
+}
+"""Every other code has the status 400."""
+
+CODES: dict[type[Exception], str] = {
+    dfs.BadRequest: "InvalidRequest",
+    dfs.Busy: "SlowDown",
+    dfs.FileExists: "PreconditionFailed",
+    dfs.FileNotFound: "NoSuchKey",
+    dfs.FolderNotEmpty: "BucketNotEmpty",
+    dfs.Forbidden: "AccessDenied",
+    dfs.InternalError: "InternalError",
+    dfs.NoSpace: "InsufficientStorage",
+    dfs.PreconditionFailed: "PreconditionFailed",
+    dfs.QuotaExceeded: "QuotaExceeded",
+    dfs.UnknownRequest: "NotImplemented",
+    dfs.UploadGone: "NoSuchUpload",
+    dfs.DFSError: "ServiceUnavailable",
+}
+
+
+class S3Error(Exception):
+    """``details`` are further elements of the error document."""
+
+    def __init__(self, code: str, sentence: str, headers: dict[str, str] | None = None, **details: str) -> None:
+        super().__init__(sentence)
+        self.code, self.status, self.headers, self.details = code, STATUS.get(code, 400), headers or {}, details
+
+
+def translate(error: S3Error | dfs.DFSError) -> S3Error:
+    if isinstance(error, S3Error):
+        return error
+    return S3Error(next(CODES[kind] for kind in type(error).__mro__ if kind in CODES), str(error))
+
+
+def number(text: str | None, what: str, least: int = 0, most: int = (1 << 63) - 1) -> int:
+    """A number that a client wrote.  Raises S3Error."""
+    text = (text or "").strip()
+    if text.isascii() and text.isdigit() and len(text) < 20 and least <= int(text) <= most:
+        return int(text)
+    raise S3Error("InvalidArgument", f"{what} must be a whole number from {least} to {most}")

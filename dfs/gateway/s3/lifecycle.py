@@ -1,0 +1,72 @@
+"""Lifecycle rules: the rules of expiry that `dfs expire` sets too.
+
+A rule with an element that is not known here is refused.  To ignore a filter would delete more than was asked for.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+from xml.etree.ElementTree import Element
+
+from dfs.gateway.http import Response
+from dfs.gateway.s3.call import Call
+from dfs.gateway.s3.documents import answer
+from dfs.gateway.s3.errors import S3Error, number
+from dfs.protocol.messages import ExpiryRule
+from dfs.protocol.messages.folders import MAX_RULES
+
+DAY_MS = 86_400_000
+MAX_DAYS = 1_000_000
+ABORT = "AbortIncompleteMultipartUpload"
+KNOWN = {"Rule", "ID", "Status", "Prefix", "Filter", "And", "Expiration", "Days", ABORT, "DaysAfterInitiation"}
+ABOUT_VERSIONS = {"ExpiredObjectDeleteMarker", "NoncurrentVersionExpiration", "NoncurrentDays"}  # nothing to do
+
+
+def _parse(rule: Element, folder: str) -> ExpiryRule:
+    if unknown := {each.tag for each in rule.iter()} - KNOWN - ABOUT_VERSIONS:
+        raise S3Error("NotImplemented", f"rules go by prefix and age in days, not by {', '.join(sorted(unknown))}")
+    name, status = rule.findtext("ID", ""), rule.findtext("Status")
+    prefixes = {each.text for each in rule.iter("Prefix") if each.text}
+    if status not in ("Enabled", "Disabled") or len(prefixes) > 1:
+        raise S3Error("MalformedXML", "a rule has the Status Enabled or Disabled, and at most one Prefix")
+    if len(name.encode()) > 255:
+        raise S3Error("InvalidArgument", "the ID of a rule has at most 255 bytes")
+    files, uploads = (
+        0 if (days := rule.findtext(path)) is None else DAY_MS * number(days, path, 1, MAX_DAYS)
+        for path in ("Expiration/Days", f"{ABORT}/DaysAfterInitiation")
+    )
+    return ExpiryRule(folder + "".join(prefixes), files, uploads, name, status == "Enabled")
+
+
+def _describe(rule: ExpiryRule, folder: str) -> dict[str, Any]:
+    """Ages are rounded up, so a rule that is read and put again never deletes earlier."""
+    return {
+        "ID": rule.name or None,
+        "Filter": {"Prefix": rule.prefix.removeprefix(folder)},
+        "Status": "Enabled" if rule.enabled else "Disabled",
+        "Expiration": {"Days": -(-rule.after_ms // DAY_MS)} if rule.after_ms else None,
+        ABORT: {"DaysAfterInitiation": -(-rule.uploads_after_ms // DAY_MS)} if rule.uploads_after_ms else None,
+    }
+
+
+async def get(call: Call) -> Response:
+    await call.buckets.get(call.bucket)
+    if not (rules := await call.fs.folders.expiry(call.folder)):
+        raise S3Error("NoSuchLifecycleConfiguration", "the bucket has no lifecycle rules")
+    return answer("LifecycleConfiguration", {"Rule": [_describe(rule, call.folder) for rule in rules]})
+
+
+async def put(call: Call) -> Response:
+    await call.buckets.get(call.bucket)
+    rules = [_parse(rule, call.folder) for rule in (await call.document()).findall("Rule")]
+    names = [rule.name for rule in rules if rule.name]
+    if not 1 <= len(rules) <= MAX_RULES or len(set(names)) < len(names):
+        raise S3Error("InvalidArgument", f"give 1 to {MAX_RULES} rules with different IDs")
+    await call.fs.folders.set_expiry(call.folder, rules)
+    return Response()
+
+
+async def delete(call: Call) -> Response:
+    await call.buckets.get(call.bucket)
+    await call.fs.folders.set_expiry(call.folder, ())
+    return Response(204)

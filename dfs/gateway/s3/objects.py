@@ -1,0 +1,195 @@
+"""Objects: put, get, copy, delete."""
+
+from __future__ import annotations
+
+from typing import Any
+from urllib.parse import unquote
+from xml.etree.ElementTree import Element
+
+from dfs.client.concurrency import gather
+from dfs.gateway.http import Response
+from dfs.gateway.s3 import checksums, conditions, metadata
+from dfs.gateway.s3.call import MAX_PAGE, Call
+from dfs.gateway.s3.documents import answer, timestamp
+from dfs.gateway.s3.errors import S3Error, number, translate
+from dfs.gateway.s3.metadata import etag_of, properties_of
+from dfs.protocol.errors import BadRequest, FileNotFound, Forbidden, PreconditionFailed
+from dfs.protocol.messages import FileInfo, Source
+from dfs.protocol.messages.multipart import MAX_PARTS
+from dfs.protocol.values import ANYTHING
+
+DELETES_AT_ONCE = 128
+NOT_MODIFIED = ("ETag", "Last-Modified", "Cache-Control", "Expires")
+
+
+def check_version(version: str | None) -> None:
+    if version not in (None, "", "null"):
+        raise S3Error("NoSuchVersion", "buckets of dfs have no versions")
+
+
+async def put_object(call: Call) -> Response:
+    payload, properties = call.payload(), metadata.from_headers(call.headers)
+    await call.buckets.get(call.bucket, cached=True)
+    version = await conditions.replaceable(call.fs, call.name, call.headers)
+    await call.fs.upload(
+        await payload.source(),
+        call.name,
+        replication=call.services.config.replication,
+        if_version=version,
+        properties=lambda: payload.describe(properties),
+    )
+    return Response(headers={"ETag": f'"{payload.etag}"', **checksums.as_headers(payload.checksum)})
+
+
+async def get_object(call: Call) -> Response:
+    """And HEAD.  The bytes are those of the file that was opened, whatever takes its name meanwhile."""
+    first, last = conditions.parse_range(call.headers.get("range", ""))
+    if call.request.method == "HEAD":
+        file, info = None, await call.fs.stat(call.name)
+    else:
+        hint = None if first is None or last is None else last + 1 - first
+        file = await call.fs.open(call.name, offset=first or 0, length=hint)
+        info = file.info
+    headers = _headers(call, info)
+    if not conditions.is_wanted(call.headers, info):
+        return Response(304, {name: headers[name] for name in NOT_MODIFIED if name in headers})
+    wanted = conditions.wanted_range(call.headers, info)
+    checksum = checksums.as_headers(None if wanted else checksums.stored(info.properties))
+    if "partNumber" in call.query:
+        if wanted:
+            raise S3Error("InvalidRequest", "ask for a range or for a part, not both")
+        place = number(call.query["partNumber"], "partNumber", 1, MAX_PARTS)
+        part = await call.fs.multipart.part_range(info, place)
+        if place > max(1, part.count):
+            raise S3Error("InvalidPart", f"the object has no part {place}")
+        if part.count:
+            wanted = part.offset, part.length
+            headers["x-amz-mp-parts-count"] = str(part.count)
+            kind = {name: value for name, value in checksum.items() if name.endswith("-type")}
+            checksum = checksums.as_headers(checksums.stored(part.properties)) | kind
+    if call.headers.get("x-amz-checksum-mode", "").upper() == "ENABLED":
+        headers |= checksum
+    offset, length = wanted or (0, info.size)
+    response = Response(200, headers, (lambda write: file.stream(write, offset, length)) if file else b"", length)
+    if wanted and length:
+        response.status, headers["Content-Range"] = 206, f"bytes {offset}-{offset + length - 1}/{info.size}"
+    return response
+
+
+def _headers(call: Call, info: FileInfo) -> dict[str, str]:
+    headers = {**metadata.to_headers(info), "Accept-Ranges": "bytes", "X-Content-Type-Options": "nosniff"}
+    for name in ("Content-Type", *metadata.KEPT):
+        if override := call.query.get(f"response-{name.lower()}"):
+            headers[name] = metadata.header_value(override)
+    if headers["Content-Type"] != "application/pdf":  # which browsers do not show in a sandbox
+        headers["Content-Security-Policy"] = "sandbox"  # a stored page must not act in the console's origin
+    return headers
+
+
+async def get_attributes(call: Call) -> Response:
+    info = await call.fs.stat(call.name)
+    count = (await call.fs.multipart.part_range(info, 1)).count if "-" in etag_of(info) else 0
+    attributes = {
+        "ETag": etag_of(info),
+        "Checksum": checksums.as_elements(checksums.stored(info.properties)) or None,
+        "ObjectParts": {"PartsCount": count} if count else None,
+        "StorageClass": "STANDARD",
+        "ObjectSize": info.size,
+    }
+    wanted = call.headers.get("x-amz-object-attributes", "").replace(" ", "").split(",")
+    headers = {"Last-Modified": metadata.to_headers(info)["Last-Modified"]}
+    return answer("GetObjectAttributesResponse", {name: attributes.get(name) for name in wanted}, headers)
+
+
+async def copy_source(call: Call) -> FileInfo:
+    """The file that x-amz-copy-source names, if it meets the request's conditions."""
+    path, _, version = call.headers["x-amz-copy-source"].partition("?versionId=")
+    check_version(version)
+    bucket, _, key = unquote(path.encode("latin-1")).removeprefix("/").partition("/")
+    if not bucket or not key:
+        raise S3Error("InvalidArgument", "x-amz-copy-source must be BUCKET/KEY")
+    try:
+        info = await call.fs.stat(f"{bucket}/{key}")
+    except FileNotFound:
+        await call.buckets.get(bucket)
+        raise
+    if not conditions.is_wanted(call.headers, info, "x-amz-copy-source-"):
+        raise conditions.failed()
+    return info
+
+
+def _is_replaced(call: Call, what: str) -> bool:
+    directive = call.headers.get(f"x-amz-{what}-directive", "COPY")
+    if directive not in ("COPY", "REPLACE"):
+        raise S3Error("InvalidArgument", f"x-amz-{what}-directive is COPY or REPLACE")
+    return directive == "REPLACE"
+
+
+async def copy_object(call: Call) -> Response:
+    """No byte is read or stored again."""
+    await call.buckets.get(call.bucket, cached=True)
+    source = await copy_source(call)
+    old, new = properties_of(source), metadata.from_headers(call.headers)
+    if source.name == call.name and not _is_replaced(call, "metadata") and "x-amz-storage-class" not in call.headers:
+        raise S3Error("InvalidRequest", "a copy of an object to itself needs x-amz-metadata-directive: REPLACE")
+    tags = metadata.tags_of(new if _is_replaced(call, "tagging") else old)
+    properties = metadata.with_tags(new if _is_replaced(call, "metadata") else old, tags)
+    version = await conditions.replaceable(call.fs, call.name, call.headers)
+    try:
+        whole = Source(source.name, source.file_id, 0, None)
+        info = await call.fs.copy(whole, call.name, if_version=version, properties=properties)
+    except PreconditionFailed:
+        if version == ANYTHING:
+            raise S3Error("SlowDown", "the source was replaced during the copy; try again") from None
+        raise
+    result = {"ETag": f'"{etag_of(info)}"', "LastModified": timestamp(info.created_ms)}
+    return answer("CopyObjectResult", result | checksums.as_elements(checksums.stored(info.properties)))
+
+
+async def _delete(call: Call, key: str, etags: str | None) -> bool:
+    """Whether it was there."""
+    name = call.folder + key
+    try:
+        version = None if etags is None else await conditions.replaceable(call.fs, name, {"if-match": etags})
+        await call.fs.delete(name, if_version=version)
+    except FileNotFound:
+        return False
+    return True
+
+
+async def _keep_bucket(call: Call) -> None:
+    """A bucket without a marker would go with its last object."""
+    await call.buckets.mark(call.bucket, await call.services.client())
+
+
+async def delete_object(call: Call) -> Response:
+    bucket = await call.buckets.get(call.bucket, cached=True)
+    if await _delete(call, call.key, call.headers.get("if-match")) and not bucket.has_marker:
+        await _keep_bucket(call)
+    return Response(204)
+
+
+async def delete_objects(call: Call) -> Response:
+    bucket = await call.buckets.get(call.bucket, cached=True)
+    document = await call.document()
+    objects = document.findall("Object")
+    if not 1 <= len(objects) <= MAX_PAGE or not all(each.findtext("Key") for each in objects):
+        raise S3Error("MalformedXML", f"name 1 to {MAX_PAGE} objects, each with its Key")
+
+    async def delete(entry: Element) -> dict[str, Any]:
+        key, version = entry.findtext("Key", ""), entry.findtext("VersionId")
+        try:
+            check_version(version)
+            await _delete(call, key, entry.findtext("ETag"))
+        except (S3Error, Forbidden, BadRequest, PreconditionFailed) as error:
+            return {"Key": key, "Code": translate(error).code, "Message": str(error)}
+        return {"Key": key, "VersionId": version}
+
+    outcomes = []
+    for first in range(0, len(objects), DELETES_AT_ONCE):
+        outcomes += await gather(call.services.runtime.reactor, map(delete, objects[first : first + DELETES_AT_ONCE]))
+    deleted, errors = [each for each in outcomes if "Code" not in each], [each for each in outcomes if "Code" in each]
+    if deleted and not bucket.has_marker:
+        await _keep_bucket(call)
+    is_quiet = document.findtext("Quiet", "").strip().lower() == "true"
+    return answer("DeleteResult", {"Deleted": None if is_quiet else deleted, "Error": errors})

@@ -1,0 +1,177 @@
+"""The body of a request: ``aws-chunked`` is decoded, and length, signatures and checksums are compared.
+
+A check that fails raises from the iterator in place of its end.  So an upload that reads from it never commits.
+
+::
+
+    aws-chunked:  (HEX-LENGTH[;chunk-signature=HEX] CRLF BYTES CRLF)*  0[;chunk-signature=HEX] CRLF  (TRAILER CRLF)*
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import AsyncIterator, Iterator
+from hashlib import sha256
+from typing import Any
+
+from twisted.internet.defer import Deferred
+
+from dfs.gateway.http import Request
+from dfs.gateway.s3 import checksums
+from dfs.gateway.s3.checksums import Checksum
+from dfs.gateway.s3.errors import S3Error, number
+from dfs.gateway.s3.signature import ALGORITHM, UNSIGNED, ChunkVerifier, Signature
+from dfs.protocol.limits import MAX_SMALL
+from dfs.protocol.values import CHECKSUM, ETAG, Properties
+from dfs.runtime.interfaces import IThreads
+
+BATCH = 1 << 20  # bytes that are hashed at once
+MAX_FRAMING = 4096  # bytes between two chunks, and behind the last
+SIGNED_CHUNKS = (f"STREAMING-{ALGORITHM}-PAYLOAD", f"STREAMING-{ALGORITHM}-PAYLOAD-TRAILER")
+STREAMING = (*SIGNED_CHUNKS, f"STREAMING-{UNSIGNED}-TRAILER")
+
+_CHUNK_HEAD = re.compile(rb"([0-9a-fA-F]{1,16})(?:;chunk-signature=(\w*))?\r\n")
+
+
+class ChunkDecoder:
+    """``aws-chunked``, fed in pieces of any length.  Its methods raise S3Error."""
+
+    def __init__(self, verifier: ChunkVerifier | None) -> None:
+        self._verifier = verifier
+        self._framing = b""
+        self._missing = 0  # bytes of the current chunk
+        self._ended = False
+        self._hash, self._claimed = sha256(), ""
+
+    def feed(self, data: bytes) -> Iterator[memoryview]:
+        offset = 0
+        while offset < len(data):
+            if self._missing:
+                content = memoryview(data)[offset : offset + self._missing]
+                offset += len(content)
+                self._take(content)
+                yield content
+                continue
+            end = data.find(b"\n", offset) + 1 or len(data)
+            self._framing += data[offset:end]
+            offset = end
+            if len(self._framing) > MAX_FRAMING:
+                raise S3Error("IncompleteBody", "the body is not in the aws-chunked format that its headers announce")
+            if not self._ended and (head := _CHUNK_HEAD.fullmatch(self._framing.removeprefix(b"\r\n"))):
+                self._framing, self._missing = b"", int(head[1], 16)
+                self._hash, self._claimed = sha256(), (head[2] or b"").decode()
+                self._ended = not self._missing
+                self._take(b"")
+
+    def _take(self, content: bytes | memoryview) -> None:
+        self._missing -= len(content)
+        if self._verifier is not None:
+            self._hash.update(content)
+            if not self._missing:
+                self._verifier.chunk(self._hash.hexdigest(), self._claimed)
+
+    def finish(self) -> dict[str, str]:
+        """The trailers."""
+        if not self._ended:
+            raise S3Error("IncompleteBody", "the body ends before its last chunk")
+        lines = (line.decode("latin-1").partition(":") for line in self._framing.splitlines() if line)
+        trailers = {name.lower(): value.strip() for name, _, value in lines}
+        claimed = trailers.pop("x-amz-trailer-signature", "")
+        if trailers and self._verifier is not None:
+            self._verifier.trailers(trailers, claimed)
+        return trailers
+
+
+class Payload:
+    """One body, to be read once.  Making and reading it raise S3Error.
+
+    :param claimed: the checksum that a header gives for these bytes.
+    :param algorithm: of a checksum that is wanted even where the client sends none.
+    """
+
+    def __init__(
+        self,
+        request: Request,
+        signature: Signature,
+        key: bytes,
+        threads: IThreads,
+        claimed: Checksum | None,
+        algorithm: str = "",
+    ) -> None:
+        headers, mode = request.headers, signature.payload
+        self._request, self._threads, self._claimed = request, threads, claimed
+        self._length, self._decoder = request.length, None
+        self._sha256 = "" if mode in (UNSIGNED, *STREAMING) else mode.lower()
+        if not re.fullmatch("([0-9a-f]{64})?", self._sha256):
+            raise S3Error("InvalidArgument", f"x-amz-content-sha256 is a SHA-256, {UNSIGNED}, {', '.join(STREAMING)}")
+        decoded = headers.get("x-amz-decoded-content-length")
+        if mode in STREAMING or (decoded is not None and decoded != str(request.length)):
+            self._decoder = ChunkDecoder(ChunkVerifier(signature, key) if mode in SIGNED_CHUNKS else None)
+            self._length = None if decoded is None else number(decoded, "x-amz-decoded-content-length")
+        self._md5 = headers.get("content-md5")
+        if self._md5 is not None and not re.fullmatch("[A-Za-z0-9+/]{22}==", self._md5):
+            raise S3Error("InvalidDigest", "Content-MD5 must be 16 bytes in base64")
+        self._trailer = checksums.known(headers.get("x-amz-trailer", "").lower().removeprefix(checksums.HEADER))
+        sent = claimed.algorithm if claimed else self._trailer
+        self._algorithm = algorithm or sent
+        wanted = {"MD5", sent, self._trailer, algorithm, self._sha256 and "SHA256"}
+        self._hashes = {name: checksums.new(name) for name in wanted if name}
+
+    @property
+    def etag(self) -> str:
+        """Once all is read, as is :attr:`checksum`."""
+        return str(self._hashes["MD5"].hexdigest())
+
+    @property
+    def checksum(self) -> Checksum | None:
+        return Checksum(self._algorithm, checksums.encoded(self._hashes[self._algorithm])) if self._algorithm else None
+
+    def describe(self, properties: Properties) -> Properties:
+        return properties.changed({ETAG: self.etag, CHECKSUM: str(self.checksum) if self.checksum else None})
+
+    async def source(self) -> bytes | AsyncIterator[bytes]:
+        """For an upload.  A small body is read now, so that it can travel together with others."""
+        if self._length is not None and self._length <= MAX_SMALL:
+            return b"".join([piece async for piece in self.pieces()])
+        return self.pieces()
+
+    async def pieces(self) -> AsyncIterator[bytes]:
+        """Threads hash one batch while the next is received."""
+        hashing: list[Deferred[Any]] = []
+        async for batch in self._batches():
+            while hashing:
+                await hashing.pop()
+            for name, state in self._hashes.items():
+                if len(batch) <= MAX_SMALL or name in checksums.CRCS:  # quicker than the way to a thread
+                    state.update(batch)
+                else:
+                    hashing.append(self._threads.run(state.update, batch))
+            yield batch
+        while hashing:
+            await hashing.pop()
+        self._compare(self._decoder.finish() if self._decoder else {})
+
+    async def _batches(self) -> AsyncIterator[bytes]:
+        batch, length = bytearray(), 0
+        async for received in self._request.body():
+            for content in self._decoder.feed(received) if self._decoder else (received,):
+                batch += content
+                length += len(content)
+            if self._length is not None and length > self._length:
+                break
+            if len(batch) >= BATCH:
+                yield bytes(batch)
+                batch.clear()
+        if self._length not in (None, length):
+            raise S3Error("IncompleteBody", f"the body does not have the {self._length} bytes that were announced")
+        yield bytes(batch)
+
+    def _compare(self, trailers: dict[str, str]) -> None:
+        if self._sha256 and self._hashes["SHA256"].hexdigest() != self._sha256:
+            raise S3Error("XAmzContentSHA256Mismatch", "the body does not match x-amz-content-sha256")
+        trailing = checksums.claimed(trailers)
+        if self._trailer != (trailing.algorithm if trailing else ""):
+            raise S3Error("MalformedTrailerError", "the body's trailer is not the one that x-amz-trailer announces")
+        for claim in (self._claimed, trailing, Checksum("MD5", self._md5) if self._md5 else None):
+            if claim and (found := checksums.encoded(self._hashes[claim.algorithm])) != claim.value:
+                raise S3Error("BadDigest", f"the body has the {claim.algorithm} {found}, not {claim.value}")

@@ -1,0 +1,195 @@
+"""AWS Signature Version 4: in a header, in a link, and over the chunks of a body.
+
+Everything here takes the signing key of one day and region, never a user's secret.
+"""
+
+from __future__ import annotations
+
+import hmac
+import re
+import time
+from collections.abc import Iterator, Mapping
+from datetime import datetime
+from email.utils import parsedate_to_datetime
+from hashlib import sha256
+from urllib.parse import quote, urlsplit
+
+from attrs import frozen
+
+from dfs.gateway.http import Request
+from dfs.gateway.s3.errors import S3Error
+
+ALGORITHM = "AWS4-HMAC-SHA256"
+REGION = "us-east-1"  # of the links that the gateway makes; requests may name any
+UNSIGNED = "UNSIGNED-PAYLOAD"
+EMPTY = sha256().hexdigest()
+MAX_SKEW = 900
+MAX_EXPIRES = 7 * 86400
+
+_CREDENTIAL = re.compile(r"([!-~]{1,128})/(\d{8})/([\w.-]{0,64})/s3/aws4_request", re.ASCII)
+
+
+@frozen
+class Signature:
+    """What a request claims.  ``moment`` is as in X-Amz-Date; ``payload`` is the body's SHA-256 or a word for it."""
+
+    access_key: str
+    region: str
+    moment: str
+    signed_headers: str
+    payload: str
+    value: str = ""
+
+    @property
+    def day(self) -> str:
+        return self.moment[:8]
+
+    @property
+    def scope(self) -> str:
+        return f"{self.day}/{self.region}/s3/aws4_request"
+
+    def sign(self, key: bytes, kind: str, *lines: str) -> str:
+        return hmac.digest(key, "\n".join((ALGORITHM + kind, self.moment, self.scope, *lines)).encode(), "sha256").hex()
+
+    def canonical_request(self, method: str, path: str, query: Mapping[str, str], headers: Mapping[str, str]) -> bytes:
+        lines = [f"{name}:{_trimmed(headers.get(name, ''))}" for name in self.signed_headers.split(";")]
+        text = "\n".join((method, path, _canonical_query(query), *lines, "", self.signed_headers, self.payload))
+        return text.encode("latin-1", "replace")
+
+
+def _trimmed(value: str) -> str:
+    return re.sub("[ \t]+", " ", value)
+
+
+def _canonical_query(query: Mapping[str, str]) -> str:
+    pairs = sorted((quote(name, ""), quote(value, "")) for name, value in query.items() if name != "X-Amz-Signature")
+    return "&".join(map("=".join, pairs))
+
+
+def _moment(seconds: float) -> str:
+    return time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(seconds))
+
+
+def _same(ours: str, theirs: str) -> bool:
+    return hmac.compare_digest(ours.encode(), theirs.encode())
+
+
+def read_signature(request: Request, now: float) -> Signature:
+    """The request's claim, if it is well formed and in time.  Raises S3Error."""
+    headers, query = request.headers, request.query
+    scheme, _, rest = headers.get("authorization", "").partition(" ")
+    is_link = query.get("X-Amz-Algorithm") == ALGORITHM
+    if is_link:
+        fields = {name.removeprefix("X-Amz-"): value for name, value in query.items() if name.startswith("X-Amz-")}
+        payload = fields.get("Content-Sha256") or headers.get("x-amz-content-sha256", UNSIGNED)
+    elif scheme == ALGORITHM:
+        fields = dict(field.strip().partition("=")[::2] for field in rest.split(","))
+        fields["Date"] = headers.get("x-amz-date") or headers.get("date", "")
+        payload = headers.get("x-amz-content-sha256", EMPTY)
+    elif scheme or "AWSAccessKeyId" in query or "X-Amz-Algorithm" in query:
+        raise S3Error(  # s3cmd and others look for the first two sentences
+            "InvalidRequest",
+            f"The authorization mechanism you have provided is not supported. Please use {ALGORITHM}.",
+            Hint='with boto3: config=Config(signature_version="s3v4")',
+        )
+    else:
+        raise S3Error("AccessDenied", "the request is not signed; `dfs login --s3` prints your keys")
+    signed_at = _seconds(fields.get("Date", ""))
+    moment, names = _moment(signed_at), fields.get("SignedHeaders", "")
+    credential = _CREDENTIAL.fullmatch(fields.get("Credential", ""))
+    if not credential or credential[2] != moment[:8]:
+        code = "AuthorizationQueryParametersError" if is_link else "AuthorizationHeaderMalformed"
+        raise S3Error(code, f"the credential must be KEY/{moment[:8]}/REGION/s3/aws4_request")
+    _check_time(signed_at, now, fields.get("Expires", "") if is_link else None)
+    # whoever holds a link for an upload could otherwise add x-amz-copy-source, and read what its maker may read
+    needed = {"host", *(name for name in headers if name.startswith("x-amz-"))} - {"x-amz-content-sha256"}
+    if unsigned := needed.difference(names.split(";")):
+        raise S3Error("AccessDenied", f"these headers must be signed: {', '.join(sorted(unsigned))}")
+    return Signature(credential[1], credential[3], moment, names, payload, fields.get("Signature", ""))
+
+
+def _seconds(date: str) -> float:
+    try:
+        return (datetime.fromisoformat(date) if date.endswith("Z") else parsedate_to_datetime(date)).timestamp()
+    except (ValueError, OverflowError):
+        raise S3Error("AccessDenied", "a signed request needs an X-Amz-Date such as 20260131T120000Z") from None
+
+
+def _check_time(signed_at: float, now: float, expires: str | None) -> None:
+    if signed_at > now + MAX_SKEW or (expires is None and signed_at < now - MAX_SKEW):
+        theirs, ours = _moment(signed_at), _moment(now)
+        sentence = f"the request was signed at {theirs}, and the gateway's time is {ours}: set the clock that is wrong"
+        raise S3Error("RequestTimeTooSkewed", sentence, RequestTime=theirs, ServerTime=ours)
+    if expires is not None:
+        if not re.fullmatch("[0-9]{1,6}", expires) or int(expires) > MAX_EXPIRES:
+            raise S3Error("AccessDenied", f"X-Amz-Expires must be from 1 to {MAX_EXPIRES} seconds")
+        if now >= signed_at + int(expires):
+            raise S3Error("AccessDenied", "Request has expired", Expires=_moment(signed_at + int(expires)))
+
+
+def verify(request: Request, signature: Signature, key: bytes, external_url: str = "") -> None:
+    """Raises S3Error, which shows the canonical request, so that a user can find what a proxy changed."""
+    tried = []
+    for host, path in _addresses(request, external_url):
+        headers = {"expect": "100-continue", **request.headers, "host": host}  # proxies drop Expect
+        tried.append(signature.canonical_request(request.method, path, request.query, headers))
+        if _same(signature.sign(key, "", sha256(tried[-1]).hexdigest()), signature.value):
+            return
+    sentence = "the signature does not match: check the secret key, and behind a proxy the gateway's --external-url"
+    raise S3Error("SignatureDoesNotMatch", sentence, CanonicalRequest=tried[0].decode("latin-1"))
+
+
+def _addresses(request: Request, external_url: str) -> Iterator[tuple[str, str]]:
+    """The hosts and paths that the client may have signed.  All of them mean the same object."""
+    host = request.headers.get("host", "")
+    if request.raw_path.isascii():
+        yield host, request.raw_path
+    yield host, quote(request.path)
+    if external_url:
+        external = urlsplit(external_url)
+        yield external.netloc, external.path + quote(request.path)
+
+
+class ChunkVerifier:
+    """The signatures of a body's chunks, each of which covers the one before."""
+
+    def __init__(self, signature: Signature, key: bytes) -> None:
+        self._signature, self._key, self._previous = signature, key, signature.value
+
+    def chunk(self, digest: str, claimed: str) -> None:
+        self._check(claimed, "-PAYLOAD", EMPTY, digest)
+
+    def trailers(self, trailers: Mapping[str, str], claimed: str) -> None:
+        text = "".join(f"{name}:{value}\n" for name, value in sorted(trailers.items()))
+        self._check(claimed, "-TRAILER", sha256(text.encode()).hexdigest())
+
+    def _check(self, claimed: str, kind: str, *digests: str) -> None:
+        self._previous = self._signature.sign(self._key, kind, self._previous, *digests)
+        if not _same(self._previous, claimed):
+            raise S3Error("SignatureDoesNotMatch", "the signature of a chunk of the body does not match")
+
+
+def presign(
+    method: str,
+    url: str,
+    name: str,
+    access_key: str,
+    key: bytes,
+    now: float,
+    expires: int,
+    query: Mapping[str, str] | None = None,
+) -> str:
+    """A link to a file at the gateway ``url``.  ``key`` is the signing key of the day of ``now``, and of REGION."""
+    base, signature = urlsplit(url), Signature(access_key, REGION, _moment(now), "host", UNSIGNED)
+    path = f"{base.path}/{quote(name)}"
+    query = {
+        **(query or {}),
+        "X-Amz-Algorithm": ALGORITHM,
+        "X-Amz-Credential": f"{access_key}/{signature.scope}",
+        "X-Amz-Date": signature.moment,
+        "X-Amz-Expires": str(expires),
+        "X-Amz-SignedHeaders": "host",
+    }
+    canonical = signature.canonical_request(method, path, query, {"host": base.netloc})
+    value = signature.sign(key, "", sha256(canonical).hexdigest())
+    return f"{base.scheme}://{base.netloc}{path}?{_canonical_query(query)}&X-Amz-Signature={value}"
