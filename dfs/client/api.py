@@ -54,6 +54,7 @@ from dfs.client.small.requests import SharedRequests
 from dfs.client.small.small import upload_small
 from dfs.client.trees import Trees
 from dfs.client.upload.begin import PARALLEL, GivenProperties, UploadOptions
+from dfs.client.upload.recipes import RecipeQueue
 from dfs.client.upload.sources import ISource
 from dfs.client.upload.upload import Uploadable, show_digest, upload_any
 from dfs.disk.interfaces import IDisk, IFilePassing
@@ -134,6 +135,7 @@ class Client:
         self.users = Users(context)
         self._acting_as = lru_cache(MAX_ACTED_FOR)(lambda key: Client(as_user(context, key)))
         self._requests = SharedRequests(context)
+        self._recipes = RecipeQueue(context)
         self._seconds = context.runtime.reactor.seconds
 
     async def __aenter__(self) -> Client:
@@ -155,6 +157,7 @@ class Client:
     async def close(self) -> None:
         """End all connections.  A peer that does not take our farewell is not waited for."""
         context = self._context
+        await self._recipes.close()
         await context.reports.finish()
         ends: tuple[Deferred[None], ...] = (context.pool.stop(), context.caller.stop())
         await at_most(context.runtime.reactor, CLOSING, DeferredList(ends, consumeErrors=True))
@@ -222,19 +225,26 @@ class Client:
         replaces = APPEND if append else condition(replace, if_version)
         resume = resume and not append  # said twice it is to be there twice
         options = UploadOptions(name, chunk_size, replication, parallel, resume, replaces).with_properties(properties)
+        if not append:
+            return await self._upload(source, options, progress)
+        result = await self._upload(source, evolve(options, unshare=self.multipart.unshare), progress)
+        await self._recipes.add(name)
+        return result
+
+    async def _upload(self, source: Uploadable, options: UploadOptions, progress: Observer | None) -> UploadResult:
         if isinstance(source, bytes):
             source = io.BytesIO(source)
         if isinstance(source, io.BytesIO) and source.getbuffer().nbytes - source.tell() <= MAX_SMALL:
             content = source.read()
-            if callable(properties):
-                options = evolve(options, properties=properties(), final_properties=None)
-            return await upload_small(self._requests, content, options, progress)
+            if options.final_properties is not None:
+                options = evolve(options, properties=options.final_properties(), final_properties=None)
+            return await options.unsharing(lambda: upload_small(self._requests, content, options, progress))
         return await upload_any(self._context, source, options, progress)
 
     @property
     def multipart(self) -> Multipart:
         """Uploads whose parts come in any order, from any client."""
-        return Multipart(self._context)
+        return Multipart(self._context, self._recipes)
 
     async def delete(
         self, name: str | None = None, *, file_id: int | None = None, if_version: int | None = None
@@ -270,9 +280,12 @@ class Client:
         """
         check_name(name)
         check_name(target)
-        return await self._context.mutate(
+        info = await self._context.mutate(
             lambda operation: RenameFile(operation, name, target, replace), FileInfo, repeatable=False
         )
+        if is_composed(info):
+            await self._recipes.add(target)
+        return info
 
     async def copy(self, name: str | Source, target: str, **options: Any) -> FileInfo:
         """A file with the bytes of another, or of a range of it; ``options`` are those of :meth:`compose`."""
@@ -483,9 +496,14 @@ class Client:
     ) -> Report:
         """What is wrong with files; see :func:`dfs.client.admin.fsck.check_files`."""
         check_parallel(parallel)
-        return await check_files(
+        report = await check_files(
             self._context, prefix, found, deep=deep, repair=repair, parallel=parallel, progress=progress
         )
+        if repair:
+            async for info in self.list(prefix):
+                if is_composed(info):
+                    await self._recipes.add(info.name)
+        return report
 
 
 def connect(

@@ -21,9 +21,10 @@ from dfs.client.download.chunk_list import find_file
 from dfs.client.names import check_name
 from dfs.client.progress import Observer
 from dfs.client.upload.begin import GivenProperties, UploadOptions
+from dfs.client.upload.recipes import RecipeQueue
 from dfs.client.upload.upload import Uploadable, upload_any
 from dfs.protocol import messages as m
-from dfs.protocol.errors import BadRequest, DFSError, UnknownRequest, UploadGone
+from dfs.protocol.errors import BadRequest, DFSError, PreconditionFailed, UploadGone, has_too_many_rows
 from dfs.protocol.limits import MAX_PAGE
 from dfs.protocol.messages import FileInfo, MultipartUpload, Part, Source
 from dfs.protocol.messages.multipart import MAX_PARTS, PARTS_AT_ONCE
@@ -41,8 +42,8 @@ def condition(replace: bool, if_version: int | None) -> int:
 class Multipart:
     """``fs.multipart``.  Calls raise UploadGone for an upload that was aborted, has expired or is completed."""
 
-    def __init__(self, context: Context) -> None:
-        self._context = context
+    def __init__(self, context: Context, recipes: RecipeQueue) -> None:
+        self._context, self._recipes = context, recipes
 
     async def begin(self, name: str, properties: Properties | None = None, replication: int = 3) -> MultipartUpload:
         """Open an upload.  Nothing happens to the name before :meth:`complete`."""
@@ -69,9 +70,8 @@ class Multipart:
         for :meth:`dfs.client.api.Client.upload`."""
         answers: list[FileInfo] = []
         options = UploadOptions(
-            upload.name, None, upload.replication, None, False, ANYTHING,
-            part=_part(upload, number), committed=answers.append,
-        )  # fmt: skip
+            upload.name, None, upload.replication, None, False, part=_part(upload, number), committed=answers.append
+        )
         result = await upload_any(self._context, source, options.with_properties(properties), progress)
         return Part(number, result.file_id, result.size, answers[0].created_ms, answers[0].properties)
 
@@ -134,6 +134,7 @@ class Multipart:
 
         while (answer := await self._context.mutate(step, m.Completion)).file is None:
             first, begins = answer.next, False
+        await self._recipes.add(upload.name)
         return answer.file
 
     async def abort(self, upload: MultipartUpload) -> None:
@@ -157,16 +158,24 @@ class Multipart:
         if len(sources) > PARTS_AT_ONCE or sum(len(source.name.encode()) for source in sources) > NAMED_BYTES:
             return await self._compose_in_steps(sources, target, replaces, properties)
         try:
-            return await self._context.mutate(
+            file = await self._context.mutate(
                 lambda operation: m.ComposeFile(operation, target, tuple(sources), replaces, properties),
                 FileInfo,
                 repeatable=False,
             )
-        except BadRequest as refusal:  # too many rows; any other reason is found again
-            try:
-                return await self._compose_in_steps(sources, target, replaces, properties)
-            except UnknownRequest:
-                raise refusal from None
+        except BadRequest as error:
+            if not has_too_many_rows(error):
+                raise
+            return await self._compose_in_steps(sources, target, replaces, properties)
+        await self._recipes.add(target)
+        return file
+
+    async def unshare(self, name: str) -> None:
+        """Give a file a list of extents of its own, under a new version.  An append does that by itself, unless the
+        rows are too many for one log entry."""
+        version = (await find_file(self._context, name)).file_id
+        with suppress(PreconditionFailed):  # another writer was first
+            await self._compose_in_steps([Source(name, version)], name, version, None)
 
     async def _compose_in_steps(
         self, sources: Sequence[Source], target: str, replaces: int, properties: Properties | None

@@ -271,3 +271,9 @@ BY_CODE: dict[int, type[DFSError]] = {
     26: QuotaExceeded,
     27: FolderNotEmpty,
 }
+
+
+def has_too_many_rows(error: BadRequest) -> bool:
+    """Whether an append or a composition was too large for one log entry.  Refusals are replicated state, so these two
+    keep the code and the words that released servers give them."""
+    return error.message.endswith(" parts here") or " parts at a time, not " in error.message

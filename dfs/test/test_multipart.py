@@ -139,6 +139,11 @@ class MultipartTests(SynchronousTestCase):
         self.assertEqual((await fs.stat("c")).properties.mode, 0o600)
         await refused(fs.copy(Source("b", offset=28), "d"), BadRequest)
         self.assertEqual([each async for each in fs.multipart.list()], [])
+        for name in ("d", "e"):
+            await fs.copy("b", name)
+        for name, more in (("b", b"1"), ("d", b"2"), ("e", LARGE)):  # only the first can grow in the shared list
+            await fs.upload(more, name, append=True)
+            self.assertEqual(await self.client.download(name), b"abc" * 9 + more)
 
     @on_cluster
     async def test_checksums(self, fs):

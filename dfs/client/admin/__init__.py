@@ -7,5 +7,5 @@
 - :mod:`~dfs.client.admin.fsck`: whether files are whole, by :mod:`~dfs.client.admin.check`; and
   :mod:`~dfs.client.admin.whatif`: what a loss would cost.  Both read the :mod:`~dfs.client.admin.survey`;
 - :mod:`~dfs.client.admin.rebuild`: a new namespace from what chunk servers hold, decided by
-  :mod:`~dfs.client.admin.recovery`.
+  :mod:`~dfs.client.admin.recovery` and :mod:`~dfs.client.admin.compositions`.
 """

@@ -1,9 +1,9 @@
 """A namespace made anew from what chunk servers hold, for metadata that is lost altogether.
 
 Two passes over the lists of all chunk servers, merged in the order of file ids, so that memory holds the names and a
-few files, never all chunks.  The first finds which file has which name and the highest ids; the second records each
-whole file with the new metadata, in bounded parts.  Then the chunk servers leave the lost cluster for the new one, and
-their inventories tell which replicas are where.
+few files, never all chunks.  The first finds which file has which name and the highest ids, and reads the recipes of
+composed files; the second records each whole file with the new metadata, in bounded parts.  Composed files follow.
+Then the chunk servers leave the lost cluster for the new one, and their inventories tell which replicas are where.
 
 Each step may be repeated, and so may the whole: what is recorded already is found, a server that came late adds what
 was missing.  Nothing is ever deleted here.
@@ -12,16 +12,22 @@ was missing.  Nothing is ever deleted here.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from functools import partial
 
-from attrs import define, field, frozen
+from attrs import define, evolve, field, frozen
 from twisted.internet.defer import Deferred
 
+from dfs.client.admin.compositions import ComposedFile, Composition, compositions
 from dfs.client.admin.recovery import Candidate, Finding, Histories, Names, Verdict, lost_name, shortage
 from dfs.client.concurrency import gather, pause
+from dfs.client.destination import MemoryDestination
+from dfs.client.download.receive import ChunkSink, Expected
 from dfs.client.errors import DFSError, FileExists, Unavailable, WrongCluster
+from dfs.codec.compile import Malformed
 from dfs.protocol.connecting.dial import connect
 from dfs.protocol.connecting.leader import LeaderCaller
+from dfs.protocol.connecting.pool import BulkPool
 from dfs.protocol.errors import Advice, BadRequest, FileNotFound
 from dfs.protocol.interfaces import IConnection, Identity
 from dfs.protocol.limits import MAX_RECOVERED
@@ -30,12 +36,27 @@ from dfs.protocol.messages import (
     BeginRebuild,
     DescribedReplica,
     Done,
+    GetChunk,
+    HeldReplica,
     ListReplicas,
+    Recipe,
     Recovered,
     RecoverFile,
+    RecoverRecipe,
     ReplicaPage,
 )
-from dfs.protocol.values import FileId, Generation, Purpose, Role, cluster_id_of
+from dfs.protocol.messages.recipes import recipe_codec
+from dfs.protocol.values import (
+    MIN_CHUNK_SIZE,
+    FileId,
+    Generation,
+    PartKey,
+    Purpose,
+    Role,
+    cluster_id_of,
+    label_name,
+    parse_label_name,
+)
 from dfs.runtime.interfaces import Runtime
 
 PAGE = 200
@@ -127,7 +148,7 @@ class _Cursor:
     """Where the merge is in one server's list."""
 
     def __init__(self, server: Server) -> None:
-        self._server = server
+        self.server = server
         self._after = bytes(12)
         self.rows: list[DescribedReplica] = []
         self.unreadable = 0
@@ -135,7 +156,7 @@ class _Cursor:
     async def fill(self) -> bool:
         """Have a row at hand; False at the end."""
         while not self.rows and self._after != LAST:
-            page = await self._server.page(self._after)
+            page = await self.server.page(self._after)
             self._after = page.upto
             self.unreadable += page.unreadable
             self.rows = list(reversed(page.replicas))
@@ -164,6 +185,10 @@ class Rebuild:
         )
         self._servers: list[Server] = []
         self._highest = (FileId(0), Generation(0))
+        self._pool = BulkPool(runtime, self._identity)
+        self._recipes: dict[FileId, Recipe] = {}
+        self._nameless: set[FileId] = set()  # content that comes back within composed files only
+        self._shown: dict[FileId, int] = {}  # the longest row that shows a content
         self.report = Report()
 
     async def run(self) -> Report:
@@ -173,11 +198,13 @@ class Rebuild:
         try:
             await self._reach_servers(founding)
             names = Names()
-            async for candidate in self._candidates(counting=True):
-                names.note(candidate)
+            composed = await self._survey(names)
             if not self._settings.dry_run and self._highest[0]:
                 await self._tell(metadata, BeginRebuild(*self._highest))
             await self._recover_all(metadata, names)
+            for first in range(0, len(composed), TOGETHER):
+                some = composed[first : first + TOGETHER]
+                await gather(self._runtime.reactor, (self._recover_list(metadata, names, each) for each in some))
             if not self._settings.dry_run:
                 await self._adopt_all(founding)
         except Exception:
@@ -189,6 +216,7 @@ class Rebuild:
     async def _close(self, metadata: LeaderCaller) -> None:
         for server in self._servers:
             server.close()
+        await self._pool.stop()
         await metadata.stop()
 
     # ---- who is there
@@ -246,6 +274,51 @@ class Rebuild:
 
     # ---- what they hold
 
+    async def _survey(self, names: Names) -> list[Composition]:
+        """The first pass: who has which name, and what composed files are made of."""
+        digests: dict[FileId, bytes] = {}
+        async for candidate in self._candidates(counting=True):
+            names.note(candidate)
+            if candidate.whole and not candidate.rival:
+                digests[candidate.file_id] = candidate.digest
+        composed = list(compositions(self._recipes, digests))
+        for each in composed:
+            for file in each.files:
+                names.note(file.candidate)
+            self._nameless.update(file.content for file in each.files if not file.shortage)
+            for content, page in each.pages:
+                self._nameless.update([content, *(row.content for row in page.rows if row.nameless)])
+                for row in page.rows:
+                    self._shown[row.content] = max(row.length, self._shown.get(row.content, 0))
+        return composed
+
+    async def _read_recipe(self, server: Server, replica: DescribedReplica) -> None:
+        """If the replica is of one that was not read yet.  It counts only for the file that its label names."""
+        held, label = replica.held, replica.description.label.name if replica.description else ""
+        part = parse_label_name(label)[1]
+        if part is None or part.number or held.file_id in self._recipes or held.length > MIN_CHUNK_SIZE:
+            return
+        try:
+            recipe = recipe_codec.decode(await self._read(server, held))
+        except (DFSError, Malformed):
+            return  # another replica may do; else the second pass reports it
+        if label == label_name(recipe.file.name, PartKey(recipe.file.file_id, 0)):
+            self._recipes[held.file_id] = recipe
+
+    async def _read(self, server: Server, held: HeldReplica) -> bytes:
+        found = MemoryDestination(0, held.length)
+        sink = ChunkSink(self._runtime.threads, found, Expected(server.name, 0, held.length, held.length, held.sha256))
+        connection = await self._pool.acquire(server.address)
+        try:
+            request = GetChunk(held.file_id, held.index, held.generation, 0, held.length)
+            sink.attach((await connection.open_get(request, sink, CALL_TIMEOUT))[1])
+            await sink.finished()
+        except Exception:
+            self._pool.release(connection)
+            raise
+        self._pool.release(connection)
+        return bytes(found.data)
+
     async def _candidates(self, counting: bool = False) -> AsyncIterator[Candidate]:
         """Every file, in the order of ids."""
         histories, current = None, FileId(0)
@@ -275,8 +348,10 @@ class Rebuild:
                 break
             while all(cursor.rows for cursor in left):
                 position = min(cursor.position for cursor in left)
-                replicas = [replica for cursor in left for replica in cursor.take(position)]
-                yield FileId(position[0]), position[1], replicas
+                found = [(cursor.server, replica) for cursor in left for replica in cursor.take(position)]
+                for server, replica in found if counting else ():
+                    await self._read_recipe(server, replica)
+                yield FileId(position[0]), position[1], [replica for _, replica in found]
         if counting:
             self.report.unreadable = sum(cursor.unreadable for cursor in cursors)
 
@@ -285,6 +360,10 @@ class Rebuild:
     async def _recover_all(self, metadata: LeaderCaller, names: Names) -> None:
         batch: list[Candidate] = []
         async for candidate in self._candidates():
+            if candidate.file_id in self._recipes and candidate.file_id not in self._nameless:
+                continue  # a recipe of a former state, or of a file that is not whole
+            if self._shown.get(candidate.file_id) == candidate.size and names.name_of(candidate)[1]:
+                self._nameless.add(candidate.file_id)  # such as the beginning of an appended file
             batch.append(candidate)
             if len(batch) == TOGETHER:
                 await self._recover_some(metadata, names, batch)
@@ -294,12 +373,36 @@ class Rebuild:
     async def _recover_some(self, metadata: LeaderCaller, names: Names, batch: Sequence[Candidate]) -> None:
         work = (self._recover(metadata, names, candidate) for candidate in batch)
         for finding, candidate in zip(await gather(self._runtime.reactor, work), batch, strict=True):
-            self.report.verdicts[finding.verdict] += 1
-            self.report.contradictions += len(finding.contradictions)
-            if finding.verdict not in (Verdict.INCOMPLETE, Verdict.REFUSED):
-                self.report.bytes += candidate.size
-                self.report.chunks += len(candidate.chunks)
-            self._show(finding)
+            is_back = finding.verdict not in (Verdict.INCOMPLETE, Verdict.REFUSED)
+            self.report.chunks += len(candidate.chunks) if is_back else 0
+            if candidate.file_id not in self._nameless or finding.contradictions or not is_back:
+                self._count(finding)
+
+    def _count(self, finding: Finding) -> None:
+        self.report.verdicts[finding.verdict] += 1
+        self.report.contradictions += len(finding.contradictions)
+        if finding.verdict not in (Verdict.INCOMPLETE, Verdict.REFUSED):
+            self.report.bytes += finding.size
+        self._show(finding)
+
+    async def _recover_list(self, metadata: LeaderCaller, names: Names, composition: Composition) -> None:
+        """Its files, each after the rows that it shows."""
+        pages = list(reversed(composition.pages))
+
+        async def record(file: ComposedFile, name: str) -> bool:
+            while pages and pages[-1][1].first_row < file.recipe.count:
+                content, page = pages[-1]
+                rows = tuple(evolve(row, nameless=row.content in self._nameless) for row in page.rows)
+                await self._tell(metadata, RecoverRecipe(content, evolve(page, rows=rows), ""))
+                pages.pop()
+            return await self._tell(metadata, RecoverRecipe(file.content, file.recipe, name)) == Recovered(True)
+
+        for file in composition.files:
+            own = file.candidate
+            if file.shortage:
+                self._count(Finding(Verdict.INCOMPLETE, own.file_id, own.name, own.size, file.shortage))
+            else:
+                self._count(await self._name(own, *names.name_of(own), partial(record, file)))
 
     async def _recover(self, metadata: LeaderCaller, names: Names, candidate: Candidate) -> Finding:
         """Record one file, under its own name or apart."""
@@ -312,16 +415,26 @@ class Rebuild:
             sentence = f"{candidate.rival!r}, of another history of the metadata, has the same file id: kept, not named"
             return Finding(Verdict.REFUSED, file_id, own, candidate.size, sentence, told)
         name, why = names.name_of(candidate)
-        new = True
+        if file_id in self._nameless:
+            name, why = lost_name(candidate), "a part of a composed file"
+        elif candidate.is_recipe:
+            return Finding(Verdict.INCOMPLETE, file_id, candidate.name, 0, "a recipe of it cannot be read", told)
+        return await self._name(candidate, name, why, partial(self._record, metadata, candidate))
+
+    async def _name(
+        self, candidate: Candidate, name: str, why: str, record: Callable[[str], Awaitable[bool]]
+    ) -> Finding:
+        """Record it under this name, or apart where that is taken."""
+        file_id, told, new = candidate.file_id, candidate.contradictions, True
         try:
             if not self._settings.dry_run:
                 try:
-                    new = await self._record(metadata, candidate, name)
+                    new = await record(name)
                 except FileExists as error:
                     if why:
                         raise
                     name, why = lost_name(candidate), error.message
-                    new = await self._record(metadata, candidate, name)
+                    new = await record(name)
         except (FileExists, FileNotFound, BadRequest) as error:
             return Finding(Verdict.REFUSED, file_id, name, candidate.size, error.message, told)
         verdict = Verdict.LOST_AND_FOUND if why else Verdict.RECOVERED if new else Verdict.KNOWN

@@ -33,6 +33,7 @@ from attrs import evolve, frozen
 from dfs.protocol.messages import CommittedChunk, DescribedReplica
 from dfs.protocol.values import (
     HISTORY_SHIFT,
+    LOST,
     MAX_CHUNK_SIZE,
     MAX_NAME,
     MIN_CHUNK_SIZE,
@@ -40,10 +41,11 @@ from dfs.protocol.values import (
     Description,
     FileId,
     Label,
+    PartKey,
     file_digest,
+    parse_label_name,
 )
 
-LOST = "lost+found"
 MOST_TOLD = 20
 """Missing chunks, and contradictions, that one finding tells of."""
 
@@ -77,6 +79,11 @@ class Candidate:
     open_end: bool
     contradictions: tuple[str, ...]
     rival: str = ""
+    part: PartKey | None = None  # it is not the file of that name, but a part or a recipe of it
+
+    @property
+    def is_recipe(self) -> bool:
+        return self.part is not None and not self.part.number
 
     @property
     def digest(self) -> bytes:
@@ -136,9 +143,10 @@ class Assembly:
         whole = count is not None and not missing and highest == count
         if count is not None and highest > count:
             self._contradict(f"chunk {highest - 1} lies behind the last one, {count - 1}")
+        name, part = parse_label_name(label.name)
         return Candidate(
             self._file_id,
-            "" if self._label is None else label.name,
+            name,
             whole,
             sum(chunk.length for chunk in self._chunks),
             chunk_size,
@@ -148,6 +156,7 @@ class Assembly:
             missing,
             count is None,
             tuple(self._contradictions),
+            part=part,
         )
 
     def _count(self, label: Label) -> int | None:
@@ -219,13 +228,15 @@ class Names:
 
     def note(self, candidate: Candidate) -> None:
         """Every file, whole or not, before the first question."""
-        if candidate.name and not candidate.rival:
+        if candidate.name and not candidate.rival and candidate.part is None:
             self._newest[candidate.name] = max(candidate.file_id, self._newest.get(candidate.name, FileId(0)))
 
     def name_of(self, candidate: Candidate) -> tuple[str, str]:
         """The name to recover it under, and why that is not its own ("" where it is)."""
         if not candidate.name:
             return lost_name(candidate), "no replica names it (stored by an older version); its end is taken on trust"
+        if (part := candidate.part) is not None:
+            return lost_name(candidate), f"part {part.number} of upload {part.owner:016x}; no whole file shows it"
         newest = self._newest.get(candidate.name, candidate.file_id)  # it may have come since they were noted
         if newest > candidate.file_id:
             return lost_name(candidate), f"a newer file has the name {candidate.name!r}: {newest:016x}"

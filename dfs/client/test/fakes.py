@@ -272,6 +272,9 @@ class FakeMetadata:
             raise FileNotFound("there is no such file")
         return found
 
+    def _GetRecipe(self, request: m.GetRecipe) -> m.Done:
+        return m.Done()
+
     def _OpenRange(self, request: m.OpenRange) -> m.RangeOpened:
         raise UnknownRequest("as a released server answers")
 

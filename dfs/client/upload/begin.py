@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
+from typing import TypeVar
 
 from attrs import evolve, frozen
 from twisted.logger import Logger
@@ -17,7 +18,7 @@ from dfs.client.errors import LocalFileChanged, LocalFileError
 from dfs.client.upload.manifest import Manifest, ManifestFolder, manifest_key
 from dfs.client.upload.send import hash_body
 from dfs.client.upload.sources import BufferedBody, FileBody, PathSource
-from dfs.protocol.errors import FileExists, FileNotFound, InternalError, UploadGone
+from dfs.protocol.errors import BadRequest, FileExists, FileNotFound, InternalError, UploadGone, has_too_many_rows
 from dfs.protocol.messages import (
     AbortUpload,
     ChunkPage,
@@ -35,6 +36,8 @@ from dfs.protocol.messages import (
 from dfs.protocol.values import ANYTHING, CHUNK_SIZE, NOTHING, FileId, PartKey, Properties, file_digest, with_checksums
 
 _log = Logger()
+
+T = TypeVar("T")
 
 PAGE = 1000
 PLACED_AT_ONCE = 16
@@ -68,6 +71,17 @@ class UploadOptions:
     final_properties: Callable[[], Properties] | None = None
     part: PartKey | None = None
     committed: Callable[[FileInfo], None] | None = None  # is told what the commit answered
+    unshare: Callable[[str], Awaitable[None]] | None = None  # see dfs.client.multipart.Multipart.unshare
+
+    async def unsharing(self, work: Callable[[], Awaitable[T]]) -> T:
+        """Do it; once more where it is an append that needs the file's rows copied first."""
+        try:
+            return await work()
+        except BadRequest as error:
+            if self.unshare is None or not has_too_many_rows(error):
+                raise
+            await self.unshare(self.name)
+        return await work()
 
     def with_properties(self, given: GivenProperties) -> UploadOptions:
         """Checksums count only from a function: plain properties may be those of another file."""

@@ -246,7 +246,7 @@ async def _upload_once(
     upload = Upload(context, source, label_name(options.name, options.part), granted, {}, meter, options.parallel)
     try:
         digest = await upload.run()
-        await upload.commit(digest, options)
+        await options.unsharing(lambda: upload.commit(digest, options))
     except Exception:
         await abort_upload(context, granted)
         raise

@@ -5,6 +5,7 @@ from __future__ import annotations
 import io
 from functools import partial
 
+from dfs.client import Properties, Source
 from dfs.client.admin.rebuild import Rebuild, Report, Settings
 from dfs.client.admin.recovery import Finding, Verdict
 from dfs.client.errors import Forbidden, Unavailable
@@ -211,7 +212,74 @@ async def nothing_to_rebuild(env: Environment) -> None:
     check("nothing is rebuilt into it" in error.message, f"it says {error.message!r}")
 
 
+async def compose_all_kinds(env: Environment) -> None:
+    """Files that were appended to, copied, renamed, made of parts and of more rows than one recipe has."""
+    files, stored = await env.client.enter(), env.stored
+    await env.put("log", 70_000)
+    for number, name in enumerate(("log", "log", "log", "fork", "log")):
+        if name not in stored:
+            await files.copy("log", name)
+            stored[name] = stored["log"]
+        await files.upload(b"line %d" % number, name, append=True)
+        stored[name] += b"line %d" % number
+        await env.sleep(0.6)
+    await env.put("source", 100_000)
+    await files.copy("source", "copy")
+    await files.compose([Source("source", 0, at, 1) for at in range(0, 300, 2)], "half")
+    await files.compose(["half", "half"], "long")
+    upload = await files.multipart.begin("parts", Properties(content_type="a/b"))
+    parts = [await files.multipart.upload_part(upload, n, b"part %d" % n) for n in (2, 1)]
+    await files.multipart.complete(upload, parts[::-1])
+    await env.sleep(2.0)
+    await files.rename("fork", "renamed")
+    half = stored["source"][:300:2]
+    stored.update(copy=stored["source"], half=half, long=half * 2, parts=b"part 1part 2", renamed=stored.pop("fork"))
+
+
+async def composed_files_come_back(env: Environment) -> None:
+    """Composed files are rebuilt as they were, twice over; a part of an open upload takes no name; a file whose part is
+    away is reported, and comes with a second run, which does not bring back what was deleted."""
+    env.durability.stop()
+    await compose_all_kinds(env)
+    files = env.client.files
+    away = await lonely(env, "chunk-1", "lonely")
+    await files.compose(["source", away], "late")
+    await files.delete(away)
+    late = env.stored["source"] + env.stored.pop(away)
+    await env.sleep(10.0)
+    await files.multipart.upload_part(await files.multipart.begin("source"), 1, b"never completed")
+    before = await files.stat("parts")
+    env.cluster.chunks["chunk-1"].kill()
+    lose_metadata(env, moved=False)
+    await env.leader()
+    found: list[Finding] = []
+    await rebuilt(env, found, allow_missing=True)
+    others = [(each.verdict, each.name.split("/")[-1]) for each in found if each.verdict is not Verdict.RECOVERED]
+    apart = {(Verdict.LOST_AND_FOUND, name) for name in ("source", "log")}  # the open part; the log before the fork
+    check(set(others) == {*apart, (Verdict.INCOMPLETE, "late")}, f"it reports {others}")
+    start_again(env)
+    await env.cluster.wait_ready(60.0)
+    client = env.cluster.client()
+    await check_stored(env, client)
+    check(await client.files.stat("parts") == before, "a file of parts is described otherwise")
+    check((await client.files.multipart.part_range(before, 2)).offset == 6, "the bounds of the parts are lost")
+    await client.files.delete("copy")
+    del env.stored["copy"]
+    await client.files.upload(b"after", "log", append=True)
+    env.stored.update(late=late, log=env.stored["log"] + b"after")
+    await rebuilt(env, [])
+    await check_stored(env, client)
+    await env.sleep(30.0)
+    lose_metadata(env, moved=False)
+    await env.leader()
+    await rebuilt(env, [])
+    client = env.cluster.client()
+    await check_stored(env, client)
+    check(len(lost := await client.names("lost+found/")) == len(apart), f"lost+found has {lost}")
+
+
 SCENARIOS = (
+    Scenario("S16", "composed files come back", composed_files_come_back, heals=False),
     Scenario("S16", "metadata is lost", metadata_is_lost, heals=False),
     Scenario("S28", "metadata is lost and moves", metadata_is_lost_and_moves, heals=False),
     Scenario("S28", "nothing to rebuild", nothing_to_rebuild),

@@ -26,3 +26,7 @@ class RebuildingScenarios(ScenarioCase):
     def test_nothing_to_rebuild(self) -> None:
         """A rebuild of metadata that is not lost is refused, and changes nothing (S28)."""
         self.play("S28", "nothing to rebuild")
+
+    def test_composed_files(self) -> None:
+        """Appended, copied and multipart files come back whole, or are reported (S16)."""
+        self.play("S16", "composed files come back")

@@ -1,0 +1,86 @@
+"""Which composed files can be rebuilt from the recipes and the content that chunk servers hold.  Pure.
+
+A composed file is whole when recipes give each of its rows, the content of each row is whole, and all that gives the
+file's digest.  Of the states of a growing file only the last whole one is recovered, and later ones are reported.
+"""
+
+from __future__ import annotations
+
+from collections import defaultdict
+from collections.abc import Iterator, Mapping
+
+from attrs import evolve, frozen
+
+from dfs.client.admin.recovery import Candidate
+from dfs.protocol.messages import Recipe, RecipeRow
+from dfs.protocol.values import NO_DIGEST, FileId, extended_digest
+
+Stored = tuple[FileId, Recipe]
+"""A recipe with the id of the content that holds it."""
+
+
+@frozen
+class ComposedFile:
+    """``shortage`` says why it is not whole."""
+
+    content: FileId
+    recipe: Recipe
+    shortage: str
+
+    @property
+    def candidate(self) -> Candidate:
+        """As a file that wants its name."""
+        file = self.recipe.file
+        shape = file.size, file.chunk_size, file.replication, file.created_ms
+        return Candidate(file.file_id, file.name, not self.shortage, *shape, (), (), False, ())
+
+
+@frozen
+class Composition:
+    """A list of extents: the recipes that have the rows of its whole files, in order, and the files that show it."""
+
+    pages: tuple[Stored, ...]
+    files: tuple[ComposedFile, ...]
+
+
+def compositions(recipes: Mapping[FileId, Recipe], digests: Mapping[FileId, bytes]) -> Iterator[Composition]:
+    """:param digests: of all content that is whole."""
+    lists: dict[int, list[Stored]] = defaultdict(list)
+    for content, recipe in sorted(recipes.items()):
+        lists[recipe.extents].append((content, recipe))
+    for stored in lists.values():
+        yield _compose(stored, digests)
+
+
+def _compose(stored: list[Stored], digests: Mapping[FileId, bytes]) -> Composition:
+    pages: list[Stored] = []
+    rows: list[RecipeRow] = []
+    for content, recipe in sorted(stored, key=lambda each: _end(each[1])):
+        if recipe.first_row <= len(rows) < _end(recipe):
+            pages.append((content, recipe))
+            rows += recipe.rows[len(rows) - recipe.first_row :]
+    sums = [NO_DIGEST]  # the digest of a file by the number of its rows
+    for row in rows:
+        if row.content not in digests:
+            break
+        sums.append(extended_digest(sums[-1], digests[row.content], row.offset, row.length))
+
+    def shortage(recipe: Recipe) -> str:
+        if recipe.count > len(rows):
+            return f"the recipe of its part {len(rows) + 1} is missing"
+        if recipe.count >= len(sums):
+            return f"its part {len(sums)} is not whole: {rows[len(sums) - 1].content:016x}"
+        return "" if sums[recipe.count] == recipe.file.digest else "its parts do not give its digest"
+
+    files = [ComposedFile(content, recipe, shortage(recipe)) for content, recipe in stored]
+    latest = {file.recipe.file.file_id: file for file in files}  # a rename stores another recipe of the same version
+    files.sort(key=lambda file: file.recipe.file.file_id)
+    states = {(file.recipe.file.name, bool(file.shortage)): file for file in files}
+    chosen = tuple(file for file in states.values() if latest[file.recipe.file.file_id] is file)
+    needed = max((file.recipe.count for file in chosen if not file.shortage), default=0)
+    cut = [(content, evolve(page, rows=page.rows[: max(0, needed - page.first_row)])) for content, page in pages]
+    return Composition(tuple(each for each in cut if each[1].rows), chosen)
+
+
+def _end(recipe: Recipe) -> int:
+    return recipe.first_row + len(recipe.rows)

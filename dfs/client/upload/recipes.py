@@ -1,0 +1,96 @@
+"""Stores the recipes of composed files on chunk servers, for a rebuild (doc/adr/rebuild.md).
+
+This happens after the call that made the file has returned, so a copy or an append does not wait for it, and the
+appends of one second share a recipe.  A recipe that is missed is stored with the file's next change, or by
+`dfs fsck --repair`.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+
+from twisted.internet.defer import Deferred
+from twisted.logger import Logger
+
+from dfs.client.concurrency import Gate, at_most, gather
+from dfs.client.context import Context
+from dfs.client.upload.begin import UploadOptions
+from dfs.client.upload.upload import upload_any
+from dfs.protocol.errors import DFSError, FileNotFound, UnknownRequest
+from dfs.protocol.messages import GetRecipe, Recipe
+from dfs.protocol.messages.recipes import recipe_codec
+from dfs.protocol.values import MIN_CHUNK_SIZE, PartKey
+
+_log = Logger()
+
+REST = 1.0  # seconds between two rounds, unless somebody waits
+AT_ONCE = 16
+CROWDED = 64  # waiting names from which callers are slowed down
+MOST_WAITING = 1024
+PATIENCE = 5.0  # seconds for which a caller waits for the recipes before its own, and a client that closes for all
+
+
+async def store_recipes(context: Context, name: str) -> None:
+    """All that the file lacks; none where it is plain or gone, or where the servers are older than recipes."""
+    with suppress(FileNotFound, UnknownRequest):
+        while isinstance(recipe := await context.ask(GetRecipe(name), object), Recipe):
+            key = PartKey(recipe.file.file_id, 0, recipe.first_row)
+            options = UploadOptions(name, MIN_CHUNK_SIZE, recipe.file.replication, 1, False, part=key)
+            await upload_any(context, recipe_codec.encode(recipe), options, None)
+            if recipe.first_row + len(recipe.rows) == recipe.count:
+                return
+
+
+class RecipeQueue:
+    """The names whose recipes one client has yet to store."""
+
+    def __init__(self, context: Context) -> None:
+        self._context, self._reactor = context, context.runtime.reactor
+        self._names: dict[str, None] = {}
+        self._running: Deferred[None] | None = None
+        self._is_idle, self._is_closing = True, False
+        self._room, self._rested = Gate(), Gate()
+
+    async def add(self, name: str) -> None:
+        """Returns at once, unless many wait."""
+        if len(self._names) >= CROWDED:
+            self._rested.open()
+            await self._wait(self._room, PATIENCE)
+        if len(self._names) >= MOST_WAITING:
+            _log.warn("the recipe of {name!r} is not stored: the cluster is too slow", name=name)
+            return
+        self._names[name] = None
+        if self._is_idle:
+            self._is_idle = False
+            self._running = Deferred.fromCoroutine(self._run())
+
+    async def close(self) -> None:
+        """Store what waits, or give it up."""
+        self._is_closing = True
+        self._rested.open()
+        if self._running is not None:
+            await at_most(self._reactor, PATIENCE, self._running)
+
+    async def _wait(self, gate: Gate, seconds: float) -> None:
+        """Until somebody opens the gate, or for so long."""
+        gate.shut()
+        timer = self._reactor.callLater(seconds, gate.open)
+        await gate.passed()
+        if timer.active():
+            timer.cancel()
+
+    async def _run(self) -> None:
+        while names := list(self._names)[:AT_ONCE]:
+            await gather(self._reactor, map(self._store, names))
+            if len(self._names) < CROWDED:
+                self._room.open()
+            if len(self._names) < AT_ONCE and not self._is_closing:
+                await self._wait(self._rested, REST)
+        self._is_idle = True
+
+    async def _store(self, name: str) -> None:
+        del self._names[name]
+        try:
+            await store_recipes(self._context, name)
+        except DFSError as error:
+            _log.warn("the recipe of {name!r} is not stored: {error}", name=name, error=error)
