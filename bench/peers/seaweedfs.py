@@ -6,6 +6,7 @@ It acknowledges before its disks are synced, and the volume servers' replicas ar
 from __future__ import annotations
 
 import http.client
+import json
 import os
 import subprocess
 
@@ -32,7 +33,7 @@ class SeaweedFS(Peer):
         run.start(
             "master",
             [*weed, "master", *common, f"-port={master}", f"-port.grpc={ports[1]}", f"-mdir={run.path('master')}",
-             "-defaultReplication=002", "-volumeSizeLimitMB=4096"],
+             "-defaultReplication=002", "-volumeSizeLimitMB=4096", "-telemetry=false"],
         )  # fmt: skip
         wait(lambda: listens(master), "the master of SeaweedFS")
         address = f"127.0.0.1:{master}.{ports[1]}"
@@ -51,6 +52,21 @@ class SeaweedFS(Peer):
         )  # fmt: skip
         wait(lambda: listens(self._filer), "the filer of SeaweedFS")
         wait(self._takes_files, "SeaweedFS")
+
+    def start_s3(self, access_key: str, secret: str) -> str:
+        """Its S3 gateway, with one user; the URL."""
+        run, (port, grpc) = self.processes, free_ports(2)
+        user = {"name": "bench", "credentials": [{"accessKey": access_key, "secretKey": secret}], "actions": ["Admin"]}
+        with open(os.path.join(run.folder, "s3.json"), "w") as file:
+            json.dump({"identities": [user]}, file)
+        run.start(
+            "s3",
+            [program("weed"), f"-logdir={run.folder}", "s3", "-ip.bind=127.0.0.1", f"-port={port}", "-port.iceberg=0",
+             "-port.lance=0", f"-port.grpc={grpc}", f"-filer=127.0.0.1:{self._filer}", f"-config={file.name}",
+             f"-localSocket={run.folder}/s3.sock"],
+        )  # fmt: skip
+        wait(lambda: listens(port), "the S3 gateway of SeaweedFS")
+        return f"http://127.0.0.1:{port}"
 
     def _port_of_filer(self) -> int:
         """One that is free, as is the one that lies GRPC above."""
