@@ -53,12 +53,14 @@ class ClientGone(Exception):
 
 @define
 class Response:
-    """``body`` is the bytes, or a coroutine function that writes ``length`` bytes.  HEAD sends neither."""
+    """``body`` is the bytes, or a coroutine function that writes ``length`` bytes.  HEAD sends neither.
+    ``refusal`` gives the response that is sent instead where the cluster fails before the first byte."""
 
     status: int = 200
     headers: dict[str, str] = Factory(dict)
     body: bytes | Callable[[Write], Awaitable[object]] = b""
     length: int | None = None
+    refusal: Callable[[DFSError], Response] = lambda error: _refusal(503, error)
 
 
 @define
@@ -226,15 +228,14 @@ class HttpConnection(protocol.Protocol):
         try:
             request = self._request(await self._event())
         except HttpError as error:
-            await self._send(_refusal(error.status, error), Exchange(), head_only=False)
+            await self._send(_refusal(error.status, error), Exchange(), self.idle_since, head_only=False)
             return False
         self.idle_since = None
         began, exchange = self._reactor.seconds(), request.exchange
         server.in_flight += 1
         try:
             response = await self._respond(request)
-            exchange.status, exchange.first_byte = response.status, self._reactor.seconds() - began
-            await self._send(response, exchange, head_only=request.method == "HEAD")
+            await self._send(response, exchange, began, head_only=request.method == "HEAD")
         finally:
             server.in_flight -= 1
             exchange.seconds = self._reactor.seconds() - began
@@ -317,29 +318,39 @@ class HttpConnection(protocol.Protocol):
 
     # ---- sending
 
-    async def _send(self, response: Response, exchange: Exchange, head_only: bool) -> None:
+    async def _send(self, response: Response, exchange: Exchange, began: float, head_only: bool) -> None:
         parser, body = self._parser, response.body
-        headers = {"Date": formatdate(self._server.runtime.wall_time(), usegmt=True), **response.headers}
-        length = len(body) if response.length is None and isinstance(body, bytes) else response.length
-        if length is not None and response.status not in (204, 304):
-            headers["Content-Length"] = str(length)
-        if parser.their_state is not h11.DONE or self._server.stopping:
-            headers["Connection"] = "close"
-        fields = [(name, value.encode("latin-1")) for name, value in headers.items()]
-        reason = HTTPStatus(response.status).phrase
-        unsent = parser.send(h11.Response(status_code=response.status, headers=fields, reason=reason))
+
+        def unsent_head() -> bytes:
+            if parser.our_state is h11.SEND_BODY:
+                return b""
+            exchange.status, exchange.first_byte = response.status, self._reactor.seconds() - began
+            return parser.send(self._head(response))
 
         async def write(data: Any) -> None:
-            nonlocal unsent
-            for piece in (parser.send_with_data_passthrough(h11.Data(data)) or ()) if data else ():
-                head, unsent = unsent, b""
-                for each in (head + piece,) if head and len(piece) <= PIECE else (head, piece):
-                    await self._write(each)
+            pieces = [unsent_head(), *((parser.send_with_data_passthrough(h11.Data(data)) or ()) if data else ())]
+            for piece in [b"".join(pieces)] if len(data) <= PIECE else pieces:
+                await self._write(piece)
             exchange.sent += len(data)
 
-        if not head_only:
-            await (write(body) if isinstance(body, bytes) else body(write))
-        await self._write(unsent + parser.send(h11.EndOfMessage()))
+        try:
+            if not head_only:
+                await (write(body) if isinstance(body, bytes) else body(write))
+        except DFSError as error:
+            if parser.our_state is h11.SEND_BODY:
+                raise
+            return await self._send(response.refusal(error), exchange, began, head_only)
+        await self._write(unsent_head() + parser.send(h11.EndOfMessage()))
+
+    def _head(self, response: Response) -> h11.Response:
+        headers = {"Date": formatdate(self._server.runtime.wall_time(), usegmt=True), **response.headers}
+        length = len(response.body) if response.length is None and isinstance(response.body, bytes) else response.length
+        if length is not None and response.status not in (204, 304):
+            headers["Content-Length"] = str(length)
+        if self._parser.their_state is not h11.DONE or self._server.stopping:
+            headers["Connection"] = "close"
+        fields = [(name, value.encode("latin-1")) for name, value in headers.items()]
+        return h11.Response(status_code=response.status, headers=fields, reason=HTTPStatus(response.status).phrase)
 
     async def _write(self, data: bytes) -> None:
         if self._tls is None:

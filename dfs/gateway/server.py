@@ -11,7 +11,8 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from dfs.client.concurrency import pause
-from dfs.gateway.http import Exchange, HttpError, HttpServer, Request, Response
+from dfs.gateway.http import Exchange, HttpServer, Request, Response
+from dfs.gateway.s3.api import S3
 from dfs.gateway.services import GatewayConfig, Services
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.listening import server_endpoint
@@ -29,9 +30,10 @@ class Gateway(Service):
         self.services.http = HttpServer(runtime, self.respond, self._finished)
         self.ports: list[Any] = []
         self._tls = tls
+        self._s3 = S3(self.services)
 
     async def respond(self, request: Request) -> Response:
-        raise HttpError(404, "nothing is here")
+        return await self._s3.respond(request)
 
     def _finished(self, exchange: Exchange) -> None:
         for observe in self.services.observers:
