@@ -8,6 +8,7 @@ from typing import Protocol
 from dfs.client.errors import LocalFileError
 from dfs.disk.errors import DiskError
 from dfs.disk.interfaces import IDiskFile
+from dfs.disk.sparse import write_sparse
 
 
 class Destination(Protocol):
@@ -32,7 +33,7 @@ def within(offset: int, length: int, at: int, pieces: Sequence[memoryview]) -> t
 
 class FileDestination:
     """``length`` bytes of a file from ``start`` on, that stand for ``offset`` and on of the chunk; what lies outside is
-    dropped."""
+    dropped.  The file has its whole length already, and zeros stay holes in it."""
 
     def __init__(self, file: IDiskFile, start: int, offset: int, length: int) -> None:
         self._file = file
@@ -45,7 +46,7 @@ class FileDestination:
         if not found:
             return
         try:
-            self._file.pwrite(found, self._start + first)
+            write_sparse(self._file, found, self._start + first)
         except DiskError as error:
             raise LocalFileError(
                 f"cannot write what came: {error.reason}", "free some space, then run the same command again"

@@ -2,7 +2,8 @@
 
 - :mod:`dfs.disk.interfaces`: what a disk promises (and what it does not);
 - :mod:`dfs.disk.errors`: the only exceptions that come out of it;
-- :mod:`dfs.disk.real`: the kernel's file system.
+- :mod:`dfs.disk.real`: the kernel's file system;
+- :mod:`dfs.disk.sparse`: zeros are written as holes.
 
 The simulated disk, which forgets what was not synced, is ``dfs.simulation.world.disk``.
 """

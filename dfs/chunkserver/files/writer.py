@@ -27,6 +27,7 @@ from dfs.chunkserver.files.paths import Layout
 from dfs.chunkserver.files.segment_format import SMALL
 from dfs.disk.errors import DiskFull, NotFound, SyncFailed
 from dfs.disk.interfaces import IDisk, IDiskFile
+from dfs.disk.sparse import write_sparse
 from dfs.protocol.blocks import first_unsound
 from dfs.protocol.errors import BadRequest, NoSpace, ReplicaCorrupt
 from dfs.protocol.interfaces import Block
@@ -114,7 +115,7 @@ class ChunkWriter:
             self._crcs += block.crcs
             self._length += block.length
         if pieces:
-            file.pwrite(pieces, start)
+            write_sparse(file, pieces, start)  # the footer comes behind a hole at the end
             if self._rules.durable:
                 file.begin_writeback(self._length - start, start)
 
