@@ -44,6 +44,7 @@ PLAIN = {
 IF_INTERRUPTED = {
     "upload": "the same command again goes on where this one stopped, unless it reads a pipe",
     "download": "the same command again goes on where this one stopped",
+    "sync": "the same command again goes on where this one stopped",
     "cluster up": "servers that were started run on: `dfs cluster status` shows them, `dfs cluster down` stops them",
 }
 
@@ -57,7 +58,7 @@ def make_bar(options: argparse.Namespace) -> Bar:
     """A progress line for transfers on a terminal."""
     from dfs.cli.output import Bar
 
-    label = {"upload": "sending", "download": "fetching"}.get(options.command, "")
+    label = {"upload": "sending", "download": "fetching", "sync": "copying"}.get(options.command, "")
     shared = getattr(options, "out", None) == "-" and sys.stdout.isatty()  # the file itself goes to the terminal
     return Bar(label, sys.stderr, bool(label) and not options.json and not shared)
 
@@ -74,6 +75,14 @@ async def with_client(
         return await transfer(client, options, settings, bar, runtime.threads)
     if command in PLAIN:
         return int(await resolve_name(f"dfs.cli.{PLAIN[command]}")(client, options))
+    if command in ("head", "tail"):
+        from dfs.cli.files.ends import show
+
+        return await show(client, options, runtime, bar)
+    if command == "sync":
+        from dfs.cli.files.sync import sync
+
+        return await sync(client, options, settings, runtime, bar)
     if command == "whatif":
         from dfs.cli.commands.whatif import whatif
 

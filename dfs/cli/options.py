@@ -285,6 +285,36 @@ def _cat(parser: Parser) -> None:
     _read_from(parser)
 
 
+def _head(parser: Parser) -> None:
+    parser.take_names("[flags] NAME...", "")
+    parser.add_argument("--name", action="append", help="a file, taken as it stands: no pattern")
+    amount = parser.add_mutually_exclusive_group()
+    amount.add_argument("-n", "--lines", type=not_negative, default=10, metavar="N", help="so many lines (default 10)")
+    amount.add_argument("-c", "--bytes", type=size, metavar="SIZE", help="so many bytes")
+    parser.set_defaults(follow=False)
+
+
+def _tail(parser: Parser) -> None:
+    _head(parser)
+    parser.add_argument("-f", "-F", "--follow", action="store_true", help="go on as the file grows or is replaced")
+
+
+def _sync(parser: Parser) -> None:
+    parser.epilog = """examples:
+  dfs sync photos dfs:photos            store what is new or changed
+  dfs sync dfs:photos photos --delete   fetch it, and remove what the cluster lacks"""
+    parser.add_argument("source", metavar="FROM", help="a folder; that of the cluster is written dfs:FOLDER")
+    parser.add_argument("target", metavar="TO", help="the folder that gets the same contents")
+    parser.add_argument("--delete", action="store_true", help="remove from TO what FROM lacks")
+    parser.add_argument("-n", "--dry-run", action="store_true", help="show what differs; nothing is changed")
+    parser.add_argument("-c", "--checksum", action="store_true", help="compare bytes even where size and time agree")
+    parser.add_argument(
+        "--exclude", action="append", default=[], metavar="PATTERN", help="leave alone what matches, such as '*.tmp'"
+    )
+    parser.add_argument("--replication", type=at_least_one, metavar="N", help="copies of each chunk (DFS_REPLICATION)")
+    parser.add_argument("--parallel", type=at_least_one, metavar="N", help="chunks, or small files, in flight")
+
+
 def _delete(parser: Parser) -> None:
     parser.take_names("[flags] NAME...", "")
     which = parser.add_mutually_exclusive_group()
@@ -550,6 +580,9 @@ GROUPS: dict[str, tuple[Command, ...]] = {
         Command("download", "Fetch files, verified.", _download, "get"),
         Command("list", "List files and folders.", _list, "ls"),
         Command("cat", "Write files to stdout.", _cat),
+        Command("head", "The first lines of files.", _head),
+        Command("tail", "The last lines of files, and with -f what is appended.", _tail),
+        Command("sync", "Make a folder like another; only what changed is sent.", _sync),
         Command("rename", "Give files another name.", _rename, "mv"),
         Command("copy", "Give the bytes of files to other names too; none is sent or stored again.", _rename, "cp"),
         Command("delete", "Remove files.", _delete, "rm"),
@@ -679,12 +712,9 @@ OTHER_FLAGS = {
 """What other tools call it."""
 
 OTHER_COMMANDS = {
-    "sync": "`dfs put --recursive --skip-same FOLDER`, or `dfs get` with the same flags",
-    "rsync": "`dfs put --recursive --skip-same FOLDER`, or `dfs get` with the same flags",
+    "rsync": "`dfs sync FOLDER dfs:FOLDER`",
     "df": "`dfs status`",
     "find": "`dfs ls --recursive FOLDER/`, or a quoted pattern: `dfs ls 'FOLDER/*.csv'`",
-    "head": "`dfs cat NAME | head`",
-    "tail": "`dfs cat NAME | tail`",
     "less": "`dfs cat NAME | less`",
     "more": "`dfs cat NAME | more`",
     "touch": "`dfs put /dev/null NAME`",
@@ -775,6 +805,8 @@ def parse(arguments: Sequence[str]) -> argparse.Namespace:
             raise UsageError(f"`{prog}` needs an action", f"{prog} --help shows all")
         command = _choose(prog, words[0], command.actions)
         options.action, prog = command.name, f"{prog} {command.name}"
+    if command.name in ("head", "tail") and words[1:] and words[1][:1] == "-" and words[1][1:].isdigit():
+        words[1] = f"-n{words[1][1:]}"  # as in `head -5`
     parser_of(prog, command).parse_args(words[1:], options)
     check(prog, options)
     return options

@@ -11,7 +11,7 @@ from twisted.internet.defer import DeferredLock
 
 from dfs.client.concurrency import gather, locked
 from dfs.client.errors import BadName, LocalFileError
-from dfs.client.folders import under
+from dfs.client.folders import is_marker, under
 from dfs.client.names import check_name, check_parallel
 from dfs.client.progress import Meter, Observer
 from dfs.client.small.many import DownloadMany, Ended, Pair, Told, UploadMany, next_of
@@ -202,8 +202,13 @@ class LocalFolder:
 
     async def __call__(self, info: FileInfo) -> str:
         """See dfs.client.small.many.PathOf."""
-        path = posixpath.join(self._out, relative_path(info.name, self._prefix))
-        folder = posixpath.dirname(path)
+        if is_marker(info) and info.name == under(self._prefix):
+            path = folder = self._out
+        elif is_marker(info):
+            path = folder = posixpath.join(self._out, relative_path(info.name[:-1], self._prefix))
+        else:
+            path = posixpath.join(self._out, relative_path(info.name, self._prefix))
+            folder = posixpath.dirname(path)
         if folder not in self._known:
             try:
                 await self._threads.run(self._make, folder)

@@ -147,7 +147,7 @@ async def download_many(
     )
     if options.recursive and not others and out is not None and await is_whole(client, options, name, out):
         await or_how_to_go_on(fetch(name, out))
-        if not tally.counts:
+        if not tally.counts and not await is_folder(client, name):
             raise nothing_below(name)
         return tally.finish(f"{printable(under(name))} to {printable(out)}")
     for folder, found in Groups(client, options, move.sources, tally):

@@ -25,8 +25,8 @@ MANY = 100
 """Files from which on it is told how many a second were moved."""
 
 EMPTY = "empty_folders"
+DELETED = "deleted"
 GO_ON = "the same command again with --skip-same goes on where this one stopped"
-UNREADABLE = "check its permissions, then run the same command again with --skip-same"
 
 
 class Tally:
@@ -79,14 +79,13 @@ class Tally:
         if code:
             self._codes.add(code)
         self._bar.end()
-        print_error(code, f"{path.path} {path.why}", UNREADABLE if path.failed else "", self._as_json)
+        print_error(code, f"{path.path} {path.why}", path.hint if path.failed else "", self._as_json)
 
     def finish(self, what: str) -> int:
         """Print the sums; the exit code."""
         seconds = time.monotonic() - self._began
         sums = {key: self.counts[key] for key in ("files", "skipped", "failed", "passed_over")}
-        if EMPTY in self.counts:
-            sums[EMPTY] = self.counts[EMPTY]
+        sums |= {key: self.counts[key] for key in (EMPTY, DELETED) if key in self.counts}
         self._bar.end()
         if self._as_json:
             print_json({**sums, "bytes": self.bytes, "seconds": seconds})
@@ -94,11 +93,11 @@ class Tally:
             rate = f", {sums['files'] / seconds:.0f} files/s" if sums["files"] >= MANY and seconds > 0 else ""
             print(f"{what}: {count(sums['files'], 'file')}, {format_size(self._moved)}{rate}")
             named = (("skipped", "were there already"), ("failed", "failed"), ("passed_over", "were passed over"))
-            for key, text in named:
-                if sums[key]:
+            for key, text in (*named, (DELETED, "deleted")):
+                if sums.get(key):
                     print(f"  {sums[key]} {text}")
             if self.counts[EMPTY]:
-                print(f"  {count(self.counts[EMPTY], 'empty folder')} left out: the cluster keeps files only")
+                print(f"  {count(self.counts[EMPTY], 'empty folder')} left out: `dfs sync` keeps them")
         return self.code()
 
     def code(self) -> int:

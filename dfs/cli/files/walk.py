@@ -16,18 +16,21 @@ from dfs.cli.connect import KEY_FILE
 from dfs.client.download.download import is_partial
 from dfs.runtime.local_cluster import CLUSTER_FILE
 
+UNREADABLE = "check its permissions, then run the same command again with --skip-same"
+
 PAGE = 256
 """Names found by one call on a thread."""
 
 
 @frozen
 class Skipped:
-    """A path whose files are not uploaded, and why; ``failed``: it is a folder that cannot be read, so files are
-    missing that nobody left out on purpose."""
+    """A path whose files are not uploaded, and why; ``failed``: files are missing that nobody left out on purpose,
+    and ``hint`` says what to do."""
 
     path: str
     why: str
     failed: bool = False
+    hint: str = UNREADABLE
 
 
 OWNERS = {

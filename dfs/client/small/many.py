@@ -19,6 +19,7 @@ from dfs.client.concurrency import gather, locked
 from dfs.client.download.chunk_list import is_composed, retry_if_replaced
 from dfs.client.download.download import FileDownload
 from dfs.client.errors import LocalFileChanged, LocalFileError
+from dfs.client.folders import is_marker
 from dfs.client.progress import Meter
 from dfs.client.small.coalesce import Coalescer
 from dfs.client.small.requests import SharedRequests
@@ -134,9 +135,9 @@ class UploadMany:
             except DFSError as error:
                 self._told(Ended(found.pair.name, found.pair.path, 0, False, error))
             else:
-                if skipped or found.content is None:
+                if skipped:
                     self._meter.skip(size)
-                else:
+                elif found.content is not None:
                     self._meter.advance(size)
                 self._told(Ended(found.pair.name, found.pair.path, size, skipped, None))
 
@@ -193,8 +194,17 @@ class UploadMany:
     async def _upload_large(self, pair: Pair, options: UploadOptions) -> tuple[bool, int]:
         if self._skip_same and (size := await self._stored_size(pair, options)) is not None:
             return True, size
+        counted = 0
+
+        def count(done: int) -> None:
+            nonlocal counted
+            self._meter.advance(done - counted)
+            counted = done
+
         try:
-            return False, (await upload_path(self._context, pair.path, options, None)).size
+            result = await upload_path(self._context, pair.path, options, lambda progress: count(progress.done))
+            count(result.size)
+            return False, result.size
         except FileExists:  # as above
             if self._skip_same and (size := await self._stored_size(pair, options)) is not None:
                 return True, size
@@ -242,6 +252,8 @@ class DownloadMany:
             path = ""
             try:
                 path = await self._path_of(info)
+                if is_marker(info):  # its folder is made now
+                    continue
                 skipped = await retry_if_replaced(
                     self._context, info, partial(self._download, path=path, parallel=parallel), lambda: True
                 )

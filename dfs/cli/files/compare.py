@@ -1,0 +1,191 @@
+"""How a folder of this machine and one of the cluster differ.
+
+They are compared level by level, so only the names of the folders on one path are held in memory.  No link is followed.
+"""
+
+from __future__ import annotations
+
+import os
+import stat as modes
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from fnmatch import fnmatchcase
+from typing import Literal
+
+from attrs import evolve, frozen
+
+from dfs.cli.files.walk import Skipped, owner_of
+from dfs.client.api import Client
+from dfs.client.download.download import is_partial
+from dfs.client.errors import BadName
+from dfs.client.names import check_name
+from dfs.disk.real import PERMISSIONS
+from dfs.protocol.messages import FileInfo
+from dfs.protocol.values import LINK, Properties
+
+
+@frozen
+class Entry:
+    """A file, a link to ``link``, or a folder.  What is ``skipped`` is left alone on both sides."""
+
+    size: int = 0
+    modified_ns: int = 0
+    mode: int = 0
+    link: str = ""
+    info: FileInfo | None = None
+    skipped: Skipped | None = None
+
+
+Level = dict[str, Entry]
+"""By name; that of a folder ends in ``/``.  The name "" is the folder itself, if it would be there without files."""
+
+
+@frozen
+class Change:
+    """``path`` is relative to both folders.  "clear" deletes what stands in the way of the copy that follows."""
+
+    action: Literal["copy", "delete", "clear", "same"]
+    path: str
+    entry: Entry
+    former: Entry | None = None
+
+
+def local_level(folder: str) -> Level:
+    """Blocks."""
+    if owner := owner_of(folder):
+        return {"": Entry(skipped=Skipped(folder, f"is {owner} and is left out"))}
+    try:
+        with os.scandir(folder) as found:
+            return {"": Entry(), **dict(_local_entry(each) for each in found if not is_partial(each.name))}
+    except OSError as error:
+        return {"": _unreadable(folder, error)}
+
+
+def _unreadable(path: str, error: OSError) -> Entry:
+    return Entry(skipped=Skipped(path, f"cannot be read: {error.strerror}", True, "check its permissions"))
+
+
+def _local_entry(found: os.DirEntry[str]) -> tuple[str, Entry]:
+    try:
+        stat = found.stat(follow_symlinks=False)
+        link = os.readlink(found.path) if modes.S_ISLNK(stat.st_mode) else ""
+        check_name(found.name)
+        check_name(link or found.name)
+    except OSError as error:
+        return found.name, _unreadable(found.path, error)
+    except BadName:
+        return found.name, Entry(skipped=Skipped(found.path, "is not named in UTF-8", True, "rename it"))
+    if link:
+        return found.name, Entry(link=link)
+    if modes.S_ISDIR(stat.st_mode):
+        return f"{found.name}/", Entry()
+    if modes.S_ISREG(stat.st_mode):
+        return found.name, Entry(stat.st_size, max(0, stat.st_mtime_ns), modes.S_IMODE(stat.st_mode))
+    return found.name, Entry(skipped=Skipped(found.path, "is no regular file"))
+
+
+async def stored_level(client: Client, folder: str) -> Level:
+    """A file that was stored without a time has that of its upload."""
+    level: Level = {}
+    after = ""
+    while True:
+        page = await client.folders.page(folder, after=after)
+        found = dict.fromkeys(page.folders, Entry())
+        for info in page.files:
+            given = info.properties or Properties()
+            kept = evolve(given, modified_ns=given.modified_ns or info.created_ms * 10**6)
+            link = kept.get(LINK)
+            size = 0 if link else info.size
+            found[info.name] = Entry(size, kept.modified_ns, kept.mode, link, evolve(info, properties=kept))
+        for name, entry in found.items():
+            own = name.removeprefix(folder)
+            if own in ("/", ".", "./", "..", "../") or "\0" in entry.link or (not own and entry.size):
+                own, entry = own or "/", Entry(skipped=Skipped(name, "has no place in a folder", True, "rename it"))
+            level[own] = entry
+        if not page.token or not found:
+            return level
+        after = max(found)
+
+
+@frozen
+class Comparison:
+    """:ivar source, target: give the level of a relative path.
+    :ivar makes_folders: the target needs each folder made, not just the empty ones.
+    :ivar checksum: size and time do not prove that files are the same.
+    """
+
+    source: Callable[[str], Awaitable[Level]]
+    target: Callable[[str], Awaitable[Level]]
+    makes_folders: bool
+    delete: bool
+    checksum: bool
+    exclude: Sequence[str]
+
+    async def changes(self, folder: str = "", is_new: bool = False) -> AsyncIterator[Change | Skipped]:
+        """What makes the target like the source, in an order in which it can be done."""
+        source, target = await self.source(folder), {} if is_new else await self.target(folder)
+        is_made = "" in target
+        if skipped := source.pop("", Entry()).skipped or target.pop("", Entry()).skipped:
+            yield skipped
+            return
+        if folder and not is_made and (self.makes_folders or not source):
+            yield Change("copy", folder, Entry())
+        for name, entry in sorted(source.items()):
+            path, former, twin = folder + name, target.get(name), _twin(name)
+            if self._is_excluded(path):
+                continue
+            if skipped := entry.skipped or (former.skipped if former else None):
+                yield skipped
+                continue
+            if f"{name}/" in source:
+                yield Skipped(path, "is the name of a file and of a folder", True, "rename the file")
+                continue
+            if twin in target:
+                if not self.delete or target[twin].skipped or self._is_excluded(folder + twin):
+                    hint = "remove one" if self.delete else "remove one, or add --delete"
+                    yield Skipped(path, "is a folder on one side only", True, hint)
+                    continue
+                async for removal in self._removals(folder + twin, target[twin]):
+                    yield evolve(removal, action="clear")
+            if name.endswith("/"):
+                async for change in self.changes(path, former is None):
+                    yield change
+            else:
+                yield Change("same" if former and self._is_same(entry, former) else "copy", path, entry, former)
+        for name, entry in sorted(target.items()) if self.delete else ():
+            if name not in source and _twin(name) not in source:
+                async for removal in self._removals(folder + name, entry):
+                    yield removal
+
+    async def _removals(self, path: str, entry: Entry) -> AsyncIterator[Change]:
+        """A folder comes after what is in it."""
+        if entry.skipped or self._is_excluded(path):
+            return
+        if not path.endswith("/"):
+            yield Change("delete", path, entry)
+            return
+        level = await self.target(path)
+        itself = level.pop("", None)
+        for name, each in sorted(level.items()):
+            async for change in self._removals(path + name, each):
+                yield change
+        if itself is not None and not itself.skipped:
+            yield Change("delete", path, itself)
+
+    def _is_same(self, one: Entry, other: Entry) -> bool:
+        if one.link or other.link:
+            return one.link == other.link
+        has_mode = not one.mode or not (one.mode ^ other.mode) & PERMISSIONS
+        return not self.checksum and has_mode and (one.size, one.modified_ns) == (other.size, other.modified_ns)
+
+    def _is_excluded(self, path: str) -> bool:
+        """A pattern matches the whole path or its end; with a ``/`` at its own end, folders only."""
+        return any(
+            fnmatchcase(f"/{name}", pattern if pattern.startswith("/") else f"*/{pattern}")
+            for pattern in self.exclude
+            for name in (path, path.removesuffix("/"))
+        )
+
+
+def _twin(name: str) -> str:
+    """The folder of a file's name, and the other way round."""
+    return name[:-1] if name.endswith("/") else f"{name}/"

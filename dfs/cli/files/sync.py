@@ -1,0 +1,297 @@
+"""`dfs sync`: make a folder like another, one of them in the cluster.
+
+The folders are compared up to three times, so that no list of all files is kept: to count the bytes, to copy, and to
+delete.  Files whose size, time or permissions differ go the way of ``--recursive --skip-same --force``, which compares
+their bytes.  What the source lacks is deleted last, and only if nothing failed.
+"""
+
+from __future__ import annotations
+
+import argparse
+import errno
+import os
+from collections.abc import AsyncIterator, Awaitable
+
+from attrs import evolve, frozen
+
+from dfs.cli.errors import CommandFailed, UsageError
+from dfs.cli.files.compare import Change, Comparison, Level, local_level, stored_level
+from dfs.cli.files.find import is_file, nothing_below
+from dfs.cli.files.names import line, local_kind
+from dfs.cli.files.tally import DELETED, Tally, at_once
+from dfs.cli.files.walk import Skipped
+from dfs.cli.output import Bar, print_error, print_json, printable
+from dfs.client.api import Client
+from dfs.client.concurrency import gather
+from dfs.client.download.download import partial_path, restore_properties
+from dfs.client.errors import DFSError, LocalFileError, Unavailable
+from dfs.client.folders import under
+from dfs.client.names import check_name
+from dfs.client.progress import Observer, Progress
+from dfs.client.small.many import Ended, Pair, Told
+from dfs.disk.real import RealDisk
+from dfs.protocol.messages import FileInfo
+from dfs.protocol.values import LINK, Properties
+from dfs.runtime.interfaces import Runtime
+from dfs.runtime.options import CHUNK_SIZE, PARALLEL, REPLICATION
+from dfs.runtime.settings import Settings
+
+SCHEME = "dfs:"
+AT_ONCE = 16  # deletions, and changes of times
+
+
+@frozen
+class Sides:
+    """``folder`` of this machine and ``prefix`` in the cluster."""
+
+    client: Client
+    options: argparse.Namespace
+    settings: Settings
+    runtime: Runtime
+    folder: str
+    prefix: str
+
+    async def local(self, path: str) -> Level:
+        level: Level = await self.runtime.threads.run(local_level, os.path.join(self.folder, path))
+        return level
+
+    async def stored(self, path: str) -> Level:
+        return await stored_level(self.client, self.prefix + path)
+
+
+class ToCluster(Sides):
+    """Carries out changes in the cluster."""
+
+    async def transfer(self, changes: AsyncIterator[Change], told: Told, progress: Observer) -> None:
+        settings = self.settings
+        await self.client.trees.upload(
+            (Pair(os.path.join(self.folder, each.path), self.prefix + each.path) async for each in changes), told,
+            replication=settings[REPLICATION], chunk_size=settings[CHUNK_SIZE], skip_same=True, replace=True,
+            parallel=settings[PARALLEL] and at_once(self.options, settings), progress=progress,
+        )  # fmt: skip
+
+    async def make(self, change: Change) -> None:
+        """A folder, or a link.  Its target is its content too, for programs that know no links."""
+        link = change.entry.link
+        await self.client.upload(
+            link.encode(), self.prefix + change.path, replication=self.settings[REPLICATION], replace=True,
+            properties=Properties().changed({LINK: link}) if link else None,
+        )  # fmt: skip
+
+    async def touch(self, change: Change) -> None:
+        """The bytes were the same: with time and permissions the next run need not read them."""
+        if change.former is not None and (info := change.former.info) is not None:
+            kept = (info.properties or Properties()).changed({LINK: None})
+            properties = evolve(kept, modified_ns=change.entry.modified_ns, mode=change.entry.mode)
+            await self.client.set_properties(info.name, properties, if_version=info.file_id)
+
+    async def remove(self, change: Change) -> bool:
+        assert change.entry.info is not None
+        await self.client.delete(self.prefix + change.path, if_version=change.entry.info.file_id)
+        return True
+
+
+class FromCluster(Sides):
+    """Carries out changes on this machine, never by way of a link."""
+
+    async def transfer(self, changes: AsyncIterator[Change], told: Told, progress: Observer) -> None:
+        async def files() -> AsyncIterator[FileInfo]:
+            async for change in changes:
+                assert change.entry.info is not None
+                yield change.entry.info
+
+        await self.client.trees.download(
+            self.prefix, self.folder, told, files=files(), force=True, skip_same=True, progress=progress,
+            parallel=at_once(self.options, self.settings),
+        )  # fmt: skip
+
+    async def make(self, change: Change) -> None:
+        await self.runtime.threads.run(self._make, change)
+
+    async def touch(self, change: Change) -> None:
+        properties = Properties(change.entry.modified_ns, change.entry.mode)
+        await self.runtime.threads.run(lambda: restore_properties(RealDisk(), self._path(change), properties))
+
+    async def remove(self, change: Change) -> bool:
+        """False for a folder that still holds something that is left alone."""
+        remove = os.rmdir if change.path.endswith("/") else os.unlink
+        try:
+            await self.runtime.threads.run(lambda: remove(self._path(change)))
+        except OSError as error:
+            if error.errno != errno.ENOTEMPTY:
+                raise
+            return False
+        return True
+
+    def _make(self, change: Change) -> None:
+        path = self._path(change)
+        if not change.entry.link:
+            os.mkdir(path)
+            return
+        partial = partial_path(path, int.from_bytes(self.runtime.entropy(8)))
+        os.symlink(change.entry.link, partial)
+        try:
+            os.replace(partial, path)
+        except OSError:
+            os.unlink(partial)
+            raise
+
+    def _path(self, change: Change) -> str:
+        path = os.path.join(self.folder, change.path.removesuffix("/"))
+        if os.path.realpath(folder := os.path.dirname(path)) != folder:
+            raise LocalFileError(f"a link is on the way to {path}", "remove it")
+        return path
+
+
+class Sync:
+    """One run of the command."""
+
+    def __init__(self, sides: ToCluster | FromCluster, comparison: Comparison, bar: Bar) -> None:
+        self._sides, self._comparison, self._bar = sides, comparison, bar
+        self._tally = Tally(sides.options.json, bar)
+        self._under_way: dict[str, Change] = {}
+        self._touched: list[Change] = []
+        self._total = 0
+
+    async def run(self, is_new: bool) -> int:
+        """The exit code."""
+        options, tally = self._sides.options, self._tally
+        tally.counts[DELETED] = 0
+        actions = await self._survey(is_new)
+        if options.dry_run:
+            return tally.code()
+        if "copy" in actions:
+            await self._sides.transfer(self._files(), self._ended, self._show)
+            await self._touch()
+        if "delete" in actions and tally.code():
+            self._bar.end()
+            print_error(0, "what the source lacks was not deleted, because of the failures above", "", options.json)
+        elif "delete" in actions:
+            await self._delete()
+        return tally.finish(f"{printable(options.source)} to {printable(options.target)}")
+
+    async def _survey(self, is_new: bool) -> set[str]:
+        options, actions = self._sides.options, set[str]()
+        async for change in self._comparison.changes(is_new=is_new):
+            if isinstance(change, Skipped):
+                self._tally.skipped(change)
+            elif change.action == "same":
+                self._tally.ended(Ended(change.path, "", change.entry.size, True, None))
+            else:
+                actions.add(change.action)
+                self._total += change.entry.size if change.action == "copy" else 0
+                action = "delete" if change.action != "copy" else "update" if change.former else "add"
+                if options.dry_run and options.json:
+                    print_json({"action": action, "name": change.path, "size": change.entry.size})
+                elif options.dry_run:
+                    print(f"would {action} {printable(change.path)}")
+        return actions
+
+    async def _files(self) -> AsyncIterator[Change]:
+        """The files to copy; folders and links are made on the way."""
+        is_told = bool(self._tally.code())
+        async for change in self._comparison.changes():
+            if len(self._touched) >= AT_ONCE:
+                await self._touch()
+            if isinstance(change, Skipped):
+                if change.failed and not is_told:  # it was sound during the survey
+                    self._tally.skipped(change)
+            elif change.action == "clear":
+                await self._remove(change)
+            elif change.action != "copy":
+                continue
+            elif change.entry.link or change.path.endswith("/"):
+                if await self._try(change, self._sides.make(change)) and change.entry.link:
+                    self._tally.ended(Ended(change.path, "", 0, False, None))
+            else:
+                over_link = isinstance(self._sides, FromCluster) and change.former and change.former.link
+                if not over_link or await self._try(change, self._sides.remove(change)):
+                    self._under_way[self._sides.prefix + change.path] = change
+                    yield change
+
+    def _ended(self, end: Ended) -> None:
+        change = self._under_way.pop(end.name)
+        new, old = change.entry, change.former
+        if end.skipped and old and (new.modified_ns, new.mode, "") != (old.modified_ns, old.mode, old.link):
+            self._touched.append(change)
+        self._tally.ended(end)
+
+    def _show(self, progress: Progress) -> None:
+        total = max(self._total, progress.done)
+        remaining = (total - progress.done) / progress.rate if progress.rate else None
+        self._bar(evolve(progress, total=total, remaining=remaining))
+
+    async def _touch(self) -> None:
+        changes, self._touched = self._touched, []
+        await gather(self._sides.runtime.reactor, (self._try(each, self._sides.touch(each)) for each in changes))
+
+    async def _delete(self) -> None:
+        reactor, batch = self._sides.runtime.reactor, list[Change]()
+        async for change in self._comparison.changes():
+            if isinstance(change, Change) and change.action == "delete":
+                if len(batch) == AT_ONCE or change.path.endswith("/"):  # a folder waits for its files
+                    await gather(reactor, map(self._remove, batch))
+                    batch = []
+                batch.append(change)
+        await gather(reactor, map(self._remove, batch))
+
+    async def _remove(self, change: Change) -> None:
+        if await self._try(change, self._sides.remove(change)):
+            self._tally.counts[DELETED] += 1
+
+    async def _try(self, change: Change, work: Awaitable[bool | None]) -> bool:
+        """Whether it was done.  A failure is told, and ends the run only if the cluster is away."""
+        try:
+            return await work is not False
+        except Unavailable:
+            raise
+        except DFSError as error:
+            self._tally.failed(change.path, error)
+        except OSError as error:
+            self._tally.failed(change.path, LocalFileError(f"cannot change it: {error.strerror}"))
+        return False
+
+
+def meant(source: str, target: str) -> tuple[str, str]:
+    """The local folder and the prefix.  Raises UsageError."""
+    if source.startswith(SCHEME) and target.startswith(SCHEME):
+        raise UsageError("both folders are in the cluster", "`dfs cp --recursive` copies there")
+    folder, stored = (target, source) if source.startswith(SCHEME) else (source, target)
+    if not folder or not stored.startswith(SCHEME):
+        up, down = line("sync", "photos", "dfs:photos"), line("sync", "dfs:photos", "photos")
+        raise UsageError(f"name a folder of this machine, and one of the cluster with {SCHEME}", f"{up} or {down}")
+    prefix = under(stored.removeprefix(SCHEME).lstrip("/"))
+    if any(part in ("", ".", "..") for part in prefix.split("/")[:-1]):
+        raise UsageError(f"{stored!r} has an empty part, . or ..", f"the top folder is {SCHEME}")
+    if prefix:
+        check_name(prefix)
+    return folder, prefix
+
+
+async def sync(client: Client, options: argparse.Namespace, settings: Settings, runtime: Runtime, bar: Bar) -> int:
+    """`dfs sync`."""
+    given, prefix = meant(options.source, options.target)
+    folder = await runtime.threads.run(os.path.realpath, given)
+    kind = await runtime.threads.run(local_kind, folder)
+    fetches = options.source.startswith(SCHEME)
+    if kind == "file" or not (kind or fetches):
+        raise LocalFileError(f"{given} is no folder", "check the path; `dfs put` and `dfs get` take single files")
+    if prefix and not await client.folders.exists(prefix):
+        if await is_file(client, prefix[:-1]):
+            raise CommandFailed(f"{prefix[:-1]!r} is a file in the cluster", "name a folder")
+        if fetches:
+            raise nothing_below(prefix)
+    sides = (FromCluster if fetches else ToCluster)(client, options, settings, runtime, folder, prefix)
+    source, target = (sides.stored, sides.local) if fetches else (sides.local, sides.stored)
+    if options.delete and not any(await source("")) and any(await target("")):  # a disk that is not mounted, say
+        raise CommandFailed(
+            f"nothing was found in {options.source}, so --delete would remove everything in {options.target}",
+            "check the name; if you mean it, remove the files with `rm` or `dfs rm`",
+        )
+    if not kind and not options.dry_run:
+        try:
+            await runtime.threads.run(os.makedirs, folder)
+        except OSError as error:
+            raise LocalFileError(f"cannot make the folder {given}: {error.strerror}", "choose another one") from error
+    comparison = Comparison(source, target, fetches, options.delete, options.checksum, options.exclude)
+    return await Sync(sides, comparison, bar).run(is_new=not kind)

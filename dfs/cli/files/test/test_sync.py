@@ -1,0 +1,92 @@
+"""`dfs sync`, `head` and `tail` on a real cluster."""
+
+import os
+import shutil
+from pathlib import Path
+
+from dfs.test.functional.cluster import RealClusterCase
+
+
+def contents(folder):
+    def entry(path):
+        if path.is_symlink():
+            return os.readlink(path)
+        return path.is_dir() or (hash(path.read_bytes()), path.stat().st_mtime_ns, path.stat().st_mode)
+
+    return {str(path.relative_to(folder)): entry(path) for path in folder.rglob("*")}
+
+
+class SyncTests(RealClusterCase):
+    def test_commands(self):
+        """Folders come back as they were, nothing outside them changes, and head and tail show the ends of files."""
+        self.up(meta=1, chunks=1, DFS_REPLICATION="1")
+        self.a, self.b, self.outside = (Path(self.folder, name) for name in ("a", "b", "outside"))
+        for step in (self.there_and_back, self.changes, self.refusals, self.ends_of_files):
+            step()
+
+    def both_ways(self, *flags):
+        sums = [self.document("sync", *sides, *flags) for sides in (("a", "dfs:t"), ("dfs:t/", "b"))]
+        self.assertEqual(contents(self.b), contents(self.a))
+        return [(each["files"], each["deleted"]) for each in sums]
+
+    def there_and_back(self):
+        for folder in (self.a / "empty/too", self.a / "sub", self.outside):
+            folder.mkdir(parents=True)
+        for path in (self.a / "one", self.a / "two", self.a / "sub/three", self.outside / "kept"):
+            path.write_text("text")
+        (self.a / "image").write_bytes(bytes(3 << 20) + b"x" + bytes(2 << 20))
+        (self.a / "out").symlink_to(self.outside)
+        (self.a / "link").symlink_to(self.outside / "kept")
+        self.assertEqual(self.both_ways(), [(6, 0), (6, 0)])
+        for paths in ([self.b / "image"], self.chunk_files("chunk-1")):
+            self.assertLess(sum(os.stat(path).st_blocks * 512 for path in paths), 1 << 19)
+        self.dfs("get", "-r", "t", "got")
+        self.assertTrue(Path(self.folder, "got/empty/too").is_dir())
+
+    def changes(self):
+        before = contents(self.outside)
+        for name in ("out", "link", "two"):
+            (self.a / name).unlink()
+        shutil.rmtree(self.a / "sub")
+        (self.a / "out").mkdir()
+        for name, text in {"out/kept": "new", "link": "text", "sub": "file", "one": "TEXT"}.items():
+            (self.a / name).write_text(text)
+        os.utime(self.a / "image", (5, 5))
+        self.assertEqual(
+            self.dfs("sync", "a", "dfs:t", "--delete", "--dry-run", "--exclude", "o*").replace("would ", ""),
+            "update image\nupdate link\ndelete sub/three\nadd sub\ndelete two\n",
+        )
+        self.assertIn("add --delete", self.dfs("sync", "a", "dfs:t", code=1))
+        self.assertEqual(self.both_ways("--delete"), [(2, 3), (4, 4)])
+        self.assertEqual(contents(self.outside), before)
+        time = (self.a / "one").stat().st_mtime_ns
+        (self.a / "one").write_text("same")
+        os.utime(self.a / "one", ns=(time, time))
+        self.assertEqual(self.dfs("sync", "a", "dfs:t", "--dry-run"), "")
+        self.assertEqual(self.both_ways("--checksum"), [(1, 0), (1, 0)])
+
+    def refusals(self):
+        self.assertIn("remove everything", self.dfs("sync", "a/empty/too", "dfs:t", "--delete", code=1))
+        self.dfs("sync", "dfs:typo", "b", "--delete", code=3)
+        self.dfs("sync", "a", "b", code=2)
+        self.dfs("put", "a/one", "--name", "t/../outside/kept")
+        (self.b / "extra").touch()
+        self.assertIn("was not deleted", self.dfs("sync", "dfs:t", "b", "--delete", code=1))
+        self.assertEqual(((self.outside / "kept").read_text(), (self.b / "extra").exists()), ("text", True))
+
+    def ends_of_files(self):
+        lines = [f"{number}\n" for number in range(40000)]
+        self.dfs("put", "-", "log", data="".join(lines).encode())
+        for words, wanted in {
+            "head -n 20000 log": lines[:20000],
+            "tail -n 20000 log": lines[-20000:],
+            "tail -n 0 log": [],
+            "tail -c 9 t/one": ["same"],
+            "head -2 log t/one": ["==> log <==\n0\n1\n\n==> t/one <==\nsame"],
+        }.items():
+            self.assertTrue(self.dfs(*words.split()) == "".join(wanted), words)
+        tail = self.begin("tail", "-f", "-n", "1", "log")
+        self.assertEqual(tail.stdout.readline(), b"39999\n")
+        for flag, text in (("--append", b"more\n"), ("--force", b"new\n")):
+            self.dfs("put", flag, "-", "log", data=text)
+            self.assertEqual(tail.stdout.readline(), text)
