@@ -6,6 +6,7 @@ import argparse
 import fcntl
 import os
 import shlex
+import sys
 from typing import TYPE_CHECKING, Any
 
 from dfs.cli.errors import CommandFailed
@@ -17,6 +18,7 @@ from dfs.runtime.settings import Setting, Settings, resolve, text_of
 
 if TYPE_CHECKING:
     from dfs.client.api import Client
+    from dfs.client.logins import Login
     from dfs.runtime.interfaces import Runtime
 
 KEY_FILE = "cluster.key"
@@ -38,7 +40,7 @@ def settings_of(options: argparse.Namespace) -> Settings:
     return resolve(SHARED, flags, os.environ, text, options.config or "")
 
 
-def open_client(addresses: list[str], settings: Settings, runtime: Runtime) -> Client:
+def open_client(addresses: list[str], settings: Settings, runtime: Runtime, login: Login | None = None) -> Client:
     """A client with the settings of the command."""
     from dfs.client.api import ClientOptions, connect
     from dfs.runtime.options import PATIENCE, READ_FROM, SHORT_CIRCUIT
@@ -47,8 +49,50 @@ def open_client(addresses: list[str], settings: Settings, runtime: Runtime) -> C
         patience=settings[PATIENCE],
         any_member=settings[READ_FROM] == "any",
         short_circuit=settings[SHORT_CIRCUIT] == "on",
+        login=login,
     )
     return connect(addresses, runtime.reactor, runtime=runtime, options=options)
+
+
+def folder_login(options: argparse.Namespace, addresses: list[str]) -> Login | None:
+    """DFS_LOGIN, else the login for the local cluster if that is meant.  With None the client looks for one."""
+    from dfs.client import logins
+
+    if (given := logins.given()) is not None:
+        return given
+    folder = cluster_folder(options)
+    admin = logins.read(os.path.join(folder, logins.ADMIN_FILE))
+    if admin is None or (set(admin.meta).isdisjoint(addresses) and (options.meta or not options.dir)):
+        return None
+    return logins.find(admin.cluster, (), folder)
+
+
+def key_login(key_file: str) -> Login:
+    """That of admin, from the cluster's key.  Raises CommandFailed, Forbidden."""
+    from dfs.disk.errors import DiskError
+    from dfs.disk.real import RealDisk
+    from dfs.protocol.security.keys import read_key_file
+    from dfs.protocol.security.logins import admin_login
+
+    try:
+        return admin_login(read_key_file(RealDisk(), os.path.abspath(key_file)))
+    except DiskError as error:
+        raise CommandFailed(f"cannot read {error}", "name the key file of a server, as its owner") from error
+
+
+def save_admin(login: Login) -> None:
+    """Where this person's commands and programs find it, unless they logged in with another key there.  A home that
+    cannot be written stops no cluster."""
+    from dfs.client import logins
+    from dfs.client.errors import LocalFileError
+    from dfs.protocol.security.logins import FIRST_USER_KEY
+
+    saved = logins.read(logins.path_of(login.cluster))
+    try:
+        if saved is None or saved.key < FIRST_USER_KEY:
+            logins.write(login)
+    except LocalFileError as error:
+        print(f"dfs: {error.message}; {error.hint}", file=sys.stderr)
 
 
 def cluster_folder(options: argparse.Namespace) -> str:
@@ -64,15 +108,23 @@ def read_cluster_file(folder: str) -> dict[str, Any] | None:
         raise CommandFailed(str(error), "restore it, or start anew in another --dir") from error
 
 
-def meta_addresses(options: argparse.Namespace, settings: Settings, meta: Setting[Any]) -> list[str]:
-    """--meta or DFS_META, else the local cluster's.  Raises CommandFailed: none is named, or it is stopped."""
-    named = [str(address) for address in settings[meta]]
+def meta_addresses(
+    options: argparse.Namespace, settings: Settings, meta: Setting[Any], login: Login | None = None
+) -> list[str]:
+    """--meta or DFS_META, else those of this login or DFS_LOGIN, of the local cluster, of the last `dfs login`.
+
+    Raises CommandFailed: none is named, or it is stopped."""
+    from dfs.client import logins
+
+    named = [str(address) for address in settings[meta]] or logins.addresses_of(logins.given(login))
     if named and not (options.dir and flag(options, meta) is None):
         return named
     folder = cluster_folder(options)
     document = read_cluster_file(folder)
     if document is None and options.dir:
         raise no_cluster(folder, 2)
+    if document is None and (last := logins.addresses_of(logins.default())):
+        return last
     if document is None:
         raise CommandFailed(
             "no cluster is named",
@@ -81,6 +133,8 @@ def meta_addresses(options: argparse.Namespace, settings: Settings, meta: Settin
         )
     addresses = local_cluster.meta_addresses(folder, document)
     if options.command == "metrics":  # a cluster that is stopped has a figure too
+        return addresses
+    if options.command == "logout":
         return addresses
     if all(local_cluster.is_free(int(each.rpartition(":")[2])) for each in addresses) and not is_starting(folder):
         where = [] if folder == os.path.abspath(local_cluster.DEFAULT_FOLDER) else ["--dir", folder]

@@ -34,6 +34,7 @@ class Demo:
         self.cluster = os.path.join(folder, "cluster")
         self.began = time.monotonic()
         self.environment = {**TIMEOUTS, **os.environ, "DFS_STATE": os.path.join(folder, "state")}
+        self.environment |= {"XDG_CONFIG_HOME": os.path.join(folder, "config"), "DFS_LOGIN": ""}
 
     def say(self, text: str) -> None:
         """One line, with the seconds since the start."""

@@ -37,6 +37,8 @@ PLAIN = {
     "explain": "commands.explain:explain",
     "set": "files.set:set_properties",
     "trash": "files.trash:trash",
+    "user": "commands.user:user",
+    "protect": "commands.user:protect",
     "meta": "commands.meta:meta",
 }
 """The commands that take a client and their options, and where they are below dfs.cli."""
@@ -116,6 +118,10 @@ async def without_client(options: argparse.Namespace, settings: Settings, reacto
         from dfs.cli.commands.init import init
 
         return await init(options, real_runtime(reactor), say)
+    if options.command in ("login", "logout"):
+        from dfs.cli.commands.login import login, logout
+
+        return await {"login": login, "logout": logout}[options.command](options, settings, real_runtime(reactor))
     if options.command == "store":
         from dfs.cli.commands.store import STORE_ACTIONS
 
@@ -132,21 +138,22 @@ async def run(options: argparse.Namespace, settings: Settings, reactor: Any, bar
     code = await without_client(options, settings, reactor)
     if code is not None:
         return code
-    from dfs.cli.connect import meta_addresses
+    from dfs.cli.connect import folder_login, meta_addresses
     from dfs.runtime.options import META
     from dfs.runtime.real import real_runtime
 
     runtime = real_runtime(reactor)
     addresses = meta_addresses(options, settings, META)
+    login = folder_login(options, addresses)
     if options.command == "status":
         from dfs.cli.commands.status import show_status
 
-        return await show_status(runtime, addresses, options.json)
+        return await show_status(runtime, addresses, options.json, login)
     from dfs.cli.connect import open_client
     from dfs.cli.waiting import explained
     from dfs.runtime.options import PATIENCE
 
-    client = open_client(addresses, settings, runtime)
+    client = open_client(addresses, settings, runtime, login)
     if options.command in ("metrics", "top"):  # they go on while the cluster is away
         from dfs.cli.commands.metrics import metrics
         from dfs.cli.commands.top import top
@@ -206,7 +213,9 @@ def main(arguments: Sequence[str] | None = None) -> int:
     bar = make_bar(options)
     try:
         settings = settings_of(options)
-    except Exception as error:  # noqa: BLE001 - turned into a sentence and an exit code
+        if options.command == "login":  # before the reactor takes Ctrl-C over
+            options.login = resolve_name("dfs.cli.commands.login:new_login")(options)
+    except (Exception, KeyboardInterrupt) as error:  # noqa: BLE001 - turned into a sentence and an exit code
         return exit_code_of(error, options.json)
     hint = IF_INTERRUPTED.get(f"{options.command} {getattr(options, 'action', '')}".rstrip(), "")
     if getattr(options, "append", False):  # said again it is added again

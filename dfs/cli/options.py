@@ -17,7 +17,7 @@ if TYPE_CHECKING:
     from dfs.runtime.settings import Setting
 
 EPILOGUE = """exit codes: 0 done, 1 failed, 2 usage, 3 not found, 4 already exists, 5 cluster unavailable, 6 corrupt,
-130 interrupted"""
+7 permission denied, 130 interrupted"""
 
 
 class Parser(argparse.ArgumentParser):
@@ -518,7 +518,54 @@ def _transfer_leader(parser: Parser) -> None:
     parser.add_argument("--to", metavar="NAME", help="to whom (default: who has caught up furthest)")
 
 
+def _login(parser: Parser) -> None:
+    parser.add_argument("--key-file", metavar="PATH", help="log in as admin, by the cluster's key")
+    parser.add_argument("--show", action="store_true", help="say who you are and what you may do")
+    parser.add_argument("--s3", action="store_true", help="print your access key and its secret for S3 clients")
+
+
+def _user(parser: Parser) -> None:
+    parser.add_argument("user", help="the user's name")
+
+
+def _lifetime(parser: Parser) -> None:
+    parser.add_argument("--for", dest="seconds", type=duration, metavar="TIME", help="the key ends then, as in 30d")
+
+
+def _rights(parser: Parser) -> None:
+    _user(parser)
+    parser.add_argument(
+        "--allow",
+        action="append",
+        metavar="PREFIX:RIGHTS",
+        help="read, write, list, delete or all, for names that begin so, as in reports/:read,list; can be repeated",
+    )
+    parser.add_argument("--admin", action=argparse.BooleanOptionalAction, help="may do everything")
+    parser.add_argument("--gateway", action=argparse.BooleanOptionalAction, help="may act as any user on files")
+
+
+def _add_user(parser: Parser) -> None:
+    _rights(parser)
+    _lifetime(parser)
+
+
+def _user_key(parser: Parser) -> None:
+    _user(parser)
+    _lifetime(parser)
+
+
+def _revoke(parser: Parser) -> None:
+    _user(parser)
+    parser.add_argument("--key", metavar="ID", help="only this one (see dfs user list)")
+
+
+def _protect(parser: Parser) -> None:
+    parser.add_argument("state", nargs="?", choices=("on", "off"))
+    parser.add_argument("--dry-run", action="store_true", help="name who comes without a login, change nothing")
+
+
 def _up(parser: Parser) -> None:
+    parser.add_argument("--open", action="store_true", help="a new cluster needs no login: anybody may do anything")
     parser.add_argument(
         "-m", "--meta-nodes", type=int, choices=(1, 3, 5), default=None, help="metadata servers (default 3)"
     )
@@ -654,6 +701,23 @@ GROUPS: dict[str, tuple[Command, ...]] = {
         Command("metrics", "The figures of all servers as Prometheus reads them.", _metrics),
         Command("rebuild", "With every metadata server lost: a new namespace from the chunk servers.", _rebuild),
     ),
+    "users and rights": (
+        Command("login", "Save the login that an admin gave you; it is read from the terminal or stdin.", _login),
+        Command("logout", "Forget the saved login.", _nothing),
+        Command(
+            "user",
+            "Add users, change their rights, revoke their keys.",
+            actions=(
+                Command("list", "Every user, with rights and keys.", _nothing),
+                Command("add", "Make a user, and print the login.", _add_user),
+                Command("change", "Give a user other rights; --allow replaces all rules.", _rights),
+                Command("key", "Print a new login for a user; the others go on working.", _user_key),
+                Command("revoke", "End a user's keys at once; the user and the rights stay.", _revoke),
+                Command("remove", "End a user with all keys.", _user),
+            ),
+        ),
+        Command("protect", "Refuse whoever has no login, or let everybody in again.", _protect),
+    ),
     "start a cluster": (
         Command(
             "cluster",
@@ -713,6 +777,7 @@ OTHER_FLAGS = {
 
 OTHER_COMMANDS = {
     "rsync": "`dfs sync FOLDER dfs:FOLDER`",
+    "whoami": "`dfs login --show`",
     "df": "`dfs status`",
     "find": "`dfs ls --recursive FOLDER/`, or a quoted pattern: `dfs ls 'FOLDER/*.csv'`",
     "less": "`dfs cat NAME | less`",

@@ -24,9 +24,10 @@ from types import TracebackType
 from typing import Any
 from weakref import WeakKeyDictionary
 
-from attrs import evolve, frozen
+from attrs import evolve, field, frozen
 from twisted.internet.defer import Deferred, DeferredList
 
+from dfs.client import logins
 from dfs.client.admin.check import Finding
 from dfs.client.admin.fsck import Report, check_files
 from dfs.client.admin.members import Membership
@@ -39,6 +40,7 @@ from dfs.client.context import UPLOAD_MEMORY, Context
 from dfs.client.context.any_member import AnyMember
 from dfs.client.context.as_user import as_user
 from dfs.client.context.corruption_reports import Reports
+from dfs.client.context.login import LoginSearch, with_login
 from dfs.client.context.session import Session
 from dfs.client.download.chunk_list import ChunkList, find_file, is_composed, retry_if_replaced
 from dfs.client.download.download import DOWNLOAD_PARALLEL, FileDownload, download_to_stream
@@ -83,7 +85,7 @@ from dfs.protocol.messages import (
     TrashedFile,
     TrashPage,
 )
-from dfs.protocol.security.logins import key_number
+from dfs.protocol.security.logins import Login, key_number
 from dfs.protocol.values import APPEND, FileId, Properties, Role
 from dfs.runtime.address import parse_addresses
 from dfs.runtime.interfaces import IThreads, Runtime
@@ -104,7 +106,8 @@ class ClientOptions:
     """The times, in seconds, are those of :class:`dfs.client.context.Context`; ``state_folder`` "" takes DFS_STATE or
     ``$XDG_STATE_HOME/dfs``; with ``any_member`` reads of names and chunk lists go to any metadata member, not to the
     leader alone: as new as the leader's, and never going back; with ``short_circuit`` chunk servers on this machine are
-    asked for their files, not for bytes."""
+    asked for their files, not for bytes; ``login`` is one, its line or the path of a file with that, and without it
+    DFS_LOGIN counts, then what was saved for the cluster."""
 
     patience: float = 30.0
     idle_timeout: float = 10.0
@@ -112,6 +115,7 @@ class ClientOptions:
     state_folder: str = ""
     any_member: bool = False
     short_circuit: bool = True
+    login: Login | str | None = field(default=None, repr=False)
 
 
 def default_state_folder(environment: Any = None) -> str:
@@ -142,6 +146,7 @@ class Client:
         """Reach any metadata server; from it the cluster's id and time are learnt."""
         context = self._context
         try:
+            await context.log_in()
             await self.status()
         except Exception:
             await self.close()
@@ -163,6 +168,11 @@ class Client:
         await at_most(context.runtime.reactor, CLOSING, DeferredList(ends, consumeErrors=True))
         if self._threads is not None:
             self._threads.stop()  # type: ignore[unused-awaitable]  # one may wait for a pipe, or for a name server
+
+    @property
+    def login(self) -> Login | None:
+        """The one that was given or found; None for a guest."""
+        return self._context.search.login
 
     def acting_as(self, access_key_id: str | None) -> Client:
         """For gateways: a client with the rights of this key's user, or with None of a guest.  It shares this one's
@@ -511,6 +521,7 @@ def connect(
     reactor: Any = None,
     *,
     patience: float | None = None,
+    login: Login | str | None = None,
     runtime: Runtime | None = None,
     disk: IDisk | None = None,
     options: ClientOptions | None = None,
@@ -518,9 +529,10 @@ def connect(
     """A client, to be used with ``async with``.
 
     :param meta: the metadata servers, ``host:port`` separated by commas, or several such strings; without them the
-        cluster that the command takes: that of DFS_META, else that of ``./dfs-cluster``.
+        cluster that the command takes: that of DFS_META, of the login, of ``./dfs-cluster``, of the last `dfs login`.
     :param reactor: the one that runs the program.
     :param patience: seconds without any progress after which a call gives up; 30 unless ``options`` say otherwise.
+    :param login: see :class:`ClientOptions`; whoever made the cluster, or ran `dfs login`, needs none.
     :param runtime: instead of ``reactor``'s own (the simulator gives one).
     :raises SettingError: an address is malformed.
     :raises BadRequest: no cluster is named, and none is here.
@@ -530,17 +542,24 @@ def connect(
     options = options or ClientOptions()
     if patience is not None:
         options = evolve(options, patience=patience)
-    context = make_context(find_meta(meta), runtime or real_runtime(reactor), disk or RealDisk(), options)
+    options = evolve(options, login=login or options.login)
+    addresses = find_meta(meta, options.login)
+    context = make_context(addresses, runtime or real_runtime(reactor), disk or RealDisk(), options)
     if runtime is None:
         context = evolve(context, upload_memory=_upload_memory.setdefault(reactor, ByteSemaphore(UPLOAD_MEMORY)))
     return Client(context, context.runtime.threads if runtime is None else None)
 
 
-def find_meta(meta: str | Iterable[str] | None) -> list[str]:
+def find_meta(meta: str | Iterable[str] | None, login: Login | str | None = None) -> list[str]:
     """The addresses that :func:`connect` takes for its first argument, at least one.  Blocks; raises as it does."""
     folder = os.path.abspath(DEFAULT_FOLDER)
     if meta is None:
-        meta = os.environ.get(META.name) or meta_addresses(folder, read_cluster_file(folder) or {})
+        meta = (
+            os.environ.get(META.name)
+            or logins.addresses_of(logins.given(login))
+            or meta_addresses(folder, read_cluster_file(folder) or {})
+            or logins.addresses_of(logins.default())
+        )
     text = meta if isinstance(meta, str) else ",".join(meta)
     addresses = [str(address) for address in parse_addresses(text)]
     if not addresses:
@@ -553,7 +572,9 @@ def make_context(addresses: Iterable[str], runtime: Runtime, disk: IDisk, option
     """What one client's operations share.  Nothing is connected yet."""
     options = options or ClientOptions()
     identity = Identity(Role.CLIENT, f"client-{runtime.entropy(6).hex()}", b"", runtime.entropy(16), b"")
-    caller = LeaderCaller(runtime, identity, tuple(addresses))
+    is_real = isinstance(disk, RealDisk)  # a simulated machine has none of this one's logins
+    login = logins.given(options.login) if is_real or options.login else None
+    caller = LeaderCaller(runtime, with_login(identity, login), tuple(addresses))
     short_circuit: ShortCircuit | None = None
     if options.short_circuit and IFilePassing.providedBy(disk):
         files: Any = disk
@@ -571,6 +592,7 @@ def make_context(addresses: Iterable[str], runtime: Runtime, disk: IDisk, option
         options.hedge_after,
         AnyMember(caller) if options.any_member else None,
         short_circuit,
+        search=LoginSearch(login, is_over=login is not None or not is_real),
     )
 
 

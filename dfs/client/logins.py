@@ -11,12 +11,10 @@ import tempfile
 from collections.abc import Collection
 
 from dfs.client.errors import LocalFileError
-from dfs.protocol.security.logins import Login
+from dfs.protocol.security.logins import Login as Login
 from dfs.runtime.errors import SettingError
 from dfs.runtime.local_cluster import DEFAULT_FOLDER
 from dfs.runtime.settings import text_of
-
-__all__ = ["ADMIN_FILE", "Login", "find", "given", "path_of", "read", "saved", "write"]
 
 ADMIN_FILE = "admin.login"
 """In the folder of a local cluster."""
@@ -39,22 +37,53 @@ def given(login: Login | str | None = None) -> Login | None:
         raise SettingError(f"{source}: {error}, or the path of a readable file that has it") from None
 
 
-def find(cluster: bytes, addresses: Collection[str]) -> Login | None:
-    """The saved login for a cluster, else admin's of ``./dfs-cluster`` if it is that one.  Raises SettingError.
+def find(cluster: bytes, addresses: Collection[str], folder: str = DEFAULT_FOLDER) -> Login | None:
+    """The saved login for a cluster, else admin's in its folder.  Raises SettingError.
 
     Failing that, a login that was saved for one of these addresses: it will not fit, but somebody who poses as another
     cluster there cannot make the client go on without a login."""
-    for path in (path_of(cluster), os.path.join(DEFAULT_FOLDER, ADMIN_FILE)):
+    for path in (path_of(cluster), os.path.join(folder, ADMIN_FILE)):
         if (login := read(path)) is not None and login.cluster == cluster:
             return login
-    return next((login for login in saved() if not set(login.meta).isdisjoint(addresses)), None)
+    return saved_for(addresses)
 
 
-def saved() -> list[Login]:
-    """All that were saved.  Raises SettingError."""
-    names = sorted(os.listdir(_folder())) if os.access(_folder(), os.R_OK) else []
-    found = (read(os.path.join(_folder(), name)) for name in names if name.endswith(".login"))
-    return [login for login in found if login is not None]
+def saved_for(addresses: Collection[str]) -> Login | None:
+    """The login that was saved last for one of these addresses.  Raises SettingError."""
+    found = _saved_for(addresses)
+    return found[max(found, key=os.path.getmtime)] if found else None
+
+
+def forget(addresses: Collection[str]) -> list[str]:
+    """Delete the logins that were saved for these addresses; their users."""
+    found = _saved_for(addresses)
+    for path in found:
+        os.unlink(path)
+    return sorted({login.user for login in found.values()})
+
+
+def _saved_for(addresses: Collection[str]) -> dict[str, Login]:
+    names = os.listdir(_folder()) if addresses and os.access(_folder(), os.R_OK) else []
+    paths = [os.path.join(_folder(), name) for name in names if name.endswith(".login")]
+    return {path: login for path in paths if (login := read(path)) and not set(login.meta).isdisjoint(addresses)}
+
+
+def default() -> Login | None:
+    """That of the last `dfs login`: its cluster is meant where no other is named.  Raises SettingError."""
+    return read(os.path.join(_folder(), "default"))
+
+
+def addresses_of(login: Login | None) -> list[str]:
+    return [] if login is None else list(login.meta)
+
+
+def make_default(login: Login) -> None:
+    """Save it, and make a link to it.  Raises OSError."""
+    write(login)
+    link = os.path.join(_folder(), "default")
+    if os.path.lexists(link):
+        os.unlink(link)
+    os.symlink(os.path.basename(path_of(login.cluster)), link)
 
 
 def path_of(cluster: bytes) -> str:

@@ -154,7 +154,8 @@ class ThreadClient:
         async def nothing(_: api.Client) -> None:
             pass
 
-        client = cls(api.find_meta(meta), options)  # the same cluster for all who get it, wherever they run
+        login = options.get("login") or getattr(options.get("options"), "login", None)
+        client = cls(api.find_meta(meta, login), options)  # the same cluster for all who get it, wherever they run
         wait(client.begin(nothing))
         return client
 

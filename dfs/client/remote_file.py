@@ -27,7 +27,7 @@ from dfs.client.progress import Meter
 from dfs.client.small.requests import SharedRequests
 from dfs.client.small.small import get_small, open_small
 from dfs.protocol.errors import DFSError, UnknownRequest
-from dfs.protocol.messages import ChunkInfo, Extent, FileInfo, GetFile, OpenRange, RangeOpened
+from dfs.protocol.messages import ChunkInfo, Extent, FileInfo, GetFile, OpenRange, RangeOpened, ShownBy
 from dfs.protocol.values import PIECE
 
 LARGEST_WINDOW = 4 << 20
@@ -138,6 +138,7 @@ class RemoteFile:
         self._listed_at = 0.0
         self._listing = DeferredLock()
         self._extents: tuple[Extent, ...] = ()
+        self._shown_by: ShownBy | None = None
         self._contents: dict[int, RemoteFile] = {}
         self.info = info
 
@@ -153,7 +154,7 @@ class RemoteFile:
                 file = cls(requests, found.info, parallel)
                 file._extents = tuple(each.extent for each in found.extents)
                 for each in found.extents:
-                    (file._content(each.extent.content) if is_composed(found.info) else file)._learn(each.chunks)
+                    (file._content(each.extent) if is_composed(found.info) else file)._learn(each.chunks)
                 return file
         opened = await open_small(requests, GetFile(name, None, properties=True))
         assert opened.info is not None
@@ -349,30 +350,33 @@ class RemoteFile:
         if not is_composed(self.info):
             index, within = divmod(offset, self.info.chunk_size)
             chunk = await self._look_up(index)
-            return ChunkRange(self.info.name, self.info.file_id, chunk, within, min(length, chunk.length - within))
+            length = min(length, chunk.length - within)
+            return ChunkRange(self.info.name, self.info.file_id, chunk, within, length, self._shown_by)
         known = self._extents
         if not known or not known[0].start <= offset < known[-1].start + known[-1].length:
             known = self._extents = await extent_page(self._context, self.info, offset)
         extent = known[bisect_right(known, offset, key=lambda each: each.start) - 1]
         within = offset - extent.start
-        return await self._content(extent.content)._locate(extent.offset + within, min(length, extent.length - within))
+        return await self._content(extent)._locate(extent.offset + within, min(length, extent.length - within))
 
-    def _content(self, info: FileInfo) -> RemoteFile:
+    def _content(self, extent: Extent) -> RemoteFile:
         """It keeps the places of its chunks."""
+        info = extent.content
         if info.file_id not in self._contents:
             if len(self._contents) >= LISTED:
                 del self._contents[next(iter(self._contents))]
             named = evolve(info, name=self.info.name)
             self._contents[info.file_id] = RemoteFile(self._requests, named, self._parallel)
+            self._contents[info.file_id]._shown_by = ShownBy(self.info.file_id, extent.start)
         return self._contents[info.file_id]
 
     async def _look_up(self, index: int) -> ChunkInfo:
         """A chunk and its places.  Small reads here and there ask metadata now and then only."""
         now = self._context.runtime.reactor.seconds()
         if index not in self._chunks or now - self._listed_at > FRESH:
-            page = await chunk_page(self._context, self.info, index - index % LISTED, LISTED)
+            page = await chunk_page(self._context, self.info, index - index % LISTED, LISTED, self._shown_by)
             if page[-1].index < index:  # metadata may give fewer than it was asked for
-                page = await chunk_page(self._context, self.info, index, LISTED)
+                page = await chunk_page(self._context, self.info, index, LISTED, self._shown_by)
             self._chunks, self._listed_at = {chunk.index: chunk for chunk in page}, now
         return self._chunks[index]
 

@@ -19,12 +19,15 @@ from dfs.runtime.daemon import DaemonOptions, check_node_name, setting_flags
 from dfs.runtime.errors import SettingError
 from dfs.runtime.listening import check_port_free, everywhere
 from dfs.runtime.options import (
+    AUDIT,
+    AUDIT_SIZE,
     DEAD_AFTER,
     HEARTBEAT_INTERVAL,
     LEASE,
     LOG_FORMAT,
     MOVE_RATE,
     NODE_MOVE_RATE,
+    PROTECT,
     READ_GRACE,
     REPAIR_STREAMS,
     SETTLE_AFTER,
@@ -52,6 +55,9 @@ SETTINGS = (
     MOVE_RATE,
     NODE_MOVE_RATE,
     SETTLE_AFTER,
+    PROTECT,
+    AUDIT,
+    AUDIT_SIZE,
     LOG_FORMAT,
 )
 
@@ -140,6 +146,9 @@ class Options(DaemonOptions):
             lease=settings[LEASE],
             upload_ttl=settings[UPLOAD_TTL],
             keep_deleted=max(settings[READ_GRACE], settings[TRASH]),
+            protect=settings[PROTECT] == "on",
+            audit_size=settings[AUDIT_SIZE],
+            audit_reads=settings[AUDIT] == "all",
             repair_streams=settings[REPAIR_STREAMS],
             move_rate=settings[MOVE_RATE],
             node_move_rate=settings[NODE_MOVE_RATE],

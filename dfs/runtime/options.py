@@ -223,6 +223,21 @@ SHORT_CIRCUIT: Setting[str] = Setting(
     "on",
     "on: clients read chunks from the files of chunk servers on their own machine; off: all goes over the network.",
 )
+PROTECT: Setting[str] = Setting(
+    "DFS_PROTECT",
+    one_of("on", "off"),
+    "off",
+    "on: a new cluster refuses whoever has no login. It counts at the founding only; later `dfs protect` decides.",
+)
+AUDIT: Setting[str] = Setting(
+    "DFS_AUDIT",
+    one_of("changes", "all"),
+    "changes",
+    "What the audit log of a metadata server tells: logins, refusals and changes, or with all reads too.",
+)
+AUDIT_SIZE: Setting[int] = Setting(
+    "DFS_AUDIT_SIZE", size(0, 1 << 40), "64MiB", "Space of the audit log on each metadata server; 0 is no log."
+)
 LOG_FORMAT: Setting[str] = Setting("DFS_LOG_FORMAT", one_of("text", "json"), "text", "Format of the daemons' logs.")
 
 SHARED: tuple[Setting[Any], ...] = (
@@ -251,6 +266,9 @@ SHARED: tuple[Setting[Any], ...] = (
     SEGMENTS,
     WRITE_HASH,
     SHORT_CIRCUIT,
+    PROTECT,
+    AUDIT,
+    AUDIT_SIZE,
     LOG_FORMAT,
 )
 """All of the above, in the order of doc/configuration.md."""

@@ -15,7 +15,7 @@
     dir = "/absolute/path/dfs-cluster/meta-1"   where `up` found it; for scripts
     joined = true                               a metadata server that was added later
 
-The cluster key lies beside it in ``cluster.key``, readable by its owner only.
+The cluster key lies beside it in ``cluster.key`` and admin's login in ``admin.login``, readable by their owner only.
 """
 
 from __future__ import annotations
@@ -29,13 +29,14 @@ from attrs import frozen
 
 from dfs.cli.connect import KEY_FILE, no_cluster, read_cluster_file
 from dfs.cli.errors import CommandFailed
+from dfs.client import logins
 from dfs.runtime.local_cluster import CLUSTER_FILE, check_own, is_free
 
 KEPT_ENVIRONMENT = "DFS_"
 FIRST_PORT = 20_000
 LAST_PORT = 32_000
 MAX_PROBES = 10_000
-NOT_KEPT = ("DFS_META", "DFS_STATE", "DFS_DEBUG", "DFS_PATIENCE")  # the client's own
+NOT_KEPT = ("DFS_META", "DFS_STATE", "DFS_DEBUG", "DFS_PATIENCE", "DFS_LOGIN")  # the client's own
 
 
 @frozen
@@ -110,6 +111,10 @@ class Layout:
     @property
     def key_file(self) -> str:
         return os.path.join(self.folder, KEY_FILE)
+
+    def login(self) -> logins.Login | None:
+        """That of admin; None while the servers of a version without users run."""
+        return logins.read(os.path.join(self.folder, logins.ADMIN_FILE))
 
     def of_kind(self, kind: str) -> list[Node]:
         return [node for node in self.processes if node.kind == kind]

@@ -12,7 +12,7 @@ from dfs.runtime.interfaces import Runtime
 
 def client_of(layout: Layout, runtime: Runtime) -> Client:
     """A client of the local cluster."""
-    return connect(layout.own_addresses(), None, runtime=runtime)
+    return connect(layout.own_addresses(), None, runtime=runtime, login=layout.login())
 
 
 async def let_in(client: Client, node: Node) -> Members:

@@ -19,9 +19,10 @@ from dfs.cli.cluster.config import Layout, Node
 from dfs.cli.cluster.join import let_in_the_rest
 from dfs.cli.cluster.processes import died, kill, running_pid, start, started, stop
 from dfs.cli.commands import status as cluster_status
-from dfs.cli.connect import KEY_FILE, LOCK_FILE, cluster_folder
+from dfs.cli.connect import KEY_FILE, LOCK_FILE, cluster_folder, key_login, save_admin
 from dfs.cli.errors import CommandFailed
 from dfs.cli.output import count, print_json, table
+from dfs.client import logins
 from dfs.client.concurrency import cancellable, pause
 from dfs.client.errors import DFSError
 from dfs.disk.errors import DiskError, Exists, Locked
@@ -65,7 +66,8 @@ def lay_out(options: argparse.Namespace, folder: str, runtime: Runtime) -> Layou
     if layout is None:
         cluster_id = make_folder(folder).hex()
         meta, chunks = options.meta_nodes or 3, options.chunk_servers or 5
-        layout = layouts.plan(folder, meta, chunks, cluster_id, os.environ, runtime.random, options.racks)
+        environment = {**os.environ, "DFS_PROTECT": "off"} if options.open else os.environ
+        layout = layouts.plan(folder, meta, chunks, cluster_id, environment, runtime.random, options.racks)
         layouts.write(layout)
         return layout
     wanted = (("meta", "metadata", options.meta_nodes), ("chunk", "chunk", options.chunk_servers))
@@ -128,6 +130,14 @@ def start_gateway(layout: Layout, runtime: Runtime) -> Layout:
     return layout
 
 
+def save_logins(layout: Layout) -> None:
+    """Leave admin's login in the folder, and where programs that name an address find it."""
+    login = evolve(key_login(layout.key_file), meta=tuple(node.address for node in layout.of_kind("meta")))
+    if login != layout.login():
+        logins.write(login, os.path.join(layout.folder, logins.ADMIN_FILE))
+    save_admin(login)
+
+
 async def up(options: argparse.Namespace, runtime: Runtime, say: Say) -> int:
     """Start what does not run and wait until the whole serves."""
     folder = cluster_folder(options)
@@ -140,6 +150,8 @@ async def up(options: argparse.Namespace, runtime: Runtime, say: Say) -> int:
         elif changed:
             given = " ".join(f"{name}={shlex.quote(value)}" for name, value in changed.items())
             print(f"dfs: {given} changes nothing while servers run: first `dfs cluster down`", file=sys.stderr)
+        if len(missing) == len(layout.nodes) or layout.login() is not None:  # servers that run may know no users
+            save_logins(layout)
         if missing:
             await runtime.threads.run(start_nodes, layout, missing)
         await let_in_the_rest(layout, runtime)
@@ -148,6 +160,8 @@ async def up(options: argparse.Namespace, runtime: Runtime, say: Say) -> int:
         with_gateway = document.get("protected") and not options.no_gateway
         if with_gateway:
             layout = await runtime.threads.run(start_gateway, layout, runtime)
+    if options.open and document["protected"]:
+        print("dfs: --open counts for a new cluster; `dfs protect off` opens this one", file=sys.stderr)
     url = f"http://{layout.gateway}" if with_gateway else None
     if options.json:
         print_json({"dir": layout.folder, "started": [node.name for node in missing], "gateway": url, **document})
@@ -177,10 +191,10 @@ def changed_settings(layout: Layout, environment: Mapping[str, str]) -> dict[str
 async def wait_serving(runtime: Runtime, layout: Layout, names: set[str]) -> dict[str, Any]:
     """Until there is a leader and each node of ``names`` serves; the status then.  Raises CommandFailed."""
     end = runtime.reactor.seconds() + SERVE_TIMEOUT
-    missing = sorted(names)
+    missing, addresses = sorted(names), [node.address for node in layout.of_kind("meta")]
     while runtime.reactor.seconds() < end:
         try:
-            document = await cluster_status.status(runtime, [node.address for node in layout.of_kind("meta")])
+            document = await cluster_status.status(runtime, addresses, layout.login())
         except DFSError:
             document = {"leader": None, "meta": [], "chunk_servers": []}
         alive = {server["name"] for server in document["chunk_servers"] if server["state"] in SERVING}
@@ -219,7 +233,7 @@ async def status(options: argparse.Namespace, runtime: Runtime, say: Say) -> int
     layout = layouts.must_read(cluster_folder(options))
     pids = {node.name: running_pid(node) for node in layout.processes}
     try:
-        document = await cluster_status.status(runtime, layout.own_addresses())
+        document = await cluster_status.status(runtime, layout.own_addresses(), layout.login())
     except (DFSError, SettingError) as error:
         document = None
         problem = str(error)

@@ -2,6 +2,7 @@
 
 - Clusters: :mod:`~dfs.cli.commands.status`, ``metrics``, ``fsck``, ``explain``, ``whatif``, ``node``, ``meta``,
   ``rebalance`` (and events), ``rebuild``.
+- People: :mod:`~dfs.cli.commands.user` (and protect), ``login``.
 - Machines: :mod:`~dfs.cli.commands.init`, ``install``, ``store``.
 - :mod:`~dfs.cli.commands.sim`, :mod:`~dfs.cli.commands.completion`.
 """

@@ -8,16 +8,20 @@ import shlex
 import sys
 from collections.abc import Callable
 
+from attrs import evolve
+
 from dfs.cli.commands.install import META_PORT, address, check_hosts, member_count, write_folders
+from dfs.cli.connect import save_admin
 from dfs.cli.errors import CommandFailed
 from dfs.cli.output import print_json
 from dfs.disk.errors import DiskError, Exists, NotFound
 from dfs.disk.real import RealDisk
 from dfs.protocol.security.keys import new_cluster_key, write_key_file
+from dfs.protocol.security.logins import admin_login
 from dfs.protocol.values import cluster_id_of
 from dfs.runtime.interfaces import Runtime
 
-STEPS = """Copy the key file to every server, mode 0600; clients need none. Then start, for example:
+STEPS = """Copy the key file to every server, mode 0600. You are logged in as admin here. Then start, for example:
   twistd --pidfile meta.pid --logfile meta.log dfs-meta --key-file {key} --data meta \\
       --node-id meta-1 --advertise HOST:7001 --peers meta-1=HOST:7001,meta-2=HOST2:7001,meta-3=HOST3:7001
   twistd --pidfile chunk.pid --logfile chunk.log dfs-chunk --key-file {key} --data chunk \\
@@ -27,7 +31,7 @@ STEPS = """Copy the key file to every server, mode 0600; clients need none. Then
 
 INSTALL = """{folder} has a folder for each machine. Copy and start them; each machine needs {program} too:
 {copies}
-Then look at the cluster, from any machine with dfs that reaches ports 7001 and 7002:
+Then look at the cluster, from here, where you are logged in as admin (`dfs user add` lets others in):
   export DFS_META={meta}
   dfs status
 Keep a copy of {key} offline, then delete {folder}: who has the key has the cluster."""
@@ -36,8 +40,10 @@ COPY = "  scp -r {place} root@{address}: && ssh root@{host} sh {host}/install.sh
 """To a folder with the machine's name: the one that is copied may lie in root's home there."""
 
 
-def make_key(path: str) -> bytes:
-    """Write a new key; the cluster's id.  Blocks.  Raises CommandFailed; a key that is there is never replaced."""
+def make_key(path: str, meta: tuple[str, ...] = ()) -> bytes:
+    """Write a new key and save admin's login; the cluster's id.
+
+    Blocks.  Raises CommandFailed; a key that is there is never replaced."""
     key = new_cluster_key(os.urandom)
     try:
         write_key_file(RealDisk(), path, key)
@@ -49,6 +55,7 @@ def make_key(path: str) -> bytes:
         raise CommandFailed(f"cannot write {error}", "make the folder first") from error
     except DiskError as error:
         raise CommandFailed(f"cannot write {error}", "choose another --key-file") from error
+    save_admin(evolve(admin_login(key), meta=meta))
     return cluster_id_of(key)
 
 
@@ -70,11 +77,12 @@ async def init(options: argparse.Namespace, runtime: Runtime, say: Callable[[str
 def prepare(options: argparse.Namespace, say: Callable[[str], None]) -> int:
     """`dfs init --hosts`: the key and, for each machine, what it needs.  Blocks."""
     hosts = check_hosts(options.hosts)
+    meta = tuple(address(host, META_PORT) for host in hosts[: member_count(len(hosts))])
     folder = options.out or "dfs-setup"
     path = os.path.abspath(options.key_file or os.path.join(folder, "cluster.key"))
     try:
         os.makedirs(folder, mode=0o700)
-        cluster_id = make_key(path).hex()
+        cluster_id = make_key(path, meta).hex()
         write_folders(folder, hosts, path)
     except FileExistsError as error:
         raise CommandFailed(f"{folder} exists already", "name another folder with --out", 4) from error
@@ -84,12 +92,11 @@ def prepare(options: argparse.Namespace, say: Callable[[str], None]) -> int:
     if options.json:
         print_json({"key_file": path, "cluster_id": cluster_id, "folder": os.path.abspath(folder), "hosts": hosts})
         return 0
-    meta = ",".join(address(host, META_PORT) for host in hosts[: member_count(len(hosts))])
     copies = "\n".join(
         COPY.format(
             place=shlex.quote(os.path.join(folder, host)), host=host, address=f"[{host}]" if ":" in host else host
         )
         for host in hosts
     )
-    say(INSTALL.format(folder=folder, program=sys.prefix, copies=copies, meta=meta, key=path))
+    say(INSTALL.format(folder=folder, program=sys.prefix, copies=copies, meta=",".join(meta), key=path))
     return 0

@@ -6,8 +6,11 @@ from typing import Any
 
 from dfs.cli.output import count, print_json, table
 from dfs.client.admin.status import status as status
+from dfs.client.logins import Login
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.units import format_duration, format_size
+
+OPEN = "open: whoever reaches the ports may read, write and delete; `dfs protect on` ends that"
 
 
 def repair(document: dict[str, Any]) -> str:
@@ -67,6 +70,8 @@ def show(document: dict[str, Any]) -> str:
         f"files   {document['files']}, {format_size(document['bytes'])}",
         f"repair  {repair(document)}",
     ]
+    if document.get("protected") is not None:
+        lines.append(f"access  protected; you are {document['user']}" if document["protected"] else f"access  {OPEN}")
     if doubtful := silent(document):
         lines.append(f"silent  {doubtful}")
     lines += [f"waiting {sentence}" for sentence in document.get("healing", {}).get("paused", ())]
@@ -88,9 +93,9 @@ def show(document: dict[str, Any]) -> str:
     return "\n".join(lines)
 
 
-async def show_status(runtime: Runtime, addresses: list[str], as_json: bool) -> int:
+async def show_status(runtime: Runtime, addresses: list[str], as_json: bool, login: Login | None = None) -> int:
     """`dfs status`."""
-    document = await status(runtime, addresses)
+    document = await status(runtime, addresses, login)
     if as_json:
         print_json(document)
     else:

@@ -10,7 +10,7 @@ from dfs.cli.files.names import line
 from dfs.cli.files.tally import Tally
 from dfs.cli.files.walk import Skipped
 from dfs.client.api import Client
-from dfs.client.errors import FileExists, FileNotFound
+from dfs.client.errors import FileExists, FileNotFound, PermissionDenied
 from dfs.client.folders import fixed_part, is_pattern, under
 from dfs.protocol.messages import FileInfo
 
@@ -21,9 +21,12 @@ def named(options: argparse.Namespace) -> list[str]:
 
 
 async def is_folder(client: Client, name: str) -> bool:
-    """Whether any file lies below it."""
-    async for _ in client.list(under(name), 1):
-        return True
+    """Whether any file lies below it, as far as the user may know."""
+    try:
+        async for _ in client.list(under(name), 1):
+            return True
+    except PermissionDenied:
+        return False
     return False
 
 

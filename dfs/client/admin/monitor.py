@@ -52,7 +52,10 @@ class Monitor:
 
     async def status(self) -> dict[str, Any]:
         """The document of ``dfs status --json``."""
-        return await status(self._context.runtime, list(self._context.caller.addresses))
+        context = self._context
+        document = await status(context.runtime, list(context.caller.addresses), context.search.login)
+        await context.log_in()  # a monitor's client is not entered, since the cluster may be away
+        return document
 
     async def overview(self) -> Overview:
         """How many chunks there are, and who copies to whom."""
@@ -86,7 +89,8 @@ class Monitor:
             return  # it is away or of an older version: its series are missing, which is how Prometheus says so
 
     async def _ask_member(self, member: dict[str, Any]) -> MetaMetrics:
-        return await ask(self._context.runtime, member["address"], GetMetrics(), MetaMetrics)
+        context = self._context
+        return await ask(context.runtime, member["address"], GetMetrics(), MetaMetrics, context.search.login)
 
     async def _member(self, into: Snapshot, member: dict[str, Any]) -> None:
         answer = await self._ask_member(member)

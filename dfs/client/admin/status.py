@@ -13,14 +13,18 @@ from typing import Any, TypeVar
 
 from twisted.internet.defer import Deferred, DeferredList
 
+from dfs.client import logins
 from dfs.client.concurrency import at_most, cancellable
-from dfs.client.errors import DFSError, Unavailable
+from dfs.client.context.login import with_login
+from dfs.client.errors import DFSError, PermissionDenied, Unavailable
 from dfs.protocol.connecting.dial import connect
-from dfs.protocol.errors import InternalError
+from dfs.protocol.errors import InternalError, UnknownRequest
 from dfs.protocol.interfaces import Identity
-from dfs.protocol.messages import GetRedundancy, GetStatus, Redundancy, Status
+from dfs.protocol.messages import Access, GetAccess, GetRedundancy, GetStatus, Redundancy, Status
+from dfs.protocol.security.logins import Login
 from dfs.protocol.values import Purpose, Role
 from dfs.runtime.address import parse_address
+from dfs.runtime.errors import SettingError
 from dfs.runtime.interfaces import Runtime
 
 Answer = TypeVar("Answer")
@@ -29,13 +33,19 @@ TIMEOUT = 2.0
 GRACE = 0.5  # seconds that the others have once one has answered
 
 
-async def ask(runtime: Runtime, address: str, request: object, kind: type[Answer]) -> Answer:
-    """One node's answer.  Raises DFSError if it gives none in time."""
-    identity = Identity(Role.CLIENT, "status", b"", runtime.entropy(16), b"")
+async def ask(
+    runtime: Runtime, address: str, request: object, kind: type[Answer], login: Login | None = None
+) -> Answer:
+    """One node's answer; without a login the one that was saved for its cluster is taken.
+
+    Raises DFSError if it gives none in time."""
+    identity = with_login(Identity(Role.CLIENT, "status", b"", runtime.entropy(16), b""), login)
     connection = await cancellable(
         connect(runtime, address, identity, Purpose.CONTROL, timeout=TIMEOUT), lambda late: late.close()
     )
     try:
+        if login is None and (found := await runtime.threads.run(logins.find, connection.cluster, [address])):
+            return await ask(runtime, address, request, kind, found)
         answer = await cancellable(connection.call(request, TIMEOUT))
     finally:
         connection.close()
@@ -44,14 +54,16 @@ async def ask(runtime: Runtime, address: str, request: object, kind: type[Answer
     return answer
 
 
-async def ask_all(runtime: Runtime, addresses: list[str], problems: dict[str, str] | None = None) -> list[Status]:
+async def ask_all(
+    runtime: Runtime, addresses: list[str], problems: dict[str, str] | None = None, login: Login | None = None
+) -> list[Status]:
     """The views of those that answer: all are asked at once, then the members that they name and nobody asked;
     stragglers are not waited for long.  Raises Unavailable if none answers.
 
     :param problems: takes by address why a node gave no answer.
     """
     problems = {} if problems is None else problems
-    views = await _ask_each(runtime, addresses, problems)
+    views = await _ask_each(runtime, addresses, problems, login)
     if not views:
         raise Unavailable(
             f"no metadata server answers ({'; '.join(problems.get(address, address) for address in addresses)})",
@@ -59,24 +71,29 @@ async def ask_all(runtime: Runtime, addresses: list[str], problems: dict[str, st
         )
     known = {view.node for view in views}
     named = {member.address for view in views for member in view.members if member.name not in known}
-    return views + await _ask_each(runtime, sorted(named.difference(addresses)), problems)
+    return views + await _ask_each(runtime, sorted(named.difference(addresses)), problems, login)
 
 
-async def _ask_each(runtime: Runtime, addresses: list[str], problems: dict[str, str]) -> list[Status]:
+async def _ask_each(
+    runtime: Runtime, addresses: list[str], problems: dict[str, str], login: Login | None
+) -> list[Status]:
     views: list[Status] = []
     if not addresses:
         return views
     enough: Deferred[None] = Deferred()
+    refusals: list[Exception] = []
     asking: list[Deferred[None]] = []
 
     async def one(address: str) -> None:
         try:
-            views.append(await ask(runtime, address, GetStatus(), Status))
+            views.append(await ask(runtime, address, GetStatus(), Status, login))
+        except (PermissionDenied, SettingError) as error:
+            refusals.append(error)
         except DFSError as error:
             problems[address] = error.message
-        else:
-            if not enough.called:
-                enough.callback(None)
+            return
+        if not enough.called:
+            enough.callback(None)
 
     try:
         asking += [Deferred.fromCoroutine(one(address)) for address in addresses]
@@ -90,6 +107,8 @@ async def _ask_each(runtime: Runtime, addresses: list[str], problems: dict[str, 
     finally:
         for each in asking:
             each.cancel()
+    if refusals and not views:
+        raise refusals[0]
     return views
 
 
@@ -174,17 +193,28 @@ def with_redundancy(document: dict[str, Any], found: Redundancy) -> dict[str, An
     return {**document, "debt": debt, "healing": healing}
 
 
-def status(runtime: Runtime, addresses: list[str]) -> Deferred[dict[str, Any]]:
-    """The merged document.  Fails with Unavailable."""
+async def _access(runtime: Runtime, address: str, login: Login | None) -> dict[str, Any]:
+    """``protected`` is null where the server went away meanwhile."""
+    try:
+        access = await ask(runtime, address, GetAccess(), Access, login)
+    except DFSError as error:
+        return {"protected": False if isinstance(error, UnknownRequest) else None, "user": None}
+    return {"protected": access.protected, "user": access.user.name}
+
+
+def status(runtime: Runtime, addresses: list[str], login: Login | None = None) -> Deferred[dict[str, Any]]:
+    """The merged document.  Fails with Unavailable, PermissionDenied."""
 
     async def run() -> dict[str, Any]:
         problems: dict[str, str] = {}
-        document = merge(await ask_all(runtime, addresses, problems), problems)
+        document = merge(await ask_all(runtime, addresses, problems, login), problems)
         leading = [member["address"] for member in document["meta"] if member["name"] == document["leader"]]
+        answering = [member["address"] for member in document["meta"] if member["role"] != "unreachable"]
+        document |= await _access(runtime, (leading or answering or addresses)[0], login)
         if not leading:
             return document
         try:
-            return with_redundancy(document, await ask(runtime, leading[0], GetRedundancy(), Redundancy))
+            return with_redundancy(document, await ask(runtime, leading[0], GetRedundancy(), Redundancy, login))
         except DFSError:  # it ceased to lead, or is of an older version
             return document
 

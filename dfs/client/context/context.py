@@ -11,6 +11,7 @@ from twisted.internet.defer import Deferred
 from dfs.client.concurrency import ByteSemaphore, cancellable
 from dfs.client.context.any_member import AnyMember
 from dfs.client.context.corruption_reports import Reports
+from dfs.client.context.login import LoginSearch
 from dfs.client.context.session import Session
 from dfs.client.destination import Destination
 from dfs.disk.interfaces import IDisk
@@ -23,6 +24,7 @@ from dfs.protocol.messages import (
     CreateUpload,
     CreateUploads,
     GetFile,
+    ListChunks,
     ListFiles,
     ListNodes,
     NodePage,
@@ -106,8 +108,13 @@ class Context:
     any_member: AnyMember | None = None
     short_circuit: LocalReads | None = None
     upload_memory: ByteSemaphore = field(factory=lambda: ByteSemaphore(UPLOAD_MEMORY))
+    search: LoginSearch = field(factory=LoginSearch)
     _latest: Obstacle = field(init=False, factory=Obstacle)
     _older: Older = field(factory=Older)
+
+    async def log_in(self) -> None:
+        """Before the first request.  Raises Unavailable, SettingError."""
+        await self.search.finish(self.runtime, self.caller, self.patience)
 
     def held_up(self, lasted: float, reason: object) -> None:
         """Something has failed for so many seconds, and will be tried again."""
@@ -119,10 +126,12 @@ class Context:
         latest = self._latest
         if latest.lasted > after and self.runtime.reactor.seconds() - latest.noted < RECENT:
             return latest.reason
-        return self.caller.obstacle(after)
+        return (self.search.probe or self.caller).obstacle(after)
 
     async def read(self, request: object, answer: type[A]) -> A:
         """As :meth:`ask`, for GetFile, ListChunks and ListFiles: of any member where the client was made so."""
+        if isinstance(request, ListChunks) and request.shown_by and self.search.login is None:
+            request = evolve(request, shown_by=None)  # only rights need it, and older servers do not know it
         return await self._ask(request, answer, self.any_member)
 
     async def ask(self, request: object, answer: type[A]) -> A:

@@ -14,7 +14,17 @@ from dfs.client.context import Context
 from dfs.client.download.replicas import ChunkRange
 from dfs.client.errors import ChunkUnreadable, FileGone
 from dfs.protocol.errors import FileNotFound
-from dfs.protocol.messages import ChunkInfo, ChunkPage, Extent, ExtentPage, FileInfo, GetFile, ListChunks, ListExtents
+from dfs.protocol.messages import (
+    ChunkInfo,
+    ChunkPage,
+    Extent,
+    ExtentPage,
+    FileInfo,
+    GetFile,
+    ListChunks,
+    ListExtents,
+    ShownBy,
+)
 from dfs.protocol.values import NO_DIGEST, extended_digest
 
 PAGE = 256
@@ -60,11 +70,13 @@ async def retry_if_replaced(
     return await read(info)
 
 
-async def chunk_page(context: Context, info: FileInfo, first: int, limit: int) -> tuple[ChunkInfo, ...]:
+async def chunk_page(
+    context: Context, info: FileInfo, first: int, limit: int, shown_by: ShownBy | None = None
+) -> tuple[ChunkInfo, ...]:
     """At least one chunk from ``first`` on, without a gap.  Raises FileGone: the file is named by its id, so
     one that was deleted, and perhaps uploaded again, is never mixed with its successor (S47)."""
     try:
-        page = await context.read(ListChunks(info.file_id, first, limit), ChunkPage)
+        page = await context.read(ListChunks(info.file_id, first, limit, shown_by), ChunkPage)
         chunks = page.chunks
     except FileNotFound:
         chunks = ()
@@ -131,11 +143,12 @@ class ChunkList:
         content, last = extent.content, extent.start + extent.length
         shift = extent.offset - extent.start  # from a place in the file to that in the content
         first, end = (self._offset + shift) // content.chunk_size, -(-(last + shift) // content.chunk_size)
-        for chunk in await chunk_page(self._context, content, first, min(PAGE, end - first)):
+        shown_by = ShownBy(self._info.file_id, extent.start)
+        for chunk in await chunk_page(self._context, content, first, min(PAGE, end - first), shown_by):
             begin = chunk.index * content.chunk_size - shift
             skip = self._offset - begin
             length = min(last - begin, chunk.length) - skip
-            part = ChunkRange(self._info.name, content.file_id, chunk, skip, length)
+            part = ChunkRange(self._info.name, content.file_id, chunk, skip, length, shown_by)
             self._ready.append((self._offset, part))
             self._offset += length
         if self._offset >= last:

@@ -142,7 +142,8 @@ class Fetch:
         wanted = self._wanted
         found: list[ChunkInfo] = []
         try:
-            page = await self._context.read(ListChunks(wanted.file_id, wanted.chunk.index, 1), ChunkPage)
+            request = ListChunks(wanted.file_id, wanted.chunk.index, 1, wanted.shown_by)
+            page = await self._context.read(request, ChunkPage)
             found = [chunk for chunk in page.chunks if chunk.index == wanted.chunk.index]
         except FileNotFound:
             found = []

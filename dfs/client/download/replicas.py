@@ -20,7 +20,7 @@ from dfs.client.destination import Destination
 from dfs.client.download.receive import ChunkSink, Expected
 from dfs.protocol.errors import Cancelled, InternalError, ReplicaCorrupt
 from dfs.protocol.interfaces import IConnection
-from dfs.protocol.messages import ChunkHead, ChunkInfo, GetChunk, Replica
+from dfs.protocol.messages import ChunkHead, ChunkInfo, GetChunk, Replica, ShownBy
 from dfs.protocol.values import PIECE, FileId, NodeState
 
 RANK = {NodeState.ALIVE: 0, NodeState.DRAINING: 1, NodeState.MAINTENANCE: 2, NodeState.SUSPECT: 3}
@@ -38,6 +38,7 @@ class ChunkRange:
     chunk: ChunkInfo
     offset: int
     length: int
+    shown_by: ShownBy | None = None  # where the chunk is content of a composed file
 
     @property
     def whole(self) -> bool:

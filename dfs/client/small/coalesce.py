@@ -14,7 +14,7 @@ from attrs import define
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.python.failure import Failure
 
-from dfs.client.errors import Unavailable
+from dfs.client.errors import PermissionDenied, Unavailable
 from dfs.protocol.errors import Busy
 
 Part = TypeVar("Part")
@@ -116,6 +116,11 @@ class Coalescer(Generic[Part, Outcome]):
         try:
             outcomes = await self._send([each.part for each in batch])
         except (Exception, CancelledError) as error:  # noqa: BLE001 - whatever it is, each caller is told
+            if isinstance(error, PermissionDenied) and len(batch) > 1:  # refused whole, perhaps for one part's sake
+                for each in batch:
+                    if not each.done.called:
+                        await self._run([each], number)
+                return
             if self._at_once == 1 and isinstance(error, Unavailable):
                 batch += self._as_patient(number)
             for each in batch:

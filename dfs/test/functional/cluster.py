@@ -64,6 +64,7 @@ class RealClusterCase(SynchronousTestCase):
             **{name: value for name, value in os.environ.items() if not name.startswith("DFS_")},
             **QUICK,
             "DFS_STATE": os.path.join(self.folder, "state"),
+            "XDG_CONFIG_HOME": os.path.join(self.folder, "config"),
         }
         self.addCleanup(self._clean)
 

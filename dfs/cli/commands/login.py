@@ -1,0 +1,67 @@
+"""`dfs login` and `dfs logout`.  A login is never an argument: other users of the machine can read those."""
+
+from __future__ import annotations
+
+import argparse
+import getpass
+import os
+import sys
+
+from attrs import evolve
+
+from dfs.cli.commands.user import describe, rights, secrets
+from dfs.cli.connect import folder_login, key_login, meta_addresses, open_client
+from dfs.cli.errors import CommandFailed, UsageError
+from dfs.cli.output import print_json
+from dfs.client import logins
+from dfs.client.logins import Login
+from dfs.runtime.interfaces import Runtime
+from dfs.runtime.options import META
+from dfs.runtime.settings import Settings, text_of
+
+
+def new_login(options: argparse.Namespace) -> Login | None:
+    """From the key file, the terminal or stdin; None where the present one is to be shown.  Blocks."""
+    if options.key_file:
+        return key_login(options.key_file)
+    if options.show or options.s3:
+        return None
+    try:
+        if sys.stdin.isatty():
+            return Login.parse(getpass.getpass("paste the login (it is not shown): "))
+        return Login.parse(text_of(sys.stdin.buffer.read(logins.MAX_LENGTH)))
+    except (ValueError, EOFError):
+        hint = "give the whole line that `dfs user add` printed; it begins with dfs1:"
+        raise UsageError("this is no login", hint) from None
+
+
+async def login(options: argparse.Namespace, settings: Settings, runtime: Runtime) -> int:
+    """A new login is saved only once the cluster has taken it."""
+    new: Login | None = options.login
+    addresses = meta_addresses(options, settings, META, new)
+    async with open_client(addresses, settings, runtime, new or folder_login(options, addresses)) as client:
+        access = await client.users.whoami()
+    if client.login is None:
+        raise CommandFailed("you are not logged in, and the cluster is open", "run `dfs login`", 7)
+    if new is not None:
+        logins.make_default(evolve(new, meta=tuple(addresses)))
+        if os.environ.get("DFS_LOGIN"):
+            print("dfs: DFS_LOGIN is set, and counts before the saved login", file=sys.stderr)
+    if options.json:
+        print_json(secrets(client.login) if options.s3 else describe(access.user))
+    elif options.s3:
+        print(f"export AWS_ACCESS_KEY_ID={client.login.access_key_id}")
+        print(f"export AWS_SECRET_ACCESS_KEY={client.login.secret_access_key}")
+    else:
+        print(f"logged in as {access.user.name} at {','.join(addresses)}; rights: {rights(access.user)}")
+    return 0
+
+
+async def logout(options: argparse.Namespace, settings: Settings, runtime: Runtime) -> int:
+    """It needs no cluster.  The key stays valid."""
+    users = logins.forget(meta_addresses(options, settings, META))
+    if options.json:
+        print_json({"users": users})
+    else:
+        print(f"forgot the login of {', '.join(users)}" if users else "no login is saved for these addresses")
+    return 0

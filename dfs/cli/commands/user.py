@@ -1,0 +1,134 @@
+"""`dfs user` and `dfs protect`: who may do what."""
+
+from __future__ import annotations
+
+import argparse
+import sys
+import time
+from typing import Any
+
+from dfs.cli.commands.status import OPEN
+from dfs.cli.errors import UsageError
+from dfs.cli.output import print_json, printable, table
+from dfs.client.admin.users import show_rule
+from dfs.client.api import Client
+from dfs.client.errors import PermissionDenied
+from dfs.client.logins import Login
+from dfs.protocol.messages.users import ADMIN, Account, KeyInfo, User
+from dfs.protocol.security.logins import access_key_id, key_number
+from dfs.runtime.units import format_duration
+
+PROTECTION = {True: "protected: nobody gets in without a login", False: OPEN}
+
+
+def describe(user: User) -> dict[str, Any]:
+    """For ``--json``."""
+    return {"user": user.name, "admin": user.admin, "gateway": user.gateway, "allow": [*map(show_rule, user.rules)]}
+
+
+def rights(user: User) -> str:
+    """For people."""
+    words = ["gateway"] * user.gateway + [printable(show_rule(rule)) for rule in user.rules]
+    return "everything" if user.admin else " ".join(words) or "none"
+
+
+def secrets(login: Login) -> dict[str, str]:
+    """For ``--json``."""
+    return {
+        "user": login.user,
+        "login": login.line(),
+        "access_key_id": login.access_key_id,
+        "secret_access_key": login.secret_access_key,
+    }
+
+
+async def user(client: Client, options: argparse.Namespace) -> int:
+    """`dfs user`."""
+    users = client.users
+    match options.action:
+        case "list":
+            _show_accounts(await users.list(), options.json)
+        case "add":
+            allow, admin, gateway = options.allow or (), bool(options.admin), bool(options.gateway)
+            if not (allow or admin or gateway):
+                raise UsageError("say what the user may do", "give --allow PREFIX:RIGHTS, as in reports/:read,list")
+            adding = users.add(options.user, allow, admin=admin, gateway=gateway, lifetime=options.seconds)
+            _show_login(await adding, options.json)
+        case "key":
+            _show_login(await users.new_key(options.user, options.seconds), options.json)
+        case "change":
+            if (options.allow, options.admin, options.gateway) == (None, None, None):
+                raise UsageError("say what is to change", "see dfs user change --help")
+            changed = await users.change(options.user, options.allow, admin=options.admin, gateway=options.gateway)
+            _say(options, describe(changed), f"rights of {changed.name}: {rights(changed)}")
+        case "revoke":
+            await users.revoke(options.user, None if options.key is None else _key(options.key))
+            text = f"revoked {options.key or 'all keys'} of {options.user}"
+            _say(options, {"user": options.user, "revoked": options.key or "all"}, text)
+        case "remove":
+            await users.remove(options.user)
+            _say(options, {"user": options.user, "removed": True}, f"removed {options.user}; the files stay")
+    return 0
+
+
+def _key(text: str) -> int:
+    try:
+        return key_number(text)
+    except PermissionDenied:
+        raise UsageError("--key takes the id of a key", "`dfs user list` shows them") from None
+
+
+def _say(options: argparse.Namespace, document: dict[str, Any], text: str) -> None:
+    if options.json:
+        print_json(document)
+    else:
+        print(text)
+
+
+def _show_login(login: Login, as_json: bool) -> None:
+    """Only the line goes to stdout, so that it can be piped."""
+    if as_json:
+        print_json(secrets(login))
+        return
+    print(login.line(), flush=True)
+    print(f"Give this line to {login.user} for `dfs login`. It is a secret, and is not shown again.", file=sys.stderr)
+
+
+def _show_accounts(accounts: list[Account], as_json: bool) -> None:
+    rows: list[tuple[str, ...]] = [("user", "rights", "keys")]
+    for account in accounts:
+        if as_json:
+            keys = [
+                {"id": access_key_id(key.number), "created_ms": key.created_ms, "expires_ms": key.expires_ms or None}
+                for key in account.keys
+            ]
+            print_json({**describe(account.user), "keys": keys})
+        shown = ["from the cluster's key"] * (account.user == ADMIN) + [*map(_show_key, account.keys)]
+        rows.append((account.user.name, rights(account.user), ", ".join(shown) or "none"))
+    if not as_json:
+        print(table(rows))
+
+
+def _show_key(key: KeyInfo) -> str:
+    until = time.strftime(" until %Y-%m-%d %H:%M", time.localtime(key.expires_ms / 1000)) if key.expires_ms else ""
+    return access_key_id(key.number) + until
+
+
+async def protect(client: Client, options: argparse.Namespace) -> int:
+    """`dfs protect`."""
+    if options.state and not options.dry_run:
+        protected = options.state == "on"
+        await client.users.protect(protected)
+        _say(options, {"protected": protected}, PROTECTION[protected])
+        return 0
+    guests = await client.users.guests()
+    protected = (await client.users.whoami()).protected
+    found = [
+        {"host": each.host, "requests": each.count, "last_request": each.request, "seconds_ago": each.ago_ms / 1000}
+        for each in guests
+    ]
+    rows: list[tuple[str, ...]] = [("came without a login", "requests", "the last one", "ago")]
+    rows += [(each.host, str(each.count), each.request, format_duration(each.ago_ms // 1000)) for each in guests]
+    text = table(rows) if guests else "nobody came without a login since the metadata servers started"
+    _say(options, {"protected": protected, "guests": found}, f"{PROTECTION[protected]}\n{text}")
+    return 0

@@ -1,0 +1,53 @@
+"""The login of one client: given, or looked for before the first request (see :mod:`dfs.client.logins`)."""
+
+from __future__ import annotations
+
+from attrs import define, evolve
+
+from dfs.client import logins
+from dfs.client.concurrency import cancellable
+from dfs.protocol.connecting.leader import LeaderCaller
+from dfs.protocol.errors import UnknownRequest
+from dfs.protocol.interfaces import Identity
+from dfs.protocol.messages import GetAccess
+from dfs.protocol.security.logins import Login
+from dfs.runtime.interfaces import Runtime
+
+
+def with_login(identity: Identity, login: Login | None) -> Identity:
+    """What a client says in Hello."""
+    if login is None:
+        return identity
+    return evolve(identity, cluster=login.cluster)
+
+
+@define
+class LoginSearch:
+    """:ivar probe: asks for the cluster's id, while it does."""
+
+    login: Login | None = None
+    is_over: bool = True
+    probe: LeaderCaller | None = None
+
+    async def finish(self, runtime: Runtime, caller: LeaderCaller, patience: float) -> None:
+        """From now on ``caller`` logs in, if there is a login.  Raises Unavailable, SettingError."""
+        if self.is_over:
+            return
+        remote = [each for each in caller.addresses if not each.startswith(("127.", "[::1]", "localhost:"))]
+        login = await runtime.threads.run(logins.saved_for, remote) if remote else None  # spares round trips
+        if login is None:
+            cluster = await self._cluster(runtime, caller, patience)
+            login = await runtime.threads.run(logins.find, cluster, caller.addresses)
+        self.login, self.is_over = login, True
+        caller.identity = with_login(caller.identity, login)
+
+    async def _cluster(self, runtime: Runtime, caller: LeaderCaller, patience: float) -> bytes:
+        self.probe = probe = LeaderCaller(runtime, caller.identity, caller.addresses)
+        try:
+            await cancellable(probe.call(GetAccess(), patience=patience, anyone=True))
+        except UnknownRequest:
+            return probe.cluster  # a server of a version without users names it in Hello all the same
+        finally:
+            self.probe = None
+            probe.stop()  # type: ignore[unused-awaitable]
+        return probe.cluster
