@@ -35,6 +35,7 @@ PLAIN = {
     "expire": "files.folders:expire",
     "fsck": "commands.fsck:fsck",
     "explain": "commands.explain:explain",
+    "compose": "files.compose:compose",
     "set": "files.set:set_properties",
     "trash": "files.trash:trash",
     "user": "commands.user:user",

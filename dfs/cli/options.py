@@ -331,6 +331,15 @@ def _rename(parser: Parser) -> None:
     _recursive(parser, "every file below a folder")
 
 
+def _compose(parser: Parser) -> None:
+    examples = "  dfs compose 'day/*.csv' all.csv\n  dfs compose --offset 1GiB --length 10MiB disk.img sample"
+    parser.take_names("[flags] NAME... NEW-NAME", examples)
+    parser.add_argument("--offset", type=size, default=0, metavar="SIZE", help="skip so many bytes of each file")
+    parser.add_argument("--length", type=size, metavar="SIZE", help="take so many bytes of each file")
+    parser.add_argument("-f", "--force", action="store_true", help="replace a file that has the new name")
+    parser.add_argument("--if-match", type=file_id, metavar="VERSION", help="replace it only while it is this version")
+
+
 def _stat(parser: Parser) -> None:
     parser.take_names("[flags] NAME...", "")
     parser.add_argument("--name", action="append", help="a file, taken as it stands: no pattern")
@@ -632,6 +641,7 @@ GROUPS: dict[str, tuple[Command, ...]] = {
         Command("sync", "Make a folder like another; only what changed is sent.", _sync),
         Command("rename", "Give files another name.", _rename, "mv"),
         Command("copy", "Give the bytes of files to other names too; none is sent or stored again.", _rename, "cp"),
+        Command("compose", "Join files, or copy a range of one; no byte is sent or stored again.", _compose),
         Command("delete", "Remove files.", _delete, "rm"),
         Command("stat", "A file's size, digest, chunks, and where each replica is.", _stat),
         Command("set", "Keep a content type or properties of your own beside a file.", _set),
@@ -894,6 +904,7 @@ def check(prog: str, options: argparse.Namespace) -> None:
         example = {
             "upload": "`dfs put FILE`, or `... | dfs put - NAME` for a pipe",
             "rename": "`dfs mv NAME NEW-NAME`",
+            "compose": "`dfs compose NAME... NEW-NAME`",
             "copy": "`dfs cp NAME NEW-NAME`",
         }.get(options.command, f"`dfs {options.typed} NAME`; `dfs ls` shows all names")
         raise UsageError("name a file", f"as in {example}; see {prog} --help")

@@ -1,0 +1,37 @@
+"""`dfs compose`: one file of others, or of a range of one."""
+
+from __future__ import annotations
+
+import argparse
+
+from dfs.cli.errors import UsageError
+from dfs.cli.files.find import is_file
+from dfs.cli.output import count, print_json, printable
+from dfs.client.api import Client
+from dfs.client.errors import FileNotFound
+from dfs.client.folders import is_pattern
+from dfs.protocol.messages import FileInfo, Source
+from dfs.runtime.units import format_size
+
+
+async def compose(client: Client, options: argparse.Namespace) -> int:
+    """The files that match a pattern come in the order of their names, without the new file itself."""
+    *words, target = options.names
+    if not words or target.endswith("/"):
+        raise UsageError("name the files, and then the new file", "as in `dfs compose head.csv rows.csv all.csv`")
+    names: list[str] = []
+    for word in words:
+        found = [word]
+        if is_pattern(word) and not await is_file(client, word):
+            matches = client.matching(word)
+            found = [each.name async for each in matches if isinstance(each, FileInfo) and each.name != target]
+        if not found:
+            raise FileNotFound(f"no file matches {word!r}", "`dfs ls` shows the names")
+        names += found
+    sources = [Source(name, 0, options.offset, options.length) for name in names]
+    info = await client.compose(sources, target, replace=options.force, if_version=options.if_match)
+    if options.json:
+        print_json({"name": info.name, "file_id": info.file_id, "size": info.size})
+    else:
+        print(f"{printable(info.name)}: {format_size(info.size)} from {count(len(names), 'file')}")
+    return 0
