@@ -124,13 +124,14 @@ class MetaServer(Service):
         assert raft.identity is not None
         founding = founding_of(raft.identity.configuration)
         identity = Identity(
-            Role.META, config.node, config.cluster_id, raft.identity.incarnation, config.cluster_key,
+            Role.META, config.node, config.cluster_id, raft.identity.incarnation, service.services.keys,
             founding or self._identities.founding, config.versions,
         )  # fmt: skip
         if not (self._identities.admits(config.node, identity.incarnation) and self._identities.founded(founding)):
             raise StorageCorrupt(f"{config.folder}/raft was lost or replaced beside the tables that remember another")
         counted = CountedService(service, service.metrics.counters)
         self._factory = server_factory(self._runtime, identity, counted, self.cluster_time_ms)
+        self._factory.secret_of, self._factory.refused = service.guard.secret, service.guard.note_refused
         self._port = await server_endpoint(self._runtime.reactor, config.listen).listen(self._factory)
         service.status.start()
         self._transport.start(raft, identity, service, self.cluster_time_ms)

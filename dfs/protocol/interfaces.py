@@ -9,16 +9,22 @@ Everything here is called and fires on the reactor thread.
 
 from __future__ import annotations
 
-from attrs import frozen
+from attrs import field, frozen
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IPushProducer
 from zope.interface import Attribute, Interface
 
 from dfs.protocol.errors import DFSError
+from dfs.protocol.messages.keys import Claim
+from dfs.protocol.security.credentials import Credential
+from dfs.protocol.security.keys import KeyRing
 from dfs.protocol.values import Purpose, Role
 
 SPOKEN = (1, 1)
 """The lowest and the highest version of the protocol that this program speaks."""
+
+LEVEL = 4
+"""The highest ``Since`` in this program's messages."""
 
 
 @frozen
@@ -35,12 +41,16 @@ class PeerInfo:
     founding: bytes = b""  # of its cluster, b"" where it does not know
     user: str = ""  # whose login it proved, "" for none
     key: int = 0  # the number of that login's key
+    claim: Claim | None = None  # whose secret both sides proved by Noise
+    level: int = 0  # of the messages that it knows; 0: a release that does not tell
+    sealed: bool = False  # whether the connection is encrypted
 
 
 @frozen
 class Identity:
     """What we say of ourselves in Hello.  ``cluster`` b"" means: not known yet (a client learns it from the
-    first answer).  ``key`` b"" means that we can prove nothing (clients).  ``founding`` (16 bytes, b"": not
+    first answer).  ``key`` is a server's ring, or what a key file holds; a client has b"" there, and a ``credential``
+    unless it is a guest.  ``founding`` (16 bytes, b"": not
     known) tells two clusters of one key apart: nodes of different ones refuse one another.  ``versions``: the lowest
     and the highest version of the protocol that this node speaks (S39)."""
 
@@ -48,9 +58,11 @@ class Identity:
     name: str
     cluster: bytes
     incarnation: bytes
-    key: bytes
+    key: KeyRing | bytes = field(repr=False)
     founding: bytes = b""
     versions: tuple[int, int] = SPOKEN
+    credential: Credential | None = None
+    level: int = LEVEL
 
 
 @frozen

@@ -31,6 +31,7 @@ MAX_NAME = 4096  # bytes of UTF-8
 MAX_NODE_NAME = 255  # bytes of UTF-8, also of a rack
 MAX_ADDRESS = 300
 MAX_REPLICATION = 16
+KEY_LENGTH = 32
 
 Name = Annotated[str, Text(MAX_NAME)]
 NodeName = Annotated[str, Text(MAX_NODE_NAME)]
@@ -119,6 +120,8 @@ def check_name(name: str) -> None:
 
 def cluster_id_of(cluster_key: bytes) -> bytes:
     """The 16-byte id of the cluster that a key makes: who holds the key knows it, and it tells nothing of the key."""
+    if len(cluster_key) > KEY_LENGTH:  # a ring, which names it (dfs.protocol.security.ring)
+        return cluster_key[1:17]
     return hmac.new(cluster_key, b"dfs cluster id 1", hashlib.sha256).digest()[:16]
 
 
@@ -212,6 +215,18 @@ class Grant:
     expires_ms: U64
     evidence: U64
     mac: Bytes32
+
+
+@frozen
+class ReadGrant:
+    """Permission for one session to read the chunks of one file, until ``expires_ms`` of cluster time."""
+
+    expires_ms: U64
+    mac: Bytes32
+
+
+Readable = Annotated[ReadGrant | None, Since(4)]
+"""None for a guest, who can read only while the cluster is open."""
 
 
 @frozen

@@ -60,6 +60,7 @@ class Runtime:
     :ivar entropy: ``entropy(n)`` gives n unguessable bytes for keys, nonces and ids.
     :ivar descriptors: how many files and connections may be open at once.
     :ivar names: the host names that were looked up.
+    :ivar seals_loopback: whether connections within this machine are encrypted too.
     """
 
     reactor: Any
@@ -69,3 +70,4 @@ class Runtime:
     entropy: Callable[[int], bytes]
     descriptors: int = UNBOUNDED
     names: Names = Factory(lambda self: Names(self.reactor, self.threads.run), takes_self=True)
+    seals_loopback: bool = False

@@ -12,17 +12,24 @@ from attrs import evolve
 
 from dfs.runtime.interfaces import UNBOUNDED, Runtime
 from dfs.runtime.names import Names
+from dfs.runtime.options import one_of
+from dfs.runtime.settings import Setting, resolve
 from dfs.runtime.threads import PoolThreads
 
 LOOKUPS = 16
 """Host names looked up at once."""
+
+ENCRYPT = Setting("DFS_ENCRYPT", one_of("auto", "always"), "auto", "always: encrypt loopback connections too.")
+"""From the environment only, so that it holds for every program that uses dfs."""
 
 
 def real_runtime(reactor: Any) -> Runtime:
     """The kernel's clocks and entropy, real threads.
 
     :param reactor: a real reactor, already monotonic (:func:`dfs.runtime.clock.install_monotonic`).
+    :raises SettingError: DFS_ENCRYPT is malformed.
     """
+    encrypt = resolve([ENCRYPT], environment=os.environ)[ENCRYPT]
     threads = PoolThreads(reactor)
     return Runtime(
         reactor=reactor,
@@ -31,6 +38,7 @@ def real_runtime(reactor: Any) -> Runtime:
         wall_time=time.time,
         entropy=os.urandom,
         names=Names(reactor, threads.workers("names", LOOKUPS).run),  # slow ones keep no disk waiting
+        seals_loopback=encrypt == "always",
     )
 
 

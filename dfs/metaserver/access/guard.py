@@ -25,6 +25,7 @@ from dfs.protocol import messages as m
 from dfs.protocol.errors import DFSError, FileNotFound, Forbidden, NotLeader, PermissionDenied, Unavailable
 from dfs.protocol.interfaces import PeerInfo
 from dfs.protocol.messages import Right, User, table
+from dfs.protocol.messages.keys import Claim
 from dfs.protocol.messages.rights import ADMIN_CHANGE, RIGHTS, Below, Chunks, Need, Rank, Row
 from dfs.protocol.messages.users import GUEST
 from dfs.protocol.security.logins import access_key_id
@@ -52,19 +53,18 @@ class Guard:
         self._keys = UserKeys(services)
         self.guests = GuestList()
 
-    def secret(self, user: str, key: int, address: str) -> bytes:
+    def secret(self, claim: Claim) -> bytes:
         """For Hello: what a client has to prove.  Raises PermissionDenied; NotLeader or Unavailable where the key may
         be newer than this member's memory."""
-        if self._keys.find(key) is None and key not in self._services.machine.accounts.revoked:
+        if self._keys.find(claim.key) is None and claim.key not in self._services.machine.accounts.revoked:
             self._leading()
-        try:
-            login = self._keys.login(key)
-            if login.user != user:
-                raise PermissionDenied(f"permission denied: this is no key of {user!r}", LOG_IN)
-        except PermissionDenied:
-            self.note_login(user, key, address, is_refused=True)
-            raise
+        login = self._keys.login(claim.key)
+        if login.user != claim.user:
+            raise PermissionDenied(f"permission denied: this is no key of {claim.user!r}", LOG_IN)
         return login.secret
+
+    def note_refused(self, claim: Claim, address: str) -> None:
+        self.note_login(claim.user, claim.key, address, is_refused=True)
 
     def note_login(self, user: str, key: int, address: str, is_refused: bool = False) -> None:
         line: Line = {"user": user, "key": access_key_id(key), "address": address, "request": "Login"}

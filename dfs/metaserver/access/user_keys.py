@@ -11,7 +11,7 @@ import hmac
 
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables.accounts import KeyRecord
-from dfs.protocol.errors import PermissionDenied
+from dfs.protocol.errors import PermissionDenied, Unavailable
 from dfs.protocol.messages.users import ADMIN, KeyInfo, User
 from dfs.protocol.security.logins import FIRST_USER_KEY, Login, access_key_id, admin_login
 
@@ -20,15 +20,12 @@ class UserKeys:
     """Answers from this member's memory, which may lag behind the log."""
 
     def __init__(self, services: Services) -> None:
-        self._services = services
-
-    def _cluster_keys(self) -> dict[int, bytes]:
-        return {0: self._services.config.cluster_key}
+        self._services, self._ring = services, services.keys
 
     def find(self, number: int | None) -> User | None:
         """The key's owner, if it has one."""
         if number is None or number < FIRST_USER_KEY:
-            return ADMIN if number in self._cluster_keys() else None
+            return ADMIN if number in self._ring.secrets else None
         found = self._services.machine.accounts.by_key.get(number)
         return None if found is None else found[0]
 
@@ -47,7 +44,7 @@ class UserKeys:
         user, cluster = self.owner(number), self._services.config.cluster_id
         found = self._services.machine.accounts.by_key.get(number)
         if found is None:
-            return admin_login(self._cluster_keys()[number])
+            return admin_login(self._ring.ring.encode(), number)
         return Login(cluster, user.name, number, self.unseal(found[1]))
 
     def new(self, lifetime_ms: int) -> KeyRecord:
@@ -57,15 +54,17 @@ class UserKeys:
 
     def resealed(self, key: KeyRecord) -> KeyRecord:
         """Under the present cluster key; the very same object if it is so already."""
-        return key if key.sealed_by == max(self._cluster_keys()) else self._seal(key.info, self.unseal(key))
+        return key if key.sealed_by >= self._ring.current else self._seal(key.info, self.unseal(key))
 
     def unseal(self, key: KeyRecord) -> bytes:
         return self._xor(key.sealed, key.info.number, key.sealed_by)
 
     def _seal(self, info: KeyInfo, secret: bytes) -> KeyRecord:
-        present = max(self._cluster_keys())
+        present = self._ring.current
         return KeyRecord(info, present, self._xor(secret, info.number, present))
 
     def _xor(self, data: bytes, number: int, cluster_key: int) -> bytes:
-        pad = hmac.digest(self._cluster_keys()[cluster_key], b"dfs user key 1" + number.to_bytes(8), "sha256")
+        if cluster_key not in self._ring.secrets:
+            raise Unavailable(f"{self._services.config.node} lacks cluster key {cluster_key}", hint="ask again")
+        pad = hmac.digest(self._ring.secrets[cluster_key], b"dfs user key 1" + number.to_bytes(8), "sha256")
         return bytes(a ^ b for a, b in zip(data, pad, strict=True))

@@ -12,7 +12,7 @@ from twisted.internet.protocol import Factory
 from twisted.python.failure import Failure
 
 from dfs.protocol.connection.connection import Connection
-from dfs.protocol.connection.hello import NONCE_LENGTH, Handshake
+from dfs.protocol.connection.hello import ENTROPY_LENGTH, Handshake
 from dfs.protocol.errors import BadRequest, Cancelled, DeadlinePassed, DFSError, Disconnected
 from dfs.protocol.interfaces import IConnection, Identity, IService
 from dfs.protocol.values import Purpose
@@ -128,9 +128,9 @@ def connect(
     """
 
     def make(dial: _Dial) -> Connection:
-        nonce = runtime.entropy(NONCE_LENGTH)
-        handshake = Handshake(identity, purpose, nonce, cluster_time(), expect, dialer=True)
-        return Connection(runtime.reactor, handshake, True, service, dial.established, dial.ended)
+        entropy = runtime.entropy(ENTROPY_LENGTH)
+        handshake = Handshake(identity, purpose, entropy, cluster_time(), expect, dialer=True)
+        return Connection(runtime, handshake, True, service, dial.established, dial.ended)
 
     dial = _Dial(runtime, address, make, timeout)
     try:

@@ -11,10 +11,11 @@ from twisted.logger import Logger
 
 from dfs.protocol.connecting.dial import no_time
 from dfs.protocol.connection.connection import Connection
-from dfs.protocol.connection.hello import NONCE_LENGTH, Handshake
-from dfs.protocol.errors import DFSError
+from dfs.protocol.connection.hello import ENTROPY_LENGTH, Handshake, no_logins
+from dfs.protocol.errors import DFSError, PermissionDenied
 from dfs.protocol.interfaces import Identity, IService
 from dfs.protocol.limits import MAX_CONNECTIONS
+from dfs.protocol.messages.keys import Claim
 from dfs.protocol.values import Purpose
 from dfs.runtime.interfaces import Runtime
 
@@ -29,6 +30,8 @@ class ServerFactory(Factory):
 
     :ivar identity: what we say of ourselves; a node that learns its cluster later puts the new identity here.
     :ivar connections: those that are open now, Hello finished or not.
+    :ivar secret_of: gives the secret of a client's claim, or raises DFSError.
+    :ivar refused: is told the claim and the address of each login that was denied.
     """
 
     noisy = False
@@ -43,6 +46,8 @@ class ServerFactory(Factory):
     ) -> None:
         self.identity = identity
         self.connections: dict[Connection, None] = {}  # a dict for its order: a set's differs from run to run
+        self.secret_of: Callable[[Claim], bytes] = no_logins
+        self.refused: Callable[[Claim, str], None] = lambda claim, address: None
         self._runtime = runtime
         self._service = service
         self._cluster_time = cluster_time
@@ -59,10 +64,11 @@ class ServerFactory(Factory):
         handshake = Handshake(
             self.identity,
             Purpose.CONTROL,
-            self._runtime.entropy(NONCE_LENGTH),
+            self._runtime.entropy(ENTROPY_LENGTH),
             self._cluster_time(),
             expect="",
             dialer=False,
+            secret_of=self.secret_of,
         )
 
         def established() -> None:
@@ -70,8 +76,10 @@ class ServerFactory(Factory):
 
         def ended(reason: DFSError) -> None:
             self.connections.pop(connection, None)
+            if handshake.claim and not handshake.established and isinstance(reason, PermissionDenied):
+                self.refused(handshake.claim, f"{getattr(addr, 'host', '')}:{getattr(addr, 'port', '')}")
 
-        connection = Connection(self._runtime.reactor, handshake, False, self._service, established, ended)
+        connection = Connection(self._runtime, handshake, False, self._service, established, ended)
         connection.factory = self
         self.connections[connection] = None
         return connection

@@ -17,6 +17,9 @@ from dfs.protocol.values import BLOCK
 KEPT = 16
 """Buffers kept for the next block; what is wanted beyond them is made and given back each time."""
 
+LONGEST = BLOCK + 256
+"""A block with all that a sealed frame has around it."""
+
 SMALL = 64 << 10
 """Blocks up to this length get a buffer of their own: to clear it costs less than to look for one."""
 
@@ -50,14 +53,14 @@ class Buffers:
         return len(self._kept)
 
     def take(self, length: int) -> memoryview:
-        """Room for ``length`` bytes (at most BLOCK), whatever is in it; free again when no view of it is left."""
+        """Room for ``length`` bytes (at most LONGEST), whatever is in it; free again when no view of it is left."""
         if length <= SMALL:
             return memoryview(bytearray(length))
         for number, buffer in enumerate(self._kept):
             if is_free(buffer):
                 self._kept.append(self._kept.pop(number))  # the next one is most likely free at the first look
                 return memoryview(buffer)[:length]
-        buffer = bytearray(BLOCK)
+        buffer = bytearray(LONGEST)
         if len(self._kept) < self._most:
             self._kept.append(buffer)
         return memoryview(buffer)[:length]

@@ -26,7 +26,7 @@ from dfs.protocol.connection.hello import UNKNOWN, Established, Handshake
 from dfs.protocol.connection.keepalive import KeepAlive
 from dfs.protocol.connection.requests import Asked, Served, decode_request, encode_failure
 from dfs.protocol.connection.streams import StreamSlot
-from dfs.protocol.connection.transport import Port
+from dfs.protocol.connection.transport import Port, loopback_ends
 from dfs.protocol.errors import BadRequest, DFSError, Disconnected, Forbidden, UnknownRequest
 from dfs.protocol.interfaces import IBlockSink, IConnection, IIncomingStream, IPut, IService, PeerInfo
 from dfs.protocol.limits import (
@@ -41,6 +41,7 @@ from dfs.protocol.messages import GetChunk, GetChunks, PutChunk, PutChunks
 from dfs.protocol.messages import table as wire
 from dfs.protocol.messages.failures import decode_error
 from dfs.protocol.values import Purpose, Role
+from dfs.runtime.interfaces import Runtime
 
 _log = Logger()
 
@@ -55,14 +56,15 @@ class Connection(Protocol):
 
     def __init__(
         self,
-        reactor: IReactorTime,
+        runtime: Runtime,
         handshake: Handshake,
         dialer: bool,
         service: IService | None,
         established: Callable[[], None],
         ended: Callable[[DFSError], None],
     ) -> None:
-        self._reactor = reactor
+        self._reactor: IReactorTime = runtime.reactor
+        self._seals_loopback = runtime.seals_loopback
         self._handshake = handshake
         self._dialer = dialer
         self._service = service
@@ -88,6 +90,8 @@ class Connection(Protocol):
         self._slot = self._new_slot(False)
         self._keep_alive = KeepAlive(self._port, self._decoder, self._is_busy, self._give_up)
         self._hello_timer = self._reactor.callLater(HELLO_TIMEOUT, self._hello_expired)
+        if not self._seals_loopback:
+            self._handshake.loopback = loopback_ends(self.transport)
         if self._dialer:
             self._port.write(self._handshake.start())
 
@@ -162,10 +166,14 @@ class Connection(Protocol):
     def _hello_finished(self, established: Established) -> None:
         self._hello_timer.cancel()
         theirs = established.theirs
-        role = theirs.role
+        role, claim = theirs.role, established.claim
+        user, key = ("", 0) if claim is None or self._dialer else (claim.user, claim.key)
+        if established.ciphers is not None:
+            self._port.cipher, self._decoder.cipher = established.ciphers
         self.peer = PeerInfo(
             role, theirs.name, theirs.purpose, theirs.incarnation, established.trusted, self._address(),
             b"" if established.founding == UNKNOWN else established.founding,
+            user, key, claim, established.level, established.ciphers is not None,
         )  # fmt: skip
         self.cluster = b"" if theirs.cluster == UNKNOWN else theirs.cluster
         self.cluster_time_ms = theirs.cluster_time_ms

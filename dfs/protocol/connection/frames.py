@@ -16,6 +16,12 @@ Body of a BLOCK: its head, then the data, which only its own CRCs cover::
        8     4   length of the data, 1 byte to 1 MiB
       12    4n   CRC-32C of each 64 KiB of the data
 
+A sealed frame is the next Noise message of its direction, behind its length::
+
+       0     4   length of what follows
+       4     n   the whole frame, encrypted
+     4+n    16   tag
+
 Problem: at 250 MiB/s a copy of the data is a tenth of a core, and joining what
 is there with what arrives is quadratic.  Design: as soon as the head of a BLOCK is there
 and sound, a buffer of its length is taken, and whoever has the socket receives straight
@@ -23,6 +29,9 @@ into it (:meth:`FrameDecoder.room`); so the data of a block leave as one memoryv
 nobody copied.  Behind the block lies a little more room, so that the next head comes along.
 Heads and small bodies are joined.  Receives of a few bytes are merged in powers of two, so
 that a peer that drips bytes costs no more memory than one that does not.
+
+A long sealed frame is received into one buffer in the same way and decrypted into another; nothing of it is looked at
+before its tag was checked.
 
 Invariants: a frame's length is checked against the limit in force before its
 body is waited for; nothing but a DFSError is raised, after which the decoder is dead;
@@ -44,6 +53,7 @@ from dfs.protocol.connection.buffers import BUFFERS, WASTE
 from dfs.protocol.errors import BadRequest, DFSError, VersionMismatch
 from dfs.protocol.interfaces import Block
 from dfs.protocol.limits import MAX_BLOCK_BODY, MAX_BODY, MAX_HELLO_BODY
+from dfs.protocol.security.noise import TAG_LENGTH, CipherState, NotAuthentic
 from dfs.protocol.values import BLOCK, PIECE
 
 VERSION = 1
@@ -56,6 +66,8 @@ HEADER_LENGTH = _HEADER.size
 _COVERED = struct.Struct(">BBHI")
 _BLOCK_HEAD = struct.Struct(">QI")
 _END = struct.Struct(">Q")
+_PREFIX = 4  # the length before a sealed frame
+_COPY_BELOW = 64 << 10  # a shorter frame is sealed and opened faster with a copy
 _MERGE_BELOW = 16 << 10
 _BEHIND = 4 << 10  # room behind a block: for the next one's head
 
@@ -108,6 +120,17 @@ def block_frame(request: int, block: Block) -> list[bytes | memoryview]:
     return [header + head, *block.pieces]
 
 
+def seal(cipher: CipherState, pieces: list[bytes | memoryview]) -> bytes | memoryview:
+    """One frame, sealed.  It takes a nonce, so it must be sent, and before the next."""
+    length = sum(map(len, pieces)) + TAG_LENGTH
+    if length < _COPY_BELOW:
+        return length.to_bytes(_PREFIX) + cipher.encrypt(b"".join(pieces))
+    sealed = BUFFERS.take(_PREFIX + length)
+    sealed[:_PREFIX] = length.to_bytes(_PREFIX)
+    cipher.encrypt_into(pieces, sealed[_PREFIX:])
+    return sealed
+
+
 def encode_block(request: int, block: Block) -> bytes:
     """A BLOCK frame in one."""
     return b"".join(block_frame(request, block))
@@ -127,14 +150,15 @@ def decode_end(body: bytes) -> tuple[int, bytes]:
 
 @define
 class _Filling:
-    """A BLOCK whose data come: ``room`` is what of ``data`` is still empty; ``wanted``, or received into WASTE."""
+    """A sealed frame or the data of a BLOCK, while they come: ``room`` is what of ``data`` is still empty.  The rest is
+    a BLOCK's; one that is not ``wanted`` is received into WASTE."""
 
-    request: int
-    offset: int
-    crcs: tuple[int, ...]
     data: memoryview
     room: memoryview
-    wanted: bool
+    request: int = 0
+    offset: int = 0
+    crcs: tuple[int, ...] = ()
+    wanted: bool = True
 
 
 class FrameDecoder:
@@ -143,11 +167,13 @@ class FrameDecoder:
     :ivar limit: the longest body of a frame that is no BLOCK; raised when Hello is finished.
     :ivar blocks: whether BLOCK frames may come at all.
     :ivar wanted: whether anyone still wants a BLOCK of this stream; asked once its head is there.  May raise DFSError.
+    :ivar cipher: once it is set, all further frames are sealed.
     """
 
     def __init__(self) -> None:
         self.limit = MAX_HELLO_BODY
         self.blocks = False
+        self.cipher: CipherState | None = None
         self.wanted: Callable[[int], bool] = lambda stream_id: True
         self._chunks: deque[bytes] = deque()
         self._at = 0  # offset in the first chunk
@@ -205,7 +231,7 @@ class FrameDecoder:
     def next_frame(self) -> Frame | None:
         """The next whole frame, None if more bytes are needed.  Raises DFSError (BadRequest, VersionMismatch) when the
         bytes are no frame; then and ever after, since nothing tells where the next one would begin."""
-        if self._header is None and self._filling is None and self._dead is None:
+        if self._header is None and self._filling is None and self._dead is None and self.cipher is None:
             if self._size < HEADER_LENGTH:
                 return None
             frame = self._whole_frame()
@@ -214,7 +240,7 @@ class FrameDecoder:
         if self._dead is not None:
             raise self._dead
         try:
-            return self._next_frame()
+            return self._next_frame() if self.cipher is None else self._next_sealed(self.cipher)
         except DFSError as error:
             self._dead = error
             self._chunks.clear()
@@ -250,7 +276,7 @@ class FrameDecoder:
             if self._size < HEADER_LENGTH:
                 return None
             self._header = _HEADER.unpack(self._take(HEADER_LENGTH))
-            self._check_header()
+            self._check_header(self._header)
         length, checksum, version, type, code, request = self._header
         covered = crc32c(_COVERED.pack(version, type, code, request))
         if type == FrameType.BLOCK:
@@ -262,9 +288,46 @@ class FrameDecoder:
         _check_sum(crc32c(body, covered), checksum)
         return Frame(_TYPES[type], code, request, body)
 
-    def _check_header(self) -> None:
-        assert self._header is not None
-        length, _, version, type, _, _ = self._header
+    def _next_sealed(self, cipher: CipherState) -> Frame | None:
+        try:
+            data = self._decrypt(cipher)
+        except NotAuthentic:
+            raise BadRequest("a frame was changed, dropped or repeated on its way") from None
+        if data is None:
+            return None
+        length, checksum, _, type, code, request = header = _HEADER.unpack_from(data)
+        self._check_header(header)
+        if len(data) != HEADER_LENGTH + length:
+            raise BadRequest(f"a body of {length} bytes in a sealed frame of {len(data)}")
+        if type != BLOCK_TYPE:
+            _check_sum(crc32c(data[COVERED_FROM:]), checksum)
+            return Frame(_TYPES[type], code, request, bytes(data[HEADER_LENGTH:]))
+        start = HEADER_LENGTH + _head_length(length)
+        offset, length, crcs = _decode_head(data[HEADER_LENGTH:start], length)
+        _check_sum(crc32c(data[COVERED_FROM:start]), checksum)
+        block = Block(offset, length, crcs, (data[start:],)) if self.wanted(request) else None
+        return Frame(FrameType.BLOCK, 0, request, b"", block)
+
+    def _decrypt(self, cipher: CipherState) -> memoryview | None:
+        """The bytes of the next sealed frame, once all have come."""
+        filling = self._filling
+        if filling is None:
+            if self._size < _PREFIX:
+                return None
+            length = int.from_bytes(self._take(_PREFIX))
+            if not 0 <= length - HEADER_LENGTH - TAG_LENGTH <= (MAX_BLOCK_BODY if self.blocks else self.limit):
+                raise BadRequest(f"a sealed frame of {length} bytes")
+            if length <= min(self._size, _COPY_BELOW):
+                return memoryview(cipher.decrypt(self._take(length)))
+            data = BUFFERS.take(length)
+            filling = self._fill(_Filling(data, data))
+        if filling.room:
+            return None
+        self._filling = None
+        return cipher.decrypt_into(filling.data, BUFFERS.take(len(filling.data)))
+
+    def _check_header(self, header: tuple[int, ...]) -> None:
+        length, _, version, type, _, _ = header
         if version != VERSION:
             raise VersionMismatch(
                 f"a frame of version {version}; this node reads version {VERSION}",
@@ -287,20 +350,20 @@ class FrameDecoder:
             return None
         self._header = None
         head = self._take(head_length)
-        offset, length = _BLOCK_HEAD.unpack_from(head)
-        count = -(-length // PIECE)
-        if not 0 < length <= BLOCK or frame_length != BLOCK_HEAD_LENGTH + 4 * count + length or offset % PIECE:
-            raise BadRequest(f"a BLOCK of {length} bytes from {offset} in a frame of {frame_length}")
+        offset, length, crcs = _decode_head(head, frame_length)
         _check_sum(crc32c(head, covered), checksum)
-        crcs = struct.unpack_from(f">{count}I", head, BLOCK_HEAD_LENGTH)
         wanted = self.wanted(request)
         data = BUFFERS.take(length) if wanted else WASTE[:length]
-        self._filling = filling = _Filling(request, offset, crcs, data, data, wanted)
+        return self._filled_block(self._fill(_Filling(data, data, request, offset, crcs, wanted)))
+
+    def _fill(self, filling: _Filling) -> _Filling:
+        """Begin it with what has come already."""
+        self._filling = filling
         while filling.room and self._size:
             view = self._view(len(filling.room))
             filling.room[: len(view)] = view
             filling.room = filling.room[len(view) :]
-        return self._filled_block(filling)
+        return filling
 
     def _filled_block(self, filling: _Filling) -> Frame | None:
         if filling.room:
@@ -350,6 +413,15 @@ def _head_length(frame_length: int) -> int:
     """Bytes of a BLOCK's head and checksums, by the length of its body (which is within its bounds)."""
     count = -(-(frame_length - BLOCK_HEAD_LENGTH) // (PIECE + 4))
     return BLOCK_HEAD_LENGTH + 4 * count
+
+
+def _decode_head(head: bytes | memoryview, frame_length: int) -> tuple[int, int, tuple[int, ...]]:
+    """Offset, length and checksums of a BLOCK."""
+    offset, length = _BLOCK_HEAD.unpack_from(head)
+    count = -(-length // PIECE)
+    if not 0 < length <= BLOCK or frame_length != BLOCK_HEAD_LENGTH + 4 * count + length or offset % PIECE:
+        raise BadRequest(f"a BLOCK of {length} bytes from {offset} in a frame of {frame_length}")
+    return offset, length, struct.unpack_from(f">{count}I", head, BLOCK_HEAD_LENGTH)
 
 
 def _check_sum(found: int, named: int) -> None:

@@ -3,22 +3,22 @@
 ::
 
     dialer                          listener
-      | HELLO  body: Hello            |     frame version 1 for ever: any version can read it
+      | HELLO    Hello, Noise 1       |     frame version 1 for ever: any version can read it
       |------------------------------>|
-      |        WELCOME  body: Hello   |
-      |<------------------------------|     a stranger (a client without key) is done here
-      | PROOF  body: MAC, 32 bytes    |
-      |------------------------------>|     compared before any other frame is looked at
-      |          PROOF  body: MAC     |
-      |<------------------------------|     only now does the listener prove itself
+      |      WELCOME  Hello, Noise 2  |
+      |<------------------------------|     the dialer is done
+      | PROOF    empty Noise message  |
+      |------------------------------>|     HELLO was no replay; requests follow without waiting
 
-Either side that is not content sends FAILURE with request id 0 and closes.
-A dialer that proves the key learns that the listener holds it too, so
-neither a wrong node nor a stranger in between can pose as one.
+HELLO names a secret (a Claim), and Noise proves that both sides hold it.  The rest of HELLO is Noise's prologue, and
+the SHA-256 of the rest of WELCOME is the payload of its second message, so no byte of either can be changed.  A guest
+names no secret, and is done after WELCOME.  Either side that is not content sends FAILURE with request id 0 and closes.
 
-The table ``(side, state) -> what must come next`` is literal, below.  Rejected: the listener's
-MAC in WELCOME (anyone could collect MACs of chosen Hellos), TLS (certificates for a
-cluster that one command starts; it may come later, as a transport below this).
+All later frames are sealed, unless both sides name the same loopback connection: then no relay is between them.
+
+Releases before Noise ignore all that follows the founding.  With such a node both sides show a MAC of the two bodies
+in PROOF, the dialer first.  Nobody in between can bring two newer nodes to that, since the MACs cover what he cut off.
+A client with a login never goes on without Noise.
 
 Hello body (also of WELCOME), big endian::
 
@@ -36,31 +36,40 @@ Hello body (also of WELCOME), big endian::
       81     2+n name of the node
        -     2+n in HELLO the node that the listener is taken for, empty: any
        -    0/16 founding of the cluster, zeros or left out: not known
+       -       n Terms
        -       n what later versions add; ignored, but covered by the proofs
+       -   48/80 Noise's message, if HELLO has a claim
 """
 
 from __future__ import annotations
 
 import enum
+import hashlib
 from collections.abc import Callable
 from typing import Annotated
 
 from attrs import evolve, frozen
 
 from dfs.codec.compile import Codec, Malformed
-from dfs.codec.fields import U8, U64, Bytes16, Bytes32, Raw
+from dfs.codec.fields import U8, U64, Bytes16, Bytes32, Raw, Text
 from dfs.protocol.connection.frames import Frame, FrameType, encode_frame
-from dfs.protocol.errors import BadRequest, Forbidden, VersionMismatch, WrongCluster
+from dfs.protocol.errors import BadRequest, DFSError, Forbidden, PermissionDenied, VersionMismatch, WrongCluster
 from dfs.protocol.interfaces import Identity
 from dfs.protocol.messages.failures import decode_error
-from dfs.protocol.security.keys import Proofs, proofs, same_mac
+from dfs.protocol.messages.keys import Claim, ClaimKind
+from dfs.protocol.security.keys import KeyRing, Proofs, proofs, same_mac
+from dfs.protocol.security.noise import DH_LENGTH, TAG_LENGTH, CipherState, HandshakeState, NotAuthentic
 from dfs.protocol.values import NodeName, Purpose, Role
 
 MAGIC = b"DFS1"
 NONCE_LENGTH = 32
 UNKNOWN = bytes(16)
 FOUNDING_LENGTH = 16
+ENTROPY_LENGTH = NONCE_LENGTH + DH_LENGTH
 _VERSIONS = slice(4, 6)
+_FIRST_LENGTH = DH_LENGTH + TAG_LENGTH
+_SECOND_LENGTH = _FIRST_LENGTH + 32
+_CLIENTS_PROVE = {Role.META: ClaimKind.USER, Role.CHUNK: ClaimKind.TICKET}
 
 
 @frozen
@@ -81,17 +90,31 @@ class Hello:
     expect: NodeName
 
 
+@frozen
+class Terms:
+    """``loopback``: both ends of the connection as the sender sees them, if it would leave it unsealed."""
+
+    level: U8 = 0
+    loopback: Annotated[str, Text(255)] = ""
+    claim: Claim | None = None
+
+
 _CODEC = Codec(Hello)
+_TERMS = Codec(Terms)
 
 
 @frozen
 class Established:
-    """What Hello found out.  ``founding`` is the peer's, UNKNOWN where it does not know."""
+    """What Hello found out.  ``founding`` is the peer's, UNKNOWN where it does not know.  ``ciphers`` are for
+    sending and for receiving, None where frames are not sealed."""
 
     version: int
     theirs: Hello
     trusted: bool
     founding: bytes
+    level: int
+    claim: Claim | None
+    ciphers: tuple[CipherState, CipherState] | None
 
 
 class State(enum.Enum):
@@ -100,6 +123,7 @@ class State(enum.Enum):
     HELLO = "hello"
     WELCOME = "welcome"
     PROOF = "proof"
+    MAC = "mac"  # the proof of a release before Noise
     DONE = "done"
 
 
@@ -151,17 +175,42 @@ def check_listener(purpose: Purpose, theirs: Hello) -> None:
             )
 
 
+def no_logins(claim: Claim) -> bytes:
+    raise PermissionDenied("permission denied: this server takes no logins")
+
+
 class Handshake:
     """One side of Hello.
 
     Feed frames to :meth:`receive` until ``established`` is not None; send what ``start`` and ``receive`` return.
     Both raise DFSError when the connection must end: tell the peer (FAILURE, request 0) and close.
+
+    :param entropy: ENTROPY_LENGTH unguessable bytes.
+    :param secret_of: gives a listener the secret of a client's claim, or raises DFSError.
+
+    :ivar loopback: see Terms; set it before the first frame.
+    :ivar claim: the dialer's, proven or not.
     """
 
     def __init__(
-        self, identity: Identity, purpose: Purpose, nonce: bytes, cluster_time_ms: int, expect: str, dialer: bool
+        self,
+        identity: Identity,
+        purpose: Purpose,
+        entropy: bytes,
+        cluster_time_ms: int,
+        expect: str,
+        dialer: bool,
+        secret_of: Callable[[Claim], bytes] = no_logins,
     ) -> None:
-        self._key = identity.key
+        key = identity.key
+        self._keys = key if isinstance(key, KeyRing) else KeyRing(key) if key else None
+        self._credential, self._level, self._secret_of = identity.credential, identity.level, secret_of
+        nonce, self._ephemeral = entropy[:NONCE_LENGTH], entropy[NONCE_LENGTH:]
+        self._noise: HandshakeState | None = None
+        self._ciphers: tuple[CipherState, CipherState] | None = None
+        self._terms = Terms()  # theirs
+        self.loopback = ""
+        self.claim: Claim | None = None
         self._dialer = dialer
         self._my_founding = identity.founding or UNKNOWN
         self._their_founding = UNKNOWN
@@ -187,7 +236,14 @@ class Handshake:
 
     def start(self) -> bytes:
         """The dialer's first frame."""
-        self._sent = _CODEC.encode(self._mine) + self._my_founding
+        credential = self._credential if self._keys is None else self._keys.credential(Claim(ClaimKind.NODE))
+        if credential is None or not self._level:
+            self._sent = self._body(self._mine)
+        else:
+            self.claim = credential.claim
+            prologue = self._body(self._mine, self.claim)
+            self._noise = HandshakeState(True, credential.secret, prologue, self._ephemeral)
+            self._sent = prologue + self._noise.write_message()
         return encode_frame(FrameType.HELLO, 0, 0, self._sent)
 
     def receive(self, frame: Frame) -> bytes:
@@ -197,7 +253,14 @@ class Handshake:
         expected, step = _STEPS[self._dialer, self.state]
         if frame.type is not expected:
             raise BadRequest(f"{frame.type.name} where Hello wants {expected.name}")
-        return step(self, frame.body)
+        try:
+            return step(self, frame.body)
+        except NotAuthentic:
+            raise self._wrong_secret() from None
+
+    def _body(self, hello: Hello, claim: Claim | None = None) -> bytes:
+        terms = _TERMS.encode(Terms(self._level, self.loopback, claim)) if self._level else b""
+        return _CODEC.encode(hello) + self._my_founding + terms
 
     def _hello_came(self, body: bytes) -> bytes:
         self._read(body)
@@ -209,37 +272,69 @@ class Handshake:
             )
         self._check_purpose()
         # The purpose is the dialer's choice: the answer repeats it.
-        welcome = _CODEC.encode(evolve(self._mine, purpose=self._theirs.purpose, expect="")) + self._my_founding
-        if self._theirs.keyed:
-            self._need_key()
-            self._proofs = proofs(self._key, self._theirs.nonce + self._mine.nonce, body, welcome)
+        welcome = self._body(evolve(self._mine, purpose=self._theirs.purpose, expect=""))
+        self.claim = self._terms.claim
+        if self.claim is not None:
+            noise = HandshakeState(False, self._secret(self.claim), body[:-_FIRST_LENGTH], self._ephemeral)
+            noise.read_message(body[-_FIRST_LENGTH:])
+            welcome += noise.write_message(hashlib.sha256(welcome).digest())
+            self._ciphers = noise.split()
             self.state = State.PROOF
+        elif self._theirs.keyed:
+            self._proofs = proofs(self._first_key(), self._theirs.nonce + self._mine.nonce, body, welcome)
+            self.state = State.MAC
         else:
             self._finish(trusted=False)
         return encode_frame(FrameType.WELCOME, 0, 0, welcome)
+
+    def _secret(self, claim: Claim) -> bytes:
+        if claim.kind is not (ClaimKind.NODE if self._theirs.keyed else _CLIENTS_PROVE.get(self._mine.role)):
+            raise WrongCluster(
+                f"{self._mine.name} is a {self._mine.role.name} server, and takes no {claim.kind.name} login",
+                hint="check the address of each node",
+            )
+        return self._ring().secret_of(claim) if self._theirs.keyed else self._secret_of(claim)
 
     def _welcome_came(self, body: bytes) -> bytes:
         self._read(body)
         check_name(self._theirs.name, self._mine.expect)
         check_listener(self._mine.purpose, self._theirs)
+        if self._noise is None or not self._terms.level:
+            return self._go_on_without_noise(body)
+        if self._noise.read_message(body[-_SECOND_LENGTH:]) != hashlib.sha256(body[:-_SECOND_LENGTH]).digest():
+            raise NotAuthentic
+        sending, _ = self._ciphers = self._noise.split()
+        self._finish(trusted=self._mine.keyed)
+        return encode_frame(FrameType.PROOF, 0, 0, sending.encrypt(b""))
+
+    def _proof_came(self, body: bytes) -> bytes:
+        assert self._ciphers is not None
+        _, receiving = self._ciphers
+        receiving.decrypt(body)
+        self._finish(trusted=self._theirs.keyed)
+        return b""
+
+    def _go_on_without_noise(self, welcome: bytes) -> bytes:
+        if self._credential is not None and not self._credential.optional:
+            raise VersionMismatch(
+                f"{self._theirs.name} cannot check a login: it is of an older release, or an impostor",
+                hint="upgrade it; a client with a login does not go on without one",
+            )
+        self.claim = None
         if not self._mine.keyed:
             self._finish(trusted=False)
             return b""
         if not self._theirs.keyed:
             raise Forbidden(f"{self._theirs.name} cannot prove that it belongs to this cluster")
-        self._proofs = proofs(self._key, self._mine.nonce + self._theirs.nonce, self._sent, body)
-        self.state = State.PROOF
+        self._proofs = proofs(self._first_key(), self._mine.nonce + self._theirs.nonce, self._sent, welcome)
+        self.state = State.MAC
         return encode_frame(FrameType.PROOF, 0, 0, self._proofs.dialer)
 
-    def _dialer_proof_came(self, body: bytes) -> bytes:
-        self._compare(body, self._proofs.dialer)
+    def _mac_came(self, body: bytes) -> bytes:
+        if not same_mac(body, self._proofs.listener if self._dialer else self._proofs.dialer):
+            raise NotAuthentic
         self._finish(trusted=True)
-        return encode_frame(FrameType.PROOF, 0, 0, self._proofs.listener)
-
-    def _listener_proof_came(self, body: bytes) -> bytes:
-        self._compare(body, self._proofs.listener)
-        self._finish(trusted=True)
-        return b""
+        return b"" if self._dialer else encode_frame(FrameType.PROOF, 0, 0, self._proofs.listener)
 
     def _read(self, body: bytes) -> None:
         if body[:4] != MAGIC:
@@ -250,6 +345,8 @@ class Handshake:
         self._version = check_version(mine, *body[_VERSIONS])  # first: what follows may be of a later version
         try:
             self._theirs, length = _CODEC.decode_first(body)
+            if self._level and (tail := body[length + FOUNDING_LENGTH :]):
+                self._terms, _ = _TERMS.decode_first(tail)
         except Malformed as error:
             raise BadRequest(f"malformed Hello: {error}") from None
         check_cluster(self._mine, self._theirs)
@@ -262,26 +359,43 @@ class Handshake:
         if self._theirs.purpose in (Purpose.RAFT, Purpose.SNAPSHOT) and self._theirs.role is not Role.META:
             raise Forbidden(f"only metadata servers open {self._theirs.purpose.name} connections")
 
-    def _need_key(self) -> None:
-        if not self._key:
+    def _ring(self) -> KeyRing:
+        if self._keys is None:
             raise Forbidden(f"{self._mine.name} holds no cluster key, so nothing can be proven to it")
+        return self._keys
 
-    def _compare(self, shown: bytes, expected: bytes) -> None:
-        if not same_mac(shown, expected):
-            raise Forbidden(
-                f"{self._theirs.name or 'the peer'} holds another cluster key",
-                hint="every node of a cluster needs the same key file",
-            )
+    def _first_key(self) -> bytes:
+        """The only one that releases before Noise can hold."""
+        key = self._ring().secrets.get(0)
+        if key is None:
+            raise Forbidden(f"{self._theirs.name} holds a retired key", "upgrade it, and give it the present key file")
+        return key
+
+    def _wrong_secret(self) -> DFSError:
+        if self.claim is None or self.claim.kind is ClaimKind.NODE:
+            sentence = f"{self._theirs.name or 'the peer'} holds another cluster key"
+            return Forbidden(sentence, hint="every node of a cluster needs the same key file")
+        if self._dialer or self.claim.kind is ClaimKind.TICKET:
+            return Forbidden(f"{self._theirs.name} did not prove the login", hint="check the addresses")
+        return PermissionDenied(
+            f"permission denied: this login of {self.claim.user!r} does not fit this cluster",
+            hint="check the addresses, or run `dfs login` again",
+        )
 
     def _finish(self, trusted: bool) -> None:
         self.state = State.DONE
-        self.established = Established(self._version, self._theirs, trusted, self._their_founding)
+        self._noise, self._ephemeral = None, b""
+        ciphers = None if self.loopback and self.loopback == self._terms.loopback else self._ciphers
+        self.established = Established(
+            self._version, self._theirs, trusted, self._their_founding, self._terms.level, self.claim, ciphers
+        )
 
 
 _STEPS: dict[tuple[bool, State], tuple[FrameType, Callable[[Handshake, bytes], bytes]]] = {
     # (we dialed, state): what must come, what it does
     (False, State.HELLO): (FrameType.HELLO, Handshake._hello_came),
-    (False, State.PROOF): (FrameType.PROOF, Handshake._dialer_proof_came),
+    (False, State.PROOF): (FrameType.PROOF, Handshake._proof_came),
+    (False, State.MAC): (FrameType.PROOF, Handshake._mac_came),
     (True, State.WELCOME): (FrameType.WELCOME, Handshake._welcome_came),
-    (True, State.PROOF): (FrameType.PROOF, Handshake._listener_proof_came),
+    (True, State.MAC): (FrameType.PROOF, Handshake._mac_came),
 }

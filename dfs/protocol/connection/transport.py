@@ -18,6 +18,7 @@ once: before this member's own disk begins, so that the others' work beside it.
 from __future__ import annotations
 
 from collections.abc import Callable
+from ipaddress import ip_address
 from typing import Any
 
 from twisted.internet.abstract import FileDescriptor
@@ -26,8 +27,9 @@ from twisted.internet.tcp import Connection
 from zope.interface import implementer
 
 from dfs.protocol.connection.bulk_transport import BulkTransport
-from dfs.protocol.connection.frames import FrameDecoder
+from dfs.protocol.connection.frames import FrameDecoder, seal
 from dfs.protocol.limits import CLOSE_TIMEOUT, MAX_UNSENT
+from dfs.protocol.security.noise import CipherState
 
 MAX_GATHERED = 64 << 10
 """Bytes written in one turn above which they are sent before it ends."""
@@ -39,6 +41,20 @@ def unsent(transport: Any) -> int:
     if isinstance(transport, FileDescriptor):
         return len(transport.dataBuffer) - transport.offset + transport._tempDataLen
     return int(getattr(transport, "unsent", 0))
+
+
+def loopback_ends(transport: Any) -> str:
+    """Both ends of a connection between loopback addresses, the same text on either side; "" for any other."""
+    ends = []
+    for end in (transport.getHost(), transport.getPeer()):
+        try:
+            host = ip_address(getattr(end, "host", "").removeprefix("::ffff:"))
+        except ValueError:
+            return ""
+        if not host.is_loopback:
+            return ""
+        ends.append(f"{host}:{end.port}")
+    return " ".join(sorted(ends))
 
 
 def rest_of(pieces: list[bytes | memoryview], skip: int) -> list[bytes | memoryview]:
@@ -57,12 +73,14 @@ class Port:
     :ivar last_sent: when something was last written, ``last_received`` when something last came.
     :ivar reading: nobody has a reason not to read.
     :ivar reading_since: when reading last began; of meaning only while ``reading``.
+    :ivar cipher: once it is set, each write is one frame and is sealed.
     """
 
     def __init__(self, reactor: IReactorTime, transport: Any, resumed: Callable[[], None]) -> None:
         self.reactor = reactor
         self.closing = self._lost = False
         self.reading = True
+        self.cipher: CipherState | None = None
         now = reactor.seconds()
         self.last_sent = self.last_received = self.reading_since = now
         self._transport = transport
@@ -138,10 +156,12 @@ class Port:
         """Bytes that the kernel has taken since the connection began; it grows while the peer makes progress."""
         return self._written - self.unsent
 
-    def write(self, data: bytes) -> None:
+    def write(self, data: bytes | memoryview) -> None:
         """Send bytes; dropped once the connection is closing.  A peer that lets too much pile up is cut off."""
         if self.closing:
             return
+        if self.cipher is not None:
+            data = seal(self.cipher, [data])
         self._written += len(data)
         if not self._gathers:
             self._send([data])
@@ -156,6 +176,8 @@ class Port:
     def write_pieces(self, pieces: list[bytes | memoryview]) -> None:
         """As :meth:`write` on a connection that does not gather, of bytes in pieces."""
         if not self.closing:
+            if self.cipher is not None:
+                pieces = [seal(self.cipher, pieces)]
             self._written += sum(map(len, pieces))
             self._send(pieces)
 

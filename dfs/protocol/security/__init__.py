@@ -2,6 +2,10 @@
 
 ::
 
-    keys     the cluster's key; the MACs of Hello, of grants and of orders to remove a replica
-    labels   the name of a file under the MAC of the grant to write it
+    noise        the key exchange in Hello, and the cipher of sealed frames
+    credentials  what a dialer proves in Hello; sessions
+    logins       a user's login, and its S3 secret
+    ring         the cluster's keys as one value, and the steps of a rotation
+    keys         the key file; the MACs of tickets, of grants and of orders to remove a replica
+    labels       the name of a file under the MAC of the grant to write it
 """

@@ -1,7 +1,7 @@
 """Keys and what is proven with them: the cluster key, the MACs of Hello, grants.
 
-Everything stands on one 32-byte key that all nodes of a cluster share and no
-client has.  It never signs anything itself: HKDF-SHA256 (RFC 5869) derives a key
+Everything stands on a 32-byte key that all nodes of a cluster share and no client has; during a rotation they hold
+several (dfs.protocol.security.ring).  It never signs anything itself: HKDF-SHA256 (RFC 5869) derives a key
 for each use, so no MAC made for one use is valid for another.
 
 ============  =======================================  ==========================
@@ -10,11 +10,14 @@ derived key   salt                                     context
 proof keys    dialer's nonce, listener's nonce         ``dfs hello 1`` + SHA-256 of
 (one each                                              the HELLO and WELCOME bodies
 direction)
+node key      cluster id                               ``dfs node 1``
+ticket key    cluster id                               ``dfs ticket 1``
+read key      cluster id                               ``dfs read 1``
 grant key     cluster id                               ``dfs grant 1``
 removal key   cluster id                               ``dfs removal 1``
 ============  =======================================  ==========================
 
-The HELLO and WELCOME bodies hold names, roles, purposes, cluster ids,
+Proofs are for nodes of releases before Noise.  The HELLO and WELCOME bodies hold names, roles, purposes, cluster ids,
 incarnations and version ranges, so a proof vouches for all of them and a replayed one
 is worthless.  MACs are HMAC-SHA256 and are compared in constant time.
 """
@@ -23,6 +26,7 @@ from __future__ import annotations
 
 import hashlib
 import hmac
+import struct
 from collections.abc import Callable
 
 from attrs import evolve, frozen
@@ -32,15 +36,20 @@ from dfs.codec.fields import U8
 from dfs.disk.errors import DiskError
 from dfs.disk.interfaces import IDisk
 from dfs.protocol.errors import Forbidden
+from dfs.protocol.messages.keys import MAX_RING_LENGTH, Claim, ClaimKind
 from dfs.protocol.messages.removal import Removal
-from dfs.protocol.values import FileId, Generation, Grant, GrantKind, Targets
+from dfs.protocol.security.credentials import Credential, bound
+from dfs.protocol.security.ring import Ring
+from dfs.protocol.values import KEY_LENGTH, FileId, Generation, Grant, GrantKind, ReadGrant, Targets
 from dfs.runtime.settings import text_of
 
-KEY_LENGTH = 32
 MAC_LENGTH = 32
 _NO_MAC = bytes(MAC_LENGTH)
 _GRANT = Codec(Grant)
 _REMOVAL = Codec(Removal)
+_CLAIM = Codec(Claim)
+_READ = struct.Struct(">16sQQ")
+_GRANTS, _READS, _REMOVALS = b"dfs grant 1", b"dfs read 1", b"dfs removal 1"
 
 
 def _hkdf(key: bytes, salt: bytes, context: bytes, count: int) -> list[bytes]:
@@ -80,18 +89,19 @@ def write_key_file(disk: IDisk, path: str, key: bytes) -> None:
 
 
 def read_key_file(disk: IDisk, path: str) -> bytes:
-    """The key.  Raises Forbidden when the file does not hold one, dfs.disk.errors when it cannot be read."""
+    """The key, or the encoded ring of keys.  Raises Forbidden when the file does not hold one,
+    dfs.disk.errors when it cannot be read."""
     file = disk.open(path, writable=False)
     try:
-        text = file.pread(8 * KEY_LENGTH, 0)
+        text = file.pread(8 * MAX_RING_LENGTH, 0)
     finally:
         file.close()
     try:
         key = bytes.fromhex(text_of(text).strip())
-    except ValueError:
-        key = b""
-    if len(key) != KEY_LENGTH:
-        raise Forbidden(f"{path} holds no cluster key", hint="copy the key file of a running node there, mode 0600")
+        Ring.decode(key)
+    except (ValueError, Forbidden):
+        hint = "copy the key file of a running node there, mode 0600"
+        raise Forbidden(f"{path} holds no cluster key", hint) from None
     return key
 
 
@@ -136,22 +146,70 @@ NOWHERE = Spread()
 _SPREAD = Codec(Spread)
 
 
-class KeyRing:
-    """Signs and checks the grants of one cluster.
+def _grant_text(grant: Grant, spread: Spread) -> bytes:
+    return _GRANT.encode(grant)[:-MAC_LENGTH] + hashlib.sha256(_SPREAD.encode(spread)).digest()
 
-    :param cluster_key: the 32 bytes that all nodes share.
-    :param cluster_id: 16 bytes; a grant of another cluster never fits.
+
+def _removal_text(removal: Removal) -> bytes:
+    return _REMOVAL.encode(evolve(removal, mac=_NO_MAC))[:-MAC_LENGTH]
+
+
+class KeyRing:
+    """The keys that a node holds now.  It signs with the current one, and accepts what any of them signed.
+
+    :param cluster_key: what the key file holds.
+    :param cluster_id: by default the key's own; a grant of another cluster never fits.
     """
 
-    def __init__(self, cluster_key: bytes, cluster_id: bytes) -> None:
-        if len(cluster_key) != KEY_LENGTH:
-            raise Forbidden(f"a cluster key has {KEY_LENGTH} bytes, not {len(cluster_key)}")
-        (self._grant_key,) = _hkdf(cluster_key, cluster_id, b"dfs grant 1", 1)
-        (self._removal_key,) = _hkdf(cluster_key, cluster_id, b"dfs removal 1", 1)
+    def __init__(self, cluster_key: bytes, cluster_id: bytes = b"") -> None:
+        self.replace(Ring.decode(cluster_key))
+        self.cluster = cluster_id or self.ring.cluster
 
-    def _grant_mac(self, grant: Grant, spread: Spread) -> bytes:
-        said = _GRANT.encode(grant)[:-MAC_LENGTH]
-        return _mac(self._grant_key, said + hashlib.sha256(_SPREAD.encode(spread)).digest())
+    def replace(self, ring: Ring) -> None:
+        self.ring, self.current, self.version = ring, ring.current, ring.version
+        self.secrets = {key.number: key.secret for key in reversed(ring.keys)}
+        self._derived: dict[bytes, dict[int, bytes]] = {}
+
+    def derive(self, context: bytes) -> dict[int, bytes]:
+        """The keys for one use, by the number of the cluster key."""
+        if context not in self._derived:
+            self._derived[context] = {n: _hkdf(key, self.cluster, context, 1)[0] for n, key in self.secrets.items()}
+        return self._derived[context]
+
+    def _sign(self, context: bytes, text: bytes) -> bytes:
+        return _mac(self.derive(context)[self.current], text)
+
+    def _is_signed(self, context: bytes, text: bytes, shown: bytes, session: bytes = b"") -> bool:
+        for key in self.derive(context).values():
+            mac = _mac(key, text)
+            if same_mac(shown, mac) or (session and same_mac(shown, bound(mac, session))):
+                return True
+        return False
+
+    def credential(self, claim: Claim) -> Credential:
+        """Of a node or a ticket, under the current key."""
+        claim = evolve(claim, cluster_key=self.current)
+        return Credential(claim, self.secret_of(claim))
+
+    def secret_of(self, claim: Claim) -> bytes:
+        """Of a node or a ticket: it fits just this claim.  Raises Forbidden."""
+        key = self.derive(b"dfs node 1" if claim.kind is ClaimKind.NODE else b"dfs ticket 1").get(claim.cluster_key)
+        if key is None:
+            raise Forbidden(
+                f"one side holds cluster key {claim.cluster_key}, the other key {self.current}: the key was rotated",
+                hint="copy the key file that `dfs key rotate` wrote to the side with the lower number, and restart it",
+            )
+        return _mac(key, _CLAIM.encode(claim))
+
+    def sign_read(self, session: bytes, file_id: FileId, expires_ms: int) -> ReadGrant:
+        return ReadGrant(expires_ms, self._sign(_READS, _READ.pack(session, file_id, expires_ms)))
+
+    def check_read(self, grant: ReadGrant, session: bytes, file_id: FileId, now_ms: int) -> None:
+        """Raises Forbidden unless metadata signed it for this session and file and it has not expired."""
+        if not self._is_signed(_READS, _READ.pack(session, file_id, grant.expires_ms), grant.mac):
+            raise Forbidden("the grant to read was not signed by this cluster, or for another file or session")
+        if now_ms >= grant.expires_ms:
+            raise Forbidden("the grant to read has expired", hint="ask metadata for a new one")
 
     def sign(
         self,
@@ -166,7 +224,7 @@ class KeyRing:
         """Leave for one operation on one generation of a chunk until ``expires_ms`` of cluster time; to write it, to
         just this ``spread``."""
         unsigned = Grant(kind, file_id, index, generation, expires_ms, evidence, _NO_MAC)
-        mac = self._grant_mac(unsigned, spread)
+        mac = self._sign(_GRANTS, _grant_text(unsigned, spread))
         return Grant(kind, file_id, index, generation, expires_ms, evidence, mac)
 
     def check(
@@ -178,10 +236,12 @@ class KeyRing:
         generation: Generation,
         now_ms: int,
         spread: Spread = NOWHERE,
+        session: bytes = b"",
     ) -> None:
-        """Raises Forbidden unless metadata of this cluster signed exactly this and it has not expired."""
-        if len(grant.mac) != MAC_LENGTH or not same_mac(grant.mac, self._grant_mac(grant, spread)):
-            raise Forbidden("the grant was not signed by this cluster, or for other targets")
+        """Raises Forbidden unless metadata of this cluster signed exactly this, for anybody or for ``session``, and it
+        has not expired."""
+        if len(grant.mac) != MAC_LENGTH or not self._is_signed(_GRANTS, _grant_text(grant, spread), grant.mac, session):
+            raise Forbidden("the grant was not signed by this cluster, or for other targets or another session")
         named = (grant.kind, grant.file_id, grant.index, grant.generation)
         if named != (kind, file_id, index, generation):
             raise Forbidden("the grant is for another operation or chunk")
@@ -190,16 +250,13 @@ class KeyRing:
 
     def sign_removal(self, removal: Removal) -> Removal:
         """The same with its MAC."""
-        return evolve(removal, mac=self._removal_mac(removal))
+        return evolve(removal, mac=self._sign(_REMOVALS, _removal_text(removal)))
 
     def check_removal(self, removal: Removal, file_id: FileId, index: int, generation: Generation, now_ms: int) -> None:
         """Raises Forbidden unless metadata of this cluster signed it for this replica and it has not expired."""
-        if len(removal.mac) != MAC_LENGTH or not same_mac(removal.mac, self._removal_mac(removal)):
+        if not self._is_signed(_REMOVALS, _removal_text(removal), removal.mac):
             raise Forbidden("the order to remove was not signed by this cluster")
         if (removal.file_id, removal.index, removal.generation) != (file_id, index, generation):
             raise Forbidden("the order to remove is for another replica")
         if now_ms >= removal.expires_ms:
             raise Forbidden("the order to remove has expired", hint="metadata gives a new one")
-
-    def _removal_mac(self, removal: Removal) -> bytes:
-        return _mac(self._removal_key, _REMOVAL.encode(evolve(removal, mac=_NO_MAC))[:-MAC_LENGTH])

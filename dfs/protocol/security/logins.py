@@ -17,7 +17,7 @@ from attrs import field, frozen
 
 from dfs.protocol.errors import PermissionDenied
 from dfs.protocol.messages.users import ADMIN
-from dfs.protocol.values import cluster_id_of
+from dfs.protocol.security.ring import Ring
 
 FIRST_USER_KEY = 1 << 32
 """A lower number is that of a cluster key, and stands for the key of admin that follows from it."""
@@ -81,6 +81,11 @@ def key_number(access_key: str) -> int:
     return int(access_key[3:], 16)
 
 
-def admin_login(cluster_key: bytes) -> Login:
-    """Whoever has the cluster's key can log in as admin.  The cluster's key does not follow from the login."""
-    return Login(cluster_id_of(cluster_key), ADMIN.name, 0, hmac.digest(cluster_key, b"dfs admin 1", "sha256"))
+def admin_login(cluster_key: bytes, number: int | None = None) -> Login:
+    """Whoever has the cluster's key can log in as admin.  The cluster's key does not follow from the login.
+
+    :param number: of a key in the ring; by default the current one.
+    """
+    ring = Ring.decode(cluster_key)
+    (key,) = (key for key in ring.keys if key.number == (ring.current if number is None else number))
+    return Login(ring.cluster, ADMIN.name, key.number, hmac.digest(key.secret, b"dfs admin 1", "sha256"))

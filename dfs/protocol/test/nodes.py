@@ -183,7 +183,10 @@ class Room:
         """A connection that finished Hello; raises what connect fails with."""
         who = who or identity(Role.CHUNK, "chunk-1")
         address = self.bulk_address if purpose is Purpose.BULK else self.address
-        return self.world.run_until(connect(self.here.runtime, address, who, purpose, service, expect))
+        known = len(self.service.connections)
+        connection = self.world.run_until(connect(self.here.runtime, address, who, purpose, service, expect))
+        self.until(lambda: len(self.service.connections) > known)
+        return connection
 
     def raw(self, protocol: Protocol) -> Any:
         """A connection that speaks whatever the test writes."""

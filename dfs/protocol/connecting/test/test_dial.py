@@ -141,6 +141,7 @@ class LinkTests(SynchronousTestCase):
         """A link that lost its connection has another soon."""
         link = self.link()
         self.room.until(link.when_connected())
+        self.room.until(lambda: self.room.service.connections)
         self.room.service.connections[0].abort()
         self.room.until(lambda: link.connection is None)
         self.room.until(link.when_connected())
@@ -230,6 +231,7 @@ class PoolTests(SynchronousTestCase):
         """An idle connection that ended is not handed out."""
         first = self.room.until(self.acquire())
         self.pool.release(first)
+        self.room.until(lambda: self.room.service.connections)
         self.room.service.connections[0].abort()
         self.room.run()
         self.assertIsNot(self.room.until(self.acquire()), first)

@@ -29,8 +29,8 @@ def sides(
 ) -> tuple[Handshake, Handshake]:
     """Both sides before Hello."""
     return (
-        Handshake(dialer, purpose, b"d" * 32, 5, expect, dialer=True),
-        Handshake(listener, Purpose.CONTROL, b"l" * 32, 6, "", dialer=False),
+        Handshake(dialer, purpose, b"d" * 64, 5, expect, dialer=True),
+        Handshake(listener, Purpose.CONTROL, b"l" * 64, 6, "", dialer=False),
     )
 
 
@@ -46,6 +46,7 @@ def shake(dialer: Handshake, listener: Handshake) -> None:
 META = identity(Role.META, "meta-1")
 CHUNK = identity(Role.CHUNK, "chunk-1")
 CLIENT = identity(Role.CLIENT, "client-1", key=b"", cluster=b"")
+OLD_META, OLD_CHUNK = attrs.evolve(META, level=0), attrs.evolve(CHUNK, level=0)
 
 
 class AcceptedTests(SynchronousTestCase):
@@ -73,8 +74,8 @@ class AcceptedTests(SynchronousTestCase):
         """A dialer that means a chunk server shows a metadata node no proof, and the other way round: so nobody in
         between can pass it on (S43)."""
         for purpose, listener in ((Purpose.BULK, META), (Purpose.RAFT, CHUNK), (Purpose.SNAPSHOT, CHUNK)):
-            dialer = Handshake(identity(Role.META, "meta-2"), purpose, b"d" * 32, 5, "", dialer=True)
-            answering = Handshake(listener, Purpose.CONTROL, b"l" * 32, 6, "", dialer=False)
+            dialer = Handshake(identity(Role.META, "meta-2"), purpose, b"d" * 64, 5, "", dialer=True)
+            answering = Handshake(listener, Purpose.CONTROL, b"l" * 64, 6, "", dialer=False)
             welcome = answering.receive(frame_of(dialer.start()))
             self.assertRaises(WrongCluster, dialer.receive, frame_of(welcome))
 
@@ -94,7 +95,7 @@ class AcceptedTests(SynchronousTestCase):
             assert dialer.established is not None and listener.established is not None
             self.assertEqual(dialer.established.founding, other or bytes(16))
             self.assertEqual(listener.established.founding, one or bytes(16))
-        dialer, listener = sides(CLIENT, attrs.evolve(META, founding=b"f" * 16))
+        dialer, listener = sides(attrs.evolve(CLIENT, level=0), attrs.evolve(META, founding=b"f" * 16))
         old = frame_of(dialer.start()).body[:-16]
         listener.receive(Frame(FrameType.HELLO, 0, 0, old))
         assert listener.established is not None
@@ -141,7 +142,7 @@ class RefusedTests(SynchronousTestCase):
 
     def test_listener_with_wrong_key(self) -> None:
         """A dialer takes nobody for trusted whose proof is wrong, even one who let its own pass."""
-        dialer, listener = sides(CHUNK, META)
+        dialer, listener = sides(CHUNK, OLD_META)
         welcome = listener.receive(frame_of(dialer.start()))
         dialer.receive(frame_of(welcome))
         self.assertRaises(Forbidden, dialer.receive, Frame(FrameType.PROOF, 0, 0, b"p" * 32))
@@ -149,7 +150,7 @@ class RefusedTests(SynchronousTestCase):
 
     def test_reflected_proof(self) -> None:
         """A proof sent back to its maker proves nothing: each direction has its own key."""
-        dialer, listener = sides(CHUNK, META)
+        dialer, listener = sides(CHUNK, OLD_META)
         proof = dialer.receive(frame_of(listener.receive(frame_of(dialer.start()))))
         self.assertRaises(Forbidden, dialer.receive, frame_of(proof))
 
@@ -158,7 +159,7 @@ class RefusedTests(SynchronousTestCase):
         dialer, listener = sides(CHUNK, META)
         hello = dialer.start()
         proof = dialer.receive(frame_of(listener.receive(frame_of(hello))))
-        again = Handshake(META, Purpose.CONTROL, b"m" * 32, 6, "", dialer=False)
+        again = Handshake(META, Purpose.CONTROL, b"m" * 64, 6, "", dialer=False)
         again.receive(frame_of(hello))
         self.assertRaises(Forbidden, again.receive, frame_of(proof))
 
@@ -198,7 +199,7 @@ class RefusedTests(SynchronousTestCase):
 
     def test_hello_of_a_later_version(self) -> None:
         """A Hello that has grown at its end, of a peer that also speaks our version, is understood (S39)."""
-        body = bytearray(frame_of(sides(CHUNK, META)[0].start()).body + b"more")
+        body = bytearray(frame_of(sides(CLIENT, META)[0].start()).body + b"more")
         body[5] = 9
         listener = sides(CHUNK, META)[1]
         welcome = frame_of(listener.receive(Frame(FrameType.HELLO, 0, 0, bytes(body))))
@@ -228,7 +229,8 @@ class RefusedTests(SynchronousTestCase):
     def test_hostile_hello(self) -> None:
         """A Hello cut at any byte or with any bit flipped never passes a node for another (S43)."""
         body = frame_of(sides(CHUNK, META)[0].start()).body
-        for length in set(range(len(body))) - {len(body) - 16}:  # there an older version ends
+        old = len(frame_of(sides(OLD_CHUNK, META)[0].start()).body)
+        for length in set(range(len(body))) - {old, old - 16}:  # there older versions end
             self.assertRaises(DFSError, sides(CHUNK, META)[1].receive, Frame(FrameType.HELLO, 0, 0, body[:length]))
         for bit in range(8 * len(body)):
             flipped = bytearray(body)

@@ -1,0 +1,102 @@
+"""Tickets for chunk servers, and the rotation of the cluster's key."""
+
+from __future__ import annotations
+
+import enum
+from typing import Annotated
+
+from attrs import field, frozen
+
+from dfs.codec.fields import U32, U64, AtMost, Blob, Bytes16, Bytes32, Text
+from dfs.protocol.limits import MAX_CHUNK_SERVERS, MAX_META_MEMBERS
+from dfs.protocol.values import NodeName
+
+MAX_RING_LENGTH = 512
+MAX_REVOKED = 1024
+
+RingBytes = Annotated[bytes, Blob(MAX_RING_LENGTH)]
+
+
+class ClaimKind(enum.IntEnum):
+    """Which secret a dialer proves."""
+
+    NODE = 1  # a cluster key
+    USER = 2  # a user's key, to a metadata server
+    TICKET = 3  # a ticket's secret, to a chunk server
+
+
+@frozen
+class Claim:
+    """Names a secret, so that the listener can find or derive it.  It travels in the clear.
+
+    ``key`` is the number of the user's key, ``cluster_key`` that of the cluster key from which the secret of a node or
+    a ticket follows.  ``session`` and ``expires_ms`` (cluster time) are a ticket's."""
+
+    kind: ClaimKind
+    user: Annotated[str, Text(255)] = ""
+    key: U64 = 0
+    cluster_key: U32 = 0
+    session: Bytes16 = bytes(16)
+    expires_ms: U64 = 0
+
+
+@frozen
+class GetTicket:
+    """For the login and session of this connection.  Any member answers."""
+
+
+@frozen
+class Ticket:
+    """``protected``: so all chunk servers know tickets, and one that seems not to is an impostor."""
+
+    claim: Claim
+    protected: bool
+    secret: Bytes32 = field(repr=False)
+
+
+@frozen
+class Protection:
+    """What the leader tells chunk servers.  ``revoked``: users' keys that ended lately; ``ring``: the version of its
+    key ring."""
+
+    protected: bool
+    revoked: Annotated[tuple[U64, ...], AtMost(MAX_REVOKED)]
+    ring: U64
+
+
+@frozen
+class GetRing:
+    """Asks a metadata server for its key ring, if that is newer than ``version``."""
+
+    version: U64
+
+
+@frozen
+class NewerRing:
+    """Empty where there is none."""
+
+    ring: RingBytes = field(repr=False)
+
+
+@frozen
+class SpreadRing:
+    """Gives the leader a key ring, which it takes if it is newer than its own.  Asking again does no harm."""
+
+    ring: RingBytes = field(repr=False)
+
+
+@frozen
+class RingHolder:
+    """``version`` of the node's ring, None where the node does not answer; ``outdated``: its release knows no rings."""
+
+    name: NodeName
+    version: U64 | None
+    outdated: bool
+
+
+@frozen
+class RingHolders:
+    """``resealed``: no user's key is sealed with another cluster key than the current one."""
+
+    holders: Annotated[tuple[RingHolder, ...], AtMost(MAX_CHUNK_SERVERS + MAX_META_MEMBERS)]
+    resealed: bool

@@ -1,0 +1,36 @@
+"""What a dialer proves in Hello, and the session to which a client's grants are bound."""
+
+from __future__ import annotations
+
+import hashlib
+import hmac
+
+from attrs import field, frozen
+
+from dfs.protocol.messages.keys import Claim, ClaimKind
+
+TICKET_LIFETIME = 600.0
+
+
+@frozen
+class Credential:
+    """``optional``: a listener of a release before Noise is spoken to all the same, in the clear."""
+
+    claim: Claim
+    secret: bytes = field(repr=False)
+    optional: bool = False
+
+    @classmethod
+    def of_user(cls, user: str, key: int, secret: bytes) -> Credential:
+        return cls(Claim(ClaimKind.USER, user, key), secret)
+
+
+def session_of(user: str, incarnation: bytes) -> bytes:
+    """One client of one user, over all its connections and tickets.  The client chooses the incarnation, but cannot
+    reach another user's session by that."""
+    return hashlib.sha256(incarnation + user.encode()).digest()[:16]
+
+
+def bound(mac: bytes, session: bytes) -> bytes:
+    """A grant's MAC that is good in one session only.  The unbound MAC does not follow from it."""
+    return hmac.digest(mac, session, "sha256")
