@@ -16,6 +16,7 @@ from zope.interface import implementer
 
 from dfs.client.concurrency import cancellable
 from dfs.client.context import Context
+from dfs.client.context.context import UPGRADING
 from dfs.client.context.patience import Patience
 from dfs.client.download.replicas import LAST, RANK
 from dfs.client.errors import Unavailable
@@ -30,6 +31,7 @@ from dfs.protocol.errors import (
     InternalError,
     ReplicaCorrupt,
     ReplicaNotFound,
+    UnknownRequest,
 )
 from dfs.protocol.interfaces import Block, IBlockSink, IConnection, IIncomingStream
 from dfs.protocol.limits import MAX_BATCH, MAX_TOGETHER
@@ -55,6 +57,7 @@ from dfs.protocol.messages import (
     PutChunks,
     Refusal,
     Replica,
+    ReserveUploads,
     SmallChunk,
     UploadsGranted,
     WantedChunk,
@@ -139,9 +142,12 @@ class SharedRequests:
         self.context = context
         reactor = context.runtime.reactor
         self._creates: Coalescer[SmallUpload, GrantedUpload | Refusal] = Coalescer(
-            reactor, self._send_creates, _shape,
-            lambda part: len(part.upload.name) * 4 + 16 + length_of(part.upload.properties), MAX_TOGETHER, ASKED_BYTES,
-        )  # fmt: skip
+            reactor, self._send_creates, _shape, _upload_bytes, MAX_TOGETHER, ASKED_BYTES
+        )
+        self._reserves: Coalescer[SmallUpload, GrantedUpload | None] = Coalescer(
+            reactor, self._send_reserves, _shape, _upload_bytes, MAX_TOGETHER, ASKED_BYTES
+        )
+        self._older_until = 0.0  # the leader does not know ReserveUploads
         self._puts: Coalescer[SmallPut, ChunkOutcome] = Coalescer(
             reactor, self._send_puts, lambda part: part.placement, lambda part: part.chunk.length, MAX_TOGETHER,
             MAX_BATCH, PUTS_AT_ONCE,
@@ -161,6 +167,10 @@ class SharedRequests:
         )
 
     # ---- what one file asks for
+
+    def reserve(self, file: SmallUpload) -> Deferred[GrantedUpload | None]:
+        """Begin an upload without a log entry; None where :meth:`create` has to."""
+        return self._reserves.add(file)
 
     async def create(self, file: SmallUpload) -> GrantedUpload:
         """Begin an upload.  Raises FileExists and all that metadata may say."""
@@ -224,15 +234,18 @@ class SharedRequests:
             return CreateUploads(operation, first.chunk_size, first.replication, uploads)
 
         answer = await self.context.mutate(request, UploadsGranted)
-        placement = BatchPlacement(
-            answer.lease_ms, answer.targets, answer.quorum, answer.expires_ms, first.chunk_size, first.replication
-        )
-        return [
-            _refused(outcome.refusal)
-            if outcome.granted is None
-            else GrantedUpload(outcome.granted.file_id, outcome.granted.generation, outcome.granted.mac, placement)
-            for outcome in _as_many(answer.outcomes, parts)
-        ]
+        granted = _granted(answer, parts)
+        return [each or _refused(outcome.refusal) for each, outcome in zip(granted, answer.outcomes, strict=True)]
+
+    async def _send_reserves(self, parts: Sequence[SmallUpload]) -> Sequence[GrantedUpload | None]:
+        now = self.context.runtime.reactor.seconds()
+        if now >= self._older_until:
+            request = ReserveUploads(*_shape(parts[0]), tuple([part.upload for part in parts]))
+            try:
+                return _granted(await self.context.ask(request, UploadsGranted), parts)
+            except UnknownRequest:
+                self._older_until = now + UPGRADING
+        return [None] * len(parts)
 
     async def _send_commits(self, parts: Sequence[FinishedUpload]) -> Sequence[Refusal | None]:
         files = tuple(parts)
@@ -365,6 +378,16 @@ def _refused(refusal: Refusal | None) -> Refusal:
 
 def _shape(part: SmallUpload) -> tuple[int, int]:
     return part.chunk_size, part.replication
+
+
+def _granted(answer: UploadsGranted, parts: Sequence[SmallUpload]) -> list[GrantedUpload | None]:
+    placement = BatchPlacement(answer.lease_ms, answer.targets, answer.quorum, answer.expires_ms, *_shape(parts[0]))
+    granted = [outcome.granted for outcome in _as_many(answer.outcomes, parts)]
+    return [GrantedUpload(each.file_id, each.generation, each.mac, placement) if each else None for each in granted]
+
+
+def _upload_bytes(part: SmallUpload) -> int:
+    return len(part.upload.name) * 4 + 16 + length_of(part.upload.properties)
 
 
 def _name_bytes(part: GetFile) -> int:

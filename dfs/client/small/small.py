@@ -1,20 +1,23 @@
 """Small files: at most MAX_SMALL bytes, which travel together with others that are under way at the same time.
 
-Three steps, each shared with whatever else this client does meanwhile: create, put, commit.  Where the shared put does
-not make the chunk durable the file goes on alone, as any other upload: re-placed, tried again, until patience ends.
+Two steps, each shared with whatever else this client does meanwhile: the leader grants a reserved id, and the put makes
+the file (doc/adr/reserved-ids.md).  Where either fails the upload is begun through the log.  After a failed put the
+file goes on alone, as any other upload: re-placed, tried again, until patience ends.
 """
 
 from __future__ import annotations
 
 import hashlib
+from contextlib import suppress
 
+from twisted.internet.defer import CancelledError
 from twisted.logger import Logger
 from zope.interface import implementer
 
 from dfs.client.progress import Meter, Observer
 from dfs.client.results import UploadResult
 from dfs.client.small.requests import GrantedUpload, SharedRequests, SmallPut, SmallUpload
-from dfs.client.upload.begin import UploadOptions, abort_upload, committed_file
+from dfs.client.upload.begin import GIVING_UP, UploadOptions, abort_upload, committed_file
 from dfs.client.upload.sources import BufferedBody, ISource
 from dfs.client.upload.store_chunk import FINAL
 from dfs.client.upload.upload import Upload, show_digest, upload_stream
@@ -22,6 +25,7 @@ from dfs.protocol.blocks import piece_crc
 from dfs.protocol.errors import DFSError, FileExists, UnknownRequest, UploadGone
 from dfs.protocol.limits import MAX_SMALL
 from dfs.protocol.messages import (
+    AbortReserved,
     ChunkInfo,
     FileInfo,
     FinishedUpload,
@@ -29,6 +33,7 @@ from dfs.protocol.messages import (
     NewUpload,
     OpenedFile,
     Placement,
+    ReservedAborted,
     SmallChunk,
     UploadGranted,
 )
@@ -60,61 +65,99 @@ async def upload_small(
     requests: SharedRequests, content: bytes, options: UploadOptions, progress: Observer | None
 ) -> UploadResult:
     """Store a small file; when it returns the file is durable and visible.  Raises what an upload raises."""
-    context = requests.context
+    context, size = requests.context, len(content)
     began = context.runtime.reactor.seconds()
-    try:
-        upload = NewUpload(options.name, len(content), options.replaces, options.properties)
-        chunk_size = options.chunk_size_for(len(content))
-        begun = await requests.create(SmallUpload(upload, chunk_size, options.replication))
-    except UnknownRequest:  # a leader of version 0.1 while a metadata server is down
-        return await upload_stream(context, HeldSource(content), options, progress)
-    granted = _granted(begun, options.name, len(content))
-    meter = Meter(context.runtime.reactor.seconds, len(content), progress)
-    degraded = False
-    try:
-        sha256 = hashlib.sha256(content).digest()
-        finished = False
-        if content:
-            degraded, finished = await _store(requests, options.name, content, sha256, begun, granted, meter)
-        digest = file_digest(sha256 if content else b"")
-        count = 1 if content else 0
-        if not finished:
-            await requests.commit(FinishedUpload(begun.file_id, 1, len(content), count, digest))
-    except Exception:
-        await abort_upload(context, granted)
-        raise
-    seconds = context.runtime.reactor.seconds() - began
-    size = len(content)
-    return UploadResult(options.name, begun.file_id, size, show_digest(digest), count, degraded, size, 0, seconds)
+    upload = NewUpload(options.name, size, options.replaces, options.properties)
+    file = SmallUpload(upload, options.chunk_size_for(size), options.replication)
+    writer = SmallWriter(requests, options.name, content, Meter(context.runtime.reactor.seconds, size, progress))
+    begun = reserved = await requests.reserve(file) if content else None
+    if begun is None or not await writer.write_reserved(begun):
+        try:
+            begun = await requests.create(file)
+        except UnknownRequest:  # a leader of version 0.1 while a metadata server is down
+            return await upload_stream(context, HeldSource(content), options, progress)
+        await writer.write_created(begun, alone=reserved is not None)
+    seconds, digest = context.runtime.reactor.seconds() - began, show_digest(writer.digest)
+    return UploadResult(options.name, begun.file_id, size, digest, min(size, 1), writer.degraded, size, 0, seconds)
 
 
-async def _store(
-    requests: SharedRequests,
-    name: str,
-    content: bytes,
-    sha256: bytes,
-    begun: GrantedUpload,
-    granted: UploadGranted,
-    meter: Meter,
-) -> tuple[bool, bool]:
-    """Make the chunk durable and committed; whether copies are missing, and whether the file has its name."""
-    crc = piece_crc(memoryview(content))
-    chunk = SmallChunk(begun.file_id, begun.generation, len(content), crc, sha256, begun.mac, name)
-    try:
-        outcome = await requests.put(SmallPut(begun.placement, chunk, content))
-    except DFSError as error:
-        if isinstance(error, FINAL):
+class SmallWriter:
+    """Takes one small file from its grant to its name.
+
+    :ivar degraded: copies are missing.
+    """
+
+    def __init__(self, requests: SharedRequests, name: str, content: bytes, meter: Meter) -> None:
+        self._requests, self._context = requests, requests.context
+        self._name, self._content, self._meter = name, content, meter
+        self._sha256 = hashlib.sha256(content).digest()
+        self.digest = file_digest(self._sha256 if content else b"")
+        self.degraded = False
+
+    async def write_reserved(self, begun: GrantedUpload) -> bool:
+        """Whether the file appeared.  If not it never will under this id, so another try cannot make it twice (S26)."""
+        try:
+            if await self._put(begun):
+                return True
+        except DFSError as error:
+            _log.debug("the shared put of {name} failed: {error}", name=self._name, error=error)
+            if (await self._context.ask(AbortReserved(self._name, begun.file_id), ReservedAborted)).in_time:
+                return False
+            self._meter.advance(len(self._content))
+        except CancelledError:
+            with suppress(DFSError):  # the end of its range does the same
+                await self._context.caller.call(AbortReserved(self._name, begun.file_id), GIVING_UP, patience=GIVING_UP)
             raise
-        upload = Upload(requests.context, HeldSource(content), name, granted, {}, meter, 1)
+        try:
+            await self._commit(begun)  # finds the file, or the reason why it has no name
+        except Exception:
+            await abort_upload(self._context, _granted(begun, self._name, len(self._content)))
+            raise
+        return True
+
+    async def write_created(self, begun: GrantedUpload, alone: bool) -> None:
+        """For an upload that is in the tables.
+
+        :param alone: a shared put has failed already.
+        """
+        try:
+            if not self._content or not await self._store(begun, alone):
+                await self._commit(begun)
+        except Exception:
+            await abort_upload(self._context, _granted(begun, self._name, len(self._content)))
+            raise
+
+    async def _store(self, begun: GrantedUpload, alone: bool) -> bool:
+        """Make the chunk durable and committed; whether the file has its name."""
+        if not alone:
+            try:
+                return await self._put(begun)
+            except DFSError as error:
+                if isinstance(error, FINAL):
+                    raise
+        granted = _granted(begun, self._name, len(self._content))
+        upload = Upload(self._context, HeldSource(self._content), self._name, granted, {}, self._meter, 1)
         try:
             await upload.run()
         except (FileExists, UploadGone):
-            if await committed_file(requests.context, begun.file_id) is None:
+            if await committed_file(self._context, begun.file_id) is None:
                 raise
-            return False, True  # the batch did it after all: only its answer was lost
-        return upload.degraded, False
-    meter.advance(len(content))
-    return len(outcome.replicas) < granted.replication, outcome.finished
+            return True  # the batch did it after all: only its answer was lost
+        self.degraded = upload.degraded
+        return False
+
+    async def _put(self, begun: GrantedUpload) -> bool:
+        """One try in a batch; whether the file has its name."""
+        content, crc = self._content, piece_crc(memoryview(self._content))
+        chunk = SmallChunk(begun.file_id, begun.generation, len(content), crc, self._sha256, begun.mac, self._name)
+        outcome = await self._requests.put(SmallPut(begun.placement, chunk, content))
+        self._meter.advance(len(content))
+        self.degraded = len(outcome.replicas) < begun.placement.replication
+        return outcome.finished
+
+    async def _commit(self, begun: GrantedUpload) -> None:
+        size = len(self._content)
+        await self._requests.commit(FinishedUpload(begun.file_id, 1, size, min(size, 1), self.digest))
 
 
 async def open_small(requests: SharedRequests, file: GetFile) -> OpenedFile:

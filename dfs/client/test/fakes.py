@@ -164,6 +164,10 @@ class FakeMetadata:
         """The committed file of this name."""
         return [file_id for file_id, file in self.files.items() if file.info is not None and file.info.name == name]
 
+    def _ReserveUploads(self, request: m.ReserveUploads) -> m.UploadsGranted:
+        """It has no reserved ids; dfs.simulation.scenarios.small_files tests those."""
+        return m.UploadsGranted(60_000, (), 2, 0, (m.UploadOutcome(None, None),) * len(request.uploads))
+
     def _CreateUploads(self, request: m.CreateUploads) -> m.UploadsGranted:
         return create_uploads(self, request)
 

@@ -28,6 +28,7 @@ from dfs.protocol.messages import (
     Part,
     Placement,
     Placements,
+    ReservedAborted,
     UploadGranted,
     UploadsFinished,
     UploadsGranted,
@@ -75,6 +76,14 @@ class Collected:
 
 
 @frozen
+class RangeReserved:
+    """Its ids are the odd ones above ``first``; the lowest has ``generation``."""
+
+    first: U64
+    generation: U64
+
+
+@frozen
 class Failure:
     """A DFSError as bytes."""
 
@@ -104,6 +113,8 @@ BY_CODE: dict[int, type[Any]] = {
     91: Part,
     92: Completion,
     105: KeyRecord,
+    120: RangeReserved,
+    121: ReservedAborted,
 }
 
 FORMS: Forms = {

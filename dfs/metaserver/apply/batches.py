@@ -4,25 +4,22 @@ A batch is one operation with one remembered answer, so asked again it does noth
 judged alone, by the very rules of a single one, in the order of the parts: a part that is refused is undone alone
 and takes nothing of the others along.
 
-These rules look at everything that may have happened to a file between its records (another writer, another placement,
-a replica that was trimmed), and look again in each step.  To a file that was begun and stored by one writer in one go,
-which is nearly every small file, none of that has happened.  So :func:`begin_ordinary` and :func:`finish_ordinary` tell
-the ordinary case by a few comparisons and write its last records at once; whatever does not fit they leave to the
-general rules before anything is changed.  Both ways leave the same records, to the byte: a test holds them equal, and a
-member of an older version computes the same state.
+Nearly every small file has a reserved id, a free name and all its replicas.  :func:`add_ordinary` tells that case by a
+few comparisons and writes the final records at once; any other file becomes an upload first and goes by the general
+rules.  Both ways leave the same records, to the byte: a test holds them equal.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Container
 from typing import TypeVar
 
-from dfs.metaserver.apply import chunks, commands, files, uploads
+from dfs.metaserver.apply import chunks, commands, files, ranges, uploads
 from dfs.metaserver.apply.answers import LEASE_MS
-from dfs.metaserver.apply.commands import CommitFiles, CreateUploads, FinishUploads
-from dfs.metaserver.apply.uploads import NO_HASH, RECOVERED, enter
+from dfs.metaserver.apply.commands import CommitFiles, CreateFiles, CreateUploads, FinishUploads, ReservedUpload
+from dfs.metaserver.apply.uploads import NO_HASH
 from dfs.metaserver.tables.records import ChunkRecord, FileRecord, Standing
-from dfs.metaserver.tables.transaction import Transaction, UploadCommitted
+from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest, DFSError
 from dfs.protocol.limits import MAX_HINT, MAX_SENTENCE, MAX_SMALL
 from dfs.protocol.messages import (
@@ -43,7 +40,7 @@ from dfs.protocol.messages import (
     UploadsFinished,
     UploadsGranted,
 )
-from dfs.protocol.values import ANYTHING, NOTHING, FileId, Generation, NodeNumber, Target, check_name, file_digest
+from dfs.protocol.values import ANYTHING, NOTHING, FileId, Generation, NodeNumber, Target, file_digest
 
 Done = TypeVar("Done")
 NO_MAC = bytes(32)
@@ -57,8 +54,6 @@ def create(state: Transaction, command: CreateUploads) -> UploadsGranted:
     def one(part: NewUpload) -> GrantedUpload:
         if part.size > MAX_SMALL:
             raise BadRequest(f"{part.size} bytes are no small file: at most {MAX_SMALL} are")
-        if nodes is not None and (begun := begin_ordinary(state, command, part, nodes)) is not None:
-            return begun
         single = commands.CreateUpload(
             operation=command.operation,
             name=part.name,
@@ -76,7 +71,6 @@ def create(state: Transaction, command: CreateUploads) -> UploadsGranted:
         return GrantedUpload(FileId(granted.file_id), generation, NO_MAC)
 
     outcomes = []
-    nodes = _ordinary_nodes(state, command)
     for part in command.uploads:
         granted, refusal = _alone(state, lambda part=part: one(part))  # type: ignore[misc]
         outcomes.append(UploadOutcome(granted, refusal))
@@ -106,20 +100,19 @@ def commit(state: Transaction, command: CommitFiles) -> FilesCommitted:
 
 
 def finish(state: Transaction, command: FinishUploads) -> UploadsFinished:
-    """Commit chunks, and with the only chunk of an upload its file.  Where that is refused, the name being taken say,
-    the chunk stays committed, and the writer hears why when it commits the file."""
-    outcomes = []
-    for item in command.commits:
-        if finish_ordinary(state, item, command.wall_ms):
-            outcomes.append(FinishOutcome.FINISHED)
-            continue
-        (outcome,) = chunks.commit(state, CommitChunks((item,))).outcomes
-        finished = FinishOutcome(outcome)
-        if finished is FinishOutcome.COMMITTED and _is_whole(state, item):
-            _, refusal = _alone(state, lambda item=item: _finish(state, item, command.wall_ms))  # type: ignore[misc]
-            finished = FinishOutcome.FINISHED if refusal is None else FinishOutcome.COMMITTED
-        outcomes.append(finished)
-    return UploadsFinished(tuple(outcomes))
+    """Commit chunks, and with the only chunk of an upload its file."""
+    return UploadsFinished(tuple([_finish_one(state, item, command.wall_ms) for item in command.commits]))
+
+
+def _finish_one(state: Transaction, item: ChunkCommit, wall_ms: int) -> FinishOutcome:
+    """Where the file is refused, the name being taken say, the chunk stays committed, and the writer hears why when it
+    commits the file."""
+    (outcome,) = chunks.commit(state, CommitChunks((item,))).outcomes
+    if FinishOutcome(outcome) is FinishOutcome.COMMITTED and _is_whole(state, item):
+        _, refusal = _alone(state, lambda: _finish(state, item, wall_ms))
+        if refusal is None:
+            return FinishOutcome.FINISHED
+    return FinishOutcome(outcome)
 
 
 def delete(state: Transaction, command: DeleteFiles) -> FilesDeleted:
@@ -153,16 +146,6 @@ def _finish(state: Transaction, item: ChunkCommit, wall_ms: int) -> None:
     )  # fmt: skip
 
 
-def _ordinary_nodes(state: Transaction, command: CreateUploads) -> tuple[int, ...] | None:
-    """The nodes of each chunk of the batch, () where they are too few; None where all of this shape is refused."""
-    try:
-        uploads.check_shape(None, command.chunk_size, command.replication, command.quorum)
-    except BadRequest:
-        return None
-    nodes = tuple(node for node in dict.fromkeys(command.nodes) if state.has_node(node))[: command.replication]
-    return nodes if len(nodes) >= command.quorum else ()
-
-
 def _alone(state: Transaction, rule: Callable[[], Done]) -> tuple[Done | None, Refusal | None]:
     """One part: what it did, or why it did nothing."""
     state.begin(state.index)
@@ -187,70 +170,63 @@ def _cut(sentence: str, limit: int) -> str:
     return sentence.encode()[:limit].decode(errors="ignore")
 
 
-# ---- the ordinary life of a small file: begun, and finished with its only chunk
+# ---- files with reserved ids: one entry begins and finishes them
 
 
-def begin_ordinary(
-    state: Transaction, command: CreateUploads, part: NewUpload, nodes: tuple[int, ...]
-) -> GrantedUpload | None:
-    """As :func:`dfs.metaserver.apply.uploads.create` does.  Raises BadRequest for a name that is none.
+def create_files(state: Transaction, command: CreateFiles) -> UploadsFinished:
+    """As :func:`finish`.  An id that may not be used has no upload, so its commit is GONE, or finds its file."""
+    by_id = {each.file_id: each for each in command.reserved}
+    nodes = {replica.node: None for item in command.commits for replica in item.replicas}
+    known = {node: record for node in nodes if (record := state.node(node))}
+    steady = {node for node, record in known.items() if record.standing in STEADY}
+    added: dict[int, tuple[int, int, int]] = {}  # by node: replicas, bytes, the highest number
+    outcomes = []
+    for item in command.commits:
+        reserved = by_id.get(item.file_id)
+        if reserved and _is_stored(reserved, item, known) and ranges.use(state, item.file_id, item.generation):
+            if add_ordinary(state, reserved, item, steady, command.wall_ms):
+                for replica in item.replicas:
+                    count, length, highest = added.get(replica.node, (0, 0, 0))
+                    added[replica.node] = count + 1, length + item.length, max(highest, replica.number)
+                outcomes.append(FinishOutcome.FINISHED)
+                continue
+            uploads.enter(state, item.file_id, reserved, reserved.upload, command.wall_ms)
+            state.put_chunk(item.file_id, 0, ChunkRecord(item.generation, 1, False, 0, NO_HASH, reserved.nodes, ()))
+        outcomes.append(_finish_one(state, item, command.wall_ms))
+    for node, counts in added.items():
+        state.count_replicas(node, *counts)
+    return UploadsFinished(tuple(outcomes))
 
-    :param nodes: where its chunk goes; () where there are too few, which is enough for an empty file.
-    """
-    if part.size > (command.chunk_size if nodes else 0):
-        return None
-    check_name(part.name)
-    if part.replaces not in (NOTHING, ANYTHING) or state.name(part.name) is not None:
-        return None
-    file_id, _ = enter(state, command, part)
-    generation = 0
-    if part.size:
-        head = state.head
-        head.generation += 1
-        generation = head.generation
-        state.add_chunk(file_id, 0, ChunkRecord(generation, 1, False, 0, NO_HASH, nodes, ()))
-    return GrantedUpload(FileId(file_id), Generation(generation), NO_MAC)
+
+def _is_stored(reserved: ReservedUpload, item: ChunkCommit, known: Container[int]) -> bool:
+    """Whether all of the file is durable at a quorum of known nodes."""
+    has_quorum = len({replica.node for replica in item.replicas if replica.node in known}) >= reserved.quorum
+    return has_quorum and item.index == 0 and 0 < item.length == reserved.upload.size <= reserved.chunk_size
 
 
-def finish_ordinary(state: Transaction, item: ChunkCommit, wall_ms: int) -> bool:
-    """As the commits of the chunk and of the file do; whether it was the ordinary case.
-
-    It is where the chunk is all of its file, was granted to the only writer and not committed yet, is durable at as
-    many steady nodes as are wanted, and the name is free."""
-    file_id = item.file_id
-    upload, chunk = state.upload(file_id), state.chunk(file_id, 0)
-    if upload is None or chunk is None or chunk.committed or item.index or upload.count:
+def add_ordinary(
+    state: Transaction, reserved: ReservedUpload, item: ChunkCommit, steady: set[NodeNumber], wall_ms: int
+) -> bool:
+    """Make the file if it has as many replicas at steady nodes as are wanted, a free name, and room in its quota."""
+    upload, nodes = reserved.upload, tuple([replica.node for replica in item.replicas])
+    if not reserved.replication <= len(nodes) == len(steady.intersection(nodes)):
         return False
-    if (chunk.generation, upload.epoch, upload.size) != (item.generation, chunk.epoch, item.length):
-        return False
-    nodes = tuple([replica.node for replica in item.replicas])
-    enough = max(upload.replication, upload.quorum) <= len(nodes) == len(set(nodes))
-    if not enough or not 0 < item.length <= upload.chunk_size or upload.epoch == RECOVERED:
-        return False
-    for node in nodes:
-        record = state.node(node)
-        if record is None or record.standing not in STEADY:
-            return False
     if upload.replaces not in (NOTHING, ANYTHING) or state.name(upload.name) is not None:
         return False
     if not state.fits(upload.name, item.length):
         return False
-    tried = tuple([node for node in chunk.tried + chunk.nodes if node not in nodes])
-    whole = ChunkRecord(chunk.generation, chunk.epoch, True, item.length, item.sha256, nodes, tried)
+    tried = tuple([node for node in reserved.nodes if node not in nodes])
+    chunk = ChunkRecord(item.generation, 1, True, item.length, item.sha256, nodes, tried)
     file = FileRecord(
         name=upload.name,
         size=item.length,
         digest=file_digest(item.sha256),
-        replication=upload.replication,
-        chunk_size=upload.chunk_size,
+        replication=reserved.replication,
+        chunk_size=reserved.chunk_size,
         count=1,
         created_ms=wall_ms,
-        epoch=upload.epoch,
+        epoch=1,
         properties=upload.properties,
     )
-    state.finish_upload(file_id, file, whole, item.replicas)
-    head = state.head
-    head.chunks += 1
-    head.uploads -= 1
-    state.tell(UploadCommitted(file_id))
+    state.add_file(item.file_id, file, chunk, item.replicas)
     return True

@@ -154,6 +154,40 @@ class FinishUploads:
 
 
 @frozen
+class ReserveRange:
+    """Ids that the leader gives to small files without further entries; they can be committed for ``life`` seconds."""
+
+    life: U32
+
+
+@frozen
+class CloseRange:
+    """``granted``: how many of its ids were given out; only the leader that reserved it knows that."""
+
+    first: U64
+    granted: U16 | None
+
+
+@frozen
+class ReservedUpload:
+    """A small file that was granted a reserved id, for a put to ``nodes``."""
+
+    file_id: U64
+    chunk_size: U32
+    replication: U8
+    quorum: U8
+    nodes: Nodes
+    upload: NewUpload
+
+
+@frozen
+class CreateFiles(FinishUploads):
+    """The same where some of the uploads are not in the tables yet."""
+
+    reserved: Annotated[tuple[ReservedUpload, ...], AtMost(MAX_TOGETHER)]
+
+
+@frozen
 class Lost:
     """A replica recorded under ``number`` that its node does not hold (or holds corrupt)."""
 
@@ -475,6 +509,7 @@ Command = (
     | ExpireFiles
     | BeginMultipart | CopyPart | CompleteMultipart | messages.AbortMultipart | EndMultipart | messages.RecoverRecipe
     | AddKey | ReplaceKey | messages.ChangeUser | messages.RevokeKeys | messages.Protect
+    | ReserveRange | CloseRange | CreateFiles | messages.AbortReserved
 )  # fmt: skip
 
 #: The literal table.  Codes are never reused.
@@ -541,6 +576,10 @@ BY_CODE: dict[int, type[Any]] = {
     107: messages.ChangeUser,
     108: messages.RevokeKeys,
     109: messages.Protect,
+    120: ReserveRange,
+    121: CloseRange,
+    122: CreateFiles,
+    123: messages.AbortReserved,
 }
 
 FORMS: Forms = {

@@ -56,7 +56,7 @@ def recover(state: Transaction, command: RecoverFile) -> Changed:
     """How many chunks of the part were not recorded before; the last part counts the name as well."""
     rebuild = _begun(state)
     file_id, head = command.file_id, state.head
-    if rebuild.file_id < file_id <= head.incarnation << 48 | head.file_counter:
+    if rebuild.file_id < file_id <= head.incarnation << 48 | max(head.file_counter, head.reserved):
         return Changed(0)
     _check(command, rebuild)
     if state.deleted(file_id) or state.garbage(file_id) is not None:

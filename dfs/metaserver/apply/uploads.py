@@ -14,10 +14,10 @@ from dfs.metaserver.apply.answers import LEASE_MS, Changed
 from dfs.metaserver.apply.commands import (
     AllocateChunks,
     CreateUpload,
-    CreateUploads,
     ExpireUpload,
     Nodes,
     ReplaceChunk,
+    ReservedUpload,
     ResumeUpload,
 )
 from dfs.metaserver.apply.quoting import quoted
@@ -78,38 +78,50 @@ def check_shape(size: int | None, chunk_size: int, replication: int, quorum: int
 
 def new_id(state: Transaction) -> int:
     """Of a file, or of a list of extents; never issued before, nor again."""
-    state.head.file_counter += 1
-    return state.head.incarnation << 48 | state.head.file_counter
+    head = state.head
+    head.file_counter += 1
+    if head.file_counter <= head.reserved:
+        head.file_counter += head.file_counter % 2
+    return head.incarnation << 48 | head.file_counter
+
+
+def check_new(state: Transaction, part: CreateUpload | NewUpload) -> None:
+    """Whether a file could take its name now.  That is asked so that no byte is sent in vain; the commit decides.
+    Raises FileExists, PreconditionFailed, BadRequest, QuotaExceeded."""
+    is_part = isinstance(part, CreateUpload) and part.part is not None
+    if part.replaces == NOTHING and not is_part and state.name(part.name) is not None:
+        raise FileExists(f"{quoted(part.name)} exists already", hint="delete it first, or choose another name")
+    check_version(state, part.name, part.replaces)
+    check_properties(part.properties)
+    if part.size and not state.fits(part.name, part.size):
+        is_replacing = part.replaces != APPEND and state.name(part.name) is not None
+        state.check_quota(part.name, part.size - (named_file(state, part.name)[1].size if is_replacing else 0))
 
 
 def enter(
-    state: Transaction, command: CreateUpload | CreateUploads, part: CreateUpload | NewUpload
-) -> tuple[int, UploadRecord]:
-    """A new upload under a new id, for a name that it may take."""
-    check_properties(part.properties)
-    if part.size and not state.fits(part.name, part.size):  # so that no byte is sent in vain; the commit decides
-        is_replacing = part.replaces != APPEND and state.name(part.name) is not None
-        state.check_quota(part.name, part.size - (named_file(state, part.name)[1].size if is_replacing else 0))
-    head, file_id = state.head, new_id(state)
+    state: Transaction, file_id: int, shape: CreateUpload | ReservedUpload, part: CreateUpload | NewUpload, wall_ms: int
+) -> UploadRecord:
+    """A new upload under an id that has no records."""
+    head = state.head
     head.uploads += 1
     upload = UploadRecord(
         name=part.name,
         size=part.size,
-        chunk_size=command.chunk_size,
-        replication=command.replication,
-        quorum=command.quorum,
+        chunk_size=shape.chunk_size,
+        replication=shape.replication,
+        quorum=shape.quorum,
         epoch=1,
         count=0,
         bytes=0,
         extent=0,
         began_ms=head.time_ms,
-        created_ms=command.wall_ms,
+        created_ms=wall_ms,
         replaces=part.replaces,
         properties=part.properties,
     )
     state.add_upload(file_id, upload)
     state.tell(UploadBegan(file_id, upload.epoch))
-    return file_id, upload
+    return upload
 
 
 def named_file(state: Transaction, name: str, version: int = 0) -> tuple[int, FileRecord]:
@@ -149,10 +161,9 @@ def open_multipart(state: Transaction, name: str, upload_id: int) -> MultipartRe
 def create(state: Transaction, command: CreateUpload) -> UploadGranted:
     check_name(command.name)
     check_shape(command.size, command.chunk_size, command.replication, command.quorum)
-    if command.replaces == NOTHING and command.part is None and state.name(command.name) is not None:
-        raise FileExists(f"{quoted(command.name)} exists already", hint="delete it first, or choose another name")
-    check_version(state, command.name, command.replaces)
-    file_id, upload = enter(state, command, command)
+    check_new(state, command)
+    file_id = new_id(state)
+    upload = enter(state, file_id, command, command, command.wall_ms)
     if command.part is not None:
         if command.part.number:
             open_multipart(state, command.name, command.part.owner)

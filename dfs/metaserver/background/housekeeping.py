@@ -8,7 +8,15 @@ not (S34), so no upload expires because of a stall before its writer could renew
 from __future__ import annotations
 
 from dfs.metaserver.apply.answers import Changed
-from dfs.metaserver.apply.commands import AdvanceTime, EndExtents, EndMultipart, EndWaiting, ExpireUpload, KeepDeleted
+from dfs.metaserver.apply.commands import (
+    AdvanceTime,
+    CloseRange,
+    EndExtents,
+    EndMultipart,
+    EndWaiting,
+    ExpireUpload,
+    KeepDeleted,
+)
 from dfs.metaserver.cluster.feature_level import KEEPING
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.tables import multipart, queries
@@ -47,6 +55,22 @@ async def end_multiparts(leader: Leader) -> bool:
     for upload_id in due:
         await database.propose(EndMultipart(upload_id, since_ms), Changed)
     return bool(due)
+
+
+async def close_ranges(leader: Leader) -> bool:
+    """Ranges of reserved ids end; inventories then find what interrupted writers left."""
+    services = leader.services
+    head = await leader.head.look()
+    if head is None or not head.reserved:
+        return False
+    command = leader.reserved_ids.next_to_close(head.time_ms)
+    if command is None and (first := await services.database.look(queries.expired_range, head.time_ms)):
+        command = CloseRange(first, None)
+    if command is None or not leader.active:
+        return False
+    if (await services.database.propose(command, Changed)).count:
+        leader.inventories.due_by(services.seconds() + services.config.upload_ttl / 4)
+    return True
 
 
 async def end_waiting(leader: Leader) -> bool:

@@ -57,6 +57,7 @@ JOBS: dict[str, tuple[float, Round]] = {
     "events": (2.0, housekeeping.record_events),
     "expired uploads": (1.0, housekeeping.expire_uploads),
     "multipart uploads": (5.0, housekeeping.end_multiparts),
+    "reserved ids": (5.0, housekeeping.close_ranges),
     "deleted files": (1.0, housekeeping.end_waiting),
     "usage": (10.0, folders.count_names),
     "folder renames": (10.0, folders.continue_renames),

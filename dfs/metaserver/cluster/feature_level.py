@@ -40,6 +40,9 @@ PARTS = 4
 USERS = 4
 """Users, their keys, and protection."""
 
+RANGES = 4
+"""Reserved ids for small files."""
+
 LEVEL = 4
 """What this version understands: raised with each release that adds commands."""
 

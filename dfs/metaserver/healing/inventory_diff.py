@@ -4,6 +4,7 @@ An inventory "as of n" proves absence only of what was recorded under a number a
 not recorded is added where it is the committed generation, length and SHA-256; of an ended file, so that it is
 deleted; what metadata does not know at all, and what another history stored under a file id of this one, is counted and
 left alone (S16).  What this history has not issued yet proves that metadata was put back to an older state.
+Bytes under a reserved id wait for their commit, or are added to be deleted once the id is abandoned.
 """
 
 from __future__ import annotations
@@ -12,10 +13,12 @@ from attrs import frozen
 
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.apply.commands import Lost
+from dfs.metaserver.apply.ranges import Unused, unused
 from dfs.metaserver.healing.stale import is_stale
 from dfs.metaserver.tables import keys as tables
 from dfs.metaserver.tables import queries
 from dfs.metaserver.tables.records import replica_codec
+from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.digests import digest_of, replica_hash
 from dfs.protocol.messages import ChunkCommit, DurableReplica, HeldReplica, Inventory, RangeDigest
 from dfs.protocol.values import HISTORY_SHIFT, Generation, NodeNumber
@@ -103,11 +106,13 @@ def _found(
     held: dict[tuple[int, int], list[HeldReplica]],
     issued: Generation,
 ) -> tuple[tuple[ChunkCommit, ...], int]:
-    found, unknown = [], 0
+    found, unknown, state = [], 0, Transaction.for_reading(store)
     for (file_id, index), replicas in held.items():
         chunk = queries.chunk(store, file_id, index)
         if chunk is None:
-            unknown += len(replicas)
+            kinds = [None if index else unused(state, file_id, each.generation) for each in replicas]
+            found += [_told(node, each) for each, kind in zip(replicas, kinds, strict=True) if kind is Unused.ABANDONED]
+            unknown += kinds.count(None)
             continue
         ended = queries.upload(store, file_id) is None and queries.copies(store, file_id, index) is None
         for each in replicas:
@@ -118,6 +123,10 @@ def _found(
             newer = each.number > recorded.get((file_id, index), 0)
             unlisted = ended and node not in chunk.nodes + chunk.tried
             if (same and newer and not ended) or unlisted:
-                durable = (DurableReplica(NodeNumber(node), each.number),)
-                found.append(ChunkCommit(each.file_id, index, each.generation, each.length, each.sha256, durable))
+                found.append(_told(node, each))
     return tuple(found), unknown
+
+
+def _told(node: int, held: HeldReplica) -> ChunkCommit:
+    durable = (DurableReplica(NodeNumber(node), held.number),)
+    return ChunkCommit(held.file_id, held.index, held.generation, held.length, held.sha256, durable)

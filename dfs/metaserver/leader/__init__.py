@@ -9,6 +9,7 @@
     allocation.py     nodes for new chunks, and what they are promised
     grants.py         signed permissions for chunk servers
     leases.py         which uploads still have a writer
+    reserved_ids.py   ids for small files, and who was granted them
     clock.py          cluster time
     activity.py       what healing did, for the log of events
     periodic.py       how a periodic job runs

@@ -13,6 +13,7 @@ from dfs.protocol.messages import (
     Placement,
     Placements,
     Removal,
+    ReserveUploads,
     UploadGranted,
     UploadOutcome,
     UploadsGranted,
@@ -71,9 +72,11 @@ class Grants:
         """With grants for them."""
         return Placements(self.placements(file_id, label, placed.placements))
 
-    def uploads(self, request: CreateUploads, granted: UploadsGranted) -> UploadsGranted:
+    def uploads(
+        self, request: CreateUploads | ReserveUploads, granted: UploadsGranted, valid_ms: int = VALID_MS
+    ) -> UploadsGranted:
         """With a grant to write each chunk of the batch that ``request`` asked for."""
-        expires_ms = self._now_ms() + VALID_MS
+        expires_ms = self._now_ms() + min(valid_ms, VALID_MS)
         spread = Spread(granted.targets, granted.quorum)
 
         def signed(part: NewUpload, upload: GrantedUpload) -> GrantedUpload:

@@ -68,6 +68,10 @@ class InventoryTurns:
         self._seen.discard(node)
         self._turns.pop(node, None)
 
+    def due_by(self, latest: float) -> None:
+        """Any node may hold bytes that are garbage now: each has its next turn by then."""
+        self._due = {node: min(due, latest) for node, due in self._due.items()}
+
     def registered(self, node: int, is_new_process: bool) -> None:
         """It registered because it is new, or because its connection broke: then what it was sending was cut off."""
         turn = self._turns.get(node)

@@ -31,6 +31,7 @@ from dfs.metaserver.leader.jobs import Jobs, first_job
 from dfs.metaserver.leader.leases import LeaseTable
 from dfs.metaserver.leader.liveness import Liveness
 from dfs.metaserver.leader.periodic import Periodic
+from dfs.metaserver.leader.reserved_ids import ReservedIds
 from dfs.metaserver.placement.policy import NodeView
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables import queries
@@ -62,6 +63,7 @@ class Leader:
         self.clock = ClusterClock(0, services.seconds())
         self.liveness = Liveness(config.suspect_after, config.dead_after)
         self.leases = LeaseTable(int(config.upload_ttl * 1000), int(config.lease * 1000))
+        self.reserved_ids = ReservedIds(self.leases.lease_ms)
         self.grants = Grants(services.keys, self.now_ms)
         self.allocation = Allocation(roster, self.view, random)
         self.jobs = Jobs(self._job_expired)

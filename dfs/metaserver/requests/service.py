@@ -89,6 +89,8 @@ class MetaService:
             m.GetRecipe: multipart.get_recipe,
             m.RecoverRecipe: multipart.recover_recipe,
             m.CreateUploads: uploads.create_batch,
+            m.ReserveUploads: uploads.reserve_batch,
+            m.AbortReserved: uploads.abort_reserved,
             m.CommitFiles: uploads.commit_batch,
             m.FinishUploads: uploads.finish_batch,
             m.DeleteFiles: uploads.delete_batch,

@@ -13,17 +13,23 @@ from collections.abc import Callable
 from typing import TypeVar
 
 from attrs import evolve
+from twisted.internet.defer import DeferredLock
 
+from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.apply import commands
-from dfs.metaserver.cluster.feature_level import KEEPING, PARTS, REPLACING
+from dfs.metaserver.apply.answers import RangeReserved
+from dfs.metaserver.apply.batches import NO_MAC
+from dfs.metaserver.apply.uploads import check_new, check_shape
+from dfs.metaserver.cluster.feature_level import KEEPING, PARTS, RANGES, REPLACING
 from dfs.metaserver.leader.allocation import Nodes, Reservation
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables import queries
 from dfs.metaserver.tables.records import UploadRecord
+from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, DFSError, UploadGone
-from dfs.protocol.limits import MAX_PLACEMENTS
+from dfs.protocol.limits import MAX_PLACEMENTS, MAX_SMALL
 from dfs.protocol.messages import (
     Done,
     FileInfo,
@@ -37,9 +43,21 @@ from dfs.protocol.messages import (
     UploadsFinished,
     UploadsGranted,
 )
-from dfs.protocol.values import MAX_CHUNK_SIZE, MAX_REPLICATION, NOTHING, Label, label_name
+from dfs.protocol.values import (
+    MAX_CHUNK_SIZE,
+    MAX_REPLICATION,
+    NOTHING,
+    FileId,
+    Generation,
+    Label,
+    NodeNumber,
+    Target,
+    check_name,
+    label_name,
+)
 
 Placed = TypeVar("Placed", UploadGranted, Placements)
+MAX_LIFE = (1 << 32) - 1  # of a range of ids, in seconds
 
 
 class UploadRequests:
@@ -48,6 +66,7 @@ class UploadRequests:
     def __init__(self, services: Services, leading: Callable[[], Leader]) -> None:
         self._services, self._database = services, services.database
         self._leading = leading
+        self._reserving = DeferredLock()  # requests that need a new range at the same time share one
 
     async def create(self, request: m.CreateUpload) -> UploadGranted:
         """See CreateUpload."""
@@ -237,6 +256,57 @@ class UploadRequests:
                 leader.leases.granted(outcome.granted.file_id, 1, leader.now_ms())
         return leader.grants.uploads(request, evolve(granted, lease_ms=leader.leases.lease_ms))
 
+    async def reserve_batch(self, request: m.ReserveUploads) -> UploadsGranted:
+        """See ReserveUploads."""
+        leader, config = self._leading(), self._services.config
+        leader.disk_space.check()
+        check_replication(request.replication)
+        quorum = config.write_quorum.of(request.replication)
+        check_shape(None, request.chunk_size, request.replication, quorum)
+        outcomes = [m.UploadOutcome(None, None)] * len(request.uploads)
+        latest, fitting = await self._database.look(_fitting, request.uploads)
+        leader.check()
+        reservation, length = leader.allocation.reserve(), sum(request.uploads[at].size for at in fitting)
+        nodes = reservation.chunk(0, request.replication, length) if fitting else ()
+        records = [(node, entry.record) for node in nodes if (entry := self._services.roster.entry(node))]
+        targets = tuple(Target(NodeNumber(node), record.name, record.address) for node, record in records)
+        ids: list[tuple[FileId, Generation]] = []
+        try:
+            if len(targets) >= quorum:
+                ids = await self._reserved_ids(leader, len(fitting), latest)
+        finally:
+            if not ids:
+                reservation.answered(())
+        shape = request.chunk_size, request.replication, quorum, nodes
+        for at, (file_id, generation) in zip(fitting, ids, strict=False):
+            leader.reserved_ids.remember(commands.ReservedUpload(file_id, *shape, request.uploads[at]))
+            outcomes[at] = m.UploadOutcome(m.GrantedUpload(file_id, generation, NO_MAC), None)
+        granted = UploadsGranted(leader.leases.lease_ms, targets, quorum, 0, tuple(outcomes))
+        return leader.grants.uploads(request, granted, int(1000 * (config.lease + config.upload_ttl)))
+
+    async def _reserved_ids(self, leader: Leader, count: int, above: int) -> list[tuple[FileId, Generation]]:
+        """So many, or none.  No range is reserved before the inventories show that metadata was not put back to an
+        older state: it could cover files that were forgotten, and its end would make them garbage (S16)."""
+        config, reserved = self._services.config, leader.reserved_ids
+        async with self._reserving:
+            leader.check()
+            if ids := reserved.take(count, above, leader.now_ms()):
+                return ids
+            alive = filter(leader.is_alive, self._services.roster.numbers())
+            if not leader.feature_level.has(RANGES) or not all(map(leader.inventories.may_delete, alive)):
+                return []
+            command = commands.ReserveRange(min(int(2 * config.lease + config.upload_ttl) + 1, MAX_LIFE))
+            reserved.add(await self._database.propose(command, RangeReserved), leader.now_ms())
+            leader.check()
+            return reserved.take(count, above, leader.now_ms())
+
+    async def abort_reserved(self, request: m.AbortReserved) -> m.ReservedAborted:
+        """See AbortReserved."""
+        leader = self._leading()
+        await leader.feature_level.require(RANGES)
+        leader.reserved_ids.forget(request.file_id)
+        return await self._database.propose(request, m.ReservedAborted)
+
     async def commit_batch(self, request: m.CommitFiles) -> FilesCommitted:
         """See CommitFiles."""
         leader = self._leading()
@@ -251,8 +321,11 @@ class UploadRequests:
         """See FinishUploads."""
         leader = self._leading()
         command = commands.FinishUploads(self._services.wall_ms(), request.commits)
+        if reserved := leader.reserved_ids.pending([commit.file_id for commit in request.commits]):
+            command = commands.CreateFiles(command.wall_ms, command.commits, reserved)
         finished = await self._database.propose(command, UploadsFinished)
         for commit, outcome in zip(request.commits, finished.outcomes, strict=True):
+            leader.reserved_ids.forget(commit.file_id)
             if outcome is FinishOutcome.FINISHED:
                 leader.leases.ended(commit.file_id)
         return finished
@@ -292,6 +365,20 @@ class UploadRequests:
         if upload is None:
             raise UploadGone("the upload was deleted, aborted or has expired", hint="start it again")
         return upload
+
+
+def _fitting(store: IKeyValueStore, parts: tuple[m.NewUpload, ...]) -> tuple[int, list[int]]:
+    """The highest file id in use, and the places of the parts that could be committed now."""
+    state, fitting = Transaction.for_reading(store), []
+    for at, part in enumerate(parts):
+        try:
+            check_name(part.name)
+            check_new(state, part)
+        except DFSError:
+            continue  # these tables may be old, so the writer hears the reason from the log
+        if 0 < part.size <= MAX_SMALL:
+            fitting.append(at)
+    return state.head.incarnation << 48 | state.head.file_counter, fitting
 
 
 def _label(upload: UploadRecord) -> Label:

@@ -43,6 +43,7 @@ letter  key after it                    value
 ``m``   number (8)                      the rename of a folder
 ``u``   user name                       the user, with rules and sealed keys
 ``a``   (nothing)                       whether the cluster is protected; the keys that were revoked last
+``g``   ``o`` or ``c``, file id (8)     an open or closed range of reserved ids
 ``M``   (nothing)                       the head
 ======  ==============================  ==========================================================
 """
@@ -77,6 +78,8 @@ USAGE = b"q"
 COUNTED = b"c"
 EXPIRY = b"l"
 RENAMES = b"m"
+OPEN_RANGES = b"go"
+CLOSED_RANGES = b"gc"
 
 ALL_COUNTED = b"\xff"  # above every name
 LAST_PLACE = b"\xff" * 12  # above every (file id, index)
@@ -88,6 +91,10 @@ def name_key(name: str) -> bytes:
 
 def rename_key(number: int) -> bytes:
     return RENAMES + _U64.pack(number)
+
+
+def range_key(table: bytes, first: int) -> bytes:
+    return table + _U64.pack(first)
 
 
 def file_key(file_id: int) -> bytes:

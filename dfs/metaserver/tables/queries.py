@@ -34,6 +34,7 @@ from dfs.metaserver.tables.records import (
     life_codec,
     node_codec,
     number_codec,
+    range_codec,
     replica_codec,
     retired_codec,
     upload_codec,
@@ -377,6 +378,14 @@ def uploads_page(store: IKeyValueStore, after: int = 0, limit: int = MAX_PAGE) -
     """Uploads by file id, above ``after``: a new leader grants each a full lease."""
     pairs = store.scan(tables.upload_key(after + 1), prefix_end(tables.UPLOADS), limit)
     return [(tables.file_id_of(key), upload_codec.decode(value)) for key, value in pairs]
+
+
+def expired_range(store: IKeyValueStore, now_ms: int) -> int | None:
+    """Where the oldest open range of ids begins, if its time is over."""
+    for key, value in store.scan(tables.OPEN_RANGES, prefix_end(tables.OPEN_RANGES), 1):
+        if range_codec.decode(value).ends_ms <= now_ms:
+            return tables.file_id_of(key)
+    return None
 
 
 def garbage_page(store: IKeyValueStore, after: int = 0, limit: int = MAX_PAGE) -> list[tuple[int, GarbageRecord]]:

@@ -13,13 +13,14 @@ from typing import Annotated
 from attrs import define, fields, frozen
 
 from dfs.codec.compile import Codec
-from dfs.codec.fields import U8, U16, U32, U64, AtMost, Bytes16, Bytes32, Since, Text
+from dfs.codec.fields import U8, U16, U32, U64, AtMost, Bytes16, Bytes32, Raw, Since, Text
 from dfs.protocol.limits import Sentence
 from dfs.protocol.messages import Expiry, FolderRename
 from dfs.protocol.values import NOTHING, Name, PartKey, Properties, Replaces
 
 MAX_NODES_OF_A_CHUNK = 64  # replicas and tried targets together
 KEPT = (1 << 64) - 1  # the end of content that other files show
+RANGE_IDS = 1024  # ids that a leader reserves at once
 MAX_ANSWERS = 64  # remembered answers of one session
 
 Short = Annotated[str, Text(255)]  # a node's name, address or rack
@@ -157,6 +158,17 @@ class UploadRecord:
     replaces: Replaces = NOTHING
     properties: Annotated[Properties | None, Since(3)] = None
     part: Annotated[PartKey | None, Since(4)] = None
+
+
+@frozen
+class RangeRecord:
+    """Reserved ids, with generations from ``generation`` on.  ``used`` and ``aborted`` have a bit for each id.  The
+    range is closed after ``ends_ms`` of cluster time."""
+
+    generation: U64
+    ends_ms: U64
+    used: Annotated[bytes, Raw(RANGE_IDS // 8)]
+    aborted: Annotated[bytes, Raw(RANGE_IDS // 8)]
 
 
 @frozen
@@ -362,6 +374,7 @@ class Head:
     keep_ms: Annotated[U64, Since(3)] = 0
     waiting: Annotated[U64, Since(3)] = 0
     waiting_bytes: Annotated[U64, Since(3)] = 0
+    reserved: Annotated[U64, Since(4)] = 0  # odd values of file_counter up to here belong to ranges
 
     def copied(self) -> Head:
         """As it is now; once for each command, so without ``copy``, which takes ten times as long."""
@@ -380,6 +393,7 @@ multipart_codec = Codec(MultipartRecord, version=1)
 part_codec = Codec(PartRecord, version=1)
 file_codec = Codec(FileRecord, version=1)
 upload_codec = Codec(UploadRecord, version=1)
+range_codec = Codec(RangeRecord, version=1)
 chunk_codec = Codec(ChunkRecord, version=1)
 replica_codec = Codec(ReplicaRecord, version=1)
 node_codec = Codec(NodeRecord, version=1)

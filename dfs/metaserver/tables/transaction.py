@@ -11,6 +11,7 @@ from collections.abc import Sequence
 
 from attrs import evolve, frozen
 
+from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.tables import keys as tables
 from dfs.metaserver.tables.accounts import AccessRecord, AccountRecord, access_codec, account_codec
 from dfs.metaserver.tables.overlay import Overlay
@@ -30,6 +31,7 @@ from dfs.metaserver.tables.records import (
     NodeRecord,
     NumberRecord,
     PartRecord,
+    RangeRecord,
     RebuildRecord,
     RenameRecord,
     ReplicaRecord,
@@ -46,12 +48,14 @@ from dfs.metaserver.tables.records import (
     extent_list_codec,
     file_codec,
     garbage_codec,
+    head_codec,
     life_codec,
     member_codec,
     multipart_codec,
     node_codec,
     number_codec,
     part_codec,
+    range_codec,
     rebuild_codec,
     rename_codec,
     replica_codec,
@@ -119,6 +123,14 @@ class Transaction:
         self._saved = head
         self._saved_events = 0
 
+    @classmethod
+    def for_reading(cls, store: IKeyValueStore) -> Transaction:
+        """For asking a rule beforehand, once an entry was applied.  Nothing of it reaches the store."""
+        overlay = Overlay(store)
+        head = overlay.read(tables.HEAD, head_codec)
+        assert head is not None
+        return cls(overlay, head)
+
     def begin(self, index: int) -> None:
         """A command begins: what follows can be undone up to here."""
         self.index = index
@@ -181,6 +193,12 @@ class Transaction:
 
     def put_upload(self, file_id: int, record: UploadRecord | None) -> None:
         self._overlay.write(tables.upload_key(file_id), upload_codec, record)
+
+    def range(self, table: bytes, first: int) -> RangeRecord | None:
+        return self._overlay.read(tables.range_key(table, first), range_codec)
+
+    def put_range(self, table: bytes, first: int, record: RangeRecord | None) -> None:
+        self._overlay.write(tables.range_key(table, first), range_codec, record)
 
     def put_waiting(self, file_id: int, record: FileRecord, is_waiting: bool) -> None:
         """A deleted file begins to wait until ``record.ends_ms``, or does no more."""
@@ -309,24 +327,16 @@ class Transaction:
         """Under an id that was just issued."""
         self._overlay.add(tables.upload_key(file_id), upload_codec, record)
 
-    def add_chunk(self, file_id: int, index: int, record: ChunkRecord) -> None:
-        """Of such an upload."""
-        self._overlay.add(tables.chunk_key(file_id, index), chunk_codec, record)
-
-    def finish_upload(
-        self, file_id: int, file: FileRecord, chunk: ChunkRecord, replicas: Sequence[DurableReplica]
-    ) -> None:
-        """An upload of one chunk becomes a file under a free name.  What was never committed has no replicas on record,
-        and nothing of it is short or retired."""
+    def add_file(self, file_id: int, file: FileRecord, chunk: ChunkRecord, replicas: Sequence[DurableReplica]) -> None:
+        """A file of one chunk, under a free name and an id that has no records.  The caller counts the replicas."""
         overlay = self._overlay
-        overlay.write(tables.chunk_key(file_id, 0), chunk_codec, chunk)
+        overlay.add(tables.chunk_key(file_id, 0), chunk_codec, chunk)
         for replica in replicas:
             record = ReplicaRecord(replica.number, chunk.length)
             overlay.add(tables.replica_key(replica.node, file_id, 0), replica_codec, record)
-            self._count(replica.node, 1, chunk.length, replica.number)
-        overlay.put(tables.upload_key(file_id), None)
         overlay.add(tables.file_key(file_id), file_codec, file)
         self.link(file_id, file)
+        self.head.chunks += 1
 
     def chunk(self, file_id: int, index: int) -> ChunkRecord | None:
         return self._overlay.read(tables.chunk_key(file_id, index), chunk_codec)
@@ -347,9 +357,9 @@ class Transaction:
             return
         self._overlay.write(tables.replica_key(node, file_id, index), replica_codec, record)
         if former is None:
-            self._count(node, 1, record.length, record.number)
+            self.count_replicas(node, 1, record.length, record.number)
         else:
-            self._count(node, 0, record.length - former.length, record.number)
+            self.count_replicas(node, 0, record.length - former.length, record.number)
 
     def remove_replica(self, node: int, file_id: int, index: int) -> bool:
         """Whether it was recorded."""
@@ -357,10 +367,10 @@ class Transaction:
         if former is None:
             return False
         self._overlay.put(tables.replica_key(node, file_id, index), None)
-        self._count(node, -1, -former.length)
+        self.count_replicas(node, -1, -former.length)
         return True
 
-    def _count(self, node: int, chunks: int, length: int, number: int = 0) -> None:
+    def count_replicas(self, node: int, chunks: int, length: int, number: int = 0) -> None:
         record = self.node(node)
         if record is not None:
             self.put_node(node, record.counted(chunks, length, number))

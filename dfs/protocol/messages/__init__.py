@@ -28,6 +28,7 @@ specification.
 from __future__ import annotations
 
 from dfs.protocol.messages.batches import (
+    AbortReserved,
     ChunkOutcome,
     ChunksHead,
     ChunksWritten,
@@ -50,6 +51,8 @@ from dfs.protocol.messages.batches import (
     OpenFiles,
     PutChunks,
     Refusal,
+    ReservedAborted,
+    ReserveUploads,
     SmallChunk,
     UploadOutcome,
     UploadsFinished,
@@ -294,6 +297,7 @@ __all__ = [
     "Rebalance", "RebalanceAction", "Rebalanced", "RecoverFile", "Recovered", "Redundancy", "Refusal", "Register",
     "Registered", "Removal", "RemovalKind", "RemoveFolder", "RenameFile", "RenameFolder", "RenewLease", "ReplaceChunk",
     "Replica", "ReplicaPage", "ReportCorrupt", "ReportDamage", "ReportGateway", "ReportHealth", "RestoreFile",
+    "AbortReserved", "ReserveUploads", "ReservedAborted",
     "ResumeUpload", "RevokeKeys", "Right", "RoomFound", "Rule", "SetAside", "SetExpiry", "SetProperties", "SetQuota",
     "ShownBy", "SigningKey", "SmallChunk", "Source", "Status", "Survey", "SurveyPage", "SurveyedChunk", "SurveyedFile",
     "SurveyedNode", "Survivor", "TransferLeadership", "TrashPage", "TrashedFile", "Understood", "UploadGranted",

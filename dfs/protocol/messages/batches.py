@@ -59,6 +59,31 @@ class CreateUploads:
 
 
 @record
+class ReserveUploads:
+    """As CreateUploads, without a log entry: the commit of the chunk makes the file.  A part that is not granted has
+    no refusal either, and is asked for by CreateUploads.  So is one whose put failed, once its id is aborted."""
+
+    chunk_size: U32
+    replication: U8
+    uploads: Annotated[tuple[NewUpload, ...], AtMost(MAX_TOGETHER)]
+
+
+@record
+class AbortReserved:
+    """Give up the id that ReserveUploads granted for this name.  It never ends a file or an upload."""
+
+    name: Name
+    file_id: FileId
+
+
+@record
+class ReservedAborted:
+    """``in_time``: no file had the id, and none will.  Otherwise CommitFiles tells what became of it."""
+
+    in_time: bool
+
+
+@record
 class GrantedUpload:
     """One upload: its epoch is 1.  ``generation`` is its chunk's, 0 for an empty file; ``mac`` the chunk's grant's."""
 
@@ -69,7 +94,7 @@ class GrantedUpload:
 
 @record
 class UploadOutcome:
-    """Exactly one of the two."""
+    """Exactly one of the two, but see ReserveUploads."""
 
     granted: GrantedUpload | None
     refusal: Refusal | None

@@ -80,6 +80,8 @@ RIGHTS: dict[type[Any], Row] = {
     # uploads
     m.CreateUpload: Row(lambda r: [(WRITE, r.name)], changes=True),
     m.CreateUploads: Row(lambda r: [(WRITE, upload.name) for upload in r.uploads], changes=True),
+    m.ReserveUploads: Row(lambda r: [(WRITE, upload.name) for upload in r.uploads], changes=True),
+    m.AbortReserved: Row(lambda r: [(WRITE, r.name)], changes=True),
     m.ResumeUpload: Row(_upload, changes=True),
     m.AllocateChunks: Row(_upload),
     m.ReplaceChunk: Row(_upload),

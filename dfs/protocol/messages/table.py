@@ -132,6 +132,8 @@ TABLE: dict[int, Entry] = {
     0x6C: Entry(m.ListGuests, ANYONE, CONTROL, (m.Guests,)),
     0x6D: Entry(m.GetSigningKey, ANYONE, CONTROL, (m.SigningKey,)),
     0x6E: Entry(m.AsUser, ANYONE, CONTROL, (m.Done,)),  # and whatever answers the request within
+    0x7B: Entry(m.ReserveUploads, ANYONE, CONTROL, (m.UploadsGranted,)),
+    0x7C: Entry(m.AbortReserved, ANYONE, CONTROL, (m.ReservedAborted,)),
     0x80: Entry(m.Done),
     0x81: Entry(m.UploadGranted),
     0x82: Entry(m.Placements),
@@ -193,6 +195,7 @@ TABLE: dict[int, Entry] = {
     0xE8: Entry(m.NewKey),
     0xE9: Entry(m.Guests),
     0xEA: Entry(m.SigningKey),
+    0xFC: Entry(m.ReservedAborted),
 }
 
 _CODES: dict[type[Any], int] = {entry.cls: code for code, entry in TABLE.items()}

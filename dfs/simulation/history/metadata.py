@@ -43,7 +43,9 @@ from dfs.protocol.messages import (
     GetFile,
     ListFiles,
     OpenFiles,
+    Operation,
     RenameFile,
+    ReserveUploads,
     UploadGranted,
     UploadOutcome,
     UploadsGranted,
@@ -292,6 +294,13 @@ class MetadataHistory:
         commit = CommitFile(asked.request.operation, granted.file_id, granted.epoch, 0, 1, bytes(32))
         self.begin(asked.client, commit, asked.time)
 
+    def reserved(self, client: str, request: ReserveUploads, answer: UploadsGranted, time: float) -> None:
+        """The same for reserved ids.  Their grant says nothing of the name: a deposed leader may have given it."""
+        for part, outcome in zip(request.uploads, answer.outcomes, strict=True):
+            if outcome.granted is not None:
+                self._names[outcome.granted.file_id] = part.name
+                self.begin(client, CommitFile(Operation(b"", 0, 0), outcome.granted.file_id, 1, 0, 1, UNKNOWN), time)
+
     # The judgement.
 
     def violations(self) -> list[str]:
@@ -439,12 +448,18 @@ class RecordedCaller:
     def call(self, request: object, *arguments: Any, **options: Any) -> Deferred[object]:
         """See LeaderCaller.call."""
         calling = self._caller.call(request, *arguments, **options)
+        if isinstance(request, ReserveUploads):
+            return calling.addCallback(self._reserved, request)
         now = self._time()
         parts = [self._history.begin(self._client, part, now) for part in parts_of(request)]
         if parts:
             return calling.addBoth(self._all_ended, request, parts)
         asked = self._history.begin(self._client, request, now)
         return calling if asked is None else calling.addBoth(self._ended, asked)
+
+    def _reserved(self, answer: Any, request: ReserveUploads) -> Any:
+        self._history.reserved(self._client, request, answer, self._time())
+        return answer
 
     def _all_ended(self, result: Any, request: object, parts: Sequence[RequestRecord | None]) -> Any:
         answers = answers_of(request, result.value if isinstance(result, Failure) else result)

@@ -61,7 +61,8 @@ class SmallFileTests(SynchronousTestCase):
         files = {f"file-{number}": sample(number * 100, number) for number in range(20)}
         results = self.all_of(files)
         self.assertEqual([result.size for result in results.values()], [len(data) for data in files.values()])
-        self.assertEqual([len(self.metadata.of(kind)) for kind in (m.CreateUploads, m.CommitFiles)], [1, 1])
+        self.assertEqual([len(self.metadata.of(kind)) for kind in (m.ReserveUploads, m.CommitFiles)], [1, 1])
+        self.assertEqual([len(asked.uploads) for asked in self.metadata.of(m.CreateUploads)], [1, 19])  # none reserved
         (commits,) = self.metadata.of(m.CommitFiles)
         self.assertEqual([file.size for file in commits.files], [0])  # the others were finished with their chunks
         self.assertEqual(self.metadata.of(m.CreateUpload), [])

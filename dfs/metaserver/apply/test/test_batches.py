@@ -11,11 +11,10 @@ from twisted.trial.unittest import SynchronousTestCase
 from dfs.kv.interfaces import Batch, prefix_end, scan_all
 from dfs.kv.memory import MemoryStore
 from dfs.metaserver.apply import batches, commands
-from dfs.metaserver.apply.answers import decode_answer
-from dfs.metaserver.apply.commands import CreateUploads, FinishUploads
 from dfs.metaserver.requests.files import open_files
 from dfs.metaserver.tables import keys as tables
 from dfs.metaserver.tables import queries
+from dfs.metaserver.tables.transaction import UploadBegan, UploadCommitted
 from dfs.metaserver.test.bench import CHUNK, Bench, sha
 from dfs.protocol.errors import (
     BadRequest,
@@ -39,6 +38,7 @@ from dfs.protocol.messages import (
     GetFile,
     GrantedUpload,
     NewUpload,
+    SetQuota,
     UploadsFinished,
     UploadsGranted,
 )
@@ -248,7 +248,9 @@ class History:
         self.chance = random.Random(seed)
         self.bench = Bench(Honest)
         self.bench.nodes(NODES)
-        self.granted: list[tuple[int, int]] = []
+        self.bench.do(commands.CountNames())
+        self.range = self.bench.do(commands.ReserveRange(60))
+        self.granted: list[commands.ReservedUpload] = []
         self.answers: list[bytes] = []
 
     def pick(self, limit: int) -> int:
@@ -261,85 +263,62 @@ class History:
             nodes[2] = (nodes[0], 99)[self.pick(2)]
         return tuple(nodes[: 3 - (not self.pick(8))])
 
-    def create(self) -> commands.Command:
-        uploads = tuple(
-            NewUpload("abcdefgh"[self.pick(8)], 10 * self.pick(5), (NOTHING, NOTHING, ANYTHING, 1)[self.pick(4)])
-            for _ in range(1 + self.pick(5))
-        )
-        shape = (CHUNK + (not self.pick(20)), 3, 2 + self.pick(2))
-        return CreateUploads(self.bench.operation(), *shape, 7, self.nodes(), uploads)
+    def name(self) -> str:
+        return "top/" + "abcdefghijkl"[self.pick(12)]
 
     def word(self) -> ChunkCommit:
-        file_id, generation = self.granted[-1 - self.pick(min(9, len(self.granted)))]
-        upload = next((each for each in self.sizes if each[0] == file_id), (0, 10))
-        length = upload[1] + (not self.pick(9))
+        """Mostly of a new file; else of one that was told of before."""
+        upload = NewUpload(self.name(), 10 * self.pick(9), (NOTHING, NOTHING, ANYTHING, 1)[self.pick(4)])
+        file_id = self.range.first + 2 * len(self.granted) + 1
+        self.granted.append(commands.ReservedUpload(file_id, CHUNK, 3, 2 + self.pick(2), self.nodes(), upload))
+        at = len(self.granted) - 1 if self.pick(4) else self.pick(len(self.granted))
+        file_id, length = self.granted[at].file_id, self.granted[at].upload.size + (not self.pick(9))
         replicas = tuple(DurableReplica(NodeNumber(node), 1 + self.pick(50)) for node in self.nodes())
-        return ChunkCommit(
-            FileId(file_id), int(not self.pick(20)), Generation(generation), length, sha(file_id % 7), replicas
-        )
+        return ChunkCommit(file_id, int(not self.pick(20)), self.range.generation + at, length, sha(at), replicas)
 
     def disturbance(self) -> commands.Command:
-        node, file_id = 1 + self.pick(NODES), self.granted[self.pick(len(self.granted))][0]
+        node = 1 + self.pick(NODES)
         return (
             lambda: commands.NodeDied(node),
             lambda: commands.NodeReturned(node),
             lambda: commands.DrainNode(node),
             lambda: commands.UndrainNode(node),
-            lambda: commands.ResumeUpload(self.bench.operation(), file_id, (self.nodes(),) * self.pick(2)),
-            lambda: commands.ReplaceChunk(file_id, 1, 0, dict(self.granted)[file_id], self.nodes()),
-            lambda: DeleteFiles(self.bench.operation(), (GetFile("abcdefgh"[self.pick(8)], None),)),
-            lambda: commands.CommitChunks((self.word(),)),
-        )[self.pick(8)]()
+            lambda: DeleteFiles(self.bench.operation(), (GetFile(self.name(), None),)),
+            lambda: SetQuota(self.bench.operation(), "top/", 100 * self.pick(9)),
+        )[self.pick(6)]()
 
     def run(self, steps: int) -> None:
-        self.sizes: list[tuple[int, int]] = []
         for _ in range(steps):
-            kind = self.pick(5) if self.granted else 0
-            if kind < 2:
-                command = self.create()
-            elif kind < 4:
-                command = FinishUploads(8, tuple(self.word() for _ in range(1 + self.pick(4))))
-            else:
-                command = self.disturbance()
+            words = tuple(self.word() for _ in range(self.pick(5)))
+            command = commands.CreateFiles(8, words, tuple(self.granted[-20:])) if words else self.disturbance()
             self.answers.append(self.bench.raw(command))
-            if isinstance(command, CreateUploads):
-                self.note(command, decode_answer(self.answers[-1]))
 
-    def note(self, command: CreateUploads, answer: object) -> None:
-        assert isinstance(answer, UploadsGranted)
-        for part, outcome in zip(command.uploads, answer.outcomes, strict=True):
-            if outcome.granted is not None:
-                self.granted.append((outcome.granted.file_id, outcome.granted.generation))
-                self.sizes.append((outcome.granted.file_id, part.size))
+    def outcome(self) -> object:
+        """Answers, records, and what healing hears of."""
+        machine = self.bench.machine
+        events = [each for each in machine.take_events()[0] if not isinstance(each, UploadBegan | UploadCommitted)]
+        return self.answers, list(scan_all(machine.store, b"")), events
 
 
 class OrdinaryTests(SynchronousTestCase):
     """Histories lived twice: with the short way and without."""
 
     def test_equal(self) -> None:
-        """Whatever happened to small files before, the short way answers and records the same as the rules that every
-        member of an older version follows, and tells the store nothing false (R34, S38)."""
+        """Whatever happened before, the short way answers and records the same as the general rules, and tells the
+        store nothing false (R34, S38)."""
         taken: list[bool] = []
-        finish = batches.finish_ordinary
+        add = batches.add_ordinary
 
         def noted(*asked: Any) -> bool:
-            taken.append(finish(*asked))
+            taken.append(add(*asked))
             return taken[-1]
 
         for seed in range(SEEDS):
-            self.patch(batches, "finish_ordinary", noted)
-            short = History(seed)
-            short.run(60)
-            general = History(seed)
-            with_rules = self.patch(batches, "finish_ordinary", lambda *asked: False)
-            begin = self.patch(batches, "begin_ordinary", lambda *asked: None)
-            general.run(60)
-            with_rules.restore()
-            begin.restore()
-            self.assertEqual(short.answers, general.answers, f"seed {seed}")
-            found, expected = (list(scan_all(each.bench.machine.store, b"")) for each in (short, general))
-            self.assertEqual(found, expected, f"seed {seed}")
-            told, asked = (each.bench.machine.take_events() for each in (short, general))
-            self.assertEqual(told, asked, f"seed {seed}")  # the planner hears of each what it should
+            short, general = History(seed), History(seed)
+            self.patch(batches, "add_ordinary", noted)
+            short.run(30)
+            self.patch(batches, "add_ordinary", lambda *asked: False)
+            general.run(30)
+            self.assertEqual(short.outcome(), general.outcome(), f"seed {seed}")
         self.assertGreater(taken.count(True), 3 * SEEDS)
         self.assertGreater(taken.count(False), 5 * SEEDS)

@@ -1,0 +1,115 @@
+"""The rules of reserved ids, by which a small file needs no log entry before its commit (doc/adr/reserved-ids.md).
+
+Invariants (dfs.metaserver.test.models.ranges shows why): an id is used at most once, never after it was aborted, never
+after its range was closed.  Only an id that was not used and cannot be any more is *abandoned*: its bytes are garbage.
+"""
+
+from __future__ import annotations
+
+import enum
+
+from attrs import evolve
+
+from dfs.metaserver.apply.answers import Changed, RangeReserved
+from dfs.metaserver.apply.commands import CloseRange, ReserveRange
+from dfs.metaserver.tables import keys as tables
+from dfs.metaserver.tables.records import RANGE_IDS, RangeRecord
+from dfs.metaserver.tables.transaction import Transaction
+from dfs.protocol.messages import AbortReserved, ReservedAborted
+
+SPAN = 2 * RANGE_IDS
+"""A range has the odd ids of so many.  The log issues the even ones meanwhile, so that later files have higher ids."""
+
+COUNTER = (1 << 48) - 1  # the bits of an id below its incarnation
+KEEP_MS = 30 * 86_400_000  # a closed range stays so long, for chunk servers that are away
+
+
+class Unused(enum.Enum):
+    """What a reserved id is that has not entered the tables."""
+
+    PENDING = "it may still be committed"
+    ABANDONED = "it never will be"
+
+
+def place_of(file_id: int) -> tuple[int, int]:
+    """Where the range of an odd id begins, and which of its ids that is."""
+    return file_id - file_id % SPAN, file_id % SPAN // 2
+
+
+def reserve(state: Transaction, command: ReserveRange) -> RangeReserved:
+    """The next ids, and a generation for each."""
+    head = state.head
+    head.file_counter = (max(head.file_counter, head.reserved) // SPAN + 1) * SPAN
+    head.reserved = head.file_counter + SPAN - 1
+    first, generation = head.incarnation << 48 | head.file_counter, head.generation + 1
+    head.generation += RANGE_IDS
+    none = bytes(RANGE_IDS // 8)
+    state.put_range(tables.OPEN_RANGES, first, RangeRecord(generation, head.time_ms + 1000 * command.life, none, none))
+    return RangeReserved(first, generation)
+
+
+def close(state: Transaction, command: CloseRange) -> Changed:
+    """A range whose granted ids were all used leaves no record.  Another one is closed once its time is over; then
+    the count is 1, since chunk servers may hold abandoned bytes."""
+    record = state.range(tables.OPEN_RANGES, command.first)
+    if record is None:
+        return Changed(0)
+    if int.from_bytes(record.used).bit_count() == command.granted:
+        state.put_range(tables.OPEN_RANGES, command.first, None)
+        return Changed(0)
+    if state.head.time_ms < record.ends_ms:
+        return Changed(0)
+    _drop_oldest(state)
+    state.put_range(tables.OPEN_RANGES, command.first, None)
+    state.put_range(tables.CLOSED_RANGES, command.first, record)
+    return Changed(1)
+
+
+def _drop_oldest(state: Transaction) -> None:
+    if (key := state.first(tables.CLOSED_RANGES)) is not None:
+        oldest = state.range(tables.CLOSED_RANGES, tables.file_id_of(key))
+        if oldest is not None and oldest.ends_ms + KEEP_MS <= state.head.time_ms:
+            state.put_range(tables.CLOSED_RANGES, tables.file_id_of(key), None)
+
+
+def unused(state: Transaction, file_id: int, generation: int | None = None) -> Unused | None:
+    """None for an id that was used, or was not reserved (with this generation)."""
+    first, at = place_of(file_id)
+    still_open = state.range(tables.OPEN_RANGES, first)
+    record = still_open or state.range(tables.CLOSED_RANGES, first)
+    if record is None or not file_id % 2 or generation not in (None, record.generation + at) or _has(record.used, at):
+        return None
+    return Unused.PENDING if still_open and not _has(record.aborted, at) else Unused.ABANDONED
+
+
+def use(state: Transaction, file_id: int, generation: int) -> bool:
+    """Whether the id may enter the tables now; never again after that."""
+    if unused(state, file_id, generation) is not Unused.PENDING:
+        return False
+    first, at = place_of(file_id)
+    record = state.range(tables.OPEN_RANGES, first)
+    assert record is not None
+    used = _with(record.used, at)
+    state.put_range(tables.OPEN_RANGES, first, RangeRecord(record.generation, record.ends_ms, used, record.aborted))
+    state.head.file_counter = max(state.head.file_counter, file_id & COUNTER)
+    return True
+
+
+def abort(state: Transaction, command: AbortReserved) -> ReservedAborted:
+    """An id that was not used by now never will be."""
+    if unused(state, command.file_id) is None:
+        return ReservedAborted(False)
+    first, at = place_of(command.file_id)
+    if (record := state.range(tables.OPEN_RANGES, first)) is not None:
+        state.put_range(tables.OPEN_RANGES, first, evolve(record, aborted=_with(record.aborted, at)))
+    return ReservedAborted(True)
+
+
+def _has(bits: bytes, at: int) -> bool:
+    return bool(bits[at // 8] >> at % 8 & 1)
+
+
+def _with(bits: bytes, at: int) -> bytes:
+    changed = bytearray(bits)
+    changed[at // 8] |= 1 << at % 8
+    return bytes(changed)
