@@ -170,7 +170,7 @@ class UploadingTests(SynchronousTestCase):
         """S15, S40: an upload that nobody renews ends after its time to live, a renewed one does not."""
         cluster = self.cluster(3, short=True)
         abandoned, kept = cluster.create("a"), cluster.create("b")
-        for _ in range(10):
+        for _ in range(13):  # the applied time lags up to 3 s, and the job looks once a second
             cluster.world.run(1.0)
             cluster.done(m.RenewLease(kept.file_id, kept.epoch), m.Lease)
         renew = m.RenewLease(abandoned.file_id, abandoned.epoch)
