@@ -1,0 +1,9 @@
+"""The laboratory: a real cluster on five hosts whose links are slow, lossy, far or gone.  Needs root, cc and iproute2.
+
+    network.py         the hosts, which are network namespaces without a way out, and their links
+    switch.c           the switch between them
+    cluster.py         the servers on them, and their client
+    transfer.py        one timed transfer, by dfs or by a plain socket, run on a host
+    __main__.py        `python -m bench.lab`: the table of figures
+    test_accidents.py  `make lab`: the accidents as tests
+"""

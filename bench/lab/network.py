@@ -1,0 +1,96 @@
+"""Five hosts and the links between them.  Every interface is in a namespace made here: no packet can leave."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import subprocess
+from collections.abc import Iterable
+from contextlib import ExitStack
+from itertools import product
+from pathlib import Path
+
+from bench.chaos.places import NotPermitted, ip
+
+HOSTS = (1, 2, 3, 4, 5)
+SWITCH = 0
+TRUNKS = (14, 15)  # the switch's queues between two sites, one for each direction
+
+
+def address(host: int) -> str:
+    return f"10.77.0.{host}"
+
+
+class Network:
+    """Begins with 1 Gbit/s and round trips of 0.3 ms.  ``cleanup`` removes it.  Raises NotPermitted."""
+
+    def __init__(self, folder: Path, cleanup: ExitStack) -> None:
+        if os.geteuid() or not all(map(shutil.which, ("cc", "ip", "tc"))):
+            raise NotPermitted("the laboratory needs root, a C compiler and iproute2")
+        for host in (SWITCH, *HOSTS):
+            ip("netns", "add", self._namespace(host))
+            cleanup.callback(ip, "netns", "del", self._namespace(host))
+        for host in HOSTS:
+            self._plug(host)
+        program = str(folder / "switch")
+        subprocess.run(["cc", "-O2", "-o", program, Path(__file__).with_name("switch.c")], check=True)
+        # A real switch does not wait for the hosts' processors.
+        command = [*self.on(SWITCH), "nice", "-n", "-20", program, *(f"port{host}" for host in HOSTS)]
+        self._switch = cleanup.enter_context(
+            subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True)
+        )
+        self.path(HOSTS, HOSTS)
+        for host in HOSTS:
+            self.rate(host, 1000)
+
+    def _namespace(self, host: int) -> str:
+        return f"dfs-lab-{os.getpid()}-{host}"
+
+    def _plug(self, host: int) -> None:
+        inside, switch, port = self._namespace(host), self._namespace(SWITCH), f"port{host}"
+        mac = f"02:00:00:00:00:{host:02x}"
+        ip("-n", inside, "link", "add", "eth0", "address", mac, "type", "veth", "peer", "name", port, "netns", switch)
+        ip("-n", inside, "address", "add", f"{address(host)}/24", "dev", "eth0")
+        for namespace, interface in ((inside, "lo"), (inside, "eth0"), (switch, port)):
+            ip("-n", namespace, "link", "set", interface, "up")
+
+    def _tell(self, *words: object) -> None:
+        assert self._switch.stdout is not None
+        print(*words, file=self._switch.stdin, flush=True)
+        if not self._switch.stdout.readline():
+            raise RuntimeError("the switch has ended")
+
+    def on(self, host: int) -> list[str]:
+        """What goes before a command that is to run on the host."""
+        return ["ip", "netns", "exec", self._namespace(host)]
+
+    def rate(self, host: int, mbit: int) -> None:
+        """The rate of the host's cable, in both directions."""
+        self._tell("queue", host, mbit)
+        shape = f"tc qdisc replace dev eth0 root tbf rate {mbit}mbit burst 130kb limit 3mb"
+        subprocess.run([*self.on(host), *shape.split()], check=True)
+
+    def path(
+        self,
+        here: Iterable[int],
+        there: Iterable[int],
+        *,
+        round_trip: float = 0.0003,
+        loss: float = 0.0,
+        mtu: int = 1500,
+        mbit: int = 0,
+    ) -> None:
+        """Set what lies between two groups of hosts, in both directions.  Packets above ``mtu`` are lost without a
+        word.  With ``mbit`` all of them share one trunk of that rate."""
+        trunks = TRUNKS if mbit else (0, 0)
+        for trunk in filter(None, trunks):
+            self._tell("queue", trunk, mbit)
+        for one, other in product(here, there):
+            self._tell("path", one, other, round_trip / 2, loss, mtu, trunks[0])
+            self._tell("path", other, one, round_trip / 2, loss, mtu, trunks[1])
+
+    def sent(self, hosts: Iterable[int]) -> int:
+        """Bytes that the hosts have sent so far."""
+        lines = Path(f"/proc/{self._switch.pid}/net/dev").read_text().splitlines()
+        received = dict(line.split()[:2] for line in lines)
+        return sum(int(received[f"port{host}:"]) for host in hosts)
