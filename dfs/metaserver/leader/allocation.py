@@ -9,12 +9,13 @@ do (dfs.metaserver.placement.candidates).
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import Callable, Collection, Iterable
 
 from dfs.metaserver.cluster.roster import Roster
 from dfs.metaserver.placement.policy import SIZES, NodePool, NodeView, has_room, size_for
 from dfs.protocol.messages import Placement
-from dfs.protocol.values import MAX_CHUNK_SIZE
+from dfs.protocol.values import MAX_CHUNK_SIZE, NodeState
 
 Nodes = tuple[int, ...]
 
@@ -29,6 +30,8 @@ class Allocation:
     def __init__(self, roster: Roster, view: Callable[[int], NodeView], draw: Callable[[], float]) -> None:
         self._roster, self._view, self._draw = roster, view, draw
         self._pools = {size: NodePool() for size in SIZES}
+        self._ailing: set[int] = set()
+        self._primaries: deque[int] = deque(maxlen=2)  # of the latest chunks
         roster.changed.update(roster.numbers())
 
     def reserve(self) -> Reservation:
@@ -41,12 +44,17 @@ class Allocation:
         self._refresh()
         nodes = self._pools[size_for(length)].draw(count, avoid, self._draw)
         self._roster.promise(nodes, length)
+        # A primary sends each byte twice, so its link would halve the rate of two chunks that are sent at once.
+        nodes = tuple(sorted(nodes, key=lambda node: (node in self._ailing, node in self._primaries)))
+        self._primaries.extend(nodes[:1])
         return nodes
 
     def _refresh(self) -> None:
         changed = self._roster.changed
         for number in sorted(changed):
             view = self._view(number) if number in self._roster else None
+            ails = view is not None and (view.is_slow or view.state is not NodeState.ALIVE)
+            (self._ailing.add if ails else self._ailing.discard)(number)
             for size, pool in self._pools.items():
                 if view is not None and has_room(view, size):
                     pool.put(view)

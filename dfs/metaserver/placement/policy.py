@@ -7,7 +7,8 @@ load).  The rules are strict:
 - never two replicas on one node, never a node without room;
 - a suspect node only where the alive ones do not suffice;
 - as far from the other replicas as possible (S20).  Racks are paths, ``dc1/r7``: replicas are kept apart at the first
-  level first, then at the next one, and at last by machine.
+  level first, then at the next one, and at last by machine;
+- a node behind a slow link only where no other is as far from the other replicas.
 
 The rack is drawn first, then a node in it (dfs.metaserver.placement.candidates), so a draw among a thousand nodes costs
 what the racks cost.  Weights are integers, and the only arithmetic on a draw is one multiplication: the same draws give
@@ -37,7 +38,7 @@ class NodeView:
     free space in thousandths, halved by a stream, thirded by two, and so on; at least 1.  ``settled``: it did not come
     back from the dead only a moment ago.  ``clients``: transfers of clients there, ``client_rate`` their bytes/s.
     ``held``: bytes of the replicas that are recorded there, without what waits in quarantine; what is used where nobody
-    says."""
+    says.  ``is_slow``: other nodes say so of its link."""
 
     number: int
     rack: str
@@ -49,6 +50,7 @@ class NodeView:
     settled: bool = True
     clients: int = 0
     client_rate: int = 0
+    is_slow: bool = False
     held: int = field(eq=False)
 
     @held.default
@@ -91,6 +93,7 @@ class NodePool:
     def __init__(self, nodes: Iterable[NodeView] = ()) -> None:
         self._alive, self._suspect = Candidates(), Candidates()
         self._racks: dict[int, str] = {}
+        self._slow: set[int] = set()
         for node in nodes:
             self.put(node)
 
@@ -102,16 +105,18 @@ class NodePool:
         there.drop(view.number)
         here.put(view.number, view.rack, view.weight)
         self._racks[view.number] = view.rack
+        (self._slow.add if view.is_slow else self._slow.discard)(view.number)
 
     def drop(self, number: int) -> None:
         """It has no room any more."""
         self._alive.drop(number)
         self._suspect.drop(number)
+        self._slow.discard(number)
 
     def draw(
         self, count: int, exclude: Collection[int], draw: Callable[[], float], racks: Collection[str] = ()
     ) -> tuple[int, ...]:
-        """Up to ``count`` node numbers, the primary first; fewer where there is no room.
+        """Up to ``count`` node numbers; fewer where there is no room.
 
         :param exclude: nodes that hold a replica already, or that just failed.
         :param draw: gives numbers in [0, 1).
@@ -120,7 +125,9 @@ class NodePool:
         used, chosen = list(racks), list[int]()
         while len(chosen) < count:
             taken = (*exclude, *chosen)
-            found = self._alive.draw(used, taken, draw) or self._suspect.draw(used, taken, draw)
+            if self._slow and self._alive.least(used, (*taken, *self._slow)) == self._alive.least(used, taken):
+                taken = (*taken, *self._slow)
+            found = self._alive.draw(used, taken, draw) or self._suspect.draw(used, (*exclude, *chosen), draw)
             if found is None:
                 break
             chosen.append(found[0])
