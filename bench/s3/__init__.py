@@ -1,0 +1,7 @@
+"""The S3 gateway, judged by other people's programs.
+
+clients   ordinary work with real clients, over HTTP and HTTPS
+ceph      the part of ceph/s3-tests that ceph.txt names
+speed     beside the S3 gateway of SeaweedFS; the gateway's memory
+setup     what they share: the clients' installation, a cluster with a gateway
+"""

@@ -1,0 +1,66 @@
+"""Ordinary work with real S3 clients, a script for each.
+
+A script runs in a folder that has a ``tree`` of files, and makes its own $BUCKET.  Every client is told endpoint,
+region and keys, and has an empty home, so that none looks anywhere else.
+"""
+
+import os
+import subprocess
+import tempfile
+from pathlib import Path
+
+REGION = "us-east-1"
+SCRIPTS = {path.stem.removeprefix("with_"): path for path in sorted(Path(__file__).parent.glob("with_*"))}
+TREE = {"empty": 0, "a b+c=d&é.txt": 100, "deep/er/100%.bin": 70_000, "large": 17 << 20}
+
+
+def boto_client(url, keys, certificate=None, **options):
+    import boto3
+    from botocore.config import Config
+
+    os.environ["AWS_EC2_METADATA_DISABLED"] = "true"
+    config = Config(**{"signature_version": "s3v4", "retries": {"total_max_attempts": 1}, "proxies": {}, **options})
+    secrets = {"aws_access_key_id": keys[0], "aws_secret_access_key": keys[1]}
+    return boto3.client("s3", REGION, endpoint_url=url, verify=certificate, config=config, **secrets)
+
+
+def client_environment(url, keys, home, certificate):
+    return {
+        "PATH": os.environ["PATH"],
+        "HOME": home,
+        "LC_ALL": "C.UTF-8",
+        "AWS_ENDPOINT_URL": url,
+        "AWS_ACCESS_KEY_ID": keys[0],
+        "AWS_SECRET_ACCESS_KEY": keys[1],
+        "AWS_REGION": REGION,
+        "AWS_DEFAULT_REGION": REGION,
+        "AWS_EC2_METADATA_DISABLED": "true",
+        "AWS_MAX_ATTEMPTS": "1",
+        "SSL_CERT_FILE": certificate,
+        "REQUESTS_CA_BUNDLE": certificate,
+        "RCLONE_CONFIG_DFS_TYPE": "s3",
+        "RCLONE_CONFIG_DFS_PROVIDER": "Other",
+        "RCLONE_CONFIG_DFS_ENDPOINT": url,
+        "RCLONE_CONFIG_DFS_REGION": REGION,
+        "RCLONE_CONFIG_DFS_ACCESS_KEY_ID": keys[0],
+        "RCLONE_CONFIG_DFS_SECRET_ACCESS_KEY": keys[1],
+    }
+
+
+def run_script(name, programs, environment):
+    """The end of its output if it fails, else "".  ``programs`` is the folder of python and of the client."""
+    script = SCRIPTS[name]
+    shell = ["bash", "-euxo", "pipefail"] if script.suffix == ".sh" else ["python"]
+    environment = {
+        **environment,
+        "PATH": f"{programs}:{environment['PATH']}",
+        "BUCKET": f"{name}-{os.urandom(4).hex()}",
+    }
+    with tempfile.TemporaryDirectory() as folder:
+        for path, size in TREE.items():
+            Path(folder, "tree", path).parent.mkdir(parents=True, exist_ok=True)
+            Path(folder, "tree", path).write_bytes(os.urandom(size))
+        done = subprocess.run(
+            [*shell, script], cwd=folder, env=environment, capture_output=True, text=True, timeout=300
+        )
+    return f"exit code {done.returncode}\n{done.stdout[-500:]}{done.stderr[-2000:]}" if done.returncode else ""

@@ -1,0 +1,123 @@
+"""HTTP on a transport in memory: flow control, time-outs, and what a failure looks like to the client."""
+
+from types import SimpleNamespace
+
+from twisted.internet.defer import Deferred
+from twisted.internet.task import Clock
+from twisted.internet.testing import StringTransportWithDisconnection
+from twisted.trial.unittest import SynchronousTestCase
+
+from dfs.gateway.http import HIGH_WATER, IDLE, HttpServer, Response
+from dfs.protocol.errors import Unavailable
+
+GET = b"GET / HTTP/1.1\r\nHost: h\r\n\r\n"
+PUT = b"PUT / HTTP/1.1\r\nHost: h\r\nExpect: 100-continue\r\nContent-Length: %d\r\n\r\n"
+
+
+class Socket(StringTransportWithDisconnection):
+    """A transport that is its own socket, with ``room`` bytes of buffer."""
+
+    room = 1 << 30
+
+    def setTcpNoDelay(self, on):
+        pass
+
+    def getHandle(self):
+        return self
+
+    def send(self, data):
+        if not (taken := bytes(data[: self.room])):
+            raise BlockingIOError
+        self.room -= len(taken)
+        self.write(taken)
+        return len(taken)
+
+
+class HttpTests(SynchronousTestCase):
+    def setUp(self):
+        self.clock, self.finished, self.response = Clock(), [], Response(body=b"hello")
+        runtime = SimpleNamespace(reactor=self.clock, wall_time=float, descriptors=4)
+        self.server = HttpServer(runtime, lambda request: self.respond(request), self.finished.append)
+
+    async def respond(self, request):
+        return self.response
+
+    def connect(self, data, room=Socket.room):
+        socket = Socket(lenient=True)
+        socket.room, socket.protocol = room, self.server.factory(None).buildProtocol(None)
+        socket.protocol.makeConnection(socket)
+        socket.protocol.dataReceived(data)
+        return socket
+
+    def test_sender_is_paused(self):
+        """Until the application reads, the sender gets no 100, is paused, and is not taken for idle."""
+        ready = Deferred()
+
+        async def respond(request):
+            await ready
+            return Response(body=b"%d" % len(await request.read(2 * HIGH_WATER)))
+
+        self.respond = respond
+        socket = self.connect(PUT % (HIGH_WATER + 1))
+        socket.protocol.dataReceived(bytes(HIGH_WATER))
+        self.clock.advance(2 * IDLE)
+        self.assertEqual((socket.value(), socket.producerState, socket.connected), (b"", "paused", True))
+        ready.callback(None)
+        self.assertEqual((socket.value(), socket.producerState), (b"HTTP/1.1 100 Continue\r\n\r\n", "producing"))
+        socket.protocol.dataReceived(b"x")
+        self.assertTrue(socket.value().endswith(b"%d" % (HIGH_WATER + 1)))
+
+    def test_refusal_before_the_body(self):
+        self.response = Response(403)
+        self.assertRegex(self.connect(PUT % 5).value(), rb"(?s)^HTTP/1.1 403 .*Connection: close")
+
+    def test_slow_reader(self):
+        """The application writes no faster than the client reads, and the bytes keep their order."""
+        written = []
+
+        async def body(write):
+            for number in range(3):
+                await write(bytes(range(number, 250)))
+                written.append(bytes(range(number, 250)))
+
+        self.response = Response(body=body, length=747)
+        socket = self.connect(GET, room=400)
+        self.assertEqual(len(written), 1)
+        socket.room = 1000
+        socket.producer.resumeProducing()
+        self.assertEqual(socket.value()[-747:], b"".join(written))
+
+    def test_failure_in_a_body(self):
+        """Before the first byte it gets a status; after it the connection is cut."""
+
+        async def body(write):
+            for piece in pieces:
+                await write(piece)
+            raise Unavailable("away")
+
+        self.response, pieces = Response(body=body, length=10), []
+        self.assertIn(b" 503 ", self.connect(GET).value())
+        pieces.append(b"half")
+        socket = self.connect(GET)
+        self.assertEqual((socket.value()[-4:], socket.connected), (b"half", False))
+
+    def test_idle(self):
+        """Headers that trickle in, and a reader that takes nothing, are cut."""
+        trickling, stalled = self.connect(b"GET"), self.connect(GET, room=1)
+        self.clock.advance(IDLE - 1)
+        trickling.protocol.dataReceived(b" /")
+        self.clock.advance(1)
+        self.assertEqual((trickling.connected, stalled.connected, self.server.in_flight), (False, False, 0))
+
+    def test_limit(self):
+        """At the limit an idle connection makes room, and a busy one stays."""
+        sockets = [self.connect(GET, room=1), self.connect(GET), self.connect(GET, room=1), self.connect(GET)]
+        self.assertEqual([socket.connected for socket in sockets], [True, False, True, False])
+
+    def test_pipelining(self):
+        self.assertEqual(self.connect(GET + GET.replace(b"GET", b"HEAD") + GET).value().count(b"hello"), 2)
+        self.assertEqual([each.sent for each in self.finished], [5, 0, 5])
+
+    def test_malformed(self):
+        for data in (b"\x16\x03\x01\x02\x00", b"GET / HTTP/1.1\r\n\r\n", b"HEAD /%ff HTTP/1.1\r\nHost: h\r\n\r\n"):
+            self.assertRegex(self.connect(data).value(), rb"(?s)^HTTP/1.1 400 .*Connection: close")
