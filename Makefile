@@ -10,7 +10,7 @@ SEED ?= 0
 JOBS ?= $(shell nproc)
 MINUTES ?= 10
 
-.PHONY: help setup demo test lint docs functional test-long chaos soak planted bench bench-check bench-peers clean
+.PHONY: help setup demo test lint docs functional doors test-long chaos soak planted bench bench-check bench-peers clean
 
 help:
 	@echo 'make demo             a real cluster on this machine: upload, kill, download, heal'
@@ -18,6 +18,7 @@ help:
 	@echo 'make lint             ruff, mypy and the arrows between packages'
 	@echo 'make docs             print what the code declares (messages, settings, ...), check the documents'
 	@echo 'make functional N=10  the tests on real processes, N times, up to the first failure'
+	@echo 'make doors            real S3 clients; with S3_TESTS=FOLDER, a clone of ceph/s3-tests, that suite too'
 	@echo 'make planted          prove that each planted bug turns its test red'
 	@echo 'make soak HOURS=20    so many virtual hours of a simulated cluster under faults, from SEED on'
 	@echo 'make test-long        what takes hours: all graphs, 10,000 crash states, 1,000 seeds twice, blind hunts'
@@ -48,6 +49,10 @@ docs: setup
 
 functional: setup
 	@$(RUN) tools/check.py functional --times $(N)
+
+doors: setup
+	@$(RUN) -m bench.s3.clients
+	$(if $(S3_TESTS),@$(RUN) -m bench.s3.ceph $(S3_TESTS))
 
 test-long: setup
 	@$(RUN) tools/long.py

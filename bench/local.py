@@ -87,7 +87,7 @@ class LocalCluster:
 
     def __enter__(self) -> LocalCluster:
         try:
-            self.dfs("cluster", "up", "-m", str(self._meta), "-s", str(self._chunks))
+            self.dfs("cluster", "up", "--no-gateway", "-m", str(self._meta), "-s", str(self._chunks))
         except BaseException:
             self.__exit__()
             raise

@@ -130,7 +130,7 @@ class Demo:
     def run(self) -> None:
         """All of it."""
         self.say("Starting 3 metadata servers and 4 chunk servers, each a twistd process of its own")
-        status = self.document("cluster", "up", "-m", "3", "-s", "4")
+        status = self.document("cluster", "up", "--no-gateway", "-m", "3", "-s", "4")
         self.say(f"  they run; {status['leader']} was elected leader")
         self.say("Uploading four files, three copies of each chunk, every copy on disk before it counts")
         self.make_files()

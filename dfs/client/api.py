@@ -174,6 +174,11 @@ class Client:
         """The one that was given or found; None for a guest."""
         return self._context.search.login
 
+    def change_login(self, login: Login) -> None:
+        """For new connections, so that a program that runs for long outlives its first key."""
+        context = self._context
+        context.search.login, context.caller.identity = login, with_login(context.caller.identity, login)
+
     def acting_as(self, access_key_id: str | None) -> Client:
         """For gateways: a client with the rights of this key's user, or with None of a guest.  It shares this one's
         connections, so it is neither entered nor closed.  Raises PermissionDenied."""

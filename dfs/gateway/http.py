@@ -225,10 +225,12 @@ class HttpConnection(protocol.Protocol):
         """One request and its response; whether another may follow."""
         server = self._server
         self.idle_since = self._reactor.seconds()
+        head = None
         try:
-            request = self._request(await self._event())
+            request = self._request(head := await self._event())
         except HttpError as error:
-            await self._send(_refusal(error.status, error), Exchange(), self.idle_since, head_only=False)
+            head_only = head is not None and head.method == b"HEAD"
+            await self._send(_refusal(error.status, error), Exchange(), self.idle_since, head_only)
             return False
         self.idle_since = None
         began, exchange = self._reactor.seconds(), request.exchange

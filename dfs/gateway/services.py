@@ -4,20 +4,34 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from attrs import field, frozen
+from attrs import frozen
+from twisted.logger import Logger
 
 from dfs.client.api import Client, connect
+from dfs.disk.errors import DiskError
+from dfs.disk.real import RealDisk
 from dfs.gateway.http import Exchange, HttpServer
+from dfs.protocol.errors import DFSError
+from dfs.protocol.security.keys import read_key_file
+from dfs.protocol.security.logins import Login, admin_login
 from dfs.runtime.interfaces import Runtime
+
+KEY_CHECK = 1.0  # seconds between two looks at the key file
+_log = Logger()
+
+
+def key_login(key_file: str) -> Login:
+    """Blocks; raises DFSError, DiskError."""
+    return admin_login(read_key_file(RealDisk(), key_file))
 
 
 @frozen
 class GatewayConfig:
-    """``key`` is the cluster's; ``listen`` and ``https`` are endpoint descriptions, "" for none.  The others are the
-    options of ``twistd dfs-s3``."""
+    """The options of ``twistd dfs-s3``, "" for those that are not given.  ``login`` is the one at the start."""
 
     meta: tuple[str, ...]
-    key: bytes = field(repr=False)
+    login: Login
+    key_file: str = ""
     listen: str = ""
     https: str = ""
     domain: str = ""
@@ -35,6 +49,8 @@ class Services:
         self.config, self.runtime = config, runtime
         self.observers: list[Callable[[Exchange], None]] = []
         self._client: Client | None = None
+        self.login = config.login
+        self._next_check = 0.0
 
     @property
     def in_flight(self) -> int:
@@ -43,13 +59,27 @@ class Services:
 
     async def client(self) -> Client:
         """The gateway's own.  It connects at its first use, so the gateway starts while the cluster is away."""
+        await self._follow_key_file()
         if self._client is None:
-            client = await connect(self.config.meta, runtime=self.runtime, patience=self.config.patience).__aenter__()
+            client = connect(self.config.meta, runtime=self.runtime, patience=self.config.patience, login=self.login)
+            await client.__aenter__()
             if self._client is None:
                 self._client = client
             else:  # another request was quicker
                 await client.close()
+        if self._client.login != self.login:
+            self._client.change_login(self.login)
         return self._client
+
+    async def _follow_key_file(self) -> None:
+        """`dfs key rotate` writes a new key there, and ends the login that followed from the old one."""
+        now = self.runtime.reactor.seconds()
+        if self.config.key_file and now >= self._next_check:
+            try:
+                self.login = await self.runtime.threads.run(key_login, self.config.key_file)
+            except (DFSError, DiskError) as error:
+                _log.warn("the former key stays in use: {error}", error=error)
+            self._next_check = now + KEY_CHECK
 
     async def close(self) -> None:
         if self._client is not None:

@@ -10,13 +10,12 @@ from urllib.parse import urlsplit
 
 from twisted.application.service import IService
 
+from dfs.client import logins
 from dfs.disk.errors import DiskError
-from dfs.disk.real import RealDisk
 from dfs.gateway import certificate
 from dfs.gateway.server import Gateway
-from dfs.gateway.services import GatewayConfig
+from dfs.gateway.services import GatewayConfig, key_login
 from dfs.protocol.errors import DFSError
-from dfs.protocol.security.keys import read_key_file
 from dfs.runtime.clock import install_monotonic
 from dfs.runtime.daemon import DaemonOptions, setting_flags, spare_garbage_collector
 from dfs.runtime.errors import SettingError
@@ -37,7 +36,7 @@ class Options(DaemonOptions):
     synopsis = "[options]"
     longdesc = "A gateway: serves a cluster by the S3 API, with a web console and metrics."
     optParameters = [
-        ["key-file", None, None, "The cluster's key file; default: DFS_KEY_FILE."],
+        ["key-file", None, None, "The cluster's key file; default: the login in DFS_LOGIN, else DFS_KEY_FILE."],
         ["listen", None, None, f"Where to serve HTTP; default: {DEFAULT_LISTEN}, and nowhere with --https."],
         ["https", None, None, "Where to serve HTTPS, as in tcp:9443."],
         ["cert", None, None, "PEM file of the certificate and its chain; without it one is made in --data."],
@@ -50,11 +49,13 @@ class Options(DaemonOptions):
     ]
 
     def check(self, settings: Settings) -> None:
-        if not settings[META]:
+        login, key_file = self._login()
+        if not settings[META] and not login.meta:
             raise SettingError("no metadata servers are named: give --meta host:port,... or set DFS_META")
         self.config = config = GatewayConfig(
-            meta=tuple(map(str, settings[META])),
-            key=self._cluster_key(),
+            meta=tuple(map(str, settings[META])) or login.meta,
+            login=login,
+            key_file=key_file,
             listen=self["listen"] or ("" if self["https"] else DEFAULT_LISTEN),
             https=self["https"] or "",
             domain=(self["domain"] or "").lower(),
@@ -72,15 +73,18 @@ class Options(DaemonOptions):
             check_port_free(description)
         self.tls = self._tls(config)
 
-    def _cluster_key(self) -> bytes:
-        self["key-file"] = self["key-file"] or os.environ.get("DFS_KEY_FILE")
-        path = os.path.abspath(*self.required("key-file"))
+    def _login(self) -> tuple[logins.Login, str]:
+        """And the key file, where it follows from one."""
+        if not self["key-file"] and (login := logins.given()):
+            return login, ""
+        if not (named := self["key-file"] or os.environ.get("DFS_KEY_FILE")):
+            raise SettingError("give --key-file, or set DFS_LOGIN to what `dfs user add NAME --gateway` prints")
+        path = os.path.abspath(named)
+        warn_of_open_key(path)
         try:
-            key = read_key_file(RealDisk(), path)
+            return key_login(path), path
         except (DFSError, DiskError) as error:
             raise SettingError(f"--key-file: {error}") from None
-        warn_of_open_key(path)
-        return key
 
     def _tls(self, config: GatewayConfig) -> SSLContext | None:
         if not config.https:

@@ -41,6 +41,14 @@ STOP_TIMEOUT = 20.0
 POLL = 0.1
 SERVING = ("alive", "maintenance", "draining", "drained")
 """States of chunk servers that are not missed."""
+S3_LINES = """
+S3 and the web console are at {url}.  For S3 clients:
+  eval "$(dfs {where} login --s3)"
+  export AWS_ENDPOINT_URL={url} AWS_DEFAULT_REGION=us-east-1
+  aws s3 ls
+  rclone config create dfs s3 provider=Other env_auth=true endpoint={url}
+  python -c 'import boto3; print(boto3.client("s3").list_buckets()["Buckets"])'\
+"""
 Say = Callable[[str], None]
 Action = Coroutine[Deferred[Any], Any, int]
 
@@ -173,6 +181,10 @@ async def up(options: argparse.Namespace, runtime: Runtime, say: Say) -> int:
     where = f"--dir {shlex.quote(layout.folder)}"
     say(f"store a file:  dfs {where} put FILE")
     say(f"stop it:       dfs cluster down {where}")
+    if url:
+        say(S3_LINES.format(url=url, where=where))
+    elif not options.no_gateway:
+        say(f"S3 and the web console need logins: `dfs {where} protect on`, then this command again")
     return 0
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 
 from dfs.gateway.http import Response
 from dfs.gateway.s3.call import Call, is_bucket_name
@@ -10,6 +11,7 @@ from dfs.gateway.s3.documents import OWNER, answer, timestamp
 from dfs.gateway.s3.errors import S3Error, number
 from dfs.gateway.s3.metadata import S3, checked
 from dfs.gateway.s3.signature import REGION
+from dfs.protocol.errors import Forbidden, UploadGone
 from dfs.protocol.values import Properties
 
 LOCATION = f"{S3}location"
@@ -58,9 +60,9 @@ async def delete_bucket(call: Call) -> Response:
     call.buckets.forget(call.bucket)
     if await call.fs.folders.expiry(call.folder):
         await call.fs.folders.set_expiry(call.folder, ())
-    multipart = (await call.services.client()).multipart
-    async for upload in multipart.list(call.folder):
-        await multipart.abort(upload)
+    with suppress(Forbidden, UploadGone):  # then they expire
+        async for upload in call.fs.multipart.list(call.folder):
+            await call.fs.multipart.abort(upload)
     return Response(204)
 
 

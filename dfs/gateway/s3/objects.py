@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
 from typing import Any
 from urllib.parse import unquote
 from xml.etree.ElementTree import Element
@@ -159,7 +160,8 @@ async def _delete(call: Call, key: str, etags: str | None) -> bool:
 
 async def _keep_bucket(call: Call) -> None:
     """A bucket without a marker would go with its last object."""
-    await call.buckets.mark(call.bucket, await call.services.client())
+    with suppress(Forbidden):  # for a user who may not make it
+        await call.buckets.mark(call.bucket, call.fs)
 
 
 async def delete_object(call: Call) -> Response:

@@ -78,7 +78,7 @@ class RealClusterCase(SynchronousTestCase):
         running = [pid for pid in self.pids().values() if pid is not None]
         for pid in running:
             os.kill(pid, signal.SIGCONT)
-        if running:
+        if running or os.path.exists(os.path.join(self.dir, "gateway")):
             self.run_dfs("cluster", "down", "--dir", self.dir)
         return [name for name, pid in self.pids().items() if pid is not None]
 
@@ -153,7 +153,7 @@ class RealClusterCase(SynchronousTestCase):
     def up(self, meta: int = 3, chunks: int = 4, **settings: str) -> None:
         """Start it."""
         self.environment.update(settings)
-        self.dfs("cluster", "up", "-m", str(meta), "-s", str(chunks))
+        self.dfs("cluster", "up", "--no-gateway", "-m", str(meta), "-s", str(chunks))
 
     def nodes(self) -> dict[str, dict[str, Any]]:
         """By name: name, kind, address, pid."""
@@ -183,7 +183,7 @@ class RealClusterCase(SynchronousTestCase):
 
     def heal(self) -> None:
         """Start whatever does not run, and wait until all serve."""
-        self.dfs("cluster", "up")
+        self.dfs("cluster", "up", "--no-gateway")
 
     def leader(self) -> str:
         """Wait until there is one."""
