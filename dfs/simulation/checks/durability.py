@@ -24,6 +24,7 @@ from dfs.protocol.values import chunk_id
 from dfs.raft.core import RaftCore
 from dfs.raft.core.types import Role
 from dfs.simulation.checks.raft import RaftCheck
+from dfs.simulation.checks.sharing import sharing_problem
 from dfs.simulation.cluster.cluster import DATA, SimulatedCluster
 from dfs.simulation.cluster.disk_view import paths, sum_of
 from dfs.simulation.cluster.inspection import (
@@ -144,6 +145,10 @@ class DurabilityCheck:
         if len({machine.state_hash() for machine in machines}) > 1 and len(set(applied)) == 1:
             return f"the metadata servers differ at entry {applied[0]}"
         head = max((machine.head for machine in machines), key=lambda head: head.index)
+        if problem := sharing_problem(store_of(leader.program)):
+            self.violated(problem)
+        if head.waiting:
+            return f"{head.waiting} deleted files wait"
         if head.garbage or head.uploads:
             return f"{head.garbage} files of garbage and {head.uploads} uploads are left"
         return self.replica_problem(full=True) or self.left_over()

@@ -65,6 +65,7 @@ class ClusterSettings:
     scrub_period: float = 60.0
     quarantine: float = 30.0
     segments: bool = True
+    keep_deleted: float = 0.0
 
 
 class HostDown(Exception):
@@ -257,6 +258,7 @@ class SimulatedCluster:
                 dead_after=settings.dead_after,
                 lease=settings.lease,
                 upload_ttl=settings.upload_ttl,
+                keep_deleted=settings.keep_deleted,
                 settle_after=settings.settle_after,
                 tick=settings.tick,
                 election_ticks=settings.election_ticks,

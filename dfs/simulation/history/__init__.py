@@ -4,5 +4,6 @@
 
     linearizability.py   the search for such an order
     files.py             what clients saw of each file name
+    versions.py          the same of files that are appended to, composed and replaced
     metadata.py          what metadata servers answered to each request
 """

@@ -51,6 +51,7 @@ from dfs.protocol.messages import (
     UploadsGranted,
 )
 from dfs.simulation.history.linearizability import Verdict, explain
+from dfs.simulation.history.versions import CHANGING
 
 
 def parts_of(request: object) -> Sequence[object]:
@@ -118,6 +119,8 @@ def wrong_answers(answered: Iterable[Answered]) -> Iterator[str]:
             if problem:
                 yield f"{problem} on the page {answer} of {request}"
         for info in _told(request, answer):
+            if info.name.startswith(CHANGING):
+                continue
             first = known.setdefault(info.file_id, info)
             if evolve(first, name=info.name) != info:
                 yield f"{info} was {first} before"
@@ -333,7 +336,7 @@ class MetadataHistory:
                 steps[name].append(step)
         for name, found in steps.items():
             found += [step for page in pages if (step := seen_on(page, name)) is not None]
-        return dict(steps)
+        return {name: found for name, found in steps.items() if not name.startswith(CHANGING)}
 
     def _name(self, asked: RequestRecord) -> str | None:
         request = asked.request

@@ -5,4 +5,5 @@
     plan.py       Plan: what a run is made of; Result: what it found
     draw.py       the plan that a seed draws: many faults in half a minute, or a few in hours
     workload.py   the clients, the run and its checks
+    changes.py    clients that append, copy, compose, send parts and restore
 """

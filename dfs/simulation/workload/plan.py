@@ -40,6 +40,7 @@ class Plan:
     :ivar small: files of at most one byte only: there is more of metadata.
     :ivar any_member: the share of clients that read names from any metadata member, not from the leader alone.
     :ivar keep: numbers of the faults that are carried out (:mod:`dfs.simulation.faults.context`); None is all.
+    :ivar changers: further clients, those of :mod:`dfs.simulation.workload.changes`.
     :ivar latency: of every link, in seconds at least; up to as much again is drawn for each packet.
     """
 
@@ -56,6 +57,7 @@ class Plan:
     small: bool = False
     any_member: float = 0.3
     keep: frozenset[int] | None = None
+    changers: int = 0
 
 
 @frozen

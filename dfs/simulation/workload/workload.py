@@ -28,6 +28,7 @@ from dfs.simulation.cluster.cluster import LOCAL, ClusterClient, HostDown, Simul
 from dfs.simulation.cluster.disk_view import peek, remove_file
 from dfs.simulation.faults import Faults
 from dfs.simulation.history.files import ANY, FileHistory, Kind, Operation, Outcome
+from dfs.simulation.workload.changes import Changes
 from dfs.simulation.workload.draw import plan_of
 from dfs.simulation.workload.plan import REQUESTS, Plan, Result, result_of
 from dfs.simulation.world.dice import Dice
@@ -54,6 +55,7 @@ class Workload:
         self.durability = DurabilityCheck(self.cluster)
         self.faults = Faults(self.cluster, plan.mix, plan.keep, plan.pace)
         self.acknowledged = AcknowledgedCheck(self.durability, self.faults)
+        self.changes = Changes(self._count, self.durability.violated)
         self.counts: Counter[str] = Counter()
         self._active = True
         self._contents: dict[bytes, str] = {}  # what metadata says of a content, and its SHA-256
@@ -69,6 +71,7 @@ class Workload:
         dice = Dice(self.world.random("clients"))
         made = [cluster.client(dice.chance(self.plan.any_member)) for _ in range(self.plan.clients)]
         clients = [Deferred.fromCoroutine(self._live(client)) for client in made]
+        clients += [Deferred.fromCoroutine(self._change(cluster.client())) for _ in range(self.plan.changers)]
         await self.faults.run(self.plan.seconds)
         self.faults.heal()
         self._active = False
@@ -79,6 +82,8 @@ class Workload:
         await self.durability.settled(SETTLE)
         await self._write_soon(reader)
         await self._read_back(reader)
+        if self.plan.changers:
+            await self.changes.finish(reader.files)
         await self.durability.settled(SETTLE)
         self.durability.stop()
         self._judge_ends()
@@ -102,6 +107,14 @@ class Workload:
                 client.open()
             if await self._enter(client):
                 await act(client, dice)
+
+    async def _change(self, client: ClusterClient) -> None:
+        """One client that changes files until the faults end."""
+        dice = Dice(self.world.random(client.host.name))
+        while self._active:
+            await self.cluster.sleep(dice.between(0.0, 0.5))
+            if await self._enter(client):
+                await self.changes.act(client, dice)
 
     async def _enter(self, client: ClusterClient) -> bool:
         """Connect a client; whether that worked."""

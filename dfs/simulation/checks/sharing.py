@@ -1,0 +1,49 @@
+"""Files that share stored bytes: no byte goes while something needs it, and none stays for nobody.
+
+The counts that the state machine keeps step by step are counted anew from the tables.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator
+from typing import TypeVar
+
+from dfs.codec.compile import Codec
+from dfs.kv.interfaces import IKeyValueStore, prefix_end
+from dfs.metaserver.tables import keys, records
+
+Record = TypeVar("Record")
+
+
+def _table(store: IKeyValueStore, letter: bytes, codec: Codec[Record]) -> Iterator[tuple[int, Record]]:
+    """Each record with the id that its key begins with."""
+    start = letter
+    while pairs := store.scan(start, prefix_end(letter), 1000):
+        yield from ((int.from_bytes(key[1:9], "big"), codec.decode(value)) for key, value in pairs)
+        start = pairs[-1][0] + b"\x00"
+
+
+def sharing_problem(store: IKeyValueStore) -> str:
+    """What is wrong, or "".  It holds after every log entry, except during a rebuild."""
+    files, lists = dict(_table(store, b"F", records.file_codec)), dict(_table(store, b"Y", records.extent_list_codec))
+    uploads, parts = dict(_table(store, b"p", records.multipart_codec)), list(_table(store, b"z", records.part_codec))
+    references = Counter(row.content for _, row in _table(store, b"X", records.extent_codec))
+    references.update(part.content for _, part in parts if not part.extents)
+    holders = Counter(file.extents for file in files.values() if file.extents)
+    holders.update(part.extents for _, part in parts if part.extents)
+    holders.update(upload.assembly.extents for upload in uploads.values() if upload.assembly)
+    counted = {content: record.number for content, record in _table(store, b"V", records.number_codec)}
+    held = {number: record.holders for number, record in lists.items() if record.holders}
+    nameless = {number for number, file in files.items() if file.ends_ms == records.KEPT}
+    problems = {
+        "content is needed and gone": references.keys() - files.keys(),
+        "content is kept for nobody": nameless - references.keys(),
+        "references are miscounted": {number for number, _ in counted.items() ^ references.items()},
+        "holders are miscounted": {number for number, _ in held.items() ^ holders.items()},
+        "a list is kept for nobody, or ends too soon": {
+            number for number in lists if (number in held) == bool(store.get(keys.ended_list_key(number)))
+        },
+        "parts have no owner": {owner for owner, _ in parts} - {*uploads, *files, *lists},
+    }
+    return next((f"{text}: {min(found):x}" for text, found in problems.items() if found), "")

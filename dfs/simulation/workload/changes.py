@@ -1,0 +1,199 @@
+"""Clients that change a few shared files: they replace, append, copy, compose, send parts, set properties, delete and
+restore, with and without conditions.  :mod:`dfs.simulation.history.versions` judges what they are told."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Coroutine
+from contextlib import suppress
+from itertools import count
+from typing import Any
+
+from attrs import evolve
+
+from dfs.client import Client, Properties, Source
+from dfs.client.errors import BadRequest, DFSError, FileExists, FileNotFound, PreconditionFailed, UploadGone
+from dfs.protocol.limits import MAX_SMALL
+from dfs.simulation.cluster.cluster import ClusterClient, HostDown
+from dfs.simulation.history.versions import CHANGING, Condition, Effect, State, Version, VersionHistory
+from dfs.simulation.world.dice import Dice
+
+NAMES = [f"{CHANGING}{number}" for number in range(3)]
+LONGEST_SOURCE = 100_000
+REMEMBERED = 200  # versions
+REFUSALS = (FileExists, FileNotFound, PreconditionFailed)
+
+
+def always(state: State) -> bool:
+    return True
+
+
+def is_absent(state: State) -> bool:
+    return state is None
+
+
+class Changes:
+    """:param counted: is told of each act, and of its error.
+    :param violated: is told of what must not be.
+    """
+
+    def __init__(self, counted: Callable[[str, Exception | None], None], violated: Callable[[str], None]) -> None:
+        self.history = VersionHistory()
+        self._counted, self._violated = counted, violated
+        self._stamps = count(1)
+        self._versions: dict[int, Version] = {}  # that were read, by file id
+        self._latest: dict[str, tuple[int, Version]] = {}  # that was read, by name
+
+    async def act(self, client: ClusterClient, dice: Dice) -> None:
+        """One change and a read; sometimes the client dies in the middle."""
+        acts = [self.replace, self.append, self.append, self.compose, self.parts, self.set, self.remove, self.restore]
+        act, name = dice.pick(acts), dice.pick(NAMES)
+        clock = client.cluster.world.clock
+        death = clock.callLater(dice.between(0.0, 0.05), client.host.kill) if dice.chance(0.05) else None
+        try:
+            await client.run(act(client.files, dice, name))
+            self._counted(act.__name__, None)
+            await client.run(self.read(client.files, name))
+        except BadRequest as error:
+            self._violated(f"a client made no sense to a server: {error} in {act.__name__} of {name!r}")
+        except (DFSError, HostDown) as error:
+            self._counted(act.__name__, error)
+        if death is not None and death.active():
+            death.cancel()
+        if not client.host.up:
+            client.open()
+
+    async def finish(self, files: Client) -> None:
+        """Read each name when all is well again, and judge."""
+        for name in NAMES:
+            try:
+                await self.read(files, name)
+            except DFSError as error:
+                self._violated(f"{name!r} could not be read after all was well again: {error}")
+        for sentence in self.history.violations():
+            self._violated(sentence)
+
+    async def read(self, files: Client, name: str) -> None:
+        look = self.history.begin(name, "read", always)
+        try:
+            file = await files.open(name, length=MAX_SMALL if look.began % 2 else None)
+        except FileNotFound:
+            self.history.saw(look, "nothing", is_absent)
+            return
+        properties, file_id = file.info.properties or Properties(), file.info.file_id
+        found = Version(int(properties.content_type or 0), await file.read(), properties.mode)
+        text = f"{found.stamp}, {len(found.content)} bytes, mode {found.mode}"
+        self.history.saw(look, text, lambda state: state in (found, evolve(found, mode=None)))
+        if not found.is_in(self._versions.setdefault(file_id, found)):
+            self._violated(f"version {file_id:x} of {name!r} was other bytes before")
+        if len(self._versions) > REMEMBERED:
+            del self._versions[next(iter(self._versions))]
+        self._latest[name] = file_id, found
+
+    # ---- the acts
+
+    async def replace(self, files: Client, dice: Dice, name: str) -> None:
+        (options, condition), new = self._condition(dice, name), Version(next(self._stamps), _content(dice))
+        upload = files.upload(new.content, name, properties=lambda: _stamped(new.stamp), **options)
+        await self._change(name, f"replace {new.stamp} {options}", upload, condition, lambda _: new)
+
+    async def append(self, files: Client, dice: Dice, name: str) -> None:
+        new = Version(next(self._stamps), dice.content(8) + _content(dice))
+
+        def grow(state: State) -> State:
+            return new if state is None else evolve(state, content=state.content + new.content)
+
+        upload = files.upload(new.content, name, properties=_stamped(new.stamp), append=True)
+        await self._change(name, f"append {new.stamp}, {len(new.content)} bytes", upload, always, grow)
+
+    async def compose(self, files: Client, dice: Dice, name: str) -> None:
+        if not self._latest:
+            return
+        sources, contents = zip(*(self._source(dice) for _ in range(dice.pick([1, 1, 3]))), strict=True)
+        (options, condition), new = self._condition(dice, name), Version(next(self._stamps), b"".join(contents))
+        composing = files.compose(sources, name, properties=_stamped(new.stamp), **options)
+        await self._change(name, f"compose {new.stamp} {options}", composing, condition, lambda _: new, FileExists)
+
+    async def parts(self, files: Client, dice: Dice, name: str) -> None:
+        multipart, stamp, parts = files.multipart, next(self._stamps), {}
+        upload = await multipart.begin(name, _stamped(stamp))
+        for number in [1 + dice.below(3) for _ in range(3)]:
+            if self._latest and dice.chance(0.3):
+                source, content = self._source(dice)
+                parts[number] = await multipart.copy_part(upload, number, source), content
+            else:
+                content = _content(dice)
+                parts[number] = await multipart.upload_part(upload, number, content), content
+        if dice.chance(0.8):
+            chosen, contents = zip(*parts.values(), strict=True)
+            (options, condition), new = self._condition(dice, name), Version(stamp, b"".join(contents))
+            completing = multipart.complete(upload, chosen, **options)
+            first = await self._change(name, f"complete {stamp} {options}", completing, condition, lambda _: new)
+            if await multipart.complete(upload, chosen, **options) != first:
+                self._violated(f"upload {upload.upload_id:x} was completed twice")
+        with suppress(UploadGone):
+            await multipart.abort(upload)
+
+    async def set(self, files: Client, dice: Dice, name: str) -> None:
+        if name in self._latest:
+            (file_id, seen), mode = self._latest[name], 1 + dice.below(0o777)
+            setting = files.set_properties(name, _stamped(seen.stamp, mode), if_version=file_id)
+            await self._change(name, f"set {mode}", setting, seen.is_in, lambda _: evolve(seen, mode=mode))
+
+    async def remove(self, files: Client, dice: Dice, name: str) -> None:
+        if name in self._latest:
+            file_id, seen = self._latest[name]
+            await self._change(name, "delete", files.delete(name, if_version=file_id), seen.is_in, lambda _: None)
+
+    async def restore(self, files: Client, dice: Dice, name: str) -> None:
+        waiting = [each.info.file_id async for each in files.trash()]
+        if known := [(file_id, self._versions[file_id]) for file_id in waiting if file_id in self._versions]:
+            file_id, seen = dice.pick(known)
+            with suppress(*REFUSALS):
+                await self.remove(files, dice, name)
+            restoring, back = files.restore(file_id, name), evolve(seen, mode=None)
+            await self._change(name, f"restore {back.stamp}", restoring, is_absent, lambda _: back, FileExists)
+
+    # ---- parts of these
+
+    def _condition(self, dice: Dice, name: str) -> tuple[dict[str, Any], Condition]:
+        """Keywords of a write, and what they ask of the name."""
+        if name in self._latest and dice.chance(0.5):
+            file_id, seen = self._latest[name]
+            return {"if_version": file_id}, seen.is_in
+        return ({"replace": True}, always) if dice.chance(0.7) else ({}, is_absent)
+
+    def _source(self, dice: Dice) -> tuple[Source, bytes]:
+        """A version that was read, or a range of it, with its bytes."""
+        name = dice.pick(list(self._latest))
+        file_id, seen = self._latest[name]
+        offset = dice.pick([0, dice.below(len(seen.content) + 1)])
+        content = seen.content[offset : offset + LONGEST_SOURCE]
+        return Source(name, file_id, offset, len(content)), content
+
+    async def _change(
+        self,
+        name: str,
+        text: str,
+        doing: Coroutine[Any, Any, Any],
+        condition: Condition,
+        effect: Effect,
+        of_name: type[DFSError] = DFSError,
+    ) -> Any:
+        """Record it.  A refusal has no effect; one of the class ``of_name`` also says that the condition failed."""
+        change = self.history.begin(name, text, condition, effect)
+        try:
+            result = await doing
+        except REFUSALS as error:
+            found = (lambda state: not condition(state)) if isinstance(error, of_name) else always
+            self.history.saw(change, type(error).__name__, found)
+            raise
+        self.history.done(change)
+        return result
+
+
+def _content(dice: Dice) -> bytes:
+    return dice.content(dice.pick([0, 5, 5, 300, MAX_SMALL + 1]))
+
+
+def _stamped(stamp: int, mode: int = 0) -> Properties:
+    return Properties(mode=mode, content_type=str(stamp))
