@@ -14,6 +14,7 @@
     membership.py    members of the metadata cluster come and go (S24 to S32, R56, R57)
     upgrades.py      two releases beside each other (S39)
     rebuilding.py    all metadata is lost for good (S16, S28)
+    small_files.py   small files under reserved ids (S15, S16, S26)
     clients.py       clients, and strangers who pretend to be some (S40 to S48)
 """
 
@@ -31,6 +32,7 @@ from dfs.simulation.scenarios import (
     rebuilding,
     replicas,
     scrubbing,
+    small_files,
     upgrades,
 )
 from dfs.simulation.scenarios.scenario import Scenario
@@ -48,6 +50,7 @@ ALL: tuple[Scenario, ...] = (
     *upgrades.SCENARIOS,
     *rebuilding.SCENARIOS,
     *clients.SCENARIOS,
+    *small_files.SCENARIOS,
 )
 
 SCENARIOS: dict[str, tuple[Scenario, ...]] = {

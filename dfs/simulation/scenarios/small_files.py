@@ -1,0 +1,132 @@
+"""Small files under reserved ids (S15, S16, S26).  Several append, since an append that took effect twice shows."""
+
+from __future__ import annotations
+
+from twisted.internet.defer import Deferred, gatherResults
+
+from dfs.client.api import Client
+from dfs.client.errors import FileExists
+from dfs.metaserver.leader.leader import Leader
+from dfs.metaserver.tables import keys as tables
+from dfs.simulation.cluster.inspection import leader_of
+from dfs.simulation.scenarios.scenario import Environment, Scenario, check, ending, outcome
+
+
+async def leadership(env: Environment) -> Leader:
+    """The leader, once it has the inventories."""
+    await env.sleep(3.0)
+    leader = leader_of((await env.leader()).program)
+    assert leader is not None
+    return leader
+
+
+async def put(env: Environment, name: str, length: int) -> int:
+    """Store a file from memory; its id."""
+    env.stored[name] = env.content(length)
+    return (await (await env.client.enter()).upload(env.stored[name], name)).file_id
+
+
+async def warmed(env: Environment) -> tuple[Leader, Client]:
+    """The leader has a range, and the client is connected to every chunk server."""
+    leader = await leadership(env)
+    for number in range(20):
+        await put(env, f"f{number}", 100)
+    return leader, env.client.files
+
+
+def cut_from_metadata(env: Environment) -> None:
+    """What chunk servers send to metadata is held back."""
+    for chunk in env.cluster.chunks:
+        for meta in env.cluster.meta:
+            env.world.partition(chunk, meta)
+
+
+def replicas(env: Environment) -> int:
+    return sum(map(len, env.replicas.all_names().values()))
+
+
+async def one_entry(env: Environment) -> None:
+    """Sixteen files take one log entry and survive a power cut of all servers right after it."""
+    leader, files = await warmed(env)
+    before = leader.services.database.applied
+    batch = {f"batch/{number}": env.content(4096) for number in range(16)}
+    await gatherResults([Deferred.fromCoroutine(files.upload(content, name)) for name, content in batch.items()])
+    env.stored |= batch
+    entries = leader.services.database.applied - before
+    check(entries == 1, f"the batch took {entries} entries")
+    for node in env.cluster.nodes.values():
+        node.crash()
+
+
+async def ids_rise(env: Environment) -> None:
+    """Later files have higher ids, small or not, as a rebuild needs it.  A range without failures leaves no record."""
+    leader, _ = await warmed(env)
+    ids = [await put(env, f"g{at}", length) for at, length in enumerate([1, 0, 0, 70_000, 1, 1, 70_000, 1])]
+    check(ids == sorted(set(ids)), f"the ids are {ids}")
+    store = leader.services.machine.store
+    await env.until(lambda: not store.scan(tables.CLOSED_RANGES, b"h", 1), 25.0, "no range is left")
+
+
+async def one_name_twice(env: Environment) -> None:
+    """Two files are granted one name; the entry that commits them refuses the second."""
+    _, files = await warmed(env)
+    first, second = await gatherResults([Deferred.fromCoroutine(outcome(files.upload(b, "x"))) for b in (b"1", b"2")])
+    check(isinstance(second, FileExists), f"they ended with {first} and {second}")
+    env.stored["x"] = b"1"
+
+
+async def lost_answer(env: Environment) -> None:
+    """The file is committed, and the primary's answer never comes."""
+    _, files = await warmed(env)
+    for chunk in env.cluster.chunks:
+        env.world.partition(chunk, env.client.host.name, both=False)
+    await files.upload(b"more", "f0", append=True)
+    env.stored["f0"] += b"more"
+
+
+async def late_commit(env: Environment) -> None:
+    """The commit comes after the writer gave its id up."""
+    _, files = await warmed(env)
+    cut_from_metadata(env)
+    appending = Deferred.fromCoroutine(files.upload(b"more", "f0", append=True))
+    await env.sleep(12.0)
+    env.heal()
+    await appending
+    env.stored["f0"] += b"more"
+
+
+async def interrupted(env: Environment) -> None:
+    """Writer and leader die between bytes and commit.  The bytes raise no alarm, and go when the range is closed."""
+    _, files = await warmed(env)
+    before = replicas(env)
+    cut_from_metadata(env)
+    ending(env.client.run(files.upload(b"never", "never")))
+    await env.until(lambda: replicas(env) == before + 3, 1.0, "the bytes are stored")
+    env.client.host.kill()
+    (await env.leader()).kill()
+    env.heal()
+    await env.sleep(10.0)
+    services = (await leadership(env)).services
+    alarms = [each for each in services.alarms.sentences(services.roster.numbers()) if "no record" in each]
+    check(not alarms, f"there is an alarm: {alarms}")
+    check(replicas(env) == before + 3, "bytes were deleted while their range was open")
+    await env.until(lambda: replicas(env) == before, 60.0, "the bytes are deleted")
+
+
+async def put_back(env: Environment) -> None:
+    """Metadata that found itself behind its chunk servers reserves nothing; small files are stored all the same."""
+    leader = await leadership(env)
+    leader.inventories.is_behind = True
+    await put(env, "small", 100)
+    check(not leader.services.machine.head.reserved, "a range was reserved")
+
+
+SCENARIOS = (
+    Scenario("S05", "small files take one entry", one_entry),
+    Scenario("S28", "reserved ids rise", ids_rise),
+    Scenario("S46", "two small files want one name", one_name_twice),
+    Scenario("S26", "the answer for a small file is lost", lost_answer),
+    Scenario("S26", "the commit of a small file is late", late_commit),
+    Scenario("S15", "a small file is interrupted", interrupted),
+    Scenario("S16", "older metadata reserves no ids", put_back),
+)
