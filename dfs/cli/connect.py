@@ -132,7 +132,7 @@ def meta_addresses(
             2,
         )
     addresses = local_cluster.meta_addresses(folder, document)
-    if options.command == "metrics":  # a cluster that is stopped has a figure too
+    if options.command in ("metrics", "console"):  # they also tell of a cluster that is stopped
         return addresses
     if options.command == "logout":
         return addresses

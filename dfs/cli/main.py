@@ -155,11 +155,14 @@ async def run(options: argparse.Namespace, settings: Settings, reactor: Any, bar
     from dfs.runtime.options import PATIENCE
 
     client = open_client(addresses, settings, runtime, login)
-    if options.command in ("metrics", "top"):  # they go on while the cluster is away
+    if options.command in ("metrics", "top", "console"):  # they go on while the cluster is away
+        from dfs.cli.commands.console import console
         from dfs.cli.commands.metrics import metrics
         from dfs.cli.commands.top import top
 
         try:
+            if options.command == "console":
+                return await console(client, addresses, runtime, options)
             return await {"metrics": metrics, "top": top}[options.command](client.monitor, reactor, options)
         finally:
             await client.close()

@@ -409,6 +409,11 @@ def _metrics(parser: Parser) -> None:
         parser.add_argument(option, dest="template", action="store_const", const=name, help=text)
 
 
+def _console(parser: Parser) -> None:
+    parser.add_argument("--url", help="of a gateway, as in https://nas:9443 (default: the cluster is asked)")
+    parser.add_argument("--no-browser", action="store_true", help="only print the address")
+
+
 def _top(parser: Parser) -> None:
     parser.add_argument("--interval", type=positive, default=2.0, metavar="SECONDS", help="between screens (default 2)")
     parser.add_argument("-n", "--count", type=at_least_one, metavar="N", help="end after N screens (in a pipe: 1)")
@@ -672,6 +677,7 @@ GROUPS: dict[str, tuple[Command, ...]] = {
     ),
     "look after a cluster": (
         Command("status", "Leader, servers and their state, space, missing copies.", _nothing),
+        Command("console", "Open the web console, signed in.", _console),
         Command("top", "Requests, bytes, errors and latencies of each server, live.", _top),
         Command("fsck", "Which files are affected by what is missing or bad, and what to do next.", _fsck),
         Command("explain", "Why chunks lie where they lie, what is missing, and what happens next.", _explain),

@@ -11,6 +11,8 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from dfs.client.concurrency import pause
+from dfs.gateway.console.metrics import Reporter
+from dfs.gateway.console.routes import Console, is_for_console
 from dfs.gateway.http import Exchange, HttpServer, Request, Response
 from dfs.gateway.s3.api import S3
 from dfs.gateway.services import GatewayConfig, Services
@@ -31,8 +33,11 @@ class Gateway(Service):
         self.ports: list[Any] = []
         self._tls = tls
         self._s3 = S3(self.services)
+        self._console, self._reporter = Console(self.services), Reporter(self.services)
 
     async def respond(self, request: Request) -> Response:
+        if is_for_console(request) and not self._s3.hosted_bucket(request):
+            return await self._console.respond(request)
         return await self._s3.respond(request)
 
     def _finished(self, exchange: Exchange) -> None:
@@ -55,8 +60,13 @@ class Gateway(Service):
             failure.raiseException()
         _log.info("serving {scheme} at {description}", scheme=scheme, description=description)
 
+    def startService(self) -> None:
+        super().startService()
+        self._reporter.start(self.ports[-1].getHost())
+
     def stopService(self) -> Deferred[None]:
         super().stopService()
+        self._reporter.stop()
         return Deferred.fromCoroutine(self._stop())
 
     async def _stop(self) -> None:

@@ -23,9 +23,10 @@ from dfs.runtime.units import format_duration, format_size
 CLEAR = "\x1b[H\x1b[J"
 ROUTINE = frozenset(
     ("Heartbeat", "ReportHealth", "ReportGateway", "GetStatus", "GetRedundancy", "GetOverview", "GetMetrics",
-     "GetChunkMetrics", "ListUsage", "GetMembers", "GetCheckpoints", "GetUnderstood", "GetRoom")
+     "GetChunkMetrics", "ListUsage", "GetMembers", "GetCheckpoints", "GetUnderstood", "GetRoom", "GetAccess",
+     "GetTicket", "GetSigningKey", "ListEvents", "ListNodes")
 )  # fmt: skip
-"""What an idle cluster and this command ask all the time."""
+"""What an idle cluster, an open console and this command ask all the time."""
 
 
 @frozen

@@ -63,10 +63,14 @@ class Login:
 
     def signing_key(self, day: str, region: str, service: str = "s3") -> bytes:
         """Of AWS Signature Version 4; ``day`` as in 20261231."""
-        key = f"AWS4{self.secret_access_key}".encode()
-        for part in (day, region, service, "aws4_request"):
-            key = hmac.digest(key, part.encode(), "sha256")
-        return key
+        return signing_key(self.secret_access_key, day, region, service)
+
+
+def signing_key(secret_access_key: str, day: str, region: str, service: str) -> bytes:
+    key = f"AWS4{secret_access_key}".encode()
+    for part in (day, region, service, "aws4_request"):
+        key = hmac.digest(key, part.encode(), "sha256")
+    return key
 
 
 def access_key_id(key: int) -> str:

@@ -1,0 +1,62 @@
+"""`dfs console`: open the web console, signed in as who runs the command."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import re
+import subprocess
+import sys
+
+from dfs.cli.connect import cluster_folder, read_cluster_file
+from dfs.cli.errors import CommandFailed
+from dfs.cli.output import print_json, printable
+from dfs.client import logins
+from dfs.client.api import Client
+from dfs.client.errors import Unavailable
+from dfs.gateway.console.tokens import LIFETIMES, SCOPE, Token, day_of
+from dfs.runtime import local_cluster
+from dfs.runtime.interfaces import Runtime
+
+
+async def _find_gateway(client: Client, addresses: list[str], options: argparse.Namespace) -> str:
+    """That of the local cluster if that is the one meant, else one that reports to the leader."""
+    folder = cluster_folder(options)
+    document = read_cluster_file(folder) or {}
+    if (url := local_cluster.gateway_url(document)) and addresses[0] in local_cluster.meta_addresses(folder, document):
+        if local_cluster.is_free(int(url.rpartition(":")[2])):
+            raise CommandFailed(f"the gateway in {folder} is stopped", "start it with `dfs cluster up`", 5)
+        return url
+    try:
+        gateways = await client.monitor.gateways()
+    except Unavailable as error:
+        raise Unavailable(error.message, "name a gateway with --url; it answers without them") from None
+    if not gateways:
+        raise CommandFailed("no gateway reports to this cluster", "start one with `twistd dfs-s3`, or give --url", 5)
+    return min((gateway.url for gateway in gateways), key=lambda url: "//127." in url)
+
+
+async def console(client: Client, addresses: list[str], runtime: Runtime, options: argparse.Namespace) -> int:
+    """The address holds a ticket for one visit, never the secret."""
+    gateway = options.url or await _find_gateway(client, addresses, options)
+    if not re.fullmatch(r"https?://[^\s?#]+", gateway):
+        raise CommandFailed(f"{gateway!r} is no address of a gateway", "write it as in https://nas:9443", 2)
+    login = client.login or logins.saved_for(addresses)
+    if login is None:
+        await client.monitor.status()  # finds the login by the cluster's id
+    login, now = login or client.login, runtime.wall_time()
+    if login is None:
+        raise CommandFailed("the console needs a login", "run `dfs login`, as admin with --key-file", 7)
+    ticket = Token(login.access_key_id, day_of(now), int(now) + LIFETIMES["ticket"], int.from_bytes(runtime.entropy(8)))
+    ticket = ticket.signed(login.signing_key(ticket.day, *SCOPE), "ticket")
+    url = f"{gateway.rstrip('/').removesuffix('/_console')}/_console/#login={ticket}"
+    if options.json:
+        print_json({"url": url, "user": login.user})
+        return 0
+    print(printable(url))
+    print(f"This signs you in as {login.user}, once, within {LIFETIMES['ticket'] // 60} minutes.", file=sys.stderr)
+    if not options.no_browser and any(map(os.environ.get, ("BROWSER", "DISPLAY", "WAYLAND_DISPLAY"))):
+        quiet = subprocess.DEVNULL  # in a process of its own, for some browsers do not return
+        opener = [sys.executable, "-Im", "webbrowser", url]
+        subprocess.Popen(opener, stdin=quiet, stdout=quiet, stderr=quiet, start_new_session=True)
+    return 0

@@ -1,0 +1,14 @@
+"""The web console, and the gateway's figures (doc/console.md).
+
+routes     which address leads where; errors become sentences
+health     what the first page shows, also while the cluster is away; what a loss would cost
+verdict    pure: a status in words, and what to do
+picture    pure: a status as three lines and machines
+files      folders, uploads, downloads, shared links, the trash
+access     users, keys, quotas
+metrics    counts the gateway's requests and reports them to the leader
+call       one request of a user, as a handler sees it
+sessions   who is signed in
+tokens     pure: signed text for tickets, sessions and links
+static/    the pages: plain JavaScript modules that need no build
+"""

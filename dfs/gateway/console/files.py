@@ -1,0 +1,200 @@
+"""Folders, uploads, downloads, shared links and the trash.
+
+They do not go through S3's addresses, which cannot name a file outside of every bucket.  File ids are sent as text:
+JavaScript's numbers have 53 bits.
+"""
+
+from __future__ import annotations
+
+import re
+from contextlib import suppress
+from urllib.parse import quote
+
+from dfs.client.api import Client
+from dfs.client.concurrency import gather
+from dfs.client.errors import FileNotFound
+from dfs.client.remote_file import RemoteFile
+from dfs.gateway.console.call import Call, Document, argument, endpoint
+from dfs.gateway.console.tokens import LIFETIMES, SCOPE, Token, day_of
+from dfs.gateway.console.verdict import listed
+from dfs.gateway.http import HttpError, Request, Response
+from dfs.gateway.s3 import conditions, metadata
+from dfs.gateway.s3.call import is_bucket_name
+from dfs.gateway.s3.payload import Payload
+from dfs.gateway.s3.signature import UNSIGNED, Signature
+from dfs.protocol.messages import FileInfo
+from dfs.protocol.values import NodeState
+from dfs.runtime.units import format_duration
+
+MAX_BATCH = 200
+MAX_DELETED = 2000
+MAX_CHUNKS = 2000  # whose copies are counted for one file
+MEDIA = {
+    "png": "image/png", "jpg": "image/jpeg", "jpeg": "image/jpeg", "gif": "image/gif", "webp": "image/webp",
+    "avif": "image/avif", "mp4": "video/mp4", "webm": "video/webm", "mp3": "audio/mpeg", "ogg": "audio/ogg",
+    "flac": "audio/flac", "wav": "audio/wav",
+}  # fmt: skip
+"""The only types that are sent as what they are: none of them can hold a script."""
+
+
+def _media_type(name: str) -> str:
+    return MEDIA.get(name.rpartition(".")[2].lower(), "")
+
+
+def _entry(info: FileInfo) -> Document:
+    return {"name": info.name, "version": str(info.file_id), "size": info.size, "at": info.created_ms}
+
+
+async def list_folder(call: Call) -> Document:
+    """One page of one level, or with ``deep`` of all names below, markers too."""
+    folder, is_deep = call.text("folder"), bool(call.text("deep"))
+    page = await call.fs.folders.page(folder, delimiter="" if is_deep else "/", after=call.text("after"))
+    entries = [*({"name": name} for name in page.folders), *map(_entry, page.files)]
+    after = max((each["name"] for each in entries), default="") if page.token else ""
+    return {"entries": [each for each in entries if is_deep or each["name"] != folder], "after": after}
+
+
+async def details(call: Call) -> Document:
+    """A file has as many copies as its chunk with the fewest."""
+    info = await call.fs.stat(call.text("name"))
+    holders: list[list[str]] = []
+    async for chunk in call.fs.chunks(info):
+        holders.append([each.node for each in chunk.replicas if each.state not in (NodeState.DEAD, NodeState.SUSPECT)])
+        if len(holders) == MAX_CHUNKS:
+            break
+    copies, nodes = min(map(len, holders), default=info.replication), {node for each in holders for node in each}
+    where = f"{copies} of {info.replication}" + (f", on {listed(nodes)}" if nodes else "")
+    if len(holders) == MAX_CHUNKS:
+        where += f" (the first {MAX_CHUNKS:,} chunks)"
+    media = _media_type(info.name).partition("/")[0]
+    return {"copies": copies, "wanted": info.replication, "where": where, "media": media}
+
+
+# ---- bytes
+
+
+async def upload(call: Call) -> Document:
+    """It gets the ETag and the type that it would get through S3."""
+    request, services = call.request, call.services
+    payload = Payload(request, Signature("", "", "", "", UNSIGNED), b"", services.runtime.threads, None)
+    properties = metadata.from_headers({"content-type": request.headers.get("content-type", "")})
+    result = await call.fs.upload(
+        await payload.source(),
+        call.text("name"),
+        replication=services.config.replication,
+        replace=bool(request.query.get("replace")),
+        properties=lambda: payload.describe(properties),
+    )
+    return {"degraded": result.degraded}
+
+
+async def download(call: Call) -> Response:
+    return _send(call.request, await call.fs.open(call.text("name")))
+
+
+def _send(request: Request, file: RemoteFile) -> Response:
+    info = file.info
+    wanted = conditions.wanted_range(request.headers, info)
+    offset, length = wanted or (0, info.size)
+    headers = {
+        "Content-Type": _media_type(info.name) or "application/octet-stream",
+        "Content-Disposition": f"attachment; filename*=UTF-8''{quote(info.name.rpartition('/')[2])}",
+        "Content-Security-Policy": "sandbox",
+        "Accept-Ranges": "bytes",
+        "ETag": f'"{metadata.etag_of(info)}"',
+    }
+    if wanted:
+        headers["Content-Range"] = f"bytes {offset}-{offset + length - 1}/{info.size}"
+    return Response(206 if wanted else 200, headers, lambda write: file.stream(write, offset, length), length)
+
+
+async def share(call: Call) -> Document:
+    """A link names one version, so it never gives away what is stored under that name later."""
+    seconds, now = argument(call.arguments, "seconds", int), call.services.runtime.wall_time()
+    if not 1 <= seconds <= LIFETIMES["link"]:
+        raise HttpError(400, "A link lasts from a second to seven days.")
+    info = (await call.fs.open(call.text("name"))).info  # only who may read may share
+    key = await (await call.services.client()).users.signing_key(call.access_key, day_of(now), *SCOPE)
+    token = Token(call.access_key, day_of(now), int(now) + seconds, info.file_id).signed(key, "link")
+    label = quote(info.name.rpartition("/")[2].strip("."))  # for people and wget
+    return {"link": f"{endpoint(call.services, call.request)}/_share/{token}/{label}", "until": 1000 * token.expires}
+
+
+async def shared(request: Request, fs: Client, file_id: int) -> Response:
+    with suppress(FileNotFound):
+        file = await fs.open((await fs.stat(file_id=file_id)).name)
+        if file.info.file_id == file_id:
+            return _send(request, file)
+    raise HttpError(404, "This file was deleted or replaced. Ask for a new link.")
+
+
+# ---- names
+
+
+def _new_name(call: Call) -> str:
+    name = call.text("name").strip().removesuffix("/")
+    if {"", ".", ".."} & set(name.split("/")):
+        raise HttpError(400, 'Choose another name: no part of it may be empty, "." or "..".')
+    return call.text("parent") + name
+
+
+async def _check_free(call: Call, folder: str) -> None:
+    if await call.fs.folders.exists(folder):
+        raise HttpError(409, "A folder of this name is there already.")
+
+
+async def make_folder(call: Call) -> Document:
+    name = _new_name(call)
+    if not call.text("parent") and not is_bucket_name(name):
+        raise HttpError(400, "S3 programs need a name of 3 to 63 small letters, digits and dashes, as in photos-2026.")
+    await _check_free(call, name)
+    await call.fs.folders.make(name)
+    return {"folder": f"{name}/"}
+
+
+async def rename(call: Call) -> Document:
+    source, target = call.text("source"), _new_name(call)
+    if source.endswith("/"):
+        await _check_free(call, target)
+        return {"left": (await call.fs.folders.rename(source, target)).left}
+    await call.fs.rename(source, target)
+    return {"left": 0}
+
+
+def _versions(call: Call) -> list[tuple[str, int]]:
+    listing = argument(call.arguments, "files", list)
+    files = [(argument(each, "name", str), argument(each, "version", str)) for each in listing]
+    if len(files) > MAX_BATCH or not all(re.fullmatch("[0-9]{1,20}", version) for _, version in files):
+        raise HttpError(400, f"Name at most {MAX_BATCH} files, each with the number of its version.")
+    return [(name, int(version)) for name, version in files]
+
+
+async def delete(call: Call) -> None:
+    """Only the versions that the user saw."""
+
+    async def one(name: str, version: int) -> None:
+        with suppress(FileNotFound):
+            await call.fs.delete(name, if_version=version)
+        if re.fullmatch("[^/]+/", name) and await call.fs.folders.expiry(name):
+            await call.fs.folders.set_expiry(name, ())  # they would delete the files of the next bucket of this name
+
+    await gather(call.services.runtime.reactor, [one(*each) for each in _versions(call)])
+
+
+async def restore(call: Call) -> None:
+    await gather(call.services.runtime.reactor, [call.fs.restore(version, name) for name, version in _versions(call)])
+
+
+async def retention(call: Call) -> Document:
+    keep_ms = (await call.fs.monitor.overview()).keep_ms
+    return {"kept": format_duration(keep_ms / 1000) if keep_ms else ""}
+
+
+async def deleted(call: Call) -> Document:
+    began_ms = int(1000 * call.services.runtime.wall_time()) - await call.fs.cluster_time_ms()
+    files = []
+    async for each in call.fs.trash():
+        files.append({**_entry(each.info), "until": began_ms + each.ends_ms})
+        if len(files) > MAX_DELETED:
+            break
+    return {"files": files[:MAX_DELETED][::-1], "more": len(files) > MAX_DELETED}

@@ -1,0 +1,78 @@
+"""Counts the gateway's requests, and reports them to the leader.
+
+So any `dfs metrics` or `dfs top` has the figures of all gateways, and `dfs console` finds one, with nothing configured.
+"""
+
+from __future__ import annotations
+
+import socket
+from contextlib import suppress
+from typing import Any
+
+from attrs import evolve
+from twisted.internet.defer import CancelledError, Deferred
+from twisted.internet.task import LoopingCall
+from twisted.logger import Logger
+
+from dfs.client.errors import DFSError
+from dfs.gateway.http import Exchange
+from dfs.gateway.services import Services
+from dfs.protocol.counters import Durations, RequestCounters
+from dfs.protocol.messages import ReportGateway
+
+INTERVAL = 1.0
+_log = Logger()
+
+
+class Reporter:
+    def __init__(self, services: Services) -> None:
+        self._services = services
+        self._counters = RequestCounters(services.runtime.reactor.seconds)
+        self._first_byte = Durations()
+        self._received = self._sent = 0
+        self._name = self._url = ""
+        self._reporting: Deferred[None] | None = None
+        self._loop = LoopingCall(self._tick)
+        self._loop.clock = services.runtime.reactor
+        services.observers.append(self._count)
+
+    def start(self, address: Any) -> None:
+        """:param address: where the gateway listens; that of HTTPS if it has both."""
+        config, machine = self._services.config, socket.gethostname()
+        host = machine if address.host in ("0.0.0.0", "::") else address.host
+        host = f"[{host}]" if ":" in host else host
+        self._name = f"{machine[:58]}:{address.port}"
+        self._url = config.external_url or f"{'https' if config.https else 'http'}://{host}:{address.port}"
+        running = self._loop.start(INTERVAL, now=False)
+        _ = running.addErrback(lambda failure: _log.failure("the gateway reports no more figures", failure))
+
+    def stop(self) -> None:
+        if self._loop.running:
+            self._loop.stop()
+        if self._reporting is not None:
+            self._reporting.cancel()
+
+    def _count(self, exchange: Exchange) -> None:
+        if not exchange.operation:  # the console's own pages
+            return
+        code = exchange.error or (str(exchange.status) if exchange.status >= 400 else "")
+        is_fault = exchange.status >= 500 and code != "NotImplemented"
+        self._counters.count(exchange.operation, exchange.seconds, code, is_fault)
+        self._received += exchange.received
+        self._sent += exchange.sent
+        if exchange.operation == "GetObject" and not code:
+            self._first_byte.add(exchange.first_byte)
+
+    def _tick(self) -> Deferred[None]:
+        self._reporting = Deferred.fromCoroutine(self._report())
+        return self._reporting
+
+    async def _report(self) -> None:
+        with suppress(DFSError, CancelledError):  # the counters go on, and the next report has them
+            monitor = (await self._services.client()).monitor
+            metrics = evolve(
+                self._counters.metrics(self._received, self._sent),
+                in_flight=self._services.in_flight,
+                first_byte=self._first_byte.histogram("GetObject"),
+            )
+            await monitor.report(ReportGateway(self._name, self._url, metrics))

@@ -1,0 +1,170 @@
+"""Which address leads where.
+
+``/_console/`` has the pages and ``/_console/api/`` their calls, ``/_share/`` the links, ``/metrics`` the figures.
+"""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Coroutine
+from importlib.resources import files as package_files
+from typing import Any
+
+from dfs.client.admin.monitor import Snapshot
+from dfs.client.admin.prometheus import CONTENT_TYPE, exposition
+from dfs.client.errors import DFSError, FileExists, Unavailable
+from dfs.gateway.console import access, files, health
+from dfs.gateway.console.call import Call, Document, argument, endpoint, read_json, within
+from dfs.gateway.console.sessions import Sessions, Signer, header_token
+from dfs.gateway.console.tokens import Token
+from dfs.gateway.http import HttpError, Request, Response
+from dfs.gateway.s3.errors import S3Error, translate
+from dfs.gateway.services import Services
+from dfs.protocol.messages import Right, User
+from dfs.runtime.errors import SettingError
+
+PAGES, API, SHARE = "/_console/", "/_console/api/", "/_share/"
+READ_WAIT = 10.0
+SCRAPE_WAIT = 6.0  # Prometheus gives up after 10 s
+TYPES = {"html": "text/html", "css": "text/css", "js": "text/javascript"}
+HEADERS = {
+    "Content-Security-Policy": "default-src 'self'; img-src 'self' data:; base-uri 'none'; form-action 'none';"
+    " frame-ancestors 'none'; require-trusted-types-for 'script'",
+    "X-Content-Type-Options": "nosniff",
+    "Referrer-Policy": "same-origin",
+    "Cache-Control": "no-store",
+}
+
+CALLS: dict[str, Callable[[Call], Coroutine[Any, Any, Document | Response | None]]] = {
+    "POST whatif": health.what_if,
+    "POST node": health.change_node,
+    "GET files": files.list_folder,
+    "GET details": files.details,
+    "GET file": files.download,
+    "PUT file": files.upload,
+    "POST share": files.share,
+    "POST folder": files.make_folder,
+    "POST rename": files.rename,
+    "POST delete": files.delete,
+    "POST restore": files.restore,
+    "GET retention": files.retention,
+    "GET deleted": files.deleted,
+    "GET access": access.overview,
+    "POST user": access.add_user,
+    "POST remove-user": access.remove_user,
+    "POST key": access.add_key,
+    "POST revoke": access.revoke_key,
+    "POST rights": access.change_rights,
+    "POST quota": access.set_quota,
+}
+COUNTED = {"GET file": "ConsoleDownload", "PUT file": "ConsoleUpload"}
+
+
+def is_for_console(request: Request) -> bool:
+    """What an S3 client signed is never the console's, so buckets may have any name."""
+    if request.headers.get("authorization", "").startswith("AWS") or "Signature=" in request.raw_query:
+        return False
+    if request.path == "/":
+        return "text/html" in request.headers.get("accept", "")
+    return request.path == "/metrics" or f"{request.path}/".startswith((PAGES, SHARE))
+
+
+def _json(document: Document | None, headers: dict[str, str] | None = None) -> Response:
+    return Response(200, {"Content-Type": "application/json", **(headers or {})}, json.dumps(document or {}).encode())
+
+
+def _refusal(error: Exception) -> Response:
+    status, text = error.status if isinstance(error, HttpError | S3Error) else 400, str(error)
+    if isinstance(error, DFSError):
+        status = 409 if isinstance(error, FileExists) else translate(error).status
+        text = "; ".join(filter(None, (error.message, error.hint)))
+    sentence = f"{text[:1].upper()}{text[1:].removesuffix('.')}.\n"
+    return Response(status, {"Content-Type": "text/plain; charset=utf-8", **HEADERS}, sentence.encode())
+
+
+class Console:
+    def __init__(self, services: Services) -> None:
+        self._services = services
+        self._sessions, self._health = Sessions(services), health.Health(services)
+        folder = package_files("dfs.gateway.console") / "static"
+        self._static = {each.name: each.read_bytes() for each in folder.iterdir()}
+
+    async def respond(self, request: Request) -> Response:
+        try:
+            response = await self._route(request)
+        except (HttpError, DFSError, S3Error, SettingError) as error:
+            return _refusal(error)
+        response.headers, response.refusal = HEADERS | response.headers, _refusal
+        return response
+
+    async def _route(self, request: Request) -> Response:
+        path = request.path
+        if path.startswith(API):
+            return await self._api(request, f"{request.method} {path.removeprefix(API)}")
+        if request.method not in ("GET", "HEAD"):
+            raise HttpError(405, "This address can only be read.")
+        if path == "/metrics":
+            return await self._metrics(request)
+        if path.startswith(SHARE):
+            request.exchange.operation = "SharedLink"
+            link, _ = await self._sessions.check(path.removeprefix(SHARE).partition("/")[0], "link")
+            return await files.shared(request, (await self._services.client()).acting_as(link.access_key), link.subject)
+        if not path.startswith(PAGES):
+            return Response(302, {"Location": f".{PAGES}"})
+        name = path.removeprefix(PAGES) or "index.html"
+        if name not in self._static:
+            raise HttpError(404, f"There is no such page. The console is at {PAGES}.")
+        return Response(200, {"Content-Type": f"{TYPES[name.rpartition('.')[2]]}; charset=utf-8"}, self._static[name])
+
+    async def _api(self, request: Request, route: str) -> Response:
+        if route == "POST login":
+            return await self._login(request)
+        session, signer = await self._sessions.by_cookie(request)
+        if route == "GET session":
+            return _json(self._describe(request, session, signer))
+        if route == "POST logout":
+            return _json(None, self._sessions.cookie(request, None))
+        if route == "GET health":
+            return _json(await self._health.document(signer))
+        if route not in CALLS:
+            raise HttpError(404, "The gateway does not know this call. Load the page again.")
+        request.exchange.operation = COUNTED.get(route, "")
+        arguments = await read_json(request) if request.method == "POST" else request.query
+        own = await within(self._services, READ_WAIT, self._services.client())
+        work = CALLS[route](
+            Call(self._services, request, signer.access_key, own.acting_as(signer.access_key), arguments)
+        )
+        answer = await (within(self._services, READ_WAIT, work) if request.method == "GET" else work)
+        return answer if isinstance(answer, Response) else _json(answer)
+
+    async def _login(self, request: Request) -> Response:
+        if "x-dfs-token" not in request.headers:  # another site's form cannot send it
+            raise HttpError(403, f"Sign in at {PAGES}.")
+        given = await read_json(request)
+        if isinstance(given, dict) and "ticket" in given:
+            signer = await self._sessions.by_ticket(argument(given, "ticket", str))
+        else:
+            signer = await self._sessions.by_secret(*(argument(given, key, str).strip() for key in ("key", "secret")))
+        session = self._sessions.begin(signer)
+        return _json(self._describe(request, session, signer), self._sessions.cookie(request, session))
+
+    def _describe(self, request: Request, session: Token, signer: Signer) -> Document:
+        user, address = signer.user, endpoint(self._services, request)
+        return {"name": user.name, "admin": user.admin, "token": header_token(session), "endpoint": address}
+
+    async def _metrics(self, request: Request) -> Response:
+        scheme, _, line = request.headers.get("authorization", "").partition(" ")
+        if scheme.lower() != "bearer":
+            raise HttpError(401, "Send a login line as a bearer token; `dfs user add prometheus` prints one.")
+        try:
+            signer = await self._sessions.by_secret("", line.strip())
+            snapshot = await within(self._services, SCRAPE_WAIT, self._snapshot(signer.user))
+        except Unavailable:
+            snapshot = None
+        text = await self._services.runtime.threads.run(exposition, snapshot)
+        return Response(200, {"Content-Type": CONTENT_TYPE}, text.encode())
+
+    async def _snapshot(self, user: User) -> Snapshot:
+        snapshot = await (await self._services.client()).monitor.snapshot()
+        snapshot.buckets = [usage for usage in snapshot.buckets if user.may(Right.LIST, usage.folder)]
+        return snapshot

@@ -1,0 +1,129 @@
+"""Who is signed in.
+
+A session is a token in an HttpOnly cookie; each change also carries a header that only the console's pages know.
+While the cluster is away, the keys that were seen last and admin's are believed.  That opens the page of health and
+nothing else, for the cluster checks every other call itself.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import hmac
+import re
+
+from attrs import field, frozen
+
+from dfs.client.errors import BadRequest, DFSError, PermissionDenied
+from dfs.gateway.console.call import within
+from dfs.gateway.console.tokens import LIFETIMES, SCOPE, Token, day_of
+from dfs.gateway.http import HttpError, Request
+from dfs.gateway.services import Services
+from dfs.protocol.messages.users import ADMIN, User
+from dfs.protocol.security.logins import Login, signing_key
+
+MAX_REMEMBERED = 1024  # keys, and tickets that were used
+WAIT = 3.0  # seconds until the cluster counts as away
+WRONG_KEY = "This key is wrong, or was revoked."
+ENDED = {
+    "ticket": "This address was used already or is too old. Run dfs console again.",
+    "session": "Sign in first.",
+    "link": "This link has ended or is not complete. Ask for a new one.",
+}
+
+
+@frozen
+class Signer:
+    """A user with the signing key of one day."""
+
+    user: User
+    access_key: str
+    day: str
+    key: bytes = field(repr=False)
+
+
+def header_token(session: Token) -> str:
+    """What a change carries in X-Dfs-Token."""
+    return hashlib.sha256(str(session).encode()).hexdigest()
+
+
+class Sessions:
+    """The methods raise HttpError, and DFSError where nobody can tell."""
+
+    def __init__(self, services: Services) -> None:
+        self._services = services
+        self._now = services.runtime.wall_time
+        self._cookie = f"dfs-{services.login.cluster.hex()[:8]}"  # cookies do not tell the ports of a host apart
+        self._seen: dict[tuple[str, str], Signer] = {}
+        self._used: set[Token] = set()
+
+    async def _signer(self, access_key: str, day: str) -> Signer | None:
+        async def ask() -> Signer:
+            own = await self._services.client()
+            key = await own.users.signing_key(access_key, day, *SCOPE)
+            return Signer((await own.acting_as(access_key).users.whoami()).user, access_key, day, key)
+
+        known = self._seen.get((access_key, day))
+        login = self._services.login
+        if access_key == login.access_key_id and login.user == ADMIN.name:
+            known = Signer(ADMIN, access_key, day, login.signing_key(day, *SCOPE))
+        try:
+            signer = await within(self._services, WAIT if known else 3 * WAIT, ask())
+        except (PermissionDenied, BadRequest):
+            self._seen.pop((access_key, day), None)
+            return None
+        except DFSError:
+            if known is None:
+                raise
+            return known
+        self._seen[access_key, day] = signer
+        if len(self._seen) > MAX_REMEMBERED:
+            del self._seen[next(iter(self._seen))]
+        return signer
+
+    async def check(self, text: str, purpose: str) -> tuple[Token, Signer]:
+        token = Token.parse(text)
+        signer = await self._signer(token.access_key, token.day) if token else None
+        if token is None or signer is None or not token.is_valid(signer.key, purpose, self._now()):
+            raise HttpError(403 if purpose == "link" else 401, ENDED[purpose])
+        return token, signer
+
+    async def by_ticket(self, text: str) -> Signer:
+        """A gateway takes a ticket once: it stands in a command line and in the browser's history."""
+        ticket, signer = await self.check(text, "ticket")
+        self._used = {each for each in self._used if each.expires > self._now()}
+        if ticket in self._used or len(self._used) >= MAX_REMEMBERED:
+            raise HttpError(401, ENDED["ticket"])
+        self._used.add(ticket)
+        return signer
+
+    async def by_secret(self, access_key: str, secret: str) -> Signer:
+        """``secret`` is that of the access key, or a whole login line."""
+        if secret.startswith("dfs1:"):
+            try:
+                login = Login.parse(secret)
+            except ValueError:
+                raise HttpError(401, "This login line is not complete. Paste all of it.") from None
+            access_key, secret = login.access_key_id, login.secret_access_key
+        signer = await self._signer(access_key, day_of(self._now()))
+        if signer is None or not hmac.compare_digest(signer.key, signing_key(secret, signer.day, *SCOPE)):
+            raise HttpError(401, WRONG_KEY)
+        return signer
+
+    async def by_cookie(self, request: Request) -> tuple[Token, Signer]:
+        found = re.search(rf"(?:^|[;, ]){self._cookie}=([\w.]*)", request.headers.get("cookie", ""))
+        session, signer = await self.check(found[1] if found else "", "session")
+        sent = request.headers.get("x-dfs-token", "").encode()
+        if request.method not in ("GET", "HEAD") and not hmac.compare_digest(sent, header_token(session).encode()):
+            raise HttpError(403, "This page is from an earlier session. Load it again.")
+        return session, signer
+
+    def begin(self, signer: Signer) -> Token:
+        nonce = int.from_bytes(self._services.runtime.entropy(8))
+        expires = int(self._now()) + LIFETIMES["session"]
+        return Token(signer.access_key, signer.day, expires, nonce).signed(signer.key, "session")
+
+    def cookie(self, request: Request, session: Token | None) -> dict[str, str]:
+        """The header that sets it, or with None removes it.  Without a Path it goes to the console's API alone."""
+        secure = "; Secure" if request.secure or request.headers.get("origin", "").startswith("https:") else ""
+        age = LIFETIMES["session"] if session else 0
+        return {"Set-Cookie": f"{self._cookie}={session or ''}; Max-Age={age}; HttpOnly; SameSite=Strict{secure}"}

@@ -1,0 +1,116 @@
+// The page of admins: users with their rights and keys, buckets with their quotas.
+
+import { get, post, session } from "./api.js";
+import { folderLink, newFolder } from "./files.js";
+import { button, cells, choice, copyable, count, date, dialog, field, fill, h, meter, named, size, table, toast } from "./ui.js";
+
+const RIGHTS = { read: 1, list: 4, write: 2, delete: 8 };
+const PRESETS = [[15, "read, write and delete"], [7, "read and write"], [5, "read only"]];
+let root, current;
+
+export async function accessPage(element) {
+  root = element;
+  await load();
+}
+
+async function load() {
+  const { users, buckets, more } = await get("access"), focused = document.activeElement.ariaLabel;
+  const user = users.find((each) => each.name === current) ?? users[0];
+  const open = (name) => {
+    current = name;
+    load();
+  };
+  fill(root, h("h1.unseen", {}, "Access"), h("div.access", {},
+    h("div.stack", {},
+      h("div.row", {}, h("h2", {}, "Who has a key"), button("New key", newUser, "primary")),
+      table(["Name", "May use"], users.map((each) => h(each === user ? "tr.chosen" : "tr", {}, cells(
+        button(each.name, () => open(each.name), "bare"),
+        role(each) || each.rules.map((rule) => h("div", {}, place(rule))))))),
+      h("div.row", {}, h("h2", {}, "Buckets"), button("New bucket", () => newFolder("", load))),
+      buckets.length ? table(["Name", "Stored", "Quota"], buckets.map(bucketRow)) : h("p.soft", {}, "There are none yet."),
+      more && h("p.soft", {}, "There are more: dfs du shows all.")),
+    user && userDetails(user)),
+    h("datalist", { id: "buckets" }, buckets.map((each) => h("option", { value: each.folder }))));
+  if (focused) root.querySelector(`[aria-label="${CSS.escape(focused)}"]`)?.focus();
+}
+
+const change = (action, body) => post(action, body).finally(load);
+const role = (user) => (user.admin ? "everything, as an admin" : user.gateway && "everything, as a gateway");
+const place = (rule) => (rule.prefix ? named(rule.prefix) : "all files");
+const ruleFields = () => [
+  field("Bucket or folder", { name: "folder", list: "buckets", placeholder: "empty: all files" }),
+  choice("May", "rights", PRESETS),
+];
+const ruleOf = ({ folder, rights }) =>
+  ({ prefix: folder.trim() && folder.trim().replace(/\/?$/, "/"), rights: Number(rights) });
+
+function bucketRow({ folder, files, bytes, quota }) {
+  const limit = quota === null ? "" : size(quota);
+  const edit = () => dialog(["Quota of ", named(folder)],
+    field("At most, as in 50 GiB; empty for no limit", { name: "quota", placeholder: limit }),
+    "Save", (values) => change("quota", { folder, ...values }));
+  return h("tr", {}, cells(h("a", { href: folderLink(folder) }, named(folder)),
+    [`${size(bytes)}, ${count(files, "name")}`, limit && meter(bytes / (quota || 1), bytes > 0.9 * quota ? "full" : "")],
+    button(limit || "Set a quota", edit, "bare")));
+}
+
+function userDetails(user) {
+  const { name } = user;
+  // One right at a time, so that a page that is out of date gives back nothing that another admin took away.
+  const allow = (prefix, rights, on) => change("rights", { name, prefix, rights, on });
+  const tick = (rule, word, bit) => h("input", {
+    type: "checkbox", checked: (rule.rights & bit) > 0, "aria-label": `${word} in ${rule.prefix || "all files"}`,
+    onchange: async ({ target: { checked } }) => {
+      await allow(rule.prefix, bit, checked);
+      toast([`${name} may ${checked ? "" : "not "}${word} in `, place(rule)], () => allow(rule.prefix, bit, !checked));
+    },
+  });
+  const addRule = () => dialog(`Let ${name} use more`, ruleFields(), "Allow",
+    (values) => change("rights", { name, ...ruleOf(values), on: true }));
+  const end = (verb, what, action, body) => () => dialog(`${verb} ${what}?`,
+    h("p", {}, "Programs and links that use it stop working within seconds. Files stay."), verb, () => change(action, body));
+  return h("section.stack", {},
+    h("div.row.selection", {}, h("h2", {}, name),
+      name !== "admin" && button("Remove", end("Remove", name, "remove-user", { name }), "bare")),
+    role(user) ? h("p.soft", {}, `May do ${role(user)}.`) : [
+      table(["In", ...Object.keys(RIGHTS)], user.rules.map((rule) => h("tr", {},
+        cells(place(rule), ...Object.entries(RIGHTS).map(([word, bit]) => tick(rule, word, bit))))), "rights"),
+      h("p", {}, button("Add a folder", addRule, "bare")),
+    ],
+    h("h3", {}, "Keys"),
+    name === "admin" && h("p.soft", {}, "Its first key follows from the cluster's: dfs login --s3 prints it."),
+    user.keys.map(({ key, at, until }) => h("div.row", {}, h("code", {}, key),
+      h("small.grow", {}, until ? `ends ${date(until)}` : `made ${date(at)}`),
+      button("Revoke", end("Revoke", key, "revoke", { name, key }), "bare"))),
+    h("p", {}, button("Add a key", async () => showKey(name, await post("key", { name })), "bare")));
+}
+
+function newUser() {
+  const who = field("For whom or what", { name: "name", required: true, placeholder: "anna, nightly-backup" });
+  dialog("New key", [who, ruleFields()], "Make key", async (values) => {
+    const name = values.name.trim(), made = await post("user", { name, ...ruleOf(values) });
+    current = name;
+    showKey(name, made);
+  });
+}
+
+function showKey(name, { key, secret, login }) {
+  const { endpoint } = session;
+  const tools = {
+    aws: `export AWS_ACCESS_KEY_ID=${key}\nexport AWS_SECRET_ACCESS_KEY=${secret}\n` +
+      `export AWS_ENDPOINT_URL=${endpoint}\naws s3 ls`,
+    rclone: `rclone config create dfs s3 provider=Other \\\n  endpoint=${endpoint} \\\n` +
+      `  access_key_id=${key} \\\n  secret_access_key=${secret}\nrclone lsd dfs:`,
+    Python: `import boto3\n\ns3 = boto3.client("s3", endpoint_url="${endpoint}",\n` +
+      `    aws_access_key_id="${key}",\n    aws_secret_access_key="${secret}")`,
+    dfs: `export DFS_LOGIN='${login}'\ndfs ls`,
+    Browser: `${endpoint}/_console/\nAccess key: ${key}\nSecret key: ${secret}`,
+  };
+  const lines = h("div"), tabs = Object.keys(tools).map((tool) => button(tool, () => {
+    for (const tab of tabs) tab.ariaCurrent = tab.name === tool ? "true" : null;
+    fill(lines, copyable(tools[tool]));
+  }, "bare"));
+  tabs[0].click();
+  dialog(`The key of ${name}`, [h("p", {}, "The secret is shown only now."), h("div.tabs", {}, tabs), lines], "I have it");
+  load();
+}

@@ -1,0 +1,27 @@
+// Calls to the gateway. A failure is an Error with a sentence for people and the HTTP status.
+
+/** Who is signed in: name, admin, the token that each change carries, and the gateway's address. */
+export const session = {};
+
+export const url = (name, query = {}) => `api/${name}?${new URLSearchParams(query)}`;
+
+export function failure(status, sentence) {
+  if (status === 401 && session.name) location.reload();
+  const message = sentence?.trim() || "The gateway does not answer. See that it runs, then try again.";
+  return Object.assign(new Error(message), { status });
+}
+
+export async function request(address, options = {}) {
+  const response = await fetch(address, options).catch(() => Promise.reject(failure(0)));
+  if (!response.ok) throw failure(response.status, await response.text());
+  return response;
+}
+
+export async function get(name, query, seconds = 60) {
+  return (await request(url(name, query), { signal: AbortSignal.timeout(1000 * seconds) })).json();
+}
+
+export async function post(name, body = {}) {
+  const headers = { "X-Dfs-Token": session.token ?? "" };
+  return (await request(url(name), { method: "POST", headers, body: JSON.stringify(body) })).json();
+}

@@ -1,0 +1,68 @@
+// Signing in, and which page is shown.
+
+import { accessPage } from "./access.js";
+import { get, post, session } from "./api.js";
+import { deletedPage, filesPage } from "./files.js";
+import { safetyPage, watchHealth } from "./safety.js";
+import { $, blank, button, copyable, field, fill, form, glyph, h, toast } from "./ui.js";
+
+const PAGES = new Map([
+  ["", ["Safety", safetyPage]],
+  ["files", ["Files", filesPage]],
+  ["deleted", ["Deleted", deletedPage]],
+  ["access", ["Access", accessPage]],
+]);
+let leaving = new AbortController();
+
+/** A page gets its element, a signal for when it is left, and the rest of the address. */
+async function route() {
+  if (location.hash.startsWith("#login=")) return location.reload();
+  if (!session.name) return;
+  const [, wanted, ...rest] = location.hash.split("/");
+  const current = PAGES.has(wanted) ? wanted : "", [title, page] = PAGES.get(current), root = h("div.stack");
+  leaving.abort();
+  leaving = new AbortController();
+  document.title = `${title} · dfs`;
+  fill($("pages"), [...PAGES].map(([key, [text]]) => (key !== "access" || session.admin) &&
+    h("a", { href: `#/${key}`, "aria-current": key === current && "page" }, text)));
+  fill($("main"), fill(root, h("h1", {}, "Asking the cluster…")));
+  try {
+    await page(root, leaving.signal, decodeURIComponent(rest.join("/")));
+  } catch (error) {
+    const away = error.status === 503 && h("a", { href: "#/" }, "See what to do");
+    fill(root, blank("This page cannot be shown.", error.message, " ", away));
+  }
+}
+
+function enter(answer) {
+  Object.assign(session, answer);
+  fill($("user"), session.name, " · ", button("Sign out", () => post("logout").then(() => location.reload()), "bare"));
+  watchHealth();
+  route();
+}
+
+function signInPage(problem) {
+  fill($("mark"), glyph(3), "dfs");
+  fill($("main"), h("div.stack.narrow", {},
+    h("h1", {}, "Sign in"),
+    h("p.error", {}, problem),
+    h("p", {}, "This command opens the page signed in:"),
+    copyable("dfs console"),
+    form([
+      h("p", {}, "Or use the key that you were given."),
+      field("Access key", { name: "key", autocomplete: "username" }),
+      field("Secret key, or only your login line",
+        { name: "secret", type: "password", required: true, autocomplete: "current-password" }),
+      !isSecureContext && h("p.error", {}, "This connection is not encrypted. Start the gateway with --https."),
+    ], "Sign in", async (values) => enter(await post("login", values)))));
+}
+
+addEventListener("hashchange", route);
+addEventListener("unhandledrejection", (event) => toast(event.reason.message));
+// A file that is dropped on another page must not replace the console.
+for (const kind of ["dragover", "drop"]) addEventListener(kind, (event) => event.preventDefault());
+
+const ticket = location.hash.match(/^#login=(.*)/)?.[1];
+if (ticket) history.replaceState(null, "", "#/");
+(ticket ? post("login", { ticket }) : get("session"))
+  .then(enter, (error) => signInPage((ticket || error.status !== 401) && error.message));

@@ -1,0 +1,129 @@
+// Elements, figures and dialogs that all pages use. Strings become text nodes here and are never parsed as HTML.
+
+export const $ = (id) => document.getElementById(id);
+
+/** An element, as in h("p.soft", { onclick }, "text", [more]). Children that are false or null are left out. */
+export function h(selector, attributes = {}, ...children) {
+  const [tag, ...classes] = selector.split(".");
+  const node = document.createElement(tag);
+  node.classList.add(...classes.filter(Boolean));
+  for (const [key, value] of Object.entries(attributes)) {
+    if (key.startsWith("on")) node.addEventListener(key.slice(2), value);
+    else if (key === "style") Object.assign(node.style, value);
+    else if (value !== false && value != null) node.setAttribute(key, value === true ? "" : value);
+  }
+  return fill(node, children);
+}
+
+export function fill(node, ...children) {
+  node.replaceChildren(...children.flat(Infinity).filter(Boolean));
+  return node;
+}
+
+/** As fill(), but elements that are there already stay, and with them the focus, the selection and their listeners. */
+export function update(node, ...children) {
+  const wanted = [...h("div", {}, children).childNodes];
+  wanted.forEach((fresh, index) => {
+    const old = node.childNodes[index];
+    if (!old) return node.append(fresh);
+    if (old.isEqualNode(fresh) || (fresh.dataset?.key && old.dataset?.key === fresh.dataset.key)) return;
+    if (!fresh.tagName || old.tagName !== fresh.tagName || old.name !== fresh.name || fresh.dataset.key) {
+      return old.replaceWith(fresh);
+    }
+    for (const key of old.getAttributeNames()) if (!fresh.hasAttribute(key)) old.removeAttribute(key);
+    for (const { name, value } of fresh.attributes) {
+      if (name === "style") old.style.cssText = value;
+      else old.setAttribute(name, value);
+    }
+    update(old, [...fresh.childNodes]);
+  });
+  while (node.childNodes.length > wanted.length) node.lastChild.remove();
+}
+
+export const number = (value) => value.toLocaleString("en");
+export const count = (value, one, more = `${one}s`) => `${number(value)} ${value === 1 ? one : more}`;
+export const sum = (values) => values.reduce((total, value) => total + value, 0);
+const DATES = new Intl.DateTimeFormat("en-GB", { dateStyle: "medium", timeStyle: "short" });
+export const date = (ms) => DATES.format(ms);
+
+export function size(bytes) {
+  const power = Math.floor(Math.log2(Math.max(1, bytes)) / 10);
+  return `${(bytes / 1024 ** power).toFixed(power ? 1 : 0)}\u00a0${power ? `${"KMGTPE"[power - 1]}iB` : "B"}`;
+}
+
+/** Control characters, and those that turn the direction of text, are shown by their number. */
+export const printable = (text) =>
+  text.replace(/[\p{Cc}\u202a-\u202e\u2066-\u2069]/gu, (each) => `\\u{${each.charCodeAt(0).toString(16)}}`);
+
+/** What a user named something, within a sentence. */
+export const named = (text) => h("bdi", {}, printable(text));
+
+/** The same on one line; a long name is cut before its extension. */
+export function shortened(text) {
+  const [, stem, extension] = printable(text).match(/^(.*?)(\.\w{1,8})?$/s);
+  return h("bdi.name", { title: printable(text) }, h("span", {}, stem), h("span", {}, extension));
+}
+
+export const button = (text, onclick, kind = "") => h(`button.${kind}`, { type: "button", name: text, onclick }, text);
+export const field = (label, attributes) =>
+  h("label", {}, label, h("input", { type: "text", autocomplete: "off", spellcheck: "false", ...attributes }));
+export const choice = (label, name, options) =>
+  h("label", {}, label, h("select", { name }, options.map(([value, text]) => h("option", { value }, text))));
+export const facts = (pairs) => h("dl", {}, pairs.map(([term, value]) => [h("dt", {}, term), h("dd", {}, value)]));
+export const cells = (...values) => values.map((value) => h("td", {}, value));
+export const table = (heads, rows, kind = "") =>
+  h(`table.${kind}`, {}, h("thead", {}, h("tr", {}, heads.map((head) => h("th", {}, head)))), h("tbody", {}, rows));
+export const meter = (share, kind = "") =>
+  h(`div.meter.${kind}`, {}, h("i", { style: { width: `${Math.min(100, 100 * share)}%` } }));
+export const blank = (title, ...more) => h("div.stack.narrow", {}, h("h2", {}, title), h("p.soft", {}, more));
+
+/** Three short lines, of which `whole` are there. */
+export const glyph = (whole, gap) => h("span.glyph", {}, [0, 1, 2].map((row) => h(row < whole ? "i" : `i.${gap}`)));
+
+export function copyable(text) {
+  const code = h("code", {}, text);
+  const copy = button("Copy", () => {
+    getSelection().selectAllChildren(code);
+    // navigator.clipboard is missing on plain HTTP
+    copy.textContent = document.execCommand("copy") ? "Copied" : "Selected";
+    setTimeout(() => (copy.textContent = "Copy"), 1500);
+  }, "bare");
+  return h("div.command", { "data-key": text }, code, copy);
+}
+
+let toastTimer;
+export function toast(text, undo) {
+  const hide = () => fill($("toast"));
+  fill($("toast"), h("span", {}, text), undo && button("Undo", () => hide() && undo(), "bare"));
+  clearTimeout(toastTimer);
+  toastTimer = setTimeout(hide, 12000);
+}
+
+/** A form that calls submit(values) and shows what that throws. */
+export function form(content, verb, submit, ...otherButtons) {
+  const error = h("p.error", { role: "alert" }), send = h("button.primary", {}, verb);
+  async function onsubmit(event) {
+    event.preventDefault();
+    send.disabled = true;
+    try {
+      await submit(Object.fromEntries(new FormData(event.target)));
+    } catch (failure) {
+      error.textContent = failure.message;
+    }
+    send.disabled = false;
+  }
+  return h("form.stack", { onsubmit }, content, error, h("div.row.end", {}, otherButtons, send));
+}
+
+/** A modal form. Without `submit` it only shows something. */
+export function dialog(title, content, verb = "Done", submit = null) {
+  const heading = h("h2", {}, title);
+  const box = h("dialog", { "aria-label": heading.textContent, onclose: () => box.remove() });
+  async function done(values) {
+    await submit?.(values);
+    box.close();
+  }
+  document.body.append(fill(box, form([heading, content], verb, done, submit && button("Cancel", () => box.close()))));
+  box.showModal();
+  box.querySelector("input")?.select();
+}

@@ -1,0 +1,53 @@
+"""Tickets of `dfs console`, sessions and shared links: ``ACCESS_KEY.DAY.EXPIRES.SUBJECT.MAC``.  Pure.
+
+The MAC is made with the user's signing key of that day.  So every gateway can check a token, none stores one, and it
+ends when the key is revoked.  The purpose is part of the MAC: a shared link is never a session.
+"""
+
+from __future__ import annotations
+
+import hmac
+import re
+import time
+
+from attrs import evolve, frozen
+
+SCOPE = ("dfs", "console")
+"""Region and service of the signing key."""
+
+LIFETIMES = {"ticket": 300, "session": 12 * 3600, "link": 7 * 86400}
+"""Seconds at most, by purpose."""
+
+_TOKEN = re.compile(r"(\w{1,32})\.(\d{8})\.(\d{1,12})\.([0-9a-f]{1,16})\.([0-9a-f]{32})", re.ASCII)
+
+
+def day_of(wall_time: float) -> str:
+    return time.strftime("%Y%m%d", time.gmtime(wall_time))
+
+
+@frozen
+class Token:
+    """``subject`` is the file id of a link, else a random number."""
+
+    access_key: str
+    day: str
+    expires: int
+    subject: int
+    mac: str = ""
+
+    @classmethod
+    def parse(cls, text: str) -> Token | None:
+        found = _TOKEN.fullmatch(text)
+        return cls(found[1], found[2], int(found[3]), int(found[4], 16), found[5]) if found else None
+
+    def __str__(self) -> str:
+        return f"{self.access_key}.{self.day}.{self.expires}.{self.subject:x}.{self.mac}"
+
+    def signed(self, key: bytes, purpose: str) -> Token:
+        message = f"{purpose} {evolve(self, mac='')}".encode()
+        return evolve(self, mac=hmac.digest(key, message, "sha256")[:16].hex())
+
+    def is_valid(self, key: bytes, purpose: str, now: float) -> bool:
+        """A clock may be ahead by one lifetime."""
+        is_current = 0 < self.expires - now <= 2 * LIFETIMES[purpose]
+        return hmac.compare_digest(self.signed(key, purpose).mac, self.mac) and is_current

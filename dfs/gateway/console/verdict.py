@@ -1,0 +1,202 @@
+"""A status in words: one sentence that says whether the files are safe, and what to do.  Pure.
+
+The worst thing that holds decides.  Nothing is called safe while a server is silent or the leader still counts.
+"""
+
+from __future__ import annotations
+
+import math
+import re
+import shlex
+from collections.abc import Iterable, Sequence
+
+from attrs import evolve, frozen
+
+from dfs.client.admin.status import in_order
+from dfs.gateway.console.picture import Server, Status, host_of, is_local, room, servers_in
+from dfs.protocol.messages import Event, EventKind
+from dfs.runtime.units import format_size
+
+MAX_EVENTS = 6
+EVENTS = {
+    EventKind.JOINED: "{nodes} joined",
+    EventKind.DEAD: "{nodes} died",
+    EventKind.RETURNED: "{nodes} came back",
+    EventKind.DRAINING: "{nodes} began to drain",
+    EventKind.UNDRAINED: "{nodes} stopped draining",
+    EventKind.DRAINED: "{nodes} finished draining",
+    EventKind.MAINTENANCE: "{nodes} began maintenance",
+    EventKind.MAINTENANCE_ENDED: "{nodes} ended maintenance",
+    EventKind.REMOVED: "{nodes} left for good",
+    EventKind.COPIED: "Copied {chunks}, {size}",
+    EventKind.REPLICA_LOST: "{nodes} lost a copy",
+}
+
+
+@frozen
+class Advice:
+    text: str
+    reason: str = ""
+    command: str = ""
+    link: str = ""
+
+
+@frozen
+class Verdict:
+    """``tone`` is "missing", "doubt", or "" where all is well."""
+
+    tone: str
+    headline: str
+    detail: str
+    advice: Sequence[Advice] = ()
+
+
+def count(number: int, one: str, more: str = "") -> str:
+    return f"{number:,} {one if number == 1 else more or one + 's'}"
+
+
+def listed(names: Iterable[str]) -> str:
+    *first, last = sorted(set(names), key=in_order)
+    if len(first) > 2:
+        return f"{len(first) + 1} servers"
+    return f"{', '.join(first)} and {last}" if first else last
+
+
+def rounded(seconds: float) -> str:
+    """No more exact than an estimate is."""
+    if seconds <= 90:
+        return f"{5 * max(1, math.ceil(seconds / 5))}\xa0s"
+    return f"{round(seconds / 60)}\xa0min" if seconds < 2 * 3600 else f"{round(seconds / 3600)}\xa0h"
+
+
+def _names(servers: Sequence[Server]) -> str:
+    return listed(server["name"] for server in servers)
+
+
+def _are(servers: Sequence[Server], what: str) -> str:
+    return f"{_names(servers)} {'is' if len(servers) == 1 else 'are'} {what}. " if servers else ""
+
+
+def _start(servers: Sequence[Server], unit: str, reason: str, verb: str = "Start") -> list[Advice]:
+    """Names and addresses are quoted: people paste these lines into a shell."""
+    lines = dict.fromkeys(
+        "dfs cluster up" if is_local(each) else f"ssh {shlex.quote(host_of(each))} sudo systemctl start dfs-{unit}"
+        for each in servers[:5]
+    )
+    return [Advice(f"{verb} {_names(servers)} again.", reason, "\n".join(lines))] if servers else []
+
+
+def _unreachable(status: Status) -> list[Server]:
+    return [member for member in status["meta"] if member["role"] == "unreachable"]
+
+
+def away(addresses: Sequence[str], problem: str) -> Verdict:
+    """No metadata server answers."""
+    start = _start([{"name": each, "address": each} for each in addresses], "meta", "")[0]
+    advice = [evolve(start, text="Start the metadata servers."), Advice("If they run, check the network.", problem)]
+    return Verdict("missing", "The cluster does not answer.", "What is stored stays on the disks.", advice)
+
+
+def judge(status: Status, dead_in_ms: int | None, replication: int) -> Verdict:
+    """:param status: the document of ``dfs status --json``."""
+    if "healing" not in status:
+        detail = "No file can be opened or stored until most of them reach one another. What is stored stays."
+        verdict = Verdict("missing", "The metadata servers have no leader.", detail)
+    elif status["debt"]["chunks"]:
+        verdict = _short(status)
+    else:
+        verdict = _in_doubt(status, dead_in_ms) or _whole(status, replication)
+    urgent = [*map(_alarm, status["alarms"]), *_start(_unreachable(status), "meta", "Most of them must run.")]
+    advice = [*urgent, *verdict.advice, *_shared_hosts(status)] or [Advice("Nothing.")]
+    return evolve(verdict, tone=verdict.tone or ("doubt" if urgent else ""), advice=advice)
+
+
+def _short(status: Status) -> Verdict:
+    debt, healing = status["debt"], status["healing"]
+    dead, silent = servers_in(status, "dead"), servers_in(status, "suspect")
+    cause, reason = _are(dead, "dead") + _are(silent, "silent"), "The copies there count again at once."
+    if debt["no_copy"]:
+        advice = [*_start(dead, "chunk", reason), Advice("See which files are affected.", command="dfs fsck")]
+        detail = f"{cause}No server that runs has a good copy. Keep the disks of all that do not."
+        return Verdict("missing", f"{count(debt['no_copy'], 'chunk')} cannot be read now.", detail, advice)
+    what = f"{count(debt['chunks'], 'chunk lacks', 'chunks lack')} a copy"
+    if debt["single_copy"]:
+        what = f"{count(debt['single_copy'], 'chunk has', 'chunks have')} one copy left"
+    if not (silent or healing["counting"] or servers_in(status, "maintenance")):
+        cause += "All files can be read. "
+    if healing["aside"]:
+        add = Advice(f"{'Or add' if dead else 'Add'} a chunk server.", "Copying starts as soon as it joins.")
+        whom = "another" if healing["aside"] >= debt["chunks"] else f"{healing['aside']:,} of the copies"
+        detail = f"{cause}Each copy needs a server of its own with room."
+        advice = [*_start(dead, "chunk", reason), add]
+        return Verdict("missing", f"{what}; no server can take {whom}.", detail, advice)
+    advice = [Advice("Wait: it heals by itself."), *_start(dead, "chunk", reason, "Sooner: start")]
+    if setting := re.match(r"DFS_\w+", healing["limit"]):
+        advice.append(Advice(f"Or raise {setting[0]}.", "It holds healing back for the sake of other work."))
+    detail = f"{cause}{format_size(debt['bytes'])} are left to copy"
+    if healing["seconds_left"] is None:
+        return Verdict("missing", f"{what}.", f"{detail}. Limited by: {healing['limit']}.", advice)
+    headline = f"{what}; healed in about {rounded(healing['seconds_left'])}."
+    return Verdict("missing", headline, f"{detail}, at {format_size(healing['rate'])}/s.", advice)
+
+
+def _in_doubt(status: Status, dead_in_ms: int | None) -> Verdict | None:
+    if silent := servers_in(status, "suspect"):
+        when = "If that lasts," if dead_in_ms is None else f"In about {rounded(dead_in_ms / 1000)}"
+        command = shlex.join(["dfs", "node", "maintenance", silent[0]["name"], "--for", "10m"])
+        advice = [Advice("Wait, or say that it will be back.", "Then nothing is copied meanwhile.", command)]
+        detail = f"The copies there cannot be reached. {when} the cluster starts to make them anew."
+        return Verdict("doubt", _are(silent, "silent").strip(), detail, advice)
+    if status["healing"]["counting"]:
+        return Verdict("doubt", "The copies are being counted.", "The leader or a server has changed.")
+    if resting := servers_in(status, "maintenance"):
+        detail = "The copies there may be out of reach. They are not made anew until the announced time ends."
+        return Verdict("doubt", _are(resting, "in maintenance").strip(), detail)
+    return None
+
+
+def _whole(status: Status, replication: int) -> Verdict:
+    files, dead = status["files"], servers_in(status, "dead")
+    advice = _start(dead, "chunk", "That gives more room.")
+    if dead:
+        lines = "\n".join(shlex.join(["dfs", "node", "remove", each["name"]]) for each in dead[:5])
+        advice.append(Advice("Or remove what will not come back.", command=lines))
+    space = f"{format_size(status['bytes'])} stored, room for about {format_size(room(status, replication))} more."
+    if not files:
+        advice.append(Advice("Store a first file", link="#/files/"))
+    headline = "Every file has all its copies." if files else "Nothing is stored yet."
+    return Verdict("", headline, _are(dead, "dead") + space, advice)
+
+
+def _alarm(sentence: str) -> Advice:
+    command = re.search(r"`(dfs [^`]+)`", sentence)
+    return Advice("Alarm", sentence.replace("`", ""), command[1] if command else "")
+
+
+def _shared_hosts(status: Status) -> list[Advice]:
+    servers = [server for server in status["chunk_servers"] if server["state"] != "dead"]
+    if len({host_of(server) for server in servers}) == 1 and not status["debt"]["chunks"]:
+        return [Advice("Add other machines.", "All chunk servers run on one: if it is lost, so is every copy.")]
+    return []
+
+
+def metadata_line(status: Status) -> str:
+    members = len(status["meta"])
+    running = members - len(_unreachable(status))
+    return f"{running} of {count(members, 'metadata server')} up; {status['leader'] or 'none'} leads."
+
+
+def lately(events: Sequence[Event]) -> list[tuple[int, str]]:
+    """Cluster time and sentence, the newest first.  Events of one kind that follow within a minute are one."""
+    runs: list[list[Event]] = []
+    for event in events:
+        if runs and runs[-1][-1].kind is event.kind and event.at_ms - runs[-1][-1].at_ms < 60_000:
+            runs[-1].append(event)
+        elif event.kind in EVENTS:
+            runs.append([event])
+
+    def sentence(run: list[Event]) -> str:
+        chunks, size = count(sum(each.count for each in run), "chunk"), format_size(sum(each.bytes for each in run))
+        return EVENTS[run[0].kind].format(nodes=listed(each.node for each in run), chunks=chunks, size=size)
+
+    return [(run[-1].at_ms, sentence(run)) for run in reversed(runs[-MAX_EVENTS:])]
