@@ -136,8 +136,8 @@ def small_files(count: int, rounds: int) -> dict[str, Any]:
             async with connect(cluster.meta(), reactor, options=options) as client:
                 for number in range(rounds):
                     found["dfs"].append(await _ours_small(client, reactor, count, number))
-                    found[weed.name].append(_weed_small(weed, count, number))
-                    found[moose.name].append(_moose_small(moose, count, number))
+                    found[weed.name].append(weed_small(weed, count, number))
+                    found[moose.name].append(moose_small(moose, count, number))
             return found
 
         found = metadata.run_on_reactor(work)
@@ -149,24 +149,25 @@ async def _ours_small(client: Client, reactor: Any, count: int, number: int) -> 
     return {way: found[way]["per_second"] for way in ("up", "down")}
 
 
-def _weed_small(peer: SeaweedFS, count: int, number: int) -> dict[str, float]:
+def weed_small(peer: SeaweedFS, count: int, number: int, synced: bool = False) -> dict[str, float]:
+    folder, query = (f"/synced/{number}", "?fsync=true") if synced else (f"/small/{number}", "")
     connections = [peer.connect() for _ in range(AT_ONCE)]
 
     def put(file: int, body: bytes) -> None:
         connection = connections.pop()
-        peer.put_bytes(f"/small/{number}/{file}", body, connection)
+        peer.put_bytes(f"{folder}/{file}{query}", body, connection)
         connections.append(connection)
 
     def get(file: int) -> bytes:
         connection = connections.pop()
-        body = peer.get_bytes(f"/small/{number}/{file}", connection)
+        body = peer.get_bytes(f"{folder}/{file}", connection)
         connections.append(connection)
         return body
 
     return small_round(put, get, count)
 
 
-def _moose_small(peer: MooseFS, count: int, number: int) -> dict[str, float]:
+def moose_small(peer: MooseFS, count: int, number: int) -> dict[str, float]:
     os.makedirs(os.path.join(peer.mount, f"small-{number}"))
     return small_round(
         lambda file, body: peer.put_bytes(f"small-{number}/{file}", body),
