@@ -11,9 +11,12 @@ import sys
 import tempfile
 import threading
 from collections.abc import Callable
+from pathlib import Path
 from typing import Any
 
 from attrs import frozen
+
+from dfs.client import logins
 
 TICKS = os.sysconf("SC_CLK_TCK")
 DFS = [sys.executable, "-m", "dfs.cli.main"]
@@ -95,6 +98,8 @@ class LocalCluster:
 
     def __exit__(self, *_: object) -> None:
         subprocess.run([*DFS, "cluster", "down", "--dir", self.dir], check=False, stdout=subprocess.DEVNULL)
+        if (admin := logins.read(os.path.join(self.dir, logins.ADMIN_FILE))) is not None:
+            Path(logins.path_of(admin.cluster)).unlink(missing_ok=True)
         shutil.rmtree(self.folder, ignore_errors=True)
 
     def dfs(self, *words: str) -> dict[str, Any]:

@@ -50,6 +50,8 @@ def environment(cwd: Path) -> dict[str, str]:
     """Of what runs in the tree at ``cwd``."""
     environ = {**os.environ, "PYTHONPATH": str(cwd)}
     environ.pop("PYTHONDONTWRITEBYTECODE", None)  # every process would compile every module
+    environ.pop("DFS_LOGIN", None)  # no test finds, or adds to, the logins of whoever runs it
+    environ["XDG_CONFIG_HOME"] = str(cwd / ".build" / "config")
     return environ
 
 

@@ -49,6 +49,7 @@ class Clients:
         with open(os.path.join(self._cluster.folder, f"{name}.log"), "wb") as log:
             return subprocess.Popen(
                 [sys.executable, "-m", "bench.chaos.client", *words],
+                env={**os.environ, "DFS_LOGIN": self._cluster.login},
                 stdin=subprocess.PIPE,
                 stdout=log,
                 stderr=log,

@@ -18,6 +18,7 @@ from bench.chaos.disks import SmallDisk
 from bench.chaos.places import Places
 from dfs.disk.real import RealDisk
 from dfs.protocol.security.keys import new_cluster_key, write_key_file
+from dfs.protocol.security.logins import admin_login
 
 TWISTD = "from twisted.scripts.twistd import run; run()"
 QUICK = {"DFS_DEAD_AFTER": "6", "DFS_SUSPECT_AFTER": "3", "DFS_HEARTBEAT_INTERVAL": "0.5"}
@@ -59,15 +60,18 @@ class Cluster:
         self.folder = tempfile.mkdtemp(prefix="dfs-chaos-")
         self.nodes: dict[str, Node] = {}
         self._key = os.path.join(self.folder, "cluster.key")
+        key = new_cluster_key(os.urandom)
+        self.login = admin_login(key).line()
         self._environment = {
             **{name: value for name, value in os.environ.items() if not name.startswith("DFS_")},
             **QUICK,
             "DFS_STATE": os.path.join(self.folder, "state"),
+            "DFS_LOGIN": self.login,
         }
         names = [("meta", f"meta-{n}") for n in range(1, meta + 1)]
         names += [("chunk", f"chunk-{n}") for n in range(1, chunks + 1)]
         try:
-            write_key_file(RealDisk(), self._key, new_cluster_key(os.urandom))
+            write_key_file(RealDisk(), self._key, key)
             for kind, name in names:
                 self._lay_out(kind, name, name in small)
         except BaseException:

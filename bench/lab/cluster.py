@@ -43,6 +43,7 @@ class Cluster:
         meta = {f"meta-{host}": f"{address(host)}:7000" for host in META}
         self._environment = {name: value for name, value in os.environ.items() if not name.startswith("DFS_")}
         self._environment |= {"DFS_META": ",".join(meta.values()), "DFS_STATE": str(folder / "state")}
+        self._environment["XDG_CONFIG_HOME"] = str(folder / "config")
         self.dfs("init", "--key-file", "key").check_returncode()
         for host in META:
             self._serve(host, "meta", "--listen", "tcp:7000", "--peers", ",".join(map("=".join, meta.items())))
@@ -75,8 +76,7 @@ class Cluster:
 
     def make_file(self, size: int) -> None:
         with open(self.folder / "file", "wb") as file:
-            for offset in range(0, size, MIB):
-                file.write(os.urandom(min(MIB, size - offset)))
+            file.writelines(os.urandom(min(MIB, size - offset)) for offset in range(0, size, MIB))
             os.fsync(file)
 
     def _begin(self, host: int, *words: str) -> subprocess.Popen[str]:

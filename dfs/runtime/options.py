@@ -226,7 +226,7 @@ SHORT_CIRCUIT: Setting[str] = Setting(
 PROTECT: Setting[str] = Setting(
     "DFS_PROTECT",
     one_of("on", "off"),
-    "off",
+    "on",
     "on: a new cluster refuses whoever has no login. It counts at the founding only; later `dfs protect` decides.",
 )
 AUDIT: Setting[str] = Setting(

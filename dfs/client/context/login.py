@@ -10,6 +10,7 @@ from dfs.protocol.connecting.leader import LeaderCaller
 from dfs.protocol.errors import UnknownRequest
 from dfs.protocol.interfaces import Identity
 from dfs.protocol.messages import GetAccess
+from dfs.protocol.security.credentials import Credential
 from dfs.protocol.security.logins import Login
 from dfs.runtime.interfaces import Runtime
 
@@ -18,7 +19,7 @@ def with_login(identity: Identity, login: Login | None) -> Identity:
     """What a client says in Hello."""
     if login is None:
         return identity
-    return evolve(identity, cluster=login.cluster)
+    return evolve(identity, cluster=login.cluster, credential=Credential.of_user(login.user, login.key, login.secret))
 
 
 @define

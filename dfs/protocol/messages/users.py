@@ -43,7 +43,7 @@ class Rule:
 
 @record
 class User:
-    """An ``admin`` may do everything.  A ``gateway`` may act as any user."""
+    """An ``admin`` may do everything.  A ``gateway`` may act as any user, and list all names."""
 
     name: UserName
     rules: Annotated[tuple[Rule, ...], AtMost(MAX_RULES)] = ()
@@ -52,7 +52,9 @@ class User:
 
     def prefixes(self, rights: int) -> tuple[str, ...]:
         """Where the user has at least one of these rights."""
-        return ("",) if self.admin else tuple([rule.prefix for rule in self.rules if rule.rights & int(rights)])
+        if self.admin or (self.gateway and rights & Right.LIST):
+            return ("",)
+        return tuple([rule.prefix for rule in self.rules if rule.rights & int(rights)])
 
     def may(self, rights: int, name: str) -> bool:
         """Whether the user has at least one of these rights to a name, and so to all names that begin with it."""

@@ -22,6 +22,7 @@ from dfs.metaserver.config import MetaConfig
 from dfs.metaserver.server import MetaServer
 from dfs.protocol.interfaces import SPOKEN
 from dfs.protocol.security.keys import new_cluster_key, read_key_file, write_key_file
+from dfs.protocol.security.logins import admin_login
 from dfs.protocol.values import NodeState, cluster_id_of
 from dfs.runtime.interfaces import Runtime
 from dfs.simulation.cluster.disk_view import write_file
@@ -89,7 +90,7 @@ class ClusterClient:
     def _connect(self) -> Client:
         options = ClientOptions(
             patience=self.cluster.settings.patience, idle_timeout=5.0, hedge_after=0.5, state_folder="/state",
-            any_member=self._any_member,
+            any_member=self._any_member, login=self.cluster.login,
         )
         host, cluster = self.host, self.cluster
         client = connect(cluster.meta_addresses, None, runtime=host.runtime, disk=host.disk, options=options)
@@ -165,6 +166,7 @@ class SimulatedCluster:
 
     :ivar meta, chunks: nodes by name, ``meta-1`` and ``chunk-1`` on.
     :ivar peers: the founders' addresses; ``joined`` those of members that joined later.
+    :ivar login: that of admin, which clients use: the cluster is protected.
     :ivar clients: in the order of their making, ``client-1`` on.
     :ivar versions: of the protocol that a server speaks from its next start on, by name; see Identity.
     :ivar packs: whether a chunk server packs small replicas from its next start on, by name; see ClusterSettings.
@@ -175,6 +177,7 @@ class SimulatedCluster:
         self.world = world
         self.settings = settings if settings is not None else ClusterSettings()
         key = new_cluster_key(entropy_of(world))
+        self.login = admin_login(key)
         self.cluster_id = cluster_id_of(key)
         self.meta: dict[str, SimulatedNode] = {}
         self.chunks: dict[str, SimulatedNode] = {}
@@ -253,6 +256,7 @@ class SimulatedCluster:
                 folder=DATA,
                 cluster_key=read_key_file(disk, KEY_FILE),
                 store="memory",
+                protect=True,
                 heartbeat_interval=settings.heartbeat_interval,
                 suspect_after=settings.suspect_after,
                 dead_after=settings.dead_after,

@@ -7,6 +7,7 @@ from typing import Any
 
 from twisted.internet.defer import DeferredList
 
+from dfs.client.context.login import with_login
 from dfs.client.errors import DFSError, FileNotFound, Unavailable
 from dfs.disk.errors import DiskError
 from dfs.protocol.connecting.leader import LeaderCaller
@@ -51,7 +52,7 @@ def caller_of(client: ClusterClient, node: SimulatedNode) -> LeaderCaller:
     """Speaks to one metadata server only."""
     runtime = client.host.runtime
     identity = Identity(Role.CLIENT, "stubborn", b"", runtime.entropy(16), b"")
-    return LeaderCaller(runtime, identity, [client.cluster.peers[node.name]])
+    return LeaderCaller(runtime, with_login(identity, client.cluster.login), [client.cluster.peers[node.name]])
 
 
 async def leader_is_cut_off(env: Environment) -> None:

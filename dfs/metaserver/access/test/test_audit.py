@@ -1,0 +1,48 @@
+"""The bounds of the audit log."""
+
+from __future__ import annotations
+
+import json
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from dfs.metaserver.access.audit import MAX_STRANGERS, AuditLog
+from dfs.simulation.world.host import World
+
+
+class AuditTests(SynchronousTestCase):
+    def setUp(self):
+        self.world = World(1)
+        host = self.world.host("meta")
+        self.disk = host.disk
+        self.disk.make_folders("/data")
+        self.log = AuditLog(host.runtime, self.disk, "/data", 4000)
+
+    def written(self):
+        self.world.run_until(self.log.stop())
+        names = sorted(self.disk.list_folder("/data"), reverse=True)
+        return b"".join(self.disk.open(f"/data/{name}").pread(1 << 20, 0) for name in names)
+
+    def test_size(self):
+        """The oldest lines go, and the rest has no gap."""
+        for number in range(1, 301):
+            self.log.note({"number": number})
+            self.world.run(0.3)
+        data = self.written()
+        numbers = [json.loads(line)["number"] for line in data.splitlines()]
+        self.assertTrue(1800 < len(data) <= 4000, len(data))
+        self.assertEqual(numbers, list(range(numbers[0], 301)))
+
+    def test_strangers(self):
+        """A flood of refusals is counted, and pushes no user's line out."""
+        for _ in range(MAX_STRANGERS + 500):
+            self.log.note({"user": "guest"}, is_stranger=True)
+        self.log.note({"user": "ann"})
+        *_, user, gap = map(json.loads, self.written().splitlines())
+        self.assertEqual((user["user"], gap["left_out"]), ("ann", 500))
+
+    def test_torn_line(self):
+        """What a crash left of a line spoils no other."""
+        self.disk.open("/data/audit.log", create=True).pwrite([b'{"time'], 0)
+        self.log.note({"user": "ann"})
+        self.assertEqual(json.loads(self.written().splitlines()[1])["user"], "ann")

@@ -1,0 +1,281 @@
+"""Rights on a simulated cluster, through the client's API and by raw requests."""
+
+from __future__ import annotations
+
+import json
+from datetime import UTC, datetime, timedelta
+
+from attrs import evolve
+from twisted.internet.defer import Deferred, DeferredList
+from twisted.trial.unittest import SynchronousTestCase
+
+from dfs.client.admin.status import ask
+from dfs.client.api import ClientOptions, connect
+from dfs.client.errors import BadRequest, DFSError, FileExists, FileNotFound, PermissionDenied
+from dfs.protocol import messages as m
+from dfs.protocol.messages import table
+from dfs.protocol.messages.rights import RIGHTS
+from dfs.protocol.test.samples import samples
+from dfs.protocol.values import Purpose, Role
+from dfs.simulation.cluster.cluster import SimulatedCluster
+from dfs.simulation.world.host import World
+
+LARGE = bytes(range(256)) * 600
+CLIENT_REQUESTS = [
+    message
+    for code, variant, message in samples()
+    if variant == "full" and table.may_ask(Role.CLIENT, Purpose.CONTROL, code) and not 0x40 <= code <= 0x4F
+]
+
+
+async def collect(items):
+    return [item async for item in items]
+
+
+class TableTests(SynchronousTestCase):
+    def test_each_request_has_a_row(self):
+        """Whoever adds a request for clients says what it needs."""
+        self.assertEqual({type(request) for request in CLIENT_REQUESTS} ^ set(RIGHTS), set())
+
+    def test_operations_are_changes(self):
+        """So they stand in the audit log, except the steps within an upload."""
+        unmarked = [each for each in CLIENT_REQUESTS if hasattr(each, "operation") and not RIGHTS[type(each)].changes]
+        self.assertEqual(list(map(type, unmarked)), [m.AllocateChunks, m.ReplaceChunk])
+
+
+class GuardTests(SynchronousTestCase):
+    def setUp(self):
+        self.world = World(1)
+        self.cluster = SimulatedCluster(self.world)
+        self.cluster.start()
+        self.host = self.world.host("laptop")
+        self.admin = self.client(self.cluster.login)
+        self.report, self.secret = self.store("reports/a"), self.store("secret/b")
+
+    def do(self, call):
+        return self.cluster.run(collect(call) if hasattr(call, "__aiter__") else call)
+
+    def denied(self, call):
+        began = self.world.clock.seconds()
+        error = self.assertRaises(PermissionDenied, self.do, call)
+        self.assertLess(self.world.clock.seconds() - began, 1.0)
+        return error.message
+
+    def client(self, login, any_member=False):
+        options = ClientOptions(login=login, any_member=any_member, state_folder="/state")
+        client = connect(self.cluster.meta_addresses, runtime=self.host.runtime, disk=self.host.disk, options=options)
+        return self.do(client.__aenter__())
+
+    def user(self, *rules, name="ann", any_member=False, **more):
+        return self.client(self.do(self.admin.users.add(name, rules, **more)), any_member)
+
+    def store(self, name, content=b"content"):
+        self.do(self.admin.upload(content, name, chunk_size=1 << 16))
+        return self.do(self.admin.stat(name))
+
+    def names(self, client, prefix=""):
+        return [info.name for info in self.do(client.list(prefix))]
+
+    def read(self, client, name):
+        return self.do(self.do(client.open(name)).read())
+
+    def ask(self, login, request, member=""):
+        address = self.cluster.peers[member or self.do(self.admin.status()).leader]
+        return ask(self.host.runtime, address, request, object, login)
+
+    def allowed(self, login):
+        """The kinds of requests that are not refused, when each is about a file that is there."""
+
+        def aimed(request):
+            if hasattr(request, "request"):
+                return evolve(request, request=aimed(request.request))
+            if hasattr(request, "files"):
+                return evolve(request, files=tuple(map(aimed, request.files)))
+            if isinstance(request, m.AsUser):
+                return table.wrap(self.cluster.login.key, m.GetStatus())
+            return evolve(request, file_id=self.secret.file_id) if hasattr(request, "file_id") else request
+
+        found = set()
+        for request in CLIENT_REQUESTS:
+            try:
+                self.do(self.ask(login, aimed(request)))
+            except DFSError as error:
+                if isinstance(error, PermissionDenied):
+                    continue
+            found.add(type(request))
+        return found
+
+    def test_nothing_by_default(self):
+        """Of all requests a guest may ask only who it is, and a user without rules only how the cluster stands."""
+        self.assertEqual(self.allowed(None), {m.GetAccess})
+        cluster = {m.GetStatus, m.GetMembers, m.ListNodes, m.GetRedundancy, m.GetMetrics, m.GetOverview}
+        self.assertEqual(self.allowed(self.user().login), {m.GetAccess, m.ReportCorrupt, *cluster})
+
+    def test_reader(self):
+        """Read and list allow no change, by name or by id, and a refusal by id does not tell the name."""
+        ann = self.user("reports/:read,list")
+        self.assertEqual(self.read(ann, "reports/a"), b"content")
+        self.assertIn("ann may not write 'reports/c'", self.denied(ann.upload(LARGE, "reports/c")))
+        self.denied(ann.upload(b"small", "reports/c"))
+        self.denied(ann.delete("reports/a"))
+        self.denied(ann.delete(file_id=self.report.file_id))
+        self.denied(ann.rename("reports/a", "reports/c"))
+        self.denied(ann.open("secret/b"))
+        self.denied(ann.stat("secret/missing"))
+        self.assertNotIn("secret", self.denied(ann.stat(file_id=self.secret.file_id)))
+        self.assertRaises(FileNotFound, self.do, ann.stat("reports"))
+        self.assertEqual(self.names(self.admin), ["reports/a", "secret/b"])
+
+    def test_writer(self):
+        """Write alone stores files of every kind, and reads none."""
+        ann = self.user("drop/:write")
+        self.do(ann.upload(b"small", "drop/small"))
+        self.do(ann.upload(LARGE, "drop/large", chunk_size=1 << 16))
+        upload = self.do(ann.multipart.begin("drop/parts"))
+        self.do(ann.multipart.complete(upload, [self.do(ann.multipart.upload_part(upload, 1, LARGE))]))
+        self.assertEqual(self.read(self.admin, "drop/parts"), LARGE)
+        self.denied(ann.chunks(self.do(ann.stat("drop/large"))))
+        self.denied(ann.list("drop/"))
+
+    def test_no_way_round_read(self):
+        """What one may not read cannot be copied, moved or restored to where one may."""
+        ann = self.user("mine/:all", "secret/:write,list,delete")
+        self.denied(ann.copy("secret/b", "mine/b"))
+        self.denied(ann.rename("secret/b", "mine/b"))
+        self.denied(ann.folders.rename("secret/", "mine/secret/"))
+        self.denied(ann.multipart.copy_part(self.do(ann.multipart.begin("mine/b")), 1, m.Source("secret/b")))
+        self.denied(ann.restore(self.secret.file_id, "mine/b"))
+
+    def test_composed(self):
+        """A copy is read by the right to the copy, which opens no other content and hides the original's name."""
+        content = self.store("secret/large", LARGE)
+        copy = self.do(self.admin.copy("secret/large", "reports/copy"))
+        ann = self.user("reports/:read")
+        self.assertEqual(self.read(ann, "reports/copy"), LARGE)
+        self.assertEqual(len(self.do(ann.chunks(copy))), 3)
+        self.denied(ann.chunks(content))
+        other = m.ListChunks(self.secret.file_id, 0, 1, m.ShownBy(copy.file_id, 0))
+        self.assertRaises(FileNotFound, self.do, self.ask(ann.login, other))
+        for request in (m.ListExtents(copy.file_id, 0, 9), m.OpenRange("reports/copy", 0, 9)):
+            self.assertNotIn("secret", repr(self.do(self.ask(ann.login, request))))
+
+    def test_listings(self):
+        """Pages, folders, usage and open uploads show only what one may list, also by followers."""
+        for name in ("a", "reports/x/1", "secret/open/1", "secret/open/2", "secret/z", "z/1"):
+            self.store(name)
+        self.do(self.admin.multipart.begin("secret/parts"))
+        ann = self.user("secret/open/:list", "reports/:list", "reports/x/:list", any_member=True)
+        self.assertEqual(self.names(ann), ["reports/a", "reports/x/1", "secret/open/1", "secret/open/2"])
+        self.assertEqual([each.name for each in self.do(ann.level())], ["reports/", "secret/"])
+        self.assertEqual([each.name for each in self.do(ann.level("secret/"))], ["secret/open/"])
+        page = self.do(self.ask(ann.login, m.ListFiles("", b"reports/x/1", 1)))
+        self.assertEqual(([info.name for info in page.files], page.token), (["secret/open/1"], b"secret/open/1"))
+        self.assertEqual([each.folder for each in self.do(ann.folders.usage())], ["reports/"])
+        self.assertEqual(self.do(ann.multipart.list("")), [])
+        self.denied(ann.list("z/"))
+        self.denied(ann.chunks(self.secret))
+
+    def test_batches(self):
+        """A refused file takes none along that travelled with it, and none slips through with them."""
+        ann = self.user("reports/:all")
+
+        def together(call, *names):
+            calls = DeferredList([Deferred.fromCoroutine(call(name)) for name in names], consumeErrors=True)
+            return [done or result.type for done, result in self.world.run_until(calls)]
+
+        expected = [True, PermissionDenied, True]
+        self.assertEqual(together(lambda name: ann.upload(b"x", name), "reports/c", "secret/c", "reports/d"), expected)
+        self.assertEqual(together(ann.delete, "reports/a", "secret/b", "reports/c"), expected)
+        self.assertEqual(self.names(self.admin), ["reports/d", "secret/b"])
+
+    def test_member_that_lags(self):
+        """A follower that has not heard of a change yet answers by the new rights, not by those that it knows."""
+        ann = self.user("secret/:read")
+        self.world.run(1.0)
+        leader = self.do(self.admin.status()).leader
+        follower = next(name for name in self.cluster.meta if name != leader)
+        request = m.GetFileAt(0, m.GetFile("secret/b", None))
+
+        self.world.network.slow(self.cluster.meta[leader].host.ip, self.cluster.meta[follower].host.ip, 0.3)
+
+        def after(*rules):
+            self.do(self.admin.users.change("ann", rules))
+            return self.do(self.ask(ann.login, request, follower))
+
+        self.assertIn("rights changed", str(self.assertRaises(DFSError, after)))
+        self.assertEqual(after("secret/:read").answer.name, "secret/b")
+
+    def test_keys(self):
+        """A key ends when it is revoked or its time is over, on open connections too; the user's others go on."""
+        users, first = self.admin.users, self.user("reports/:list")
+        second, brief = self.client(self.do(users.new_key("ann"))), self.client(self.do(users.new_key("ann", 3)))
+        self.do(users.revoke("ann", first.login.key))
+        self.denied(first.list())
+        self.assertRaises(PermissionDenied, self.client, first.login)
+        self.assertRaises(PermissionDenied, self.client, evolve(second.login, secret=bytes(32)))
+        self.assertRaises(PermissionDenied, self.client, evolve(second.login, user="admin"))
+        self.world.run(6.0)
+        self.denied(brief.list())
+        self.assertEqual(self.names(second), ["reports/a"])
+        self.assertRaises(FileExists, self.do, users.add("ann"))
+        self.do(users.remove("ann"))
+        self.do(users.add("ann", "*:all"))
+        self.denied(second.list())
+        for call in (users.remove("admin"), users.revoke("admin"), users.change("admin", admin=False)):
+            self.assertRaises(BadRequest, self.do, call)
+
+    def test_gateway(self):
+        """A gateway gets signing keys of the last week and has just its user's rights; it cannot become an admin."""
+        ann, gateway = self.user("reports/:all"), self.user(name="s3", gateway=True)
+        key_id, today = ann.login.access_key_id, datetime.fromtimestamp(self.host.runtime.wall_time(), UTC)
+        week, older = (f"{today - timedelta(days):%Y%m%d}" for days in (7, 8))
+        self.assertEqual(self.do(gateway.users.signing_key(key_id, week, "eu")), ann.login.signing_key(week, "eu"))
+        self.assertRaises(BadRequest, self.do, gateway.users.signing_key(key_id, older, "eu"))
+        acting = gateway.acting_as(key_id)
+        self.do(acting.upload(LARGE, "reports/c"))
+        self.assertEqual(self.read(acting, "reports/c"), LARGE)
+        self.denied(acting.open("secret/b"))
+        self.denied(gateway.acting_as(None).list())
+        self.denied(gateway.acting_as(self.cluster.login.access_key_id).users.add("more", admin=True))
+        self.do(self.admin.users.revoke("ann"))
+        self.denied(acting.list())
+
+    def test_open(self):
+        """Guests of an open cluster may do everything but make keys; protection ends that on open connections too."""
+        self.do(self.admin.users.protect(False))
+        guest = self.client(None)
+        self.do(guest.delete("secret/b"))
+        self.denied(guest.users.add("mine", admin=True))
+        self.denied(guest.acting_as(self.cluster.login.access_key_id).users.new_key("admin"))
+        self.assertEqual([each.host for each in self.do(self.admin.users.guests())], [self.host.ip])
+        self.do(self.admin.users.protect())
+        self.denied(guest.list())
+
+    def test_audit(self):
+        """The log names logins, changes and refusals; no file of a metadata server holds a user's secret."""
+        ann = self.user("reports/:all")
+        self.do(ann.delete(file_id=self.report.file_id))
+        self.denied(ann.delete("secret/b"))
+        self.do(ann.list())
+        self.world.run(3.0)
+        files = dict(files_below(self.cluster.meta[self.do(self.admin.status()).leader].host.disk, "/data"))
+        lines = [json.loads(line) for line in files["/data/audit.log"].splitlines()]
+        self.assertEqual(
+            [(line["request"], line.get("names"), line["outcome"]) for line in lines if line["user"] == "ann"],
+            [
+                ("Login", None, "ok"),
+                ("DeleteFiles", ["reports/a"], "ok"),
+                ("DeleteFiles", ["secret/b"], "PermissionDenied"),
+            ],
+        )
+        self.assertIn(ann.login.access_key_id, [line.get("new_key") for line in lines])
+        stored = b"".join(files.values())
+        self.assertEqual((ann.login.key.to_bytes(8) in stored, ann.login.secret in stored), (True, False))
+
+
+def files_below(disk, folder):
+    for path in (f"{folder}/{name}" for name in disk.list_folder(folder)):
+        if disk.stat(path).is_folder:
+            yield from files_below(disk, path)
+        else:
+            yield path, disk.open(path, writable=False).pread(disk.stat(path).length, 0)
