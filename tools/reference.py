@@ -73,9 +73,9 @@ def messages() -> Iterator[str]:
         layout = fields.layout_of(entry.cls)
         parts(layout, found)
         line = f"{code:#04x} {entry.cls.__name__}"
-        if entry.purpose is not None:
+        if entry.senders:
             senders = "anyone" if entry.senders == set(Role) else ", ".join(role.name for role in entry.senders)
-            line += f"  from {senders} on {entry.purpose.name}"
+            line += f"  from {senders} on {entry.purpose.name if entry.purpose else 'any connection'}"
             line += "  answer: " + " or ".join(answer.__name__ for answer in entry.answers)
         yield line
         yield fields_of(layout)

@@ -15,6 +15,8 @@ import enum
 import errno as numbers
 from typing import ClassVar
 
+CHECK_MTU = "check the MTU of each interface, VPN and tunnel on the way"
+
 
 class Advice(enum.Enum):
     """What a caller does with an error."""

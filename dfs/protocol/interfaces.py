@@ -18,6 +18,7 @@ from dfs.protocol.errors import DFSError
 from dfs.protocol.messages.keys import Claim
 from dfs.protocol.security.credentials import Credential
 from dfs.protocol.security.keys import KeyRing
+from dfs.protocol.tcp import TcpInfo
 from dfs.protocol.values import Purpose, Role
 
 SPOKEN = (1, 1)
@@ -140,6 +141,7 @@ class IConnection(Interface):
     cluster = Attribute("The cluster id of the other side, 16 bytes, b\"\" when it does not know it yet.")
     cluster_time_ms = Attribute("The other side's cluster time at Hello, an int.")
     streaming = Attribute("True while a stream runs in either direction.")
+    is_local = Attribute("True where the peer is on this machine.")
     unsent = Attribute("Bytes written and not yet taken by the kernel, an int.")
 
     def call(request: object, timeout: float) -> Deferred[object]:
@@ -162,8 +164,14 @@ class IConnection(Interface):
     def retire() -> None:
         """Close once none of our calls waits for its answer any more."""
 
-    def abort() -> None:
-        """Close now."""
+    def abort(reason: DFSError | None = None) -> None:
+        """Close now.  Whatever waits on it fails with Disconnected, in the words of ``reason``."""
+
+    def ping() -> None:
+        """Send a few bytes that need no answer."""
+
+    def tcp_info() -> TcpInfo | None:
+        """What the kernel knows of it, where it tells."""
 
     def when_closed() -> Deferred[DFSError]:
         """A new Deferred that fires with the reason once the connection has ended."""

@@ -40,6 +40,7 @@ Token = Annotated[bytes, Blob(MAX_TOKEN)]  # where a page ended
 MAX_BODY = 1 << 20  # body of any frame but BLOCK
 MAX_HELLO_BODY = 4096  # before Hello is finished
 MAX_STRANGER_BODY = 64 << 10  # from a peer that proved nothing, to a listener
+ECHO_LENGTH = 12 << 10  # more than a jumbo frame
 MAX_BLOCK_BODY = 12 + 4 * (BLOCK // PIECE) + BLOCK
 
 MAX_INCOMING = 256  # requests in progress for one peer; then its connection is not read

@@ -9,5 +9,6 @@
     state_check.py       whether all members have the same tables
     disk_space.py        whether the members have free space
     roster.py            the chunk servers: address, space, load
+    bad_paths.py         slow links and lost large packets, as chunk servers report them
     alarms.py            what an operator must know now
 """

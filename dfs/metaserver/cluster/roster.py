@@ -66,6 +66,8 @@ class Roster:
     """By node number; bounded, for nodes register only with the cluster's key.
 
     :ivar changed: nodes whose weight in placement may have changed; the reader empties it.
+    :ivar bad_paths: by reporter and node, the rate of a BadPath.
+    :ivar slow: the nodes that count as slow by these reports.
     """
 
     def __init__(self, suspect_after: float) -> None:
@@ -73,6 +75,8 @@ class Roster:
         self._entries: dict[int, ChunkServerEntry] = {}
         self._machines: dict[str, set[int]] = {}  # host -> its nodes that are not dead
         self.changed: set[int] = set()
+        self.bad_paths: dict[int, dict[int, int]] = {}
+        self.slow: set[int] = set()
 
     def __contains__(self, number: object) -> bool:
         return number in self._entries
@@ -116,6 +120,7 @@ class Roster:
         self.changed.add(number)
         self._leave_machine(number)
         self._entries.pop(number, None)
+        self.bad_paths.pop(number, None)
 
     def keep(self, numbers: Collection[int]) -> None:
         """Only these are recorded."""
@@ -168,12 +173,15 @@ class Roster:
         entry.clients, entry.client_rate = beat.clients, beat.client_rate
 
     def health(self, report: ReportHealth) -> None:
-        """It reported the state of its disk."""
+        """It reported the state of its disk and its paths."""
         entry = self._entries.get(report.node)
         if entry is not None:
             self.changed.add(report.node)
             entry.trouble, entry.quarantined_bytes = report.trouble, report.quarantined
             entry.scrubbed, entry.to_scrub = report.scrubbed, report.to_scrub
+            self.bad_paths[report.node] = {
+                node: path.rate for path in report.bad_paths if (node := self.find(path.node)) is not None
+            }
 
     def promise(self, numbers: tuple[int, ...], length: int) -> None:
         """These nodes get a transfer of ``length`` bytes: it counts until their next heartbeat."""
@@ -255,6 +263,7 @@ class Roster:
             settled=settled,
             clients=entry.clients,
             client_rate=entry.client_rate,
+            is_slow=number in self.slow,
             held=entry.record.bytes,
         )
 

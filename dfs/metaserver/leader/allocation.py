@@ -14,7 +14,7 @@ from collections.abc import Callable, Collection, Iterable
 
 from dfs.metaserver.cluster.roster import Roster
 from dfs.metaserver.placement.policy import SIZES, NodePool, NodeView, has_room, size_for
-from dfs.protocol.messages import Placement
+from dfs.protocol.messages import Placement, Preference
 from dfs.protocol.values import MAX_CHUNK_SIZE, NodeState
 
 Nodes = tuple[int, ...]
@@ -38,16 +38,22 @@ class Allocation:
         """For the chunks of one request."""
         return Reservation(self._roster, self._choose)
 
-    def _choose(self, count: int, length: int, avoid: Collection[int]) -> Nodes:
+    def _choose(self, count: int, length: int, avoid: Collection[int], preference: Preference | None) -> Nodes:
         """See dfs.metaserver.placement.policy; ``length`` bytes are promised to each.  A node that has no room for a
         chunk of the usual size gets no smaller one either."""
         self._refresh()
-        nodes = self._pools[size_for(length)].draw(count, avoid, self._draw)
+        failed = self._numbers(preference.failed) if preference else ()
+        last = (*failed, *self._numbers(preference.distant)) if preference else ()
+        nodes = self._pools[size_for(length)].draw(count, avoid, self._draw, slow=failed)
         self._roster.promise(nodes, length)
         # A primary sends each byte twice, so its link would halve the rate of two chunks that are sent at once.
-        nodes = tuple(sorted(nodes, key=lambda node: (node in self._ailing, node in self._primaries)))
+        nodes = tuple(sorted(nodes, key=lambda node: (node in last, node in self._ailing, node in self._primaries)))
         self._primaries.extend(nodes[:1])
         return nodes
+
+    def _numbers(self, names: Collection[str]) -> Nodes:
+        wanted = set(names)
+        return tuple(number for number in self._roster.numbers() if self._roster.name(number) in wanted)
 
     def _refresh(self) -> None:
         changed = self._roster.changed
@@ -64,9 +70,9 @@ class Allocation:
 
 
 class Reservation:
-    """:param choose: count, length, nodes to avoid."""
+    """:param choose: count, length, nodes to avoid, what the writer prefers."""
 
-    def __init__(self, roster: Roster, choose: Callable[[int, int, Collection[int]], Nodes]) -> None:
+    def __init__(self, roster: Roster, choose: Callable[[int, int, Collection[int], Preference | None], Nodes]) -> None:
         self._roster, self._choose = roster, choose
         self._given: list[tuple[int, Nodes, int]] = []
 
@@ -76,9 +82,11 @@ class Reservation:
             self.chunk(index, replication, _length(index, chunk_size, size)) for index in range(first, first + count)
         )
 
-    def chunk(self, index: int, replication: int, length: int, avoid: Collection[int] = ()) -> Nodes:
+    def chunk(
+        self, index: int, replication: int, length: int, avoid: Collection[int] = (), prefer: Preference | None = None
+    ) -> Nodes:
         """Nodes for one chunk of ``length`` bytes."""
-        nodes = self._choose(replication, length, avoid)
+        nodes = self._choose(replication, length, avoid, prefer)
         self._given.append((index, nodes, length))
         return nodes
 

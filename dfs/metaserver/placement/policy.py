@@ -114,19 +114,25 @@ class NodePool:
         self._slow.discard(number)
 
     def draw(
-        self, count: int, exclude: Collection[int], draw: Callable[[], float], racks: Collection[str] = ()
+        self,
+        count: int,
+        exclude: Collection[int],
+        draw: Callable[[], float],
+        racks: Collection[str] = (),
+        slow: Collection[int] = (),
     ) -> tuple[int, ...]:
         """Up to ``count`` node numbers; fewer where there is no room.
 
         :param exclude: nodes that hold a replica already, or that just failed.
         :param draw: gives numbers in [0, 1).
         :param racks: racks of replicas that exist already.
+        :param slow: more nodes that count as slow.
         """
-        used, chosen = list(racks), list[int]()
+        used, chosen, slow = list(racks), list[int](), (*slow, *self._slow)
         while len(chosen) < count:
             taken = (*exclude, *chosen)
-            if self._slow and self._alive.least(used, (*taken, *self._slow)) == self._alive.least(used, taken):
-                taken = (*taken, *self._slow)
+            if slow and self._alive.least(used, (*taken, *slow)) == self._alive.least(used, taken):
+                taken = (*taken, *slow)
             found = self._alive.draw(used, taken, draw) or self._suspect.draw(used, (*exclude, *chosen), draw)
             if found is None:
                 break

@@ -13,6 +13,7 @@ from twisted.internet.defer import Deferred
 
 from dfs.kv.errors import StoreError
 from dfs.kv.interfaces import IKeyValueStore
+from dfs.metaserver.cluster.bad_paths import review_paths
 from dfs.metaserver.cluster.identity import members
 from dfs.metaserver.healing.debt import Debt
 from dfs.metaserver.leader.leader import Leader
@@ -97,6 +98,7 @@ class StatusRequests:
         self._debt = leader.copies.debt() if leader is not None else NO_DEBT
         self._tell_unserved()
         self._tell_unled()
+        review_paths(self._services.roster, self._services.alarms, self._services.seconds())
         self._refresh()
 
     def _tell_unserved(self) -> None:

@@ -134,9 +134,9 @@ class UploadRequests:
         roster = self._services.roster
         avoid = {number for number in map(roster.find, request.avoid) if number is not None}
         reservation, length = leader.allocation.reserve(), min(upload.chunk_size, MAX_CHUNK_SIZE)
-        nodes = reservation.chunk(request.index, upload.replication, length, avoid)
+        nodes = reservation.chunk(request.index, upload.replication, length, avoid, request.preference)
         if len(nodes) < upload.quorum:  # better a node that failed before than none
-            nodes = reservation.chunk(request.index, upload.replication, length)
+            nodes = reservation.chunk(request.index, upload.replication, length, (), request.preference)
         command = commands.ReplaceChunk(
             request.file_id, request.epoch, request.index, request.generation, nodes
         )

@@ -6,6 +6,8 @@
     listen         take connections, up to a bound
     link           one connection that is opened again whenever it ends
     pool           connections for streams of bytes, kept for a while
+    paths          which chunk servers are far, slow or silent
+    probes         whether large packets pass
     control_pool   one connection for requests to each server
     leader         find the metadata server that leads, and ask it
 """

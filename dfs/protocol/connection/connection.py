@@ -12,9 +12,10 @@ a FAILURE with request id 0, and everything that waited here fails with Disconne
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import cached_property
 from typing import Any, cast
 
-from twisted.internet.defer import Deferred, fail, maybeDeferred
+from twisted.internet.defer import Deferred, fail, maybeDeferred, succeed
 from twisted.internet.interfaces import IReactorTime
 from twisted.internet.protocol import Protocol, connectionDone
 from twisted.logger import Logger, LogLevel
@@ -37,9 +38,10 @@ from dfs.protocol.limits import (
     MAX_ONE_WAY_BUFFER,
     MAX_STRANGER_BODY,
 )
-from dfs.protocol.messages import GetChunk, GetChunks, PutChunk, PutChunks
+from dfs.protocol.messages import Echo, Echoed, GetChunk, GetChunks, PutChunk, PutChunks
 from dfs.protocol.messages import table as wire
 from dfs.protocol.messages.failures import decode_error
+from dfs.protocol.tcp import TcpInfo, read_tcp_info
 from dfs.protocol.values import Purpose, Role
 from dfs.runtime.interfaces import Runtime
 
@@ -88,7 +90,7 @@ class Connection(Protocol):
         self._asked = Asked(self._port, 1 if self._dialer else 2)
         self._served = Served(self._port)
         self._slot = self._new_slot(False)
-        self._keep_alive = KeepAlive(self._port, self._decoder, self._is_busy, self._give_up)
+        self._keep_alive = KeepAlive(self._port, self._decoder, self._is_busy, self.abort)
         self._hello_timer = self._reactor.callLater(HELLO_TIMEOUT, self._hello_expired)
         if not self._seals_loopback:
             self._handshake.loopback = loopback_ends(self.transport)
@@ -204,11 +206,6 @@ class Connection(Protocol):
             self._port.write(encode_failure(0, error))
             self._port.close()
 
-    def _give_up(self, error: DFSError) -> None:
-        """The peer is not there any more: nothing could be told to it."""
-        self._reason = error
-        self._port.abort()
-
     def _address(self) -> str:
         peer: Any = cast(Any, self.transport).getPeer()
         host, port = getattr(peer, "host", None), getattr(peer, "port", None)
@@ -246,6 +243,8 @@ class Connection(Protocol):
             self._slot.put_came(self, self._service, request_id, request, timeout)
         elif isinstance(request, GetChunk | GetChunks):
             self._slot.get_came(self, self._service, request_id, request, timeout)
+        elif isinstance(request, Echo):
+            self._served.serve(request_id, succeed(Echoed(request.padding)), timeout)
         else:
             self._served.serve(request_id, maybeDeferred(self._service.handle, self, request), timeout)
 
@@ -323,8 +322,21 @@ class Connection(Protocol):
     def retire(self) -> None:
         self._asked.close_when_empty()
 
-    def abort(self) -> None:
+    def abort(self, reason: DFSError | None = None) -> None:
+        self._reason = reason or self._reason
         self._port.abort()
+
+    def ping(self) -> None:
+        self._port.write(encode_frame(FrameType.PING, 0, 0))
+
+    def tcp_info(self) -> TcpInfo | None:
+        return read_tcp_info(self.transport)
+
+    @cached_property
+    def is_local(self) -> bool:
+        transport: Any = self.transport
+        here, there = (getattr(end, "host", "") for end in (transport.getHost(), transport.getPeer()))
+        return here == there or there.startswith("127.")
 
     def when_closed(self) -> Deferred[DFSError]:
         watcher: Deferred[DFSError] = Deferred(lambda cancelled: self._watchers.remove(cancelled))

@@ -113,6 +113,15 @@ class AllocateChunks:
 
 
 @record
+class Preference:
+    """What a writer has learned.  Servers that ``failed`` it are passed over where others lie as far apart.  Neither
+    they nor those that are ``distant`` from it become the primary, where another can."""
+
+    failed: Annotated[tuple[NodeName, ...], AtMost(MAX_NODES)]
+    distant: Annotated[tuple[NodeName, ...], AtMost(MAX_NODES)]
+
+
+@record
 class ReplaceChunk:
     """The write of ``generation`` failed: place the chunk anew under a new generation, without ``avoid``
     where that is possible.  If it was committed after all, the answer says so."""
@@ -123,6 +132,7 @@ class ReplaceChunk:
     index: U32
     generation: Generation
     avoid: Annotated[tuple[NodeName, ...], AtMost(MAX_NODES)]
+    preference: Annotated[Preference | None, Since(4)] = None
 
 
 @record

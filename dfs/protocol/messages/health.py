@@ -1,14 +1,14 @@
-"""What chunk servers tell of damage and of their disks, and how inventories are compared."""
+"""What chunk servers tell of damage, their disks and the network, and how inventories are compared."""
 
 from __future__ import annotations
 
 import enum
 from typing import Annotated
 
-from dfs.codec.fields import U16, U32, U64, AtMost, Bytes16
+from dfs.codec.fields import U16, U32, U64, AtMost, Blob, Bytes16, Since
 from dfs.codec.record import record
-from dfs.protocol.limits import MAX_COMMITS, MAX_RANGES, Sentence
-from dfs.protocol.values import FileId, Generation, NodeNumber, Position, Sha256
+from dfs.protocol.limits import ECHO_LENGTH, MAX_COMMITS, MAX_NODES, MAX_RANGES, Sentence
+from dfs.protocol.values import FileId, Generation, NodeName, NodeNumber, Position, Sha256
 
 
 class DamageKind(enum.IntEnum):
@@ -36,6 +36,26 @@ class ReportDamage:
 
 
 @record
+class Echo:
+    """Any server answers it on any connection, with the same bytes: it shows whether large packets pass."""
+
+    padding: Annotated[bytes, Blob(ECHO_LENGTH)]
+
+
+@record
+class Echoed:
+    padding: Annotated[bytes, Blob(ECHO_LENGTH)]
+
+
+@record
+class BadPath:
+    """The way to another chunk server carries only ``rate`` bytes/s.  0: it loses large packets."""
+
+    node: NodeName
+    rate: U64
+
+
+@record
 class ReportHealth:
     """How a chunk server's disk does, told to every metadata node when it changes.  ``trouble``: why the node had
     better get nothing new, "" for nothing.  ``unreadable`` replicas since its start; the scrub has verified
@@ -50,6 +70,7 @@ class ReportHealth:
     scrubbed: U64
     to_scrub: U64
     quarantined: U64
+    bad_paths: Annotated[tuple[BadPath, ...], AtMost(MAX_NODES), Since(4)] = ()
 
 
 @record

@@ -120,6 +120,7 @@ TABLE: dict[int, Entry] = {
     0x5D: Entry(m.LocatePart, ANYONE, CONTROL, (m.PartRange,)),
     0x5E: Entry(m.AbortMultipart, ANYONE, CONTROL, (m.Done,)),
     0x5F: Entry(m.OpenRange, ANYONE, CONTROL, (m.RangeOpened,)),
+    0x76: Entry(m.Echo, ANYONE, None, (m.Echoed,)),  # on any connection
     0x78: Entry(m.GetMetrics, ANYONE, CONTROL, (m.MetaMetrics,)),
     0x79: Entry(m.ReportGateway, ANYONE, CONTROL, (m.Done,)),
     0x7A: Entry(m.GetOverview, ANYONE, CONTROL, (m.Overview,)),
@@ -187,6 +188,7 @@ TABLE: dict[int, Entry] = {
     0xDD: Entry(m.PartRange),
     0xDE: Entry(m.Recipe),
     0xDF: Entry(m.RangeOpened),
+    0xF6: Entry(m.Echoed),
     0xF8: Entry(m.Metrics),
     0xF9: Entry(m.MetaMetrics),
     0xFA: Entry(m.Overview),
@@ -239,7 +241,7 @@ def is_request(code: int) -> bool:
 
 def may_ask(role: Role, purpose: Purpose, code: int) -> bool:
     """Whether a peer of this role (proven, or CLIENT for a stranger) may send the request on such a connection."""
-    return role in TABLE[code].senders and purpose is TABLE[code].purpose
+    return role in TABLE[code].senders and TABLE[code].purpose in (purpose, None)
 
 
 def answers_of(request: object) -> tuple[type[Any], ...]:

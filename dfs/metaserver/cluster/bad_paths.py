@@ -1,0 +1,35 @@
+"""What chunk servers report of the network between them: who is slow, and where large packets are lost."""
+
+from __future__ import annotations
+
+from dfs.metaserver.cluster.alarms import Alarms
+from dfs.metaserver.cluster.roster import Roster
+from dfs.protocol.errors import CHECK_MTU
+from dfs.protocol.values import NodeState
+
+
+def review_paths(roster: Roster, alarms: Alarms, now: float) -> None:
+    """Set the alarms, and the nodes that placement passes over.  Only reports by and about living nodes count."""
+
+    def lives(number: int) -> bool:
+        return roster.opinion(number, now) not in (NodeState.SUSPECT, NodeState.DEAD)
+
+    sentences: dict[str, str] = {}
+    slow: set[int] = set()
+    for reporter, rates in roster.bad_paths.items():
+        for node, rate in rates.items():
+            if node not in roster or not lives(node) or not lives(reporter):
+                continue
+            here, there = roster.name(reporter), roster.name(node)
+            if rate:
+                slow.add(node)
+                sentences[f"slow {node}"] = (
+                    f"{there} is slow: {here} reaches it with {rate * 8 / 1e6:.2g} Mbit/s, so uploads go on without it;"
+                    " check its link"
+                )
+            else:
+                pair = " and ".join(sorted((here, there)))
+                sentences[f"mtu {pair}"] = f"large messages do not pass between {pair}, but small ones do: {CHECK_MTU}"
+    roster.changed |= slow ^ roster.slow
+    roster.slow = slow
+    alarms.replace("paths", sentences)

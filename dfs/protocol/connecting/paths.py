@@ -1,0 +1,228 @@
+"""What a process knows of the network between itself and each chunk server: far, slow or silent.
+
+Bytes that our kernel took are not bytes received, and a server that answers late may only be busy.  So a path is judged
+by what the peer's kernel acknowledges (dfs.protocol.tcp).  A path within this machine is not judged.  Nor is
+any where the system does not tell: there the timeouts of streams are all that holds.
+
+- **Far**: its shortest round trip is much longer than another path's.
+- **Slow**: it carries less than SLOW bytes/s over all its connections, and another path carries RATIO times as much.
+  Where all paths are slow none is: the narrow place is our own link.
+- **Silent**: it acknowledges nothing for SILENCE seconds.  Its connections are cut, and it counts as silent until a
+  probe passes.  A connection that only waits is pinged, so that there is something to acknowledge.
+
+Rejected: TCP_USER_TIMEOUT, which also cuts off a healthy peer that does not read while its disk is behind.
+"""
+
+from __future__ import annotations
+
+import math
+from collections.abc import Callable, Iterable
+
+from attrs import Factory, define
+from twisted.internet.defer import Deferred
+from twisted.internet.interfaces import IDelayedCall, IReactorTime
+
+from dfs.protocol.connecting.probes import MEMORY, Probes
+from dfs.protocol.interfaces import IConnection
+from dfs.protocol.limits import MAX_CHUNK_SERVERS, MAX_NODES
+from dfs.protocol.messages import BadPath
+from dfs.protocol.tcp import TcpInfo
+
+TICK = 0.25
+NEAR = 0.005  # seconds of a round trip that make no difference
+SLOW = 4 << 20
+RATIO = 10
+SILENCE = 2.0  # and four round trips; it doubles with each cut, so that a link with dropouts is endured
+CHATTER = 1024  # bytes in a tick that pings and short answers may account for
+
+
+@define
+class Rate:
+    """Bytes over seconds of sending, in windows.  A window ends after SLOW bytes or when its time is up.  Pure."""
+
+    _count: int = 0
+    _seconds: float = 0.0
+    _last: tuple[int, float] = (0, 0.0)
+
+    def add(self, count: int, seconds: float, window: float) -> None:
+        self._count += count
+        self._seconds += seconds
+        if self._count >= SLOW or self._seconds >= window:
+            self._last, self._count, self._seconds = (self._count, self._seconds), 0, 0.0
+
+    @property
+    def value(self) -> float:
+        """Bytes/s of the last window and the present one; 0 before any byte."""
+        return (self._last[0] + self._count) / max(self._last[1] + self._seconds, 0.001)
+
+    @property
+    def is_low(self) -> bool:
+        """Whether it has been below SLOW for a whole window, and still is."""
+        return 0 < self._last[0] < SLOW and self.value < SLOW
+
+
+@define
+class _Sample:
+    """Of a connection in use.  ``owed``: ticks for which it has waited for an acknowledgement."""
+
+    info: TcpInfo
+    owed: int = 0
+
+
+@define
+class _Path:
+    name: str
+    used: float = 0.0
+    round_trip: float = math.inf
+    rate: Rate = Factory(Rate)
+    found_slow: float = -math.inf
+    is_silent: bool = False
+    silence: float = SILENCE
+    cut_at: float = -math.inf
+    samples: dict[IConnection, _Sample] = Factory(dict)
+
+
+def is_far(round_trip: float, nearest: float) -> bool:
+    return round_trip > 2 * nearest + NEAR
+
+
+class Paths:
+    """By address.  A path that was not used for MEMORY seconds is forgotten.
+
+    :param dial: opens a connection to an address and a name.
+    :param cut: ends all connections to an address, with a sentence that says why.
+    """
+
+    def __init__(
+        self, clock: IReactorTime, dial: Callable[[str, str], Deferred[IConnection]], cut: Callable[[str, str], None]
+    ) -> None:
+        self._clock, self._cut = clock, cut
+        self._paths: dict[str, _Path] = {}
+        self._timer: IDelayedCall | None = None
+        self.probes = Probes(clock, lambda address: dial(address, self._get(address).name), self._passed)
+
+    def __contains__(self, address: str) -> bool:
+        return address in self._paths and self._clock.seconds() - self._paths[address].used < MEMORY
+
+    def _get(self, address: str) -> _Path:
+        return self._paths[address] if address in self else _Path("")
+
+    # ---- what is known
+
+    def round_trip(self, address: str) -> float:
+        """The shortest, in seconds; infinite until a connection was made."""
+        return self._get(address).round_trip
+
+    def is_far(self, address: str, others: Iterable[str]) -> bool:
+        """Whether one of the others is much nearer.  An address that was never dialed is not far."""
+        own = self.round_trip(address)
+        return own > NEAR and address in self and any(is_far(own, self.round_trip(other)) for other in others)
+
+    def is_silent(self, address: str) -> bool:
+        """Asking about a silent path has it probed."""
+        if self._get(address).is_silent:
+            self.probes.start(address)
+        return self._get(address).is_silent
+
+    def is_slow(self, address: str, others: Iterable[str]) -> bool:
+        """Whether it is slow beside one of the others.  If so, :meth:`bad` tells of it."""
+        path = self._get(address)
+        if not path.rate.is_low or all(self._get(other).rate.value < RATIO * path.rate.value for other in others):
+            return False
+        path.found_slow = self._clock.seconds()
+        return True
+
+    def bad(self) -> tuple[BadPath, ...]:
+        """Those that were lately found to be slow, or to lose large packets."""
+        found = []
+        for address, path in self._paths.items():
+            if self.probes.loses_large(address):
+                self.probes.start(address)
+                found.append(BadPath(path.name, 0))
+            elif path.rate.is_low and self._clock.seconds() - path.found_slow < MEMORY:
+                found.append(BadPath(path.name, math.ceil(path.rate.value)))
+        return tuple(found[:MAX_NODES])
+
+    # ---- what the pool tells
+
+    def wanted(self, address: str, name: str) -> None:
+        """Somebody asks for a connection."""
+        path = self._get(address)
+        path.name, path.used = name, self._clock.seconds()
+        self._paths[address] = path
+        if len(self._paths) > MAX_CHUNK_SERVERS:
+            del self._paths[min(self._paths, key=lambda each: self._paths[each].used)]
+
+    def connected(self, address: str, connection: IConnection, seconds: float) -> None:
+        """TCP and Hello took so long."""
+        path, info = self._get(address), connection.tcp_info()
+        measured = 0.0 if connection.is_local else info.min_rtt / 1e6 if info else seconds / 2
+        path.round_trip = min(path.round_trip, measured)
+
+    def unanswered(self, address: str) -> None:
+        """A try to connect has timed out."""
+        self._get(address).is_silent = True
+
+    def watch(self, address: str, connection: IConnection) -> None:
+        """The connection is in use from now on."""
+        if not connection.is_local and (info := connection.tcp_info()):
+            self._get(address).samples[connection] = _Sample(info)
+            self._timer = self._timer or self._clock.callLater(TICK, self._tick)
+
+    def unwatch(self, address: str, connection: IConnection) -> None:
+        """It is not in use any more; idempotent."""
+        path = self._paths.get(address)
+        if path is not None and connection in path.samples:
+            self._measure(path)
+            del path.samples[connection]
+
+    def stop(self) -> None:
+        self.probes.stop()
+        self._paths.clear()
+        if self._timer is not None:
+            self._timer.cancel()
+            self._timer = None
+
+    # ---- measuring
+
+    def _passed(self, address: str) -> None:
+        self._get(address).is_silent = False
+
+    def _tick(self) -> None:
+        busy = [(address, path) for address, path in self._paths.items() if path.samples]
+        self._timer = self._clock.callLater(TICK, self._tick) if busy else None
+        for address, path in busy:
+            path.used = self._clock.seconds()
+            if not self._measure(path):
+                self._check_silence(address, path)
+
+    def _measure(self, path: _Path) -> bool:
+        """Sample its connections: whether data has moved on any."""
+        sent, received, seconds, has_backlog = 0, 0, 0.0, False
+        for connection, sample in path.samples.items():
+            before = sample.info
+            sample.info = info = connection.tcp_info() or before
+            sent += info.bytes_acked - before.bytes_acked
+            received += info.bytes_received - before.bytes_received
+            seconds = max(seconds, info.sending - before.sending)
+            has_backlog = has_backlog or info.notsent_bytes > 0
+            path.round_trip = min(path.round_trip, info.min_rtt / 1e6)
+            if info.bytes_acked > before.bytes_acked or not info.is_waiting:
+                sample.owed = 0
+        if sent > CHATTER and (has_backlog or sent > SLOW * seconds):  # little to send proves no slowness
+            path.rate.add(sent, seconds, window=max(1.0, 20 * path.round_trip))  # TCP begins slowly
+        return sent + received > CHATTER
+
+    def _check_silence(self, address: str, path: _Path) -> None:
+        if path.used - path.cut_at > MEMORY:
+            path.silence = SILENCE
+        for connection, sample in path.samples.items():
+            if sample.info.is_waiting:
+                sample.owed += 1
+            elif not sample.info.notsent_bytes:
+                connection.ping()
+        if any(each.owed * TICK >= path.silence + 4 * each.info.rtt / 1e6 for each in path.samples.values()):
+            sentence = f"nothing has reached {path.name or address} for {path.silence:g} s"
+            path.is_silent, path.cut_at, path.silence = True, path.used, 2 * path.silence
+            self._cut(address, sentence)
+            self.probes.start(address)
