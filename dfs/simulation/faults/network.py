@@ -66,6 +66,16 @@ def isolate(context: FaultContext) -> None:
     context.later(0.5, 6.0, lambda: _join(context, name))
 
 
+def lose_large(context: FaultContext) -> None:
+    """The large packets from and to one machine are lost, as behind a tunnel with a small MTU."""
+    name = context.dice.pick(list(context.world.hosts))
+    context.note("large packets lost", name)
+    for other in context.world.hosts:
+        if other != name:
+            context.world.network.limit_packets(context.ip(name), context.ip(other), 1400)
+    context.later(0.5, 8.0, lambda: _join(context, name))
+
+
 def _join(context: FaultContext, name: str) -> None:
     for other in context.world.hosts:
         if other != name:
@@ -149,6 +159,7 @@ KINDS: dict[str, tuple[Kind, float]] = {
     "cut_meta": (cut_meta, 1.0),
     "split": (split, 1.0),
     "isolate": (isolate, 2.0),
+    "lose_large": (lose_large, 1.0),
     "reset": (reset, 2.0),
     "refuse": (refuse, 0.7),
     "lost_answers": (lost_answers, 4.0),

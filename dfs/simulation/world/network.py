@@ -11,6 +11,9 @@ they arrive, in order, within ``retransmit`` seconds.  A sender whose bytes are 
 it sends itself or its keep-alive finds out.  A host without power is, to the
 others, a partition: when it is back it answers packets of old connections with a reset.
 
+**A link with an MTU** holds a longer run of bytes in the same way, and all that its connection sends after it.  Other
+connections go on.  **A link with a bandwidth** drips: bytes arrive in runs of DRIP.
+
 A killed process is different: its kernel lives on, closes the connections at
 once and refuses new ones.
 """
@@ -29,6 +32,7 @@ from dfs.simulation.world.sockets import Endpoint, SimulatedSocket
 
 FIRST_EPHEMERAL = 32768
 LAST_PORT = 65535
+DRIP = 32 << 10
 CUT = 0.125
 """How often a run of bytes is cut in two."""
 
@@ -60,12 +64,16 @@ class Link:
     :ivar latency: seconds at least; each packet takes up to ``jitter`` seconds more.
     :ivar bandwidth: bytes/s; 0 is without limit.
     :ivar blocked: packets are held.
+    :ivar mtu: the longest run of bytes that passes; 0 is without limit.
+    :ivar carried: bytes so far.
     """
 
     latency: float
     jitter: float
     bandwidth: float = 0.0
     blocked: bool = False
+    mtu: int = 0
+    carried: int = 0
     busy_until: float = 0.0
     held: list[Packet] = field(factory=list)
     drain: ScheduledCall | None = None
@@ -194,12 +202,17 @@ class SimulatedNetwork:
         pair = {source, target}
         self._probe_later([end for end in self._sockets if {end.local[0], end.remote[0]} == pair])
 
+    def limit_packets(self, one: str, other: str, mtu: int) -> None:
+        """Lose larger packets between two IPs without a word, until :meth:`heal`."""
+        self._trace(f"{self.clock.now:.9f} mtu {one} {other} {mtu}")
+        self.link(one, other).mtu = self.link(other, one).mtu = mtu
+
     def heal(self, source: str | None = None, target: str | None = None) -> None:
-        """End the partitions between two IPs in both directions, or all of them."""
+        """End the partitions and MTUs between two IPs in both directions, or all of them."""
         self._trace(f"{self.clock.now:.9f} heal {source} {target}")
         for ends, link in self._links.items():
-            if link.blocked and (source is None or set(ends) == {source, target}):
-                link.blocked = False
+            if (link.blocked or link.mtu) and (source is None or set(ends) == {source, target}):
+                link.blocked, link.mtu = False, 0
                 self._drain_later(*ends)
 
     def reset(self, one: str, other: str) -> None:
@@ -227,6 +240,9 @@ class SimulatedNetwork:
 
     def send_bytes(self, source: SimulatedSocket, content: bytes) -> None:
         """For sockets: bytes, now and then in two packets."""
+        while len(content) > DRIP and self.link(source.local[0], source.remote[0]).bandwidth:
+            self.send(source, source.remote[0], "bytes", content[:DRIP])
+            content = content[DRIP:]
         if len(content) > 1 and self._draw() < CUT:
             cut = 1 + int(self._draw() * (len(content) - 1))
             self.send(source, source.remote[0], "bytes", content[:cut])
@@ -257,11 +273,13 @@ class SimulatedNetwork:
         kind: str,
         content: bytes,
     ) -> None:
-        if link.held or link.blocked or target_ip not in self._powered:
+        waits = (source.stall is not None or len(content) > link.mtu) if link.mtu else bool(link.held)
+        if waits or link.blocked or target_ip not in self._powered:
             link.held.append(Packet(source, target, kind, content))
             if source.stall is None:
                 source.stall = self.clock.callLater(self.give_up, self._give_up, link, source)
         else:
+            link.carried += len(content)
             self._take(source, target, kind, content)
 
     def _give_up(self, link: Link, source: SimulatedSocket) -> None:
@@ -291,12 +309,14 @@ class SimulatedNetwork:
             if packet.source.stall is not None:
                 packet.source.stall.cancel()
                 packet.source.stall = None
-            self._take(packet.source, packet.target, packet.kind, packet.content)
+        for packet in packets:
+            self._arrive(link, target, packet.source, packet.target, packet.kind, packet.content)
 
     def _take(self, source: SimulatedSocket, target: SimulatedSocket | None, kind: str, content: bytes) -> None:
         """A packet reaches its host."""
         self._trace(f"{self.clock.now:.9f} {kind} {source.label} {len(content)}")
         if kind == "bytes" and target is not None and target.state == "connected":
+            source.delivered(len(content))
             target.deliver(content)
             return
         if kind == "syn":

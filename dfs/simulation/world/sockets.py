@@ -21,6 +21,8 @@ from collections import deque
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
+from dfs.protocol.tcp import LAYOUT, TCP_INFO, TcpInfo
+
 if TYPE_CHECKING:
     from dfs.simulation.world.network import SimulatedNetwork
     from dfs.simulation.world.reactor import SimulatedReactor
@@ -58,6 +60,9 @@ class SimulatedSocket:
         self.unread = 0
         self.received_size = 0
         self._received: deque[bytes | memoryview] = deque()
+        self._sent = self._arrived = 0  # bytes, since the beginning
+        self._busy = self._busy_since = 0.0  # seconds with bytes on their way
+        self._acknowledged = (0, 0.0)  # _arrived and _busy, as far as this end has heard
         self._credit = 0
         self._credit_underway = False
         self._end_of_file = False
@@ -81,11 +86,33 @@ class SimulatedSocket:
     def setsockopt(self, level: int, option: int, value: Any) -> None:
         self._options[level, option] = value
 
-    def getsockopt(self, level: int, option: int) -> Any:
+    def getsockopt(self, level: int, option: int, length: int = 0) -> Any:
+        if (level, option) == (socket.IPPROTO_TCP, TCP_INFO):
+            return LAYOUT.pack(*self._tcp_info())
         if (level, option) == (socket.SOL_SOCKET, socket.SO_ERROR):
             number, self._error = self._error, 0
             return number
         return self._options.get((level, option), 0)
+
+    def _tcp_info(self) -> TcpInfo:
+        """Acknowledgements are no packets here: bytes count when they arrive, if the way back is open."""
+        here, there = self.local[0], self.remote[0]
+        out, back = self.network.link(here, there), self.network.link(there, here)
+        if not back.blocked:
+            self._acknowledged = (self._arrived, self._busy)
+        count, busy = self._acknowledged
+        latency, queued = out.latency + back.latency, max(0.0, self.last_arrival - self.network.clock.now)
+        return TcpInfo(
+            probes=0,
+            unacked=self._sent - count,
+            rtt=int((latency + queued) * 1e6),
+            bytes_acked=count,
+            bytes_received=self.peer._arrived if self.peer else 0,
+            notsent_bytes=self._sent - count if out.bandwidth else 0,
+            min_rtt=int(latency * 1e6),
+            busy_time=int(busy * 1e6),
+            rwnd_limited=0,
+        )
 
     @property
     def keep_alive(self) -> bool:
@@ -121,6 +148,9 @@ class SimulatedSocket:
             return 0
         accepted = bytes(content if len(content) <= room else content[:room])
         self.unread += len(accepted)
+        if self._sent == self._arrived:
+            self._busy_since = self.network.clock.now
+        self._sent += len(accepted)
         self.network.send_bytes(self, accepted)
         return len(accepted)
 
@@ -217,6 +247,12 @@ class SimulatedSocket:
         self._received.append(content)
         self.received_size += len(content)
         self.reactor.arrived(self)
+
+    def delivered(self, length: int) -> None:
+        """So many of the bytes that it sent have arrived."""
+        now = self.network.clock.now
+        self._arrived += length
+        self._busy, self._busy_since = self._busy + now - self._busy_since, now
 
     def deliver_end(self) -> None:
         """The peer sends no more."""
