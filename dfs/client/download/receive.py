@@ -15,16 +15,17 @@ from collections.abc import Callable
 from contextlib import suppress
 
 from attrs import frozen
-from twisted.internet.defer import CancelledError, Deferred
+from twisted.internet.defer import CancelledError, Deferred, execute
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
-from dfs.client.destination import Destination
+from dfs.client.destination import Destination, MemoryDestination
 from dfs.protocol.blocks import block_is_sound
 from dfs.protocol.errors import Cancelled, DFSError, ReplicaCorrupt
 from dfs.protocol.interfaces import Block, IBlockSink, IIncomingStream
 from dfs.runtime.interfaces import IThreads
 
+INLINE = 128 << 10  # so few bytes go into memory faster than a thread wakes up
 BATCH = 1 << 20
 HIGH_WATER = 4 << 20
 
@@ -142,7 +143,8 @@ class ChunkSink:
         if self._waiting:
             blocks, self._waiting = self._waiting, []
             self._busy = True
-            writing = self._threads.run(self._write, blocks)
+            is_quick = self.received <= INLINE and isinstance(self._destination, MemoryDestination)
+            writing = execute(self._write, blocks) if is_quick else self._threads.run(self._write, blocks)
             writing.addCallbacks(self._written, self._write_failed)  # type: ignore[unused-awaitable]
         elif self._complete:
             self._verify()

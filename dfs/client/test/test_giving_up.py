@@ -11,14 +11,14 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.chunkserver.test.fakes import InlineThreads, blocks_of, fake_runtime
 from dfs.client.destination import MemoryDestination
-from dfs.client.download.receive import ChunkSink, Expected
+from dfs.client.download.receive import INLINE, ChunkSink, Expected
 from dfs.client.download.short_circuit import AT_ONCE, ShortCircuit
 from dfs.client.download.test.test_short_circuit import MemoryFile
 from dfs.disk.interfaces import IFilePassing
 from dfs.protocol import messages as m
 from dfs.protocol.values import FileId, Generation
 
-CONTENT = bytes(100_000)
+CONTENT = bytes(INLINE + 1)
 
 
 class OrdinaryTests(SynchronousTestCase):
