@@ -9,8 +9,9 @@ from twisted.trial.unittest import SynchronousTestCase
 from dfs.client import Properties, Source, multipart
 from dfs.kv.interfaces import prefix_end
 from dfs.metaserver.apply import extents
+from dfs.metaserver.tables.multipart import next_recipe
 from dfs.protocol.errors import BadRequest, FileExists, FileNotFound, PreconditionFailed, UploadGone
-from dfs.protocol.messages import ExpiryRule, OpenRange, PartRange
+from dfs.protocol.messages import Done, ExpiryRule, OpenRange, PartRange
 from dfs.protocol.values import ETAG
 from dfs.simulation.cluster.cluster import ClusterSettings, SimulatedCluster
 from dfs.simulation.cluster.inspection import store_of
@@ -182,3 +183,29 @@ class MultipartTests(SynchronousTestCase):
                 self.assertEqual((asked, file.info.properties.mode), ([OpenRange], 1))
                 self.assertEqual(await file.read(), data)
             self.assertEqual((await fs.open(name)).info.properties.mode, 1)
+
+    @on_cluster
+    async def test_time_of_an_append(self, fs):
+        """An append sets the time of change, to the one given or to the present, and keeps the other properties."""
+        await fs.upload(b"a", "a", properties=Properties(1, 0o600))
+        await fs.upload(b"b", "a", append=True, properties=Properties(2, 0o777))
+        self.assertEqual((await fs.stat("a")).properties, Properties(2, 0o600))
+        await fs.upload(b"c", "a", append=True)
+        info = await fs.stat("a")
+        self.assertEqual(info.properties, Properties(info.created_ms * 1_000_000, 0o600))
+
+    @on_cluster
+    async def test_recipes(self, fs):
+        """A client stores all its recipes before it closes; a repair stores those of a client that died."""
+        await fs.upload(b"a", "a")
+        names = [f"copy/{number}" for number in range(80)]
+        dying, closing = self.cluster.client(), await self.cluster.client().enter()
+        await (await dying.enter()).copy("a", "missed")
+        dying.host.kill()
+        for name in names:
+            await closing.copy("a", name)
+        await closing.close()
+        store = store_of(self.cluster.leader().program)
+        self.assertEqual([name for name in ("missed", *names) if next_recipe(store, name) != Done()], ["missed"])
+        await fs.check("miss", self.fail, repair=True)
+        await self.cluster.until(lambda: next_recipe(store, "missed") == Done(), 5, "the recipe")

@@ -114,6 +114,9 @@ def _append(state: Transaction, command: CommitFile, upload: UploadRecord) -> Fi
     if not command.size:
         extents.release(state, command.file_id, content)
     properties = _with_checksums(state, file.properties, None)
+    if properties is not None and properties.modified_ns and state.has_level(4):
+        given_ns = upload.properties.modified_ns if upload.properties else 0
+        properties = evolve(properties, modified_ns=given_ns or min(command.wall_ms * 1_000_000, (1 << 64) - 1))
     return take_name(state, upload.name, evolve(grown, created_ms=command.wall_ms, properties=properties))
 
 

@@ -6,6 +6,7 @@
     uploads.py          writers: create, resume, place, commit, delete, rename; single files and batches
     files.py            readers: find, list, open
     folders.py          folders: remove, rename, usage, quota, expiry
+    multipart.py        multipart uploads; recipes of composed files
     explain.py          why a chunk is not healed yet
     status.py           `dfs status`; answered by any member at any time
     metrics.py          monitoring: counters, gateways, the overview of the console

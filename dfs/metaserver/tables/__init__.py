@@ -6,6 +6,7 @@
     records       what stands under them, and its bytes
     queries       reading for requests and for the leader
     folders       reading usage, renames and rules of expiry
+    multipart     reading multipart uploads, parts and recipes
     survey        all files with their chunks, page by page
     overlay       changes of one run of entries over what the store holds
     transaction   typed reading and writing for the rules of dfs.metaserver.apply

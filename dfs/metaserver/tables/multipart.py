@@ -23,7 +23,7 @@ def known(record: MultipartRecord | None, name: str) -> MultipartRecord:
 
 def describe(upload_id: int, record: MultipartRecord) -> m.MultipartUpload:
     """For clients."""
-    file = record.file and queries.describe(record.file_id, record.file, True)
+    file = None if record.file is None else queries.describe(record.file_id, record.file, True)
     return m.MultipartUpload(record.name, upload_id, record.created_ms, record.replication, record.properties, file)
 
 

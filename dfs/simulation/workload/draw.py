@@ -38,7 +38,7 @@ def plan_of(seed: int) -> Plan:
         any_member=dice.pick([0.0, 0.0, 0.5, 1.0]),
         latency=min(dice.pick([0.0003, 0.0003, 0.003, 0.02]), settings.election_ticks * settings.tick / ROUND_TRIPS),
     )
-    settings, changers = evolve(settings, segments=dice.chance(0.5)), dice.pick([0, 0, 2, 3])
+    settings, changers = evolve(settings, segments=dice.chance(0.5)), dice.pick([0, 0, 0, 3])
     if changers:
         settings = evolve(settings, keep_deleted=dice.pick([0.0, 3.0, 3.0]))
     return evolve(plan, settings=settings, changers=changers)

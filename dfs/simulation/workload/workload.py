@@ -112,7 +112,7 @@ class Workload:
         """One client that changes files until the faults end."""
         dice = Dice(self.world.random(client.host.name))
         while self._active:
-            await self.cluster.sleep(dice.between(0.0, 0.5))
+            await self.cluster.sleep(1.0 - self.world.clock.now % 1.0 + dice.between(0.0, 0.005))  # so that they race
             if await self._enter(client):
                 await self.changes.act(client, dice)
 

@@ -34,6 +34,8 @@ class Rules:
     name_is_looked_at: bool = True  # a row that ends does not take the content of a plain file along
     lists_are_counted: bool = True  # a list is taken apart when the last file that shows it ended
     only_the_end_grows: bool = True  # an append adds a row only where the file shows the whole list
+    copied_parts_count: bool = True  # a part that is a range of a file holds that content
+    list_changes_owner: bool = True  # the entry that completes takes the list from the builder
 
 
 class File(NamedTuple):
@@ -74,12 +76,15 @@ class World(NamedTuple):
     copies: int = 1
     appends: int = 0
     restores: int = 0
+    copied_parts: int = 0
+    restarts: int = 0
 
 
 COMPOSING = World(parts=2, builders=1, copies=1)
 APPENDING = World(builders=0, copies=1, appends=3)
 RESTORING = World(builders=0, copies=2, restores=1, appends=1)
-SCOPES = (COMPOSING, APPENDING, RESTORING)
+RETRYING = World(copies=0, copied_parts=1, restarts=1)
+SCOPES = (COMPOSING, APPENDING, RESTORING, RETRYING)
 
 Step = tuple[str, World]
 
@@ -101,7 +106,7 @@ def _refer(world: World, content: int, step: int) -> World:
 def _end_content(world: World, content: int, rules: Rules) -> World:
     """It becomes garbage if nothing needs it any more."""
     state, count = world.contents[content]
-    needed = (count and rules.rows_are_counted) or (rules.name_is_looked_at and _holds(world, content))
+    needed = (count > 0 and rules.rows_are_counted) or (rules.name_is_looked_at and _holds(world, content))
     if needed or state != LIVE:
         return world
     return world._replace(contents=_put(world.contents, content, (GARBAGE, count)))
@@ -146,11 +151,15 @@ def _builders(world: World, rules: Rules) -> Iterator[Step]:
         for content in world.lists[builder.parts].rows:
             if content not in world.lists[builder.extents].rows:
                 yield f"add part {content}", _add_row(world, builder.extents, content)
+        yield from _part_changes(world, builder, rules)
         ended = _hold(world._replace(builder=None), builder.parts, -1)
         yield "abort", _hold(ended, builder.extents, -1)
         rows = world.lists[builder.extents].rows
         if rows:
-            yield "complete", _show(ended, 1, File(0, None, builder.extents, rows))
+            completed = _show(ended, 1, File(0, None, builder.extents, rows))
+            yield "complete", completed
+            if not rules.list_changes_owner:
+                yield "complete, then abort or expire", _hold(completed, builder.extents, -1)
     if world.writing:
         stored = world._replace(writing=world.writing - 1, contents=(*world.contents, (LIVE, 0)))
         content = len(world.contents)
@@ -160,6 +169,21 @@ def _builders(world: World, rules: Rules) -> Iterator[Step]:
             yield f"part {content} is stored late", _end_content(stored, content, rules)
         else:
             yield f"part {content} is stored late", stored
+
+
+def _part_changes(world: World, builder: Builder, rules: Rules) -> Iterator[Step]:
+    """A part is copied from a file; a part gives way to another of its number; the completion begins anew."""
+    for file in world.names:
+        if file is not None and world.copied_parts:
+            copied = _add_row(world._replace(copied_parts=world.copied_parts - 1), builder.parts, file.shown[0])
+            yield "copy a part", copied if rules.copied_parts_count else _refer(copied, file.shown[0], -1)
+    if world.restarts:
+        again = world._replace(restarts=world.restarts - 1)
+        fresh, extents = _new_list(_hold(again, builder.extents, -1))
+        yield "complete with other parts", fresh._replace(builder=Builder(builder.parts, extents))
+        if parts := world.lists[builder.parts].rows:
+            less = again._replace(lists=_put(world.lists, builder.parts, Extents(parts[1:])))
+            yield "a part is sent again", _end_content(_refer(less, parts[0], -1), parts[0], rules)
 
 
 def _copies(world: World, rules: Rules) -> Iterator[Step]:

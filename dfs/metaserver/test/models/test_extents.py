@@ -3,7 +3,7 @@
 from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.metaserver.test.models.extents import APPENDING, COMPOSING, SCOPES, Rules, explore
+from dfs.metaserver.test.models.extents import APPENDING, COMPOSING, RETRYING, SCOPES, Rules, explore
 
 
 class ExtentsModelTests(SynchronousTestCase):
@@ -42,3 +42,11 @@ class ExtentsModelTests(SynchronousTestCase):
     def test_only_the_end_grows(self):
         """Two files that show one list would see each other's appended bytes."""
         self.without("only_the_end_grows", APPENDING, "a file shows")
+
+    def test_copied_parts_count(self):
+        """A part would lose its bytes with the file that it was copied from."""
+        self.without("copied_parts_count", RETRYING, "garbage")
+
+    def test_list_changes_owner(self):
+        """An abort that comes late would destroy the completed file."""
+        self.without("list_changes_owner", RETRYING, "a file shows")
