@@ -12,6 +12,7 @@
     members   metadata servers: membership, status, checkpoints
     metrics   counters of requests; the overview of the console
     users     users, rights and keys; what gateways ask
+    keys      tickets for chunk servers; the rotation of the cluster's key
     explain   why a chunk lies where it lies
     rebuild   a namespace from chunk servers alone
     recipes   what chunk servers keep of composed files, for a rebuild
@@ -172,6 +173,7 @@ from dfs.protocol.messages.health import (
     ReportHealth,
     SetAside,
 )
+from dfs.protocol.messages.keys import GetRing, GetTicket, NewerRing, RingHolders, SpreadRing, Ticket
 from dfs.protocol.messages.members import (
     ChangeMember,
     Checkpoint,
@@ -274,6 +276,7 @@ from dfs.protocol.messages.users import (
 )
 
 __all__ = [
+    "GetRing", "GetTicket", "NewerRing", "RingHolders", "SpreadRing", "Ticket",
     "AbortMultipart", "AbortReserved", "AbortUpload", "Access", "Account", "AccountPage", "AddKey", "AddReplicas",
     "AdoptCluster", "AllocateChunks", "AsUser", "BadPath", "BeginMultipart", "BeginRebuild", "ChangeMember",
     "ChangeNode", "ChangeUser", "Checkpoint", "Checkpoints", "ChosenPart", "ChunkCommit", "ChunkHead", "ChunkInfo",

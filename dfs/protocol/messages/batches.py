@@ -23,6 +23,7 @@ from dfs.protocol.values import (
     Name,
     NodeName,
     Properties,
+    Readable,
     Replaces,
     Sha256,
     Targets,
@@ -244,6 +245,7 @@ class WantedChunk:
     file_id: FileId
     index: U32
     generation: Generation
+    grant: Readable = None
 
 
 @record

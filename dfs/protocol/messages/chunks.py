@@ -5,9 +5,10 @@ from __future__ import annotations
 import enum
 from typing import Annotated
 
-from dfs.codec.fields import U8, U16, U32, U64, AtMost, Bytes16
+from dfs.codec.fields import U8, U16, U32, U64, AtMost, Bytes16, Since
 from dfs.codec.record import record
 from dfs.protocol.limits import MAX_COMMITS, MAX_INVENTORY, MAX_JOBS, Sentence
+from dfs.protocol.messages.keys import Protection
 from dfs.protocol.messages.removal import Removal
 from dfs.protocol.values import (
     MAX_REPLICATION,
@@ -19,6 +20,7 @@ from dfs.protocol.values import (
     NodeName,
     NodeNumber,
     Position,
+    Readable,
     Sha256,
     Targets,
 )
@@ -115,6 +117,7 @@ class Heartbeat:
     results: Annotated[tuple[JobResult, ...], AtMost(MAX_JOBS)]
     clients: U32 = 0
     client_rate: U64 = 0
+    ring: Annotated[U64, Since(4)] = 0  # the version of its key ring
 
 
 @record
@@ -130,6 +133,7 @@ class HeartbeatAnswer:
     inventory: bool
     jobs: Annotated[tuple[Job, ...], AtMost(MAX_JOBS)]
     next_ms: U32 = 0
+    protection: Annotated[Protection | None, Since(4)] = None
 
 
 @record
@@ -260,6 +264,7 @@ class GetChunk:
     generation: Generation
     offset: U32
     length: U32
+    grant: Readable = None
 
 
 @record

@@ -24,6 +24,7 @@ from dfs.protocol.values import (
     NodeState,
     PartKey,
     Properties,
+    Readable,
     Replaces,
     Sha256,
     Targets,
@@ -217,6 +218,7 @@ class ChunkInfo:
     length: U32
     sha256: Sha256
     replicas: Annotated[tuple[Replica, ...], AtMost(4 * MAX_REPLICATION)]
+    grant: Readable = None
 
 
 @record
@@ -404,6 +406,7 @@ class SurveyedChunk:
     length: U32
     sha256: Sha256
     nodes: Annotated[tuple[U32, ...], AtMost(MAX_NODES)]
+    grant: Readable = None
 
 
 @record

@@ -8,9 +8,11 @@ from typing import Annotated
 from attrs import field, frozen
 
 from dfs.codec.fields import U32, U64, AtMost, Blob, Bytes16, Bytes32, Text
+from dfs.codec.record import record
 from dfs.protocol.limits import MAX_CHUNK_SERVERS, MAX_META_MEMBERS
 from dfs.protocol.values import NodeName
 
+NOISE_LEVEL = 4  # from this level on a node knows Noise, tickets and rings
 MAX_RING_LENGTH = 512
 MAX_REVOKED = 1024
 
@@ -40,9 +42,9 @@ class Claim:
     expires_ms: U64 = 0
 
 
-@frozen
+@record
 class GetTicket:
-    """For the login and session of this connection.  Any member answers."""
+    """For the login and session of this connection."""
 
 
 @frozen
@@ -54,7 +56,7 @@ class Ticket:
     secret: Bytes32 = field(repr=False)
 
 
-@frozen
+@record
 class Protection:
     """What the leader tells chunk servers.  ``revoked``: users' keys that ended lately; ``ring``: the version of its
     key ring."""
@@ -64,7 +66,7 @@ class Protection:
     ring: U64
 
 
-@frozen
+@record
 class GetRing:
     """Asks a metadata server for its key ring, if that is newer than ``version``."""
 
@@ -73,8 +75,9 @@ class GetRing:
 
 @frozen
 class NewerRing:
-    """Empty where there is none."""
+    """``version`` is the answerer's; ``ring`` is empty unless that is newer."""
 
+    version: U64
     ring: RingBytes = field(repr=False)
 
 
@@ -85,18 +88,19 @@ class SpreadRing:
     ring: RingBytes = field(repr=False)
 
 
-@frozen
+@record
 class RingHolder:
-    """``version`` of the node's ring, None where the node does not answer; ``outdated``: its release knows no rings."""
+    """``version`` of the node's ring, None where the node does not answer."""
 
     name: NodeName
     version: U64 | None
-    outdated: bool
 
 
-@frozen
+@record
 class RingHolders:
-    """``resealed``: no user's key is sealed with another cluster key than the current one."""
+    """``outdated``: the nodes of a release without rings.
+    ``resealed``: no user's key is sealed with another cluster key than the current one."""
 
     holders: Annotated[tuple[RingHolder, ...], AtMost(MAX_CHUNK_SERVERS + MAX_META_MEMBERS)]
+    outdated: Annotated[tuple[NodeName, ...], AtMost(MAX_CHUNK_SERVERS + MAX_META_MEMBERS)]
     resealed: bool

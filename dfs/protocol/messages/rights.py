@@ -96,6 +96,7 @@ RIGHTS: dict[type[Any], Row] = {
     m.GetRecipe: Row(lambda r: [(WRITE, r.name)]),
     m.ListParts: Row(lambda r: [(WRITE | LIST, r.name)]),
     m.ListMultiparts: Row(lambda r: [(LIST, Below(r.prefix))]),
+    m.GetTicket: Row(login=True),
     # reads
     m.OpenRange: Row(lambda r: [(READ, r.name)]),
     m.LocatePart: Row(lambda r: [(READ, r.file_id)]),
