@@ -86,6 +86,10 @@ async def with_client(
         from dfs.cli.files.sync import sync
 
         return await sync(client, options, settings, runtime, bar)
+    if command == "mount":
+        from dfs.cli.files.mount import mount
+
+        return await mount(client, options, settings, runtime)
     if command == "whatif":
         from dfs.cli.commands.whatif import whatif
 
@@ -224,6 +228,10 @@ def main(arguments: Sequence[str] | None = None) -> int:
     hint = IF_INTERRUPTED.get(f"{options.command} {getattr(options, 'action', '')}".rstrip(), "")
     if getattr(options, "append", False):  # said again it is added again
         hint = "the bytes may be there already: look at the size with `dfs stat` before you append them again"
+    if options.command == "mount" and not options.foreground:
+        from dfs.cli.files.mount import fork
+
+        options.parent = fork()
     code = run_command(
         lambda reactor: run(options, settings, reactor, bar),
         options.json,

@@ -315,6 +315,15 @@ def _sync(parser: Parser) -> None:
     parser.add_argument("--parallel", type=at_least_one, metavar="N", help="chunks, or small files, in flight")
 
 
+def _mount(parser: Parser) -> None:
+    parser.add_argument("folder", metavar="FOLDER", help="an empty or new folder of this machine")
+    parser.add_argument("--prefix", default="", metavar="P", type=prefix, help="only this folder of the cluster")
+    parser.add_argument("--read-only", action="store_true", help="refuse every change")
+    parser.add_argument("--allow-other", action="store_true", help="other users of this machine may use it, as you")
+    parser.add_argument("-f", "--foreground", action="store_true", help="stay until it is unmounted, as for systemd")
+    parser.add_argument("--replication", type=at_least_one, metavar="N", help="copies of new files (DFS_REPLICATION)")
+
+
 def _delete(parser: Parser) -> None:
     parser.take_names("[flags] NAME...", "")
     which = parser.add_mutually_exclusive_group()
@@ -644,6 +653,7 @@ GROUPS: dict[str, tuple[Command, ...]] = {
         Command("head", "The first lines of files.", _head),
         Command("tail", "The last lines of files, and with -f what is appended.", _tail),
         Command("sync", "Make a folder like another; only what changed is sent.", _sync),
+        Command("mount", "Show the cluster as a folder of this machine.", _mount),
         Command("rename", "Give files another name.", _rename, "mv"),
         Command("copy", "Give the bytes of files to other names too; none is sent or stored again.", _rename, "cp"),
         Command("compose", "Join files, or copy a range of one; no byte is sent or stored again.", _compose),
@@ -792,6 +802,8 @@ OTHER_FLAGS = {
 """What other tools call it."""
 
 OTHER_COMMANDS = {
+    "umount": "`fusermount3 -u FOLDER`",
+    "unmount": "`fusermount3 -u FOLDER`",
     "rsync": "`dfs sync FOLDER dfs:FOLDER`",
     "whoami": "`dfs login --show`",
     "df": "`dfs status`",

@@ -233,7 +233,8 @@ class Client:
         """
         check_name(name)
         check_parallel(PARALLEL if parallel is None else parallel)
-        if not isinstance(source, str | os.PathLike | bytes | AsyncIterator) and not hasattr(source, "read"):
+        is_usual = isinstance(source, str | os.PathLike | bytes | AsyncIterator) or hasattr(source, "read")
+        if not is_usual and not ISource.providedBy(source):
             raise TypeError(f"a source is a path, bytes, a file or an async iterator, not {type(source).__name__}")
         if append and (replace or if_version is not None):
             raise BadRequest("a file is replaced, or gets more bytes, not both")

@@ -10,7 +10,7 @@ from __future__ import annotations
 import io
 import os
 from collections.abc import AsyncIterator, Callable
-from typing import Any, BinaryIO
+from typing import Any, BinaryIO, cast
 
 from attrs import evolve
 from twisted.internet.defer import Deferred, DeferredLock
@@ -32,7 +32,7 @@ from dfs.protocol.values import MAX_CHUNK_SIZE, file_digest, label_name
 
 _log = Logger()
 
-Uploadable = str | os.PathLike[str] | bytes | BinaryIO | AsyncIterator[bytes]
+Uploadable = str | os.PathLike[str] | bytes | BinaryIO | AsyncIterator[bytes] | ISource
 
 
 class Upload:
@@ -178,12 +178,14 @@ class LeaseRenewal:
 async def upload_any(
     context: Context, source: Uploadable, options: UploadOptions, progress: Observer | None
 ) -> UploadResult:
-    """Store a path, bytes, a file object or an async iterator of bytes."""
+    """Store a path, bytes, a file object, an async iterator of bytes, or a source of chunks of the options' size."""
     if isinstance(source, str | os.PathLike):
         return await upload_path(context, os.path.abspath(os.fspath(source)), options, progress)
     if isinstance(source, AsyncIterator):
         return await upload_stream(context, from_iterator(source, options.chunk_size_for(None)), options, progress)
-    file = io.BytesIO(source) if isinstance(source, bytes) else source
+    if ISource.providedBy(source):
+        return await upload_stream(context, cast(ISource, source), options, progress)
+    file: Any = io.BytesIO(source) if isinstance(source, bytes) else source
     lane = context.runtime.threads.lane(f"upload {options.name}")  # a pipe may be quiet for hours
     stream = from_file_object(file, lane, options.chunk_size_for(None))
     try:

@@ -1,0 +1,111 @@
+"""`dfs mount`: the process that serves a mount, in the background unless it is told otherwise."""
+
+from __future__ import annotations
+
+import argparse
+import logging
+import os
+import shlex
+import signal
+import sys
+from logging.handlers import RotatingFileHandler
+
+from twisted.internet.defer import Deferred
+
+from dfs.cli.output import count, print_error, print_json, printable
+from dfs.client.api import Client, default_state_folder
+from dfs.client.errors import LocalFileError
+from dfs.client.folders import under
+from dfs.mount import fusermount
+from dfs.mount.channel import Channel
+from dfs.mount.files import Files, WriteOptions
+from dfs.mount.inodes import Inodes
+from dfs.mount.namespace import Namespace
+from dfs.mount.operations import Operations
+from dfs.protocol.values import CHUNK_SIZE as USUAL_CHUNK_SIZE
+from dfs.runtime.interfaces import Runtime
+from dfs.runtime.options import CHUNK_SIZE, REPLICATION
+from dfs.runtime.settings import Settings
+
+LOG_BYTES = 10 << 20
+SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
+
+
+def fork() -> int:
+    """Before the reactor is made.  Returns in a child, with a descriptor for :func:`detach`; the parent ends then, or
+    with the child's exit code."""
+    reading, writing = os.pipe()
+    if child := os.fork():
+        os.close(writing)
+        signal.signal(signal.SIGINT, signal.SIG_IGN)  # the child gets it too
+        os._exit(0 if os.read(reading, 1) else os.waitstatus_to_exitcode(os.waitpid(child, 0)[1]))
+    os.close(reading)
+    return writing
+
+
+def detach(parent: int) -> None:
+    """Leave the terminal, and let the command return."""
+    os.setsid()
+    os.chdir("/")
+    with open(os.devnull, "r+b") as nothing:
+        for stream in range(3):
+            os.dup2(nothing.fileno(), stream)
+    os.write(parent, b"1")
+    os.close(parent)
+
+
+def open_log(copies: str, path: str, foreground: bool) -> logging.Logger:
+    """Also makes the folder of local copies.  Blocks; raises LocalFileError."""
+    log = logging.Logger("mount")
+    try:
+        os.makedirs(copies, 0o700, exist_ok=True)
+        file = RotatingFileHandler(path, maxBytes=LOG_BYTES, backupCount=1, encoding="utf-8")
+    except OSError as error:
+        raise LocalFileError(f"cannot write {error.filename}: {error.strerror}", "set DFS_STATE to a folder") from error
+    file.setFormatter(logging.Formatter("%(asctime)s %(message)s"))
+    log.addHandler(file)
+    if foreground:
+        log.addHandler(logging.StreamHandler())
+    return log
+
+
+async def mount(client: Client, options: argparse.Namespace, settings: Settings, runtime: Runtime) -> int:
+    """Returns when the folder is unmounted.  A signal unmounts it; a second one does not wait for open files."""
+    reactor, threads = runtime.reactor, runtime.threads
+    folder, prefix = await threads.run(os.path.realpath, options.folder), under(options.prefix.lstrip("/"))
+    copies, log_path = (os.path.join(default_state_folder(), name) for name in ("mount", "mount.log"))
+    log = await threads.run(open_log, copies, log_path, options.foreground)
+
+    def warn(sentence: str) -> None:
+        log.warning("%s: %s", folder, sentence)
+
+    async def unmount() -> None:
+        for number in SIGNALS:
+            signal.signal(number, signal.SIG_DFL)
+        try:
+            await threads.run(fusermount.unmount, folder)
+        except LocalFileError as error:
+            warn(error.message)
+
+    inodes = Inodes(reactor, prefix)
+    writing = WriteOptions(copies, settings[REPLICATION], settings[CHUNK_SIZE] or USUAL_CHUNK_SIZE)
+    files = Files(client, threads, inodes, writing, warn)
+    namespace = Namespace(client, inodes, files)
+    await namespace.load_root()
+    await threads.run(fusermount.prepare, folder)
+    if left := len(await threads.run(os.listdir, copies)):
+        hint = f"unless another mount is writing them, look at them and remove them; see {log_path}"
+        print_error(0, f"{copies} holds {count(left, 'file')} written to a mount and not stored", hint, options.json)
+    descriptor = await threads.run(fusermount.mount, folder, options.read_only, options.allow_other)
+    for number in SIGNALS:
+        signal.signal(number, lambda *_: inodes.reactor.callFromThread(Deferred.fromCoroutine, unmount()))
+    if options.json:
+        print_json({"folder": folder, "prefix": prefix, "pid": os.getpid(), "log": log_path})
+    else:
+        print(f"{printable(prefix) or 'the cluster'} is mounted on {printable(folder)}; errors go to {log_path}")
+        print(f"  unmount it with `{fusermount.PROGRAM} -u {printable(shlex.quote(folder))}`")
+    sys.stdout.flush()
+    if not options.foreground:
+        detach(options.parent)
+    await Channel(descriptor, Operations(inodes, namespace, files), threads, warn).serve()
+    return 0

@@ -1,0 +1,67 @@
+"""Mounting and unmounting by ``fusermount3``, which lets ordinary users do so.  Everything here blocks."""
+
+from __future__ import annotations
+
+import errno
+import os
+import socket
+import subprocess
+from typing import Any
+
+from dfs.client.errors import LocalFileError
+
+PROGRAM = "fusermount3"
+
+
+def prepare(folder: str) -> None:
+    """Make the folder, and clear away a mount whose process died.  Raises LocalFileError unless it is empty then."""
+    try:
+        if _is_dead(folder):
+            unmount(folder)
+        os.makedirs(folder, exist_ok=True)
+        is_mounted, names = os.path.ismount(folder), os.listdir(folder)
+    except LocalFileError:
+        raise
+    except OSError as error:
+        raise LocalFileError(f"cannot mount on {folder}: {error.strerror}", "name an empty folder") from error
+    if is_mounted:
+        raise LocalFileError(f"something is mounted on {folder} already", "unmount it, or name another folder")
+    if names:
+        raise LocalFileError(f"{folder} is not empty: the mount would hide its files", "name an empty folder")
+
+
+def mount(folder: str, read_only: bool, allow_other: bool) -> int:
+    """The descriptor on which the kernel asks.  Raises LocalFileError."""
+    options = ["fsname=dfs", "subtype=dfs", "default_permissions", "nosuid", "nodev", "noatime"]
+    options += ["ro"] * read_only + ["allow_other"] * allow_other
+    ours, theirs = socket.socketpair()
+    with ours, theirs:
+        environment = {**os.environ, "_FUSE_COMMFD": str(theirs.fileno())}
+        _run("-o", ",".join(options), "--", folder, env=environment, pass_fds=[theirs.fileno()])
+        (descriptor,) = socket.recv_fds(ours, 1, 1)[1]
+    os.set_inheritable(descriptor, False)
+    os.set_blocking(descriptor, False)
+    return descriptor
+
+
+def unmount(folder: str) -> None:
+    """The folder is free at once; the kernel goes on asking until the last file is closed.  Raises LocalFileError."""
+    _run("-u", "-z", "--", folder)
+
+
+def _is_dead(folder: str) -> bool:
+    try:
+        os.statvfs(folder)
+    except OSError as error:
+        return error.errno == errno.ENOTCONN
+    return False
+
+
+def _run(*words: str, **options: Any) -> None:
+    try:
+        done = subprocess.run([PROGRAM, *words], capture_output=True, errors="replace", check=False, **options)
+    except FileNotFoundError as error:
+        raise LocalFileError(f"a mount needs the program {PROGRAM}", "install the package fuse3") from error
+    if done.returncode:
+        hint = "a mount needs /dev/fuse and a folder that you may write to; in a container CAP_SYS_ADMIN too"
+        raise LocalFileError(done.stderr.strip(), hint)

@@ -1,0 +1,187 @@
+"""Names, folders and attributes.  The cluster has acknowledged a change before its call returns.
+
+The kernel checks permissions and types first, and lets nothing else change or look up the names of a folder meanwhile.
+"""
+
+from __future__ import annotations
+
+import errno
+import os
+import stat as modes
+import time
+from contextlib import nullcontext, suppress
+
+from attrs import evolve
+
+from dfs.client.api import Client
+from dfs.client.errors import DFSError, FileExists, FileNotFound, Forbidden, PreconditionFailed
+from dfs.mount.files import Files
+from dfs.mount.inodes import Inode, Inodes, refusal, with_mode
+from dfs.mount.listing import Listing
+from dfs.protocol.messages import FileInfo
+from dfs.protocol.values import LINK, NodeState, Properties
+
+NEIGHBOURS = 4  # names asked for in a look-up: "a.txt" lies between "a" and "a/"
+
+
+class Namespace:
+    """Calls raise OSError and DFSError."""
+
+    def __init__(self, client: Client, inodes: Inodes, files: Files) -> None:
+        self._client, self._inodes, self._files = client, inodes, files
+
+    async def load_root(self) -> None:
+        """Its attributes, where it has a marker."""
+        root = self._inodes.root
+        for info in await self._first(root.name, 1):
+            if info.name == root.name:
+                self._inodes.update(root, info)
+
+    async def look_up(self, folder: Inode, part: str) -> Inode:
+        """A folder hides a file of its name."""
+        name, asked_at = folder.name_of(part), self._inodes.reactor.seconds()
+        if (known := folder.children.get(part)) is not None and known.is_dirty:
+            return known
+        found, marker = await self._first(name, NEIGHBOURS), f"{name}/"
+        if len(found) == NEIGHBOURS and found[-1].name < marker:
+            found += await self._first(marker, 1)
+        for info in found:
+            if info.name.startswith(marker):
+                return self._inodes.learn(folder, part, info if info.name == marker else None, asked_at)
+        if found and found[0].name == name:
+            return self._inodes.learn(folder, part, found[0], asked_at)
+        if (known := folder.children.get(part)) is not None:
+            if self._inodes.is_ahead(known, asked_at):
+                return known
+            known.detach()
+        raise refusal(errno.ENOENT)
+
+    async def _first(self, prefix: str, limit: int) -> list[FileInfo]:
+        return [info async for info in self._client.list(prefix, limit)]
+
+    def listing(self, folder: Inode) -> Listing:
+        return Listing(self._client, self._inodes, folder)
+
+    async def make(
+        self, folder: Inode, part: str, mode: int, owner: tuple[int, int], own: dict[str, str] | None
+    ) -> Inode:
+        """:param own: its properties.  With None it is a file that is opened now, and stored when it is closed."""
+        kind, (uid, gid), now = modes.S_IFMT(mode), owner, time.time_ns()
+        name = folder.name_of(part) + "/" * modes.S_ISDIR(mode)
+        if folder.mode & modes.S_ISGID:
+            gid, mode = self._inodes.owner(folder)[1], mode | modes.S_ISGID * modes.S_ISDIR(mode)
+        properties = self._inodes.with_owner(Properties(now), uid, gid).changed(own or {})
+        properties = properties if modes.S_ISLNK(mode) else with_mode(properties, mode)
+        version = 0 if own is None else await self._store(name, properties)
+        inode = self._inodes.add(folder, part, kind, properties, now)
+        inode.version = version
+        self._inodes.edited(folder, modified=True)
+        return inode
+
+    async def _store(self, name: str, properties: Properties) -> int:
+        content, replication = properties.get(LINK).encode(), self._files.options.replication
+        return (await self._client.upload(content, name, replication=replication, properties=properties)).file_id
+
+    async def unlink(self, folder: Inode, part: str) -> None:
+        inode = folder.children.get(part)
+        await self._keep(folder)
+        async with self._inodes.locked(inode) if inode else nullcontext():
+            if inode is None or inode.version:
+                await self._client.delete(folder.name_of(part))
+            self._removed(folder, inode)
+
+    async def remove_folder(self, folder: Inode, part: str) -> None:
+        inode = folder.children.get(part)
+        if inode is not None and any(each.is_dirty for each in inode.children.values()):
+            raise refusal(errno.ENOTEMPTY)
+        await self._keep(folder)
+        with suppress(FileNotFound):  # it had no marker, and went with its last file
+            await self._client.folders.remove(folder.name_of(part))
+        self._removed(folder, inode)
+
+    async def rename(self, folder: Inode, part: str, target: Inode, new_part: str, replace: bool) -> None:
+        """A file is stored first.  While a folder is renamed nothing else may run: the names below it change."""
+        inode, former, name = folder.children.get(part), target.children.get(new_part), target.name_of(new_part)
+        if inode is None:
+            raise refusal(errno.ESTALE)
+        if folder is not target:
+            await self._keep(folder)
+        if inode.is_dirty:
+            await self._files.store(self._files.opened[inode])
+        async with self._inodes.locked(inode), self._inodes.locked(former) if former else nullcontext():
+            if not inode.is_folder:
+                await self._client.rename(inode.name, name, replace=replace)
+            else:
+                await self.remove_folder(target, new_part)
+                if left := (await self._client.folders.rename(inode.name, name)).left:
+                    raise DFSError(f"{left} files stay in {inode.name!r}: a quota or their new names forbid more")
+            self._removed(target, former)
+            is_current = folder.children.get(part) is inode
+            inode.detach()
+            inode.parent, inode.part = target, new_part
+            if is_current:
+                target.children[new_part] = inode
+            self._inodes.edited(inode)
+            self._inodes.edited(folder, modified=True)
+
+    async def _keep(self, folder: Inode) -> None:
+        """A folder without a marker would vanish with its last name."""
+        if not folder.version and folder is not self._inodes.root:
+            with suppress(FileExists, Forbidden):  # who may delete need not be allowed to write
+                folder.version = await self._store(folder.name, folder.properties)
+
+    def _removed(self, folder: Inode, inode: Inode | None) -> None:
+        self._inodes.edited(folder, modified=True)
+        if inode is not None:
+            inode.is_removed = True
+            inode.detach()
+            self._inodes.edited(inode)
+
+    async def truncate(self, inode: Inode, size: int) -> None:
+        """By name, so no ``close`` follows."""
+        handle = await self._files.open(inode, os.O_WRONLY)
+        try:
+            await self._files.truncate(handle.file, size)
+        finally:
+            await self._files.release(handle)
+
+    async def set_attributes(
+        self, inode: Inode, mode: int | None, uid: int | None, gid: int | None, modified_ns: int | None
+    ) -> None:
+        """None leaves one as it is.  Those of a changed file are stored with its bytes, unless these are appended."""
+        file = self._files.opened.get(inode)
+        if file is not None and file.is_appended:
+            await self._files.store(file)
+        async with self._inodes.locked(inode):
+            properties = inode.properties if mode is None else with_mode(inode.properties, mode)
+            if (uid, gid) != (None, None):
+                user, group = self._inodes.owner(inode)
+                owner = user if uid is None else uid, group if gid is None else gid
+                properties = self._inodes.with_owner(properties, *owner)
+            if modified_ns is not None:
+                properties = evolve(properties, modified_ns=min(max(1, modified_ns), (1 << 63) - 1))
+            if properties != inode.properties and inode.name and not (inode.is_dirty or inode.is_removed):
+                await self._set_properties(inode, properties)
+            inode.properties = properties
+            if modified_ns is not None:
+                inode.modified_ns = properties.modified_ns
+            self._inodes.edited(inode)
+
+    async def _set_properties(self, inode: Inode, properties: Properties) -> None:
+        try:
+            if inode.version:
+                await self._client.set_properties(inode.name, properties, if_version=inode.version)
+            elif inode.is_folder:
+                inode.version = await self._store(inode.name, properties)
+            else:
+                raise refusal(errno.ESTALE)  # storing it failed
+        except (FileExists, FileNotFound, PreconditionFailed) as error:
+            if inode is self._inodes.root:  # the kernel looks up any other again, and repeats the call
+                await self.load_root()
+            raise refusal(errno.ESTALE) from error
+
+    async def space(self) -> tuple[int, int]:
+        """Bytes in all and free, for files with the mount's number of copies."""
+        servers = [each for each in (await self._client.status()).chunk_servers if each.state == NodeState.ALIVE]
+        copies = max(1, min(self._files.options.replication, len(servers)))
+        return sum(each.used + each.free for each in servers) // copies, sum(each.free for each in servers) // copies
