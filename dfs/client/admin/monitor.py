@@ -53,7 +53,8 @@ class Monitor:
     async def status(self) -> dict[str, Any]:
         """The document of ``dfs status --json``."""
         context = self._context
-        document = await status(context.runtime, list(context.caller.addresses), context.search.login)
+        via = context.caller if context.search.is_over else None
+        document = await status(context.runtime, list(context.caller.addresses), via)
         await context.log_in()  # a monitor's client is not entered, since the cluster may be away
         return document
 
@@ -90,7 +91,7 @@ class Monitor:
 
     async def _ask_member(self, member: dict[str, Any]) -> MetaMetrics:
         context = self._context
-        return await ask(context.runtime, member["address"], GetMetrics(), MetaMetrics, context.search.login)
+        return await ask(context.runtime, member["address"], GetMetrics(), MetaMetrics, context.caller)
 
     async def _member(self, into: Snapshot, member: dict[str, Any]) -> None:
         answer = await self._ask_member(member)

@@ -9,7 +9,7 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping
 from types import MappingProxyType
-from typing import Any, TypeVar
+from typing import Any, TypeVar, cast
 
 from twisted.internet.defer import Deferred, DeferredList
 
@@ -18,6 +18,7 @@ from dfs.client.concurrency import at_most, cancellable
 from dfs.client.context.login import with_login
 from dfs.client.errors import DFSError, PermissionDenied, Unavailable
 from dfs.protocol.connecting.dial import connect
+from dfs.protocol.connecting.leader import LeaderCaller
 from dfs.protocol.errors import InternalError, UnknownRequest
 from dfs.protocol.interfaces import Identity
 from dfs.protocol.messages import Access, GetAccess, GetRedundancy, GetStatus, Redundancy, Status
@@ -28,23 +29,27 @@ from dfs.runtime.errors import SettingError
 from dfs.runtime.interfaces import Runtime
 
 Answer = TypeVar("Answer")
+Via = Login | LeaderCaller | None
+"""A login for connections of their own, or a caller whose connections are kept, for who asks again and again."""
 
 TIMEOUT = 2.0
 GRACE = 0.5  # seconds that the others have once one has answered
 
 
 async def ask(
-    runtime: Runtime, address: str, request: object, kind: type[Answer], login: Login | None = None
+    runtime: Runtime, address: str, request: object, kind: type[Answer], via: Via = None
 ) -> Answer:
     """One node's answer; without a login the one that was saved for its cluster is taken.
 
     Raises DFSError if it gives none in time."""
-    identity = with_login(Identity(Role.CLIENT, "status", b"", runtime.entropy(16), b""), login)
+    if via is not None and not isinstance(via, Login):
+        return cast(Answer, await cancellable(Deferred.fromCoroutine(via.call_member(address, request, TIMEOUT))))
+    identity = with_login(Identity(Role.CLIENT, "status", b"", runtime.entropy(16), b""), via)
     connection = await cancellable(
         connect(runtime, address, identity, Purpose.CONTROL, timeout=TIMEOUT), lambda late: late.close()
     )
     try:
-        if login is None and (found := await runtime.threads.run(logins.find, connection.cluster, [address])):
+        if via is None and (found := await runtime.threads.run(logins.find, connection.cluster, [address])):
             return await ask(runtime, address, request, kind, found)
         answer = await cancellable(connection.call(request, TIMEOUT))
     finally:
@@ -55,7 +60,7 @@ async def ask(
 
 
 async def ask_all(
-    runtime: Runtime, addresses: list[str], problems: dict[str, str] | None = None, login: Login | None = None
+    runtime: Runtime, addresses: list[str], problems: dict[str, str] | None = None, via: Via = None
 ) -> list[Status]:
     """The views of those that answer: all are asked at once, then the members that they name and nobody asked;
     stragglers are not waited for long.  Raises Unavailable if none answers.
@@ -63,7 +68,7 @@ async def ask_all(
     :param problems: takes by address why a node gave no answer.
     """
     problems = {} if problems is None else problems
-    views = await _ask_each(runtime, addresses, problems, login)
+    views = await _ask_each(runtime, addresses, problems, via)
     if not views:
         raise Unavailable(
             f"no metadata server answers ({'; '.join(problems.get(address, address) for address in addresses)})",
@@ -71,11 +76,11 @@ async def ask_all(
         )
     known = {view.node for view in views}
     named = {member.address for view in views for member in view.members if member.name not in known}
-    return views + await _ask_each(runtime, sorted(named.difference(addresses)), problems, login)
+    return views + await _ask_each(runtime, sorted(named.difference(addresses)), problems, via)
 
 
 async def _ask_each(
-    runtime: Runtime, addresses: list[str], problems: dict[str, str], login: Login | None
+    runtime: Runtime, addresses: list[str], problems: dict[str, str], via: Via
 ) -> list[Status]:
     views: list[Status] = []
     if not addresses:
@@ -86,7 +91,7 @@ async def _ask_each(
 
     async def one(address: str) -> None:
         try:
-            views.append(await ask(runtime, address, GetStatus(), Status, login))
+            views.append(await ask(runtime, address, GetStatus(), Status, via))
         except (PermissionDenied, SettingError) as error:
             refusals.append(error)
         except DFSError as error:
@@ -193,28 +198,28 @@ def with_redundancy(document: dict[str, Any], found: Redundancy) -> dict[str, An
     return {**document, "debt": debt, "healing": healing}
 
 
-async def _access(runtime: Runtime, address: str, login: Login | None) -> dict[str, Any]:
+async def _access(runtime: Runtime, address: str, via: Via) -> dict[str, Any]:
     """``protected`` is null where the server went away meanwhile."""
     try:
-        access = await ask(runtime, address, GetAccess(), Access, login)
+        access = await ask(runtime, address, GetAccess(), Access, via)
     except DFSError as error:
         return {"protected": False if isinstance(error, UnknownRequest) else None, "user": None}
     return {"protected": access.protected, "user": access.user.name}
 
 
-def status(runtime: Runtime, addresses: list[str], login: Login | None = None) -> Deferred[dict[str, Any]]:
+def status(runtime: Runtime, addresses: list[str], via: Via = None) -> Deferred[dict[str, Any]]:
     """The merged document.  Fails with Unavailable, PermissionDenied."""
 
     async def run() -> dict[str, Any]:
         problems: dict[str, str] = {}
-        document = merge(await ask_all(runtime, addresses, problems, login), problems)
+        document = merge(await ask_all(runtime, addresses, problems, via), problems)
         leading = [member["address"] for member in document["meta"] if member["name"] == document["leader"]]
         answering = [member["address"] for member in document["meta"] if member["role"] != "unreachable"]
-        document |= await _access(runtime, (leading or answering or addresses)[0], login)
+        document |= await _access(runtime, (leading or answering or addresses)[0], via)
         if not leading:
             return document
         try:
-            return with_redundancy(document, await ask(runtime, leading[0], GetRedundancy(), Redundancy, login))
+            return with_redundancy(document, await ask(runtime, leading[0], GetRedundancy(), Redundancy, via))
         except DFSError:  # it ceased to lead, or is of an older version
             return document
 

@@ -248,6 +248,15 @@ class LeaderCaller:
             self._running[running] = None
         return running.addBoth(self._ended, running)
 
+    async def call_member(self, address: str, request: object, timeout: float) -> object:
+        """Ask this member, once.  Raises DFSError."""
+        connection = await self._connections.get(address, timeout)
+        try:
+            return await connection.call(request, timeout)
+        except DFSError as error:
+            self._connections.failed(connection, address, error)
+            raise
+
     def _ended(self, result: object, running: Deferred[object]) -> object:
         self._running.pop(running, None)
         if isinstance(result, Failure) and result.check(CancelledError):
