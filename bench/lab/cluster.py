@@ -44,6 +44,7 @@ class Cluster:
         self._environment = {name: value for name, value in os.environ.items() if not name.startswith("DFS_")}
         self._environment |= {"DFS_META": ",".join(meta.values()), "DFS_STATE": str(folder / "state")}
         self._environment["XDG_CONFIG_HOME"] = str(folder / "config")
+        self._environment["XDG_CONFIG_HOME"] = str(folder / "config")  # where the login is kept
         self.dfs("init", "--key-file", "key").check_returncode()
         for host in META:
             self._serve(host, "meta", "--listen", "tcp:7000", "--peers", ",".join(map("=".join, meta.items())))

@@ -188,6 +188,7 @@ class ChunkServer(Service):
         service.rebuilding = RebuildRequests(
             config.node, store, founding, runtime.reactor.seconds, lambda: status.heard, self._end_later
         )
+        status.bad_paths = self._pool.paths.bad
         status.clients = lambda now: (service.clients, gets.traffic.rate(now))
         store.damage.on_damage = partial(self._report_damage, status)
         counted = CountedService(service, service.counters)

@@ -147,11 +147,12 @@ class Client:
         context = self._context
         try:
             await context.log_in()
-            await self.status()
+            servers = (await self.status()).chunk_servers
         except Exception:
             await self.close()
             raise
         context.pool.identity = evolve(context.pool.identity, cluster=context.caller.cluster)
+        context.connect_early(servers)
         return self
 
     async def __aexit__(

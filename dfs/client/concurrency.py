@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Coroutine, Iterable
+from collections.abc import Callable, Coroutine, Iterable, Iterator
+from contextlib import contextmanager
 from typing import Any, TypeVar
 
 from twisted.internet.defer import Deferred, DeferredList, DeferredLock, DeferredSemaphore, gatherResults
@@ -106,6 +107,23 @@ def pause(reactor: Any, seconds: float) -> Deferred[None]:
     waiting: Deferred[None] = Deferred(lambda _: call.cancel())
     call = reactor.callLater(seconds, waiting.callback, None)
     return waiting
+
+
+@contextmanager
+def every(reactor: Any, seconds: float, look: Callable[[], None]) -> Iterator[None]:
+    """Call ``look`` at this interval while the block runs."""
+
+    def tick() -> None:
+        nonlocal timer
+        timer = reactor.callLater(seconds, tick)
+        look()
+
+    timer = reactor.callLater(seconds, tick)
+    try:
+        yield
+    finally:
+        if timer.active():
+            timer.cancel()
 
 
 async def at_most(reactor: Any, seconds: float, work: Deferred[Any]) -> None:

@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from typing import Protocol
 
-from attrs import frozen
+from attrs import evolve, frozen
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IDelayedCall
 from twisted.logger import Logger
@@ -28,6 +28,7 @@ from dfs.chunkserver.upkeep.scrub import Scrubber
 from dfs.protocol.errors import Advice, DeadlinePassed, DFSError, Disconnected, NotLeader
 from dfs.protocol.interfaces import IConnection
 from dfs.protocol.messages import (
+    BadPath,
     ChunkCommit,
     DurableReplica,
     Heartbeat,
@@ -92,6 +93,7 @@ class NodeStatus:
     ) -> None:
         self.number = NodeNumber(0)
         self.clients: Callable[[float], tuple[int, int]] = lambda now: (0, 0)
+        self.bad_paths: Callable[[], tuple[BadPath, ...]] = tuple
         self.term = 0
         self.heard: float | None = None
         """When a metadata server answered a beat last, seconds of the reactor."""
@@ -128,7 +130,7 @@ class NodeStatus:
         )
 
     def health(self) -> ReportHealth:
-        """The health of the disk."""
+        """The health of the disk and the network."""
         damage = self.store.damage
         done, total = self.scrubber.progress if self.scrubber is not None else (0, 0)
         return ReportHealth(
@@ -140,6 +142,7 @@ class NodeStatus:
             done,
             total,
             self.store.quarantine.bytes,
+            self.bad_paths(),
         )
 
     def durable(self, held: HeldReplica) -> ChunkCommit:
@@ -153,6 +156,10 @@ class NodeStatus:
         if answer.heartbeat_ms:
             self.interval = answer.heartbeat_ms / 1000
         self.clock.observe(answer.cluster_time_ms, self.runtime.reactor.seconds(), leads=True)
+
+
+def _troubles(health: ReportHealth) -> object:
+    return health.trouble, [(path.node, bool(path.rate)) for path in health.bad_paths]
 
 
 class RegistrationRefused(Exception):
@@ -269,9 +276,11 @@ class Reporter:
         await self._report_health(connection, health)
 
     async def _report_health(self, connection: IConnection, health: ReportHealth) -> None:
-        """At once when the disk is in trouble, or no more; else now and then, where there is anything new to tell."""
+        """At once when a trouble begins or ends; else now and then, where there is anything new to tell."""
+        if health.bad_paths and not connection.peer.level:
+            health = evolve(health, bad_paths=())
         told, now = self._told, self._clock.seconds()
-        if told is not None and (health == told or (health.trouble == told.trouble and now < self._tell_next)):
+        if told is not None and (health == told or (_troubles(health) == _troubles(told) and now < self._tell_next)):
             return
         self._told, self._tell_next = health, now + HEALTH_INTERVAL
         await connection.call(health, CALL_TIMEOUT)

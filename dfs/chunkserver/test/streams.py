@@ -6,8 +6,10 @@ from typing import Any
 
 from twisted.internet.defer import Deferred, succeed
 from twisted.internet.interfaces import IPushProducer
+from twisted.internet.task import Clock
 from zope.interface import implementer
 
+from dfs.protocol.connecting.paths import Paths
 from dfs.protocol.errors import Cancelled, DFSError
 from dfs.protocol.interfaces import Block, IConnection, IIncomingStream, IPut, PeerInfo
 from dfs.protocol.messages import ChunkWritten, DurableReplica, PutChunk
@@ -109,6 +111,7 @@ class FakePool:
 
     def __init__(self) -> None:
         self.connections: dict[str, Any] = {}
+        self.paths = Paths(Clock(), self.acquire, lambda *cut: None)
         self.released: list[str] = []
         self.refuse: dict[str, DFSError] = {}
         self.slow: dict[str, Deferred[IConnection]] = {}

@@ -9,6 +9,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IPushProducer, IReactorTime
 from zope.interface import implementer
 
+from dfs.protocol.connecting.paths import Paths
 from dfs.protocol.errors import Cancelled, DeadlinePassed, DFSError, Disconnected
 from dfs.protocol.interfaces import Block, IConnection, IPut
 from dfs.protocol.messages import PutChunk, PutChunks
@@ -28,6 +29,8 @@ PUT_TIMEOUT = 60.0
 
 class Pool(Protocol):
     """What is used of dfs.protocol.connecting.pool.BulkPool."""
+
+    paths: Paths
 
     def acquire(self, address: str, expect: str = "") -> Deferred[IConnection]: ...
 
@@ -119,15 +122,15 @@ class Forwarder:
             self.resumeProducing()  # nothing more is produced, whatever is still in the transport
             self._put.end(length, sha256)
 
-    def give_up(self, error: DFSError) -> None:
+    def give_up(self, error: DFSError, cut: bool = False) -> None:
         """Tell the child to forget the stream.  A child that takes no bytes is cut off: it could not hear us,
-        and what is buffered for it would stay."""
+        and what is buffered for it would stay.  ``cut``: cut it off in any case."""
         if self._given_up is not None:
             return
         self._given_up = error
         self._pending.clear()
         if self._put is not None:
-            self._cut = self._put.buffered > 0 and self._clock.seconds() - self.since > STUCK
+            self._cut = cut or (self._put.buffered > 0 and self._clock.seconds() - self.since > STUCK)
             self._put.abort(error)
 
     def _flush(self, put: IPut) -> None:

@@ -10,8 +10,9 @@ and one block here, and one transport's high-water mark (1 MiB) for each child.
 The primary compares the SHA-256 before it forwards the end of the stream, so its children need compare CRCs only.
 A copy is read back from the disk and compared before anybody hears that it is durable (S07, S17).
 
-A member beyond the quorum is dropped after GRACE seconds without progress or when
-its connection ends; one that the quorum needs, only after PATIENCE, and then the put fails.
+A member beyond the quorum is dropped after GRACE seconds without progress, when its connection ends, or when its link
+is silent or far slower than that of another child (dfs.protocol.connecting.paths); repair brings its replica later.
+One that the quorum needs is dropped after PATIENCE or with its connection, and then the put fails.
 What is durable stays: an uncommitted replica is nobody's garbage yet, and the next try
 of the same generation finds it.
 
@@ -79,7 +80,10 @@ GRACE = 5.0
 PATIENCE = 30.0
 """Seconds without progress after which any member is lost; also of a sender that sends nothing."""
 
-TICK = 1.0
+LAG = 0.5
+"""Seconds for which the quorum waits for a member behind a bad link that holds up nothing else."""
+
+TICK = 0.1
 
 
 @frozen
@@ -444,7 +448,7 @@ class Put:
         self.answer.errback(error)
 
     def _tick(self) -> None:
-        """Once a second: give up whoever made no progress for too long."""
+        """Give up whoever made no progress for too long, or far less than the others."""
         self._timer = self._clock.callLater(TICK, self._tick)
         now = self._clock.seconds()
         if self._stream.missing != self._missing:
@@ -457,16 +461,26 @@ class Put:
             node = self._services.node
             self.fail(DiskFailed(f"the disk of {node} did nothing for {PATIENCE:g} s", nodes=(node,)))
             self._close()
-        late = self._enough_since is not None and now - self._enough_since > GRACE
+        waited = 0.0 if self._enough_since is None else now - self._enough_since
         for group, child in list(self._children.items()):
             stalled = now - child.since if child.paused or child.ended else 0.0
             if stalled > PATIENCE or (child.paused and stalled > GRACE and self._quorum.may_lose(group)):
                 self._quorum.lose(group)
                 child.give_up(DeadlinePassed(f"no progress for {stalled:.0f} s"))
-            elif late and self._quorum.pending(group):
+            elif (child.paused or waited > LAG) and self._has_bad_link(group) and self._quorum.may_lose(group):
+                self._quorum.lose(group)
+                child.give_up(DeadlinePassed("its link is slow or silent"), cut=True)
+            elif waited > GRACE and self._quorum.pending(group):
                 self._quorum.lose(group)  # it has all the bytes: it goes on, and is added when it is durable
         self._flow()
         self._review()
+
+    def _has_bad_link(self, group: int) -> bool:
+        if not self._quorum.pending(group):
+            return False
+        paths, address = self._services.pool.paths, self._children[group].targets[0].address
+        others = (target.address for target in self._payload.request.targets)
+        return paths.is_silent(address) or paths.is_slow(address, others)
 
     def _members_ended(self, _: object) -> None:
         self._idle = True

@@ -2,25 +2,29 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Coroutine
+import math
+from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
 from typing import Any, Protocol, TypeVar
 
 from attrs import define, evolve, field, frozen
-from twisted.internet.defer import Deferred
+from twisted.internet.defer import Deferred, DeferredList
 
-from dfs.client.concurrency import ByteSemaphore, cancellable
+from dfs.client.concurrency import ByteSemaphore, after, at_most, cancellable
 from dfs.client.context.any_member import AnyMember
 from dfs.client.context.corruption_reports import Reports
 from dfs.client.context.login import LoginSearch
+from dfs.client.context.read_rates import ReadRates
 from dfs.client.context.session import Session
 from dfs.client.destination import Destination
 from dfs.disk.interfaces import IDisk
 from dfs.protocol.connecting.leader import LeaderCaller
 from dfs.protocol.connecting.pool import BulkPool
+from dfs.protocol.connecting.probes import large_messages_lost
 from dfs.protocol.errors import BadRequest, DeadlinePassed, InternalError, SessionExpired, UnknownRequest
 from dfs.protocol.interfaces import IConnection
 from dfs.protocol.messages import (
     ChunkInfo,
+    ChunkServerInfo,
     CreateUpload,
     CreateUploads,
     GetFile,
@@ -31,13 +35,19 @@ from dfs.protocol.messages import (
     OpenFiles,
     Operation,
 )
-from dfs.protocol.values import FileId, Target
+from dfs.protocol.values import FileId, NodeState, Target
 from dfs.runtime.interfaces import Runtime
 
 A = TypeVar("A")
 
 UPLOAD_MEMORY = 64 << 20
 """Bytes that the chunks in flight of all uploads hold together, where nobody said how many these are to be."""
+
+LARGE = 1 << 20
+"""Bytes of a transfer from which on it pays to look for the nearest server, and its time tells a rate."""
+
+FEW_SERVERS = 8
+HELLO = 0.02  # seconds that a server may need for Hello, besides the round trips
 
 
 class LocalReads(Protocol):
@@ -109,6 +119,7 @@ class Context:
     short_circuit: LocalReads | None = None
     upload_memory: ByteSemaphore = field(factory=lambda: ByteSemaphore(UPLOAD_MEMORY))
     search: LoginSearch = field(factory=LoginSearch)
+    read_rates: ReadRates = field(factory=ReadRates)
     _latest: Obstacle = field(init=False, factory=Obstacle)
     _older: Older = field(factory=Older)
 
@@ -163,6 +174,29 @@ class Context:
         if not isinstance(found, answer):
             raise InternalError(f"metadata answered with {type(found).__name__} where {answer.__name__} belongs")
         return found
+
+    def connect_early(self, servers: Sequence[ChunkServerInfo]) -> None:
+        """Connect to the chunk servers of a small cluster far away, while metadata is asked for the first file."""
+        if self.caller.is_far and len(servers) <= FEW_SERVERS:
+            for server in servers:
+                if server.state is NodeState.ALIVE:
+                    self.pool.explore(server.address, server.name)
+
+    async def find_nearest(self, servers: Mapping[str, str]) -> None:
+        """Wait until ``pool.paths`` knows the nearest of these servers, which are names by address."""
+        pool, reactor = self.pool, self.runtime.reactor
+        tries = [each for server in servers.items() if (each := pool.explore(*server)) is not None]
+        if not tries:
+            return
+        if min(map(pool.paths.round_trip, servers)) == math.inf:
+            await at_most(reactor, self.hedge_after, DeferredList(map(after, tries), True, consumeErrors=True))
+        wait = min(self.hedge_after, 2 * min(map(pool.paths.round_trip, servers)) + HELLO)
+        await at_most(reactor, wait, DeferredList(map(after, tries), consumeErrors=True))
+
+    def check_mtu(self, addresses: Iterable[str]) -> None:
+        """Raises Unavailable where large packets are known to be lost on the way to one of these chunk servers."""
+        for address in filter(self.pool.paths.probes.loses_large, addresses):
+            raise large_messages_lost(address)
 
     async def put_at(self, server: Target, put: Callable[[IConnection], Coroutine[Deferred[Any], Any, A]]) -> A:
         """Do this with a connection of its own to a chunk server.  It is used again, unless the put timed out: then the

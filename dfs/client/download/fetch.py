@@ -1,6 +1,7 @@
 """One chunk, or a range of it, from whichever replica gives it soundly.
 
-Replicas are tried in the order of their nodes' health, equals in random order.
+Replicas are tried by health, speed and distance; of equals, the one with the fewest reads of ours first.
+One that drips is left, once, for one that promises to be done sooner.
 If the first has not answered after a short delay the next is asked beside it and
 the first to answer serves (Dean and Barroso, "The Tail at Scale", 2013); blocks
 flow from one replica at a time.  A corrupt replica is reported to metadata as a
@@ -10,19 +11,25 @@ hint.  When all have failed the places are looked up again, until patience ends.
 from __future__ import annotations
 
 from collections.abc import Callable
+from functools import partial
 
 from attrs import frozen
 
+from dfs.client.concurrency import every
 from dfs.client.context import Context
+from dfs.client.context.context import LARGE
 from dfs.client.context.patience import Patience
 from dfs.client.destination import Destination
 from dfs.client.download.chunk_list import file_gone
-from dfs.client.download.replicas import LAST, RANK, ChunkRange, open_first
+from dfs.client.download.replicas import ChunkRange, Opened, open_first, rank
 from dfs.client.errors import ChunkUnreachable, ChunkUnreadable, LocalFileError
-from dfs.protocol.errors import DFSError, FileNotFound, ReplicaCorrupt, ReplicaNotFound
+from dfs.protocol.errors import Cancelled, DeadlinePassed, DFSError, FileNotFound, ReplicaCorrupt, ReplicaNotFound
 from dfs.protocol.limits import MAX_SMALL
 from dfs.protocol.messages import ChunkInfo, ChunkPage, ListChunks, Replica, ReportCorrupt
+from dfs.protocol.values import NodeState
 
+LOOK = 1.0  # seconds between looks at the pace of a read
+SOONER = 4  # another replica must promise the whole so many times sooner than this one the rest
 FIRST_PAUSE = 0.1  # at most, before the second round
 ROUNDS_OF_CORRUPTION = 2  # how often all replicas must be found bad before we say so
 BRING_BACK = "`dfs stat` shows where its replicas are; bring one of those nodes back, then run the same command again"
@@ -55,6 +62,7 @@ class Fetch:
         self._destination = destination
         self._moved = moved
         self._tried: dict[str, Failed] = {}
+        self._has_left = False
         self._patience = Patience(context, FIRST_PAUSE)
 
     async def run(self) -> bool:
@@ -62,12 +70,16 @@ class Fetch:
         replicas = self._wanted.chunk.replicas
         if await self._short_circuit(replicas):
             return True
+        if self._wanted.length >= LARGE:
+            await self._context.find_nearest({each.address: each.node for each in replicas})
         rounds = 0
         while True:
             remaining = self._ordered(replicas)
             while remaining:
-                if await self._attempt(remaining):
-                    return False
+                with self._context.read_rates.reading(remaining[0].node):
+                    if await self._attempt(remaining):
+                        return False
+                remaining.sort(key=partial(rank, self._context, among=replicas))
             rounds += 1
             self._judge(rounds)
             await self._patience.pause()
@@ -89,9 +101,9 @@ class Fetch:
         return False
 
     def _ordered(self, replicas: tuple[Replica, ...]) -> list[Replica]:
-        draw = self._context.runtime.random.random
-        ranked = sorted(((RANK.get(each.state, LAST), draw(), each) for each in replicas), key=lambda entry: entry[:2])
-        return [each for _, _, each in ranked]
+        context = self._context
+        reads, draw = context.read_rates.reads, context.runtime.random.random
+        return sorted(replicas, key=lambda each: (rank(context, each, replicas), reads[each.node], draw()))
 
     async def _attempt(self, remaining: list[Replica]) -> bool:
         """Ask the first of ``remaining`` (whoever answers or fails is taken off it); True when the bytes are there."""
@@ -99,9 +111,14 @@ class Fetch:
         if opened is None:
             return False
         opened.sink.moved = self._patience.moved
+        reactor = self._context.runtime.reactor
+        began = reactor.seconds()
         try:
-            await opened.sink.finished()
+            with every(reactor, LOOK, partial(self._leave_if_slow, opened, began, remaining)):
+                await opened.sink.finished()
         except Exception as error:
+            if isinstance(error, DeadlinePassed):
+                self._context.pool.paths.probes.start(opened.address)
             self._context.pool.release(opened.connection)
             if isinstance(error, LocalFileError) or not isinstance(error, DFSError):
                 raise
@@ -109,7 +126,35 @@ class Fetch:
             return False
         self._context.pool.release(opened.connection)
         self._moved(opened.sink.received)
+        if opened.sink.received >= LARGE:
+            self._note_rate(opened, began)
         return True
+
+    def _note_rate(self, opened: Opened, began: float) -> float:
+        now = self._context.runtime.reactor.seconds()
+        rate: float = opened.sink.received / max(now - began, 0.001)
+        self._context.read_rates.note(opened.node, rate, now)
+        return rate
+
+    def _leave_if_slow(self, opened: Opened, began: float, others: list[Replica]) -> None:
+        """A healthy replica of unknown speed is worth a try while less than half has come, unless it is far."""
+        context, length = self._context, self._wanted.length
+        rest = length - opened.sink.received
+        if opened.sink.is_writing or length < LARGE:  # the destination or the round trips set the pace
+            return
+        rate = self._note_rate(opened, began)
+        if self._has_left or rest <= rate * LOOK:
+            return
+        for other in others:
+            known = context.read_rates.get(other.node, context.runtime.reactor.seconds())
+            if known is None:
+                is_better = rest > length / 2 and not context.pool.paths.is_far(other.address, [opened.address])
+            else:
+                is_better = known * rest > SOONER * rate * length
+            if is_better and other.state is NodeState.ALIVE:
+                self._has_left = True
+                opened.connection.abort(Cancelled("it is slow"))  # what is on its way would hold up the next read
+                return
 
     def _note(self, node: str, error: BaseException) -> None:
         """Remember what was tried where; report what looks corrupt."""
@@ -130,6 +175,8 @@ class Fetch:
         if not self._patience.is_over(where) and not all_bad:
             return
         wanted = self._wanted
+        if unreachable:
+            self._context.check_mtu(each.address for each in wanted.chunk.replicas)
         kind = ChunkUnreachable if unreachable else ChunkUnreadable
         raise kind(
             f"chunk {wanted.chunk.index} of {wanted.name!r} ({wanted.chunk.chunk_id.hex()}) cannot be read: {where}",

@@ -66,6 +66,11 @@ class ChunkSink:
         self.received = 0
         self.moved: Callable[[], None] = lambda: None
 
+    @property
+    def is_writing(self) -> bool:
+        """Whether the destination is at work."""
+        return self._busy
+
     def attach(self, stream: IIncomingStream) -> None:
         """The hold on the stream, for flow control."""
         self._stream = stream

@@ -1,5 +1,5 @@
-"""Which replica is read: the one on the healthiest server that answers first.  One is asked, and a second one beside it
-if the first is slow.
+"""Which replica is read: one on a healthy, fast and near server.  One is asked, and a second one beside it if the
+first does not answer.
 
 Whoever answers later is told to stop before its first block came, so two
 replicas never write to one destination.
@@ -7,7 +7,7 @@ replicas never write to one destination.
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Any
 
 from attrs import frozen
@@ -27,6 +27,17 @@ RANK = {NodeState.ALIVE: 0, NodeState.DRAINING: 1, NodeState.MAINTENANCE: 2, Nod
 """By the state of the node; those that are not named come last."""
 
 LAST = 4
+
+
+def rank(context: Context, replica: Replica, among: Sequence[Replica]) -> tuple[int, ...]:
+    """The lower, the better to read from."""
+    paths, now = context.pool.paths, context.runtime.reactor.seconds()
+    return (
+        paths.is_silent(replica.address),
+        RANK.get(replica.state, LAST),
+        context.read_rates.is_slow(replica.node, (each.node for each in among), now),
+        paths.is_far(replica.address, (each.address for each in among)),
+    )
 
 
 @frozen
@@ -57,6 +68,7 @@ class Opened:
     """A replica that answered; its blocks are about to come."""
 
     node: str
+    address: str
     connection: IConnection
     sink: ChunkSink
 
@@ -79,7 +91,7 @@ async def open_replica(context: Context, wanted: ChunkRange, destination: Destin
     except Exception:
         context.pool.release(connection)
         raise
-    return Opened(replica.node, connection, sink)
+    return Opened(replica.node, replica.address, connection, sink)
 
 
 async def open_first(

@@ -18,7 +18,7 @@ from dfs.client.concurrency import cancellable
 from dfs.client.context import Context
 from dfs.client.context.context import UPGRADING
 from dfs.client.context.patience import Patience
-from dfs.client.download.replicas import LAST, RANK
+from dfs.client.download.replicas import rank
 from dfs.client.errors import Unavailable
 from dfs.client.small.coalesce import Coalescer
 from dfs.protocol.blocks import cut_blocks
@@ -73,6 +73,7 @@ ASKED_BYTES = 32 << 10
 
 PUTS_AT_ONCE = 8
 GETS_AT_ONCE = 8
+RANKED_FOR = 0.25  # seconds
 
 
 @frozen
@@ -140,6 +141,7 @@ class SharedRequests:
 
     def __init__(self, context: Context) -> None:
         self.context = context
+        self._ranked: tuple[tuple[Replica, ...], float, list[Replica]] = ((), 0.0, [])
         reactor = context.runtime.reactor
         self._creates: Coalescer[SmallUpload, GrantedUpload | Refusal] = Coalescer(
             reactor, self._send_creates, _shape, _upload_bytes, MAX_TOGETHER, ASKED_BYTES
@@ -214,8 +216,7 @@ class SharedRequests:
     async def get(self, info: FileInfo, chunk: ChunkInfo) -> bytes:
         """One try to get a small chunk whole, compared with the committed SHA-256.  Files that were begun together are
         asked of one server.  Raises DFSError."""
-        best = min((RANK.get(replica.state, LAST) for replica in chunk.replicas), default=LAST)
-        sound = [replica for replica in chunk.replicas if RANK.get(replica.state, LAST) == best]
+        sound = self._best(chunk.replicas)
         if not sound:
             raise ReplicaNotFound("no replica is known")
         replica = sound[(info.file_id // MAX_TOGETHER) % len(sound)]
@@ -224,6 +225,15 @@ class SharedRequests:
         if isinstance(found, DFSError):
             raise found
         return found
+
+    def _best(self, replicas: tuple[Replica, ...]) -> list[Replica]:
+        """Those that are best to read from.  Files that follow one another mostly have the same replicas."""
+        now = self.context.runtime.reactor.seconds()
+        if replicas != self._ranked[0] or now > self._ranked[1]:
+            ranks = [rank(self.context, each, replicas) for each in replicas]
+            best = [each for each, own in zip(replicas, ranks, strict=True) if own == min(ranks)]
+            self._ranked = (replicas, now + RANKED_FOR, best)
+        return self._ranked[2]
 
     # ---- what goes over the wire
 

@@ -12,6 +12,7 @@ from zope.interface import implementer
 from dfs.client.test.fake_batches import FakePutMany
 from dfs.protocol import messages as m
 from dfs.protocol.blocks import cut_blocks
+from dfs.protocol.connecting.paths import Paths
 from dfs.protocol.errors import Cancelled, DFSError, Disconnected, ReplicaNotFound
 from dfs.protocol.interfaces import Block, IBlockSink, Identity, IIncomingStream, IPut
 from dfs.protocol.values import PIECE, Role
@@ -178,7 +179,7 @@ class FakeConnection:
         self.streaming = False
         self.later = server.cluster.host.reactor.callLater
 
-    def abort(self) -> None:
+    def abort(self, reason: DFSError | None = None) -> None:
         pool = self.server.cluster.pool
         pool.out.remove(self)
         pool.cut.append(self)
@@ -240,6 +241,10 @@ class FakePool:
         self.out: list[FakeConnection] = []
         self.cut: list[FakeConnection] = []
         self._cluster = cluster
+        self.paths = Paths(cluster.host.reactor, lambda *server: fail(Cancelled("no probes")), lambda *cut: None)
+
+    def explore(self, address: str, expect: str) -> None:
+        """All are equally near."""
 
     def acquire(self, address: str, expect: str = "") -> Deferred[FakeConnection]:
         server = self._cluster.servers[expect]

@@ -79,6 +79,7 @@ class FakeMetadata:
 
     def __init__(self, cluster: FakeCluster) -> None:
         self.cluster = self.learns = CLUSTER
+        self.is_far = False
         self.files: dict[int, FakeUpload] = {}
         self.faults: dict[type, list[DFSError]] = {}
         self.part_faults: dict[str, list[DFSError]] = {}

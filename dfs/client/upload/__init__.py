@@ -6,7 +6,8 @@
 - :mod:`~dfs.client.upload.recipes`: what a rebuild needs to know of composed files;
 - :mod:`~dfs.client.upload.sources`: where the bytes come from, chunk by chunk;
 - :mod:`~dfs.client.upload.store_chunk`: one chunk until it is durable: where it goes
-  (:mod:`~dfs.client.upload.placements`), and its way there (:mod:`~dfs.client.upload.send`).
+  (:mod:`~dfs.client.upload.placements`), and its way there (:mod:`~dfs.client.upload.send`);
+- :mod:`~dfs.client.upload.servers`: which servers failed the upload, or are far from it.
 """
 
 from dfs.client.results import UploadResult

@@ -9,7 +9,7 @@ from twisted.internet.defer import DeferredLock
 from dfs.client.concurrency import locked
 from dfs.client.context import Context
 from dfs.protocol.errors import InternalError
-from dfs.protocol.messages import AllocateChunks, Placement, Placements, ReplaceChunk, UploadGranted
+from dfs.protocol.messages import AllocateChunks, Placement, Placements, Preference, ReplaceChunk, UploadGranted
 
 AHEAD = 16  # indexes asked for at once
 
@@ -50,12 +50,12 @@ class PlacementsAhead:
         )
         self._keep(answer.placements)
 
-    async def replace(self, failed: Placement, avoid: Iterable[str]) -> Placement:
+    async def replace(self, failed: Placement, avoid: Iterable[str], preference: Preference | None) -> Placement:
         """Another placement after a failed write, or the news that it was committed after all."""
-        upload, index, generation = self._granted, failed.index, failed.generation
+        file_id, epoch, index, generation = self._granted.file_id, self._granted.epoch, failed.index, failed.generation
         names = tuple(sorted(avoid))
         answer = await self._context.mutate(
-            lambda operation: ReplaceChunk(operation, upload.file_id, upload.epoch, index, generation, names),
+            lambda operation: ReplaceChunk(operation, file_id, epoch, index, generation, names, preference),
             Placements,
         )
         if [placement.index for placement in answer.placements] != [index]:

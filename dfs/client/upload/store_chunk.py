@@ -7,22 +7,27 @@ never guesses (S24, S26).
 from __future__ import annotations
 
 from collections import deque
+from collections.abc import Collection
 from functools import partial
 
 from attrs import frozen
 from twisted.internet.defer import DeferredSemaphore
 
-from dfs.client.concurrency import locked
+from dfs.client.concurrency import every, locked
 from dfs.client.context import Context
+from dfs.client.context.context import LARGE
 from dfs.client.context.patience import Patience
 from dfs.client.errors import LocalFileChanged, LocalFileError, Unavailable
 from dfs.client.progress import Meter
 from dfs.client.upload.placements import PlacementsAhead
 from dfs.client.upload.send import ChunkSender, hash_body
+from dfs.client.upload.servers import KnownServers
 from dfs.client.upload.sources import ChunkBody
+from dfs.protocol.connecting.paths import TICK
 from dfs.protocol.errors import (
     BadRequest,
     DFSError,
+    Disconnected,
     FileExists,
     PreconditionFailed,
     SessionExpired,
@@ -85,6 +90,8 @@ class ChunkUploader:
         self._meter = meter
         self._senders = DeferredSemaphore(senders)
         self._placements = PlacementsAhead(context, granted, count)
+        self._servers = KnownServers(context)
+        self._takes_preference = True  # false once the leader turned out to be older
         self._trying: dict[int, Patience] = {}  # by chunk, for those that are on their way
 
     async def store(self, body: ChunkBody) -> Stored:
@@ -108,19 +115,34 @@ class ChunkUploader:
 
     async def _store_new(self, body: ChunkBody, placement: Placement, patience: Patience) -> Stored:
         avoid: deque[str] = deque(maxlen=AVOIDED)
+        if body.length >= LARGE:
+            await self._context.find_nearest({target.address: target.name for target in placement.targets})
+        if self._takes_preference and self._servers.could_be_better(placement):
+            placement = await self._replace(placement, ())
         while placement.committed is None:
             try:
-                written = await self._put(placement, body)
+                written = await self._put(placement, body, may_leave=not avoid)
             except DFSError as error:
-                self._judge(error, body.index, patience)
-                avoid.extend(name for name in self._guilty(placement, error) if name not in avoid)
+                self._judge(error, placement, patience)
+                guilty = self._guilty(placement, error)
+                self._servers.failed(guilty)
+                avoid.extend(name for name in guilty if name not in avoid)
                 await patience.pause()
-                placement = await self._placements.replace(placement, avoid)
+                placement = await self._replace(placement, avoid)
             else:
+                self._servers.failed(written.dropped)
                 return Stored(written.sha256, body.length, 0, len(written.replicas) < self._granted.replication)
         await self._verify(body, placement.committed)  # it was committed after all: only the answer was lost
         self._meter.advance(body.length)
         return Stored(placement.committed.sha256, body.length, 0, False)
+
+    async def _replace(self, placement: Placement, avoid: Collection[str]) -> Placement:
+        if self._takes_preference:
+            try:
+                return await self._placements.replace(placement, avoid, self._servers.preference())
+            except UnknownRequest:
+                self._takes_preference = False
+        return await self._placements.replace(placement, avoid, None)
 
     async def _verify(self, body: ChunkBody, committed: CommittedChunk) -> None:
         """What is durable must be what is here."""
@@ -131,13 +153,14 @@ class ChunkUploader:
                 "upload it again",
             )
 
-    def _judge(self, error: DFSError, index: int, patience: Patience) -> None:
+    def _judge(self, error: DFSError, placement: Placement, patience: Patience) -> None:
         """Raise what no other placement can mend, and what has lasted too long."""
         if isinstance(error, FINAL):
             raise error
         if patience.is_over(error):
+            self._context.check_mtu(target.address for target in placement.targets)
             raise Unavailable(
-                f"no progress for {patience.lasted:.0f} s; chunk {index} could not be stored: {error.message}",
+                f"no progress for {patience.lasted:.0f} s; chunk {placement.index} could not be stored: {error.message}",
                 "check `dfs status`, then run the same command again: it resumes, unless it reads a stream",
                 error.nodes,
             ) from error
@@ -148,11 +171,15 @@ class ChunkUploader:
             self._trying[index].moved()
 
     def _guilty(self, placement: Placement, error: DFSError) -> list[str]:
-        """The nodes of a placement that an error names, else the primary."""
+        """The nodes of a placement that an error names, else the primary.  A primary that names all the others
+        may be the one that is cut off."""
         named = [target.name for target in placement.targets if target.name in error.nodes]
+        if len(named) == len(placement.targets) - 1 > 1:
+            return [target.name for target in placement.targets]
         return named or [placement.targets[0].name]
 
-    async def _put(self, placement: Placement, body: ChunkBody) -> ChunkWritten:
+    async def _put(self, placement: Placement, body: ChunkBody, may_leave: bool) -> ChunkWritten:
+        """:param may_leave: the put fails if the link to its primary turns out to be slow."""
         assert placement.grant is not None
         request = PutLabelled(
             self._granted.file_id,
@@ -168,11 +195,18 @@ class ChunkUploader:
             Description(self._label, body.last, 0),
         )
 
-        async def put(connection: IConnection) -> ChunkWritten:
-            sending = await locked(self._senders, partial(self._send, connection, request, body))
-            return await sending.answer()
+        context, (primary, *others) = self._context, placement.targets
 
-        return await self._context.put_at(placement.targets[0], put)
+        def leave_if_slow(connection: IConnection) -> None:
+            if may_leave and context.pool.paths.is_slow(primary.address, [other.address for other in others]):
+                connection.abort(Disconnected(f"the link to {primary.name} is slow"))
+
+        async def put(connection: IConnection) -> ChunkWritten:
+            with every(context.runtime.reactor, TICK, partial(leave_if_slow, connection)):
+                sending = await locked(self._senders, partial(self._send, connection, request, body))
+                return await sending.answer()
+
+        return await context.put_at(primary, put)
 
     async def _send(self, connection: IConnection, request: PutLabelled, body: ChunkBody) -> ChunkSender:
         moved, context = partial(self._moved, body.index), self._context

@@ -8,6 +8,7 @@ from twisted.internet.defer import Deferred, DeferredList, fail, succeed
 from twisted.python.failure import Failure
 
 from dfs.protocol.connecting.dial import connect
+from dfs.protocol.connecting.probes import Probes
 from dfs.protocol.errors import DeadlinePassed, DFSError, Disconnected
 from dfs.protocol.interfaces import IConnection, Identity, IService
 from dfs.protocol.values import Purpose
@@ -34,6 +35,7 @@ class ControlConnections:
         self._time_ms = 0
         self._time_at = 0.0
         self._stopped = False
+        self.probes = Probes(runtime.reactor, lambda address: connect(runtime, address, self.identity, Purpose.CONTROL))
 
     def cluster_time_ms(self) -> int:
         """Cluster time by the Hellos so far and our own monotonic clock since; 0 before the first; never goes back."""
@@ -102,6 +104,8 @@ class ControlConnections:
         elif isinstance(error, DeadlinePassed):
             self._forget(connection, address)
             connection.retire()
+            if not connection.is_local:
+                self.probes.start(address)
 
     def _forget(self, connection: IConnection, address: str) -> None:
         if self._open.get(address) is connection:
@@ -114,6 +118,7 @@ class ControlConnections:
     def stop(self) -> Deferred[None]:
         """Close all; fires when they are closed."""
         self._stopped = True
+        self.probes.stop()
         for opening in list(self._opening.values()):
             opening.cancel()
         closing = [connection.when_closed() for connection in self._watching]

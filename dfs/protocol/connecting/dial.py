@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import errno
 from collections.abc import Callable, Sequence
 
 from twisted.internet.defer import Deferred, fail
-from twisted.internet.error import ConnectError, ConnectionRefusedError
+from twisted.internet.error import ConnectError, ConnectionRefusedError, NoRouteError
 from twisted.internet.error import TimeoutError as ConnectTimeout
 from twisted.internet.interfaces import IDelayedCall
 from twisted.internet.protocol import Factory
@@ -19,6 +20,8 @@ from dfs.protocol.values import Purpose
 from dfs.runtime.address import Address, endpoint, parse_address
 from dfs.runtime.errors import SettingError
 from dfs.runtime.interfaces import Runtime
+
+NO_ROUTE = "cannot be reached: no route leads there"
 
 
 def no_time() -> int:
@@ -83,6 +86,8 @@ class _Dial:
         elif failure.check(ConnectionRefusedError):
             sentence = f"{self._address} refuses connections: no server runs there"
             self._fail(Disconnected(sentence, nodes=(self._address,)))
+        elif failure.check(NoRouteError) or getattr(failure.value, "osError", 0) == errno.EHOSTUNREACH:
+            self._fail(Disconnected(f"{self._address} {NO_ROUTE}", nodes=(self._address,)))
         elif failure.check(ConnectError):
             self._fail(Disconnected(f"{self._address} cannot be reached: {failure.value}", nodes=(self._address,)))
         else:

@@ -11,12 +11,15 @@ that the caller finds them when those that it was given are gone.
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 from twisted.internet.defer import CancelledError, Deferred, fail
 from twisted.python.failure import Failure
 
 from dfs.protocol.connecting.control_pool import ControlConnections
+from dfs.protocol.connecting.dial import NO_ROUTE
+from dfs.protocol.connecting.paths import NEAR
+from dfs.protocol.connecting.probes import large_messages_lost
 from dfs.protocol.errors import (
     Advice,
     BadRequest,
@@ -46,6 +49,8 @@ LEARN_INTERVAL = 5.0  # between questions who the members are, while there is so
 
 PASSING = "ask again"
 """So begins the hint of an error that only wants to be waited for, as was done."""
+
+LOOPBACK = ("127.", "[::1]", "localhost:")
 
 _REFUSALS = (Forbidden, WrongCluster, VersionMismatch, BadRequest)
 _LEAVE = (Disconnected, DeadlinePassed, Unavailable)
@@ -107,10 +112,16 @@ class Route:
 
 
 class Attempts:
-    """What one call has tried, and what follows from it.  Pure."""
+    """What one call has tried, and what follows from it.  Pure.
 
-    def __init__(self, route: Route, addresses: Sequence[str]) -> None:
-        self._route = route
+    :param loses_large: whether large packets are known to be lost on the way to an address.
+    """
+
+    def __init__(
+        self, route: Route, addresses: Sequence[str], loses_large: Callable[[str], bool] = lambda address: False
+    ) -> None:
+        self._route, self._loses_large = route, loses_large
+        self._heard: set[str] = set()  # whose machines answered the latest try
         self._addresses = tuple(addresses)
         self._errors: dict[str, DFSError] = {}
         self._refused: set[str] = set()
@@ -125,6 +136,8 @@ class Attempts:
         """``address`` was not reached.  Raises the error when every address that was given refuses us."""
         self._errors[address] = error
         self._route.leave(address)
+        is_silent = isinstance(error, DeadlinePassed) or error.message.endswith(NO_ROUTE)
+        (self._heard.discard if is_silent else self._heard.add)(address)
         if isinstance(error, DeadlinePassed):
             self._silent[address] = self._silent.get(address, 0) + 1
         if isinstance(error, _REFUSALS):
@@ -137,6 +150,7 @@ class Attempts:
     def failed(self, address: str, error: DFSError) -> bool:
         """``address`` answered with an error, or not at all: whether to go on at once.  Raises what is final."""
         self._errors[address] = error
+        self._heard.add(address)
         if isinstance(error, NotLeader):
             self._route.leave(address)
             if not error.leader or error.leader == address:
@@ -154,9 +168,12 @@ class Attempts:
         """The error that names what was tried, or what the one that leads lacks."""
         if (lack := self._lack()) is not None:
             return Unavailable(f"{lack.message} (after {patience:g} s)", lack.hint, tuple(self._errors))
+        hint = "check `dfs status`, that a majority of the metadata servers run, and the addresses given"
+        if not self._heard and not any(each.startswith(LOOPBACK) for each in self._errors):
+            hint = "all are silent: check this machine's own network first (cable, VPN, firewall), then the addresses"
         return Unavailable(
             f"no metadata server did it within {patience:g} s ({self._tried() or 'none was reached'})",
-            hint="check `dfs status`, that a majority of the metadata servers run, and the addresses given",
+            hint=hint,
             nodes=tuple(self._errors),
         )
 
@@ -166,7 +183,10 @@ class Attempts:
         return self._tried() if lack is None else lack.message
 
     def _lack(self) -> DFSError | None:
-        """What the one that leads lacks."""
+        """What the one that leads lacks, or the way to it."""
+        for address, error in self._errors.items():
+            if isinstance(error, DeadlinePassed) and self._loses_large(address):
+                return large_messages_lost(address)
         for error in self._errors.values():
             if type(error) is Unavailable and error.hint and not error.hint.startswith(PASSING):
                 return error
@@ -197,6 +217,8 @@ class LeaderCaller:
         self._running: dict[Deferred[object], None] = {}  # a dict for its order: a set's differs from run to run
         self._waiting: dict[Attempts, float] = {}  # when the calls that run began
         self._stopped = False
+        self.is_far: bool | None = None
+        """Whether round trips to the cluster are long; None before the first connection."""
         self._learnt_at: float = runtime.reactor.seconds()
         self._learning: Deferred[None] | None = None
 
@@ -273,7 +295,7 @@ class LeaderCaller:
         return self._connections.stop()
 
     async def _call(self, request: object, timeout: float, patience: float, anyone: bool) -> object:
-        attempts = Attempts(self._route, self._addresses)
+        attempts = Attempts(self._route, self._addresses, self._connections.probes.loses_large)
         self._waiting[attempts] = self._runtime.reactor.seconds()
         try:
             return await self._try(attempts, request, timeout, patience, anyone)
@@ -297,6 +319,8 @@ class LeaderCaller:
                 attempts.not_connected(address, error)
                 at_once = isinstance(error, DeadlinePassed)
             else:
+                if self.is_far is None:
+                    self._first_connected(connection)
                 try:
                     answer = await connection.call(request, each)
                 except DFSError as error:
@@ -312,12 +336,22 @@ class LeaderCaller:
             if delay:
                 await self._sleep(delay)
 
+    def _first_connected(self, connection: IConnection) -> None:
+        """Where round trips are long, connect to the other members now: one of them may lead."""
+        info = connection.tcp_info()
+        self.is_far = info is not None and info.min_rtt / 1e6 > NEAR
+        for address in self._addresses if self.is_far else ():
+            self._connections.get(address, CONNECT_TIMEOUT).addErrback(_not_learnt)  # type: ignore[unused-awaitable]
+
     def _answered(self, request: object, answer: object, connection: IConnection, address: str) -> None:
         """It leads, unless any node answers such a request."""
         if isinstance(answer, Members) and answer.leader == answer.node:
             self._learnt(answer)
         elif isinstance(answer, Status):
             self._route.learn([member.address for member in answer.members if member.address])
+            for member in answer.members:
+                if member.name == answer.leader and member.address and not self._route.leader:
+                    self._route.follow(address if member.name == answer.node else member.address)
         if isinstance(request, GetStatus) or (isinstance(request, GetMembers) and not request.of_leader):
             return
         self._route.follow(address)

@@ -33,6 +33,7 @@ NEAR = 0.005  # seconds of a round trip that make no difference
 SLOW = 4 << 20
 RATIO = 10
 SILENCE = 2.0  # and four round trips; it doubles with each cut, so that a link with dropouts is endured
+REDIAL = 10.0
 CHATTER = 1024  # bytes in a tick that pings and short answers may account for
 
 
@@ -72,7 +73,7 @@ class _Sample:
 @define
 class _Path:
     name: str
-    used: float = 0.0
+    used: float = -math.inf
     round_trip: float = math.inf
     rate: Rate = Factory(Rate)
     found_slow: float = -math.inf
@@ -80,10 +81,6 @@ class _Path:
     silence: float = SILENCE
     cut_at: float = -math.inf
     samples: dict[IConnection, _Sample] = Factory(dict)
-
-
-def is_far(round_trip: float, nearest: float) -> bool:
-    return round_trip > 2 * nearest + NEAR
 
 
 class Paths:
@@ -113,10 +110,15 @@ class Paths:
         """The shortest, in seconds; infinite until a connection was made."""
         return self._get(address).round_trip
 
+    def is_unknown(self, address: str) -> bool:
+        """Whether no connection was made, and none was tried lately."""
+        path = self._get(address)
+        return path.round_trip == math.inf and self._clock.seconds() - path.used > REDIAL
+
     def is_far(self, address: str, others: Iterable[str]) -> bool:
         """Whether one of the others is much nearer.  An address that was never dialed is not far."""
         own = self.round_trip(address)
-        return own > NEAR and address in self and any(is_far(own, self.round_trip(other)) for other in others)
+        return own > NEAR and address in self and any(own > 2 * self.round_trip(other) + NEAR for other in others)
 
     def is_silent(self, address: str) -> bool:
         """Asking about a silent path has it probed."""

@@ -4,13 +4,15 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Callable
+from typing import Any
 
 from attrs import Factory, define
-from twisted.internet.defer import Deferred, DeferredList, fail, succeed
+from twisted.internet.defer import CancelledError, Deferred, DeferredList, fail, succeed
 from twisted.python.failure import Failure
 
 from dfs.protocol.connecting.dial import connect, no_time
-from dfs.protocol.errors import Disconnected
+from dfs.protocol.connecting.paths import Paths
+from dfs.protocol.errors import DeadlinePassed, DFSError, Disconnected
 from dfs.protocol.interfaces import IConnection, Identity
 from dfs.protocol.values import Purpose
 from dfs.runtime.interfaces import Runtime
@@ -27,11 +29,21 @@ class _Place:
     waiting: deque[Deferred[IConnection]] = Factory(deque)
 
 
+@define(eq=False)
+class _Early:
+    """A connection that is being opened before anybody asks for it."""
+
+    ended: Deferred[None]
+    taker: Deferred[IConnection] | None = None
+
+
 class BulkPool:
     """At most ``per_address`` BULK connections to each address; whoever wants one more waits for a release.
 
     A connection that is busy with a stream when it is released, that ended, or that holds bytes which its peer did not
     take, is not kept.
+
+    :ivar paths: what its connections have shown of the network.
     """
 
     def __init__(
@@ -44,14 +56,48 @@ class BulkPool:
         self._places: dict[_Key, _Place] = {}
         self._keys: dict[IConnection, _Key] = {}
         self._watching: dict[IConnection, Deferred[None]] = {}
+        self._early: dict[_Key, _Early] = {}
         self._stopped = False
+        self.paths = Paths(runtime.reactor, self._dial, self._cut)
 
     def acquire(self, address: str, expect: str = "") -> Deferred[IConnection]:
         """An idle connection, or a new one; the caller has it alone until ``release``.  Fails as
         :func:`dfs.protocol.connecting.dial.connect` does.  Cancelling gives the place up."""
+
+        def watch(connection: IConnection) -> IConnection:
+            self.paths.watch(address, connection)
+            return connection
+
+        return self._take((address, expect)).addCallback(watch)
+
+    def explore(self, address: str, expect: str) -> Deferred[None] | None:
+        """Open a connection to a server whose distance is unknown, and keep it.  The Deferred is shared, and fires when
+        the try has ended in any way; None where none runs."""
+        key = (address, expect)
+
+        def ended(outcome: IConnection | Failure) -> None:
+            taker = self._early.pop(key).taker
+            if taker is not None and not taker.called:
+                taker.callback(outcome)
+            elif isinstance(outcome, Failure):
+                outcome.trap(DFSError, CancelledError)
+            else:
+                self.release(outcome)
+
+        if key not in self._early and self.paths.is_unknown(address):
+            opening: Deferred[Any] = self._take(key)
+            self._early[key] = _Early(opening)
+            opening.addBoth(ended)  # type: ignore[unused-awaitable]
+        return self._early[key].ended if key in self._early else None
+
+    def _take(self, key: _Key) -> Deferred[IConnection]:
         if self._stopped:
             return fail(Disconnected("the pool of connections was stopped"))
-        key = (address, expect)
+        self.paths.wanted(*key)
+        early = self._early.get(key)
+        if early is not None and early.taker is None:
+            early.taker = Deferred()
+            return early.taker
         place = self._places.setdefault(key, _Place())
         if place.idle:
             return succeed(place.idle.pop())
@@ -71,6 +117,7 @@ class BulkPool:
         key = self._keys.get(connection)
         if key is None:
             return  # it ended and is forgotten already
+        self.paths.unwatch(key[0], connection)
         if connection.unsent or connection.streaming or self._stopped:
             if connection.unsent:
                 connection.abort()
@@ -87,8 +134,10 @@ class BulkPool:
     def _open(self, key: _Key, place: _Place) -> Deferred[IConnection]:
         place.count += 1
         address, expect = key
+        began = self._runtime.reactor.seconds()
 
         def opened(connection: IConnection) -> IConnection:
+            self.paths.connected(address, connection, self._runtime.reactor.seconds() - began)
             self._keys[connection] = key
             self._watching[connection] = connection.when_closed().addCallback(lambda reason: self._ended(connection))
             if self._stopped:
@@ -97,13 +146,21 @@ class BulkPool:
             return connection
 
         def failed(failure: Failure) -> Failure:
+            if failure.check(DeadlinePassed):
+                self.paths.unanswered(address)
             self._gone(key, place)
             return failure
 
-        opening = connect(
+        return self._dial(address, expect).addCallbacks(opened, failed)
+
+    def _dial(self, address: str, expect: str) -> Deferred[IConnection]:
+        return connect(
             self._runtime, address, self.identity, Purpose.BULK, None, expect, cluster_time=self._cluster_time
         )
-        return opening.addCallbacks(opened, failed)
+
+    def _cut(self, address: str, sentence: str) -> None:
+        for connection in [each for each, key in self._keys.items() if key[0] == address]:
+            connection.abort(Disconnected(sentence))
 
     def _ended(self, connection: IConnection) -> None:
         self._watching.pop(connection, None)
@@ -114,6 +171,7 @@ class BulkPool:
         if key is None:
             return
         place = self._places[key]
+        self.paths.unwatch(key[0], connection)
         if connection in place.idle:
             place.idle.remove(connection)
         self._gone(key, place)
@@ -141,6 +199,9 @@ class BulkPool:
     def stop(self) -> Deferred[None]:
         """Close all; those that wait fail.  Fires when all are closed."""
         self._stopped = True
+        self.paths.stop()
+        for early in list(self._early.values()):
+            early.ended.cancel()
         for place in list(self._places.values()):
             while place.waiting:
                 place.waiting.popleft().errback(Disconnected("the pool of connections was stopped"))

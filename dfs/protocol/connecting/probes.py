@@ -12,7 +12,7 @@ from collections.abc import Callable
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.interfaces import IReactorTime
 
-from dfs.protocol.errors import DeadlinePassed, DFSError, UnknownRequest
+from dfs.protocol.errors import CHECK_MTU, DeadlinePassed, DFSError, Unavailable, UnknownRequest
 from dfs.protocol.interfaces import IConnection
 from dfs.protocol.limits import ECHO_LENGTH
 from dfs.protocol.messages import Echo
@@ -20,6 +20,10 @@ from dfs.protocol.messages import Echo
 ECHO_TIMEOUT = 3.0  # and ten times what Hello took
 INTERVAL = 1.0  # between two probes of one address, at least
 MEMORY = 300.0  # seconds that a finding is believed
+
+
+def large_messages_lost(address: str) -> Unavailable:
+    return Unavailable(f"large messages do not pass between this machine and {address}, but small ones do", CHECK_MTU)
 
 
 class Probes:
