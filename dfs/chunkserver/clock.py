@@ -32,3 +32,7 @@ class ClusterClock:
         if self._told_ms is None:
             return 0
         return self._told_ms + min(int((now - self._at) * 1000), MAX_FREE_RUN_MS)
+
+    def latest_ms(self, now: float) -> int:
+        """What it is if a leader went on without us: tickets end by this, also on a server that hears no revocation."""
+        return 0 if self._told_ms is None else self._told_ms + int((now - self._at) * 1000)

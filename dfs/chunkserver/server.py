@@ -24,6 +24,7 @@ from dfs.chunkserver.errors import RefusedStart
 from dfs.chunkserver.files.identity import FolderIdentity, OpenFolder, claim, open_folder
 from dfs.chunkserver.files.paths import Layout
 from dfs.chunkserver.files.writer import WriteRules
+from dfs.chunkserver.gate import Gate
 from dfs.chunkserver.jobs.jobs import JobQueue
 from dfs.chunkserver.jobs.rebuild import RebuildRequests
 from dfs.chunkserver.jobs.remove import Remover
@@ -49,7 +50,7 @@ from dfs.protocol.counters import CountedService
 from dfs.protocol.errors import DFSError, InternalError, Unavailable
 from dfs.protocol.interfaces import Identity
 from dfs.protocol.messages import JudgeQuarantined, QuarantineJudged, QuarantineVerdict, ReportDamage, SetAside
-from dfs.protocol.security.keys import KeyRing
+from dfs.protocol.security.ring_store import RingStore
 from dfs.protocol.values import Role, cluster_id_of
 from dfs.runtime.errors import DeadlineExceeded
 from dfs.runtime.interfaces import Runtime
@@ -84,6 +85,7 @@ class ChunkServer(Service):
         self.on_fatal = on_fatal
         self.cluster = cluster_id_of(config.key)
         self.clock = ClusterClock()
+        self.rings = RingStore(runtime, disk, config.data, config.key)
         self.store: ChunkStore | None = None
         self.service: ChunkService | None = None
         self.port: IListeningPort | None = None
@@ -153,18 +155,18 @@ class ChunkServer(Service):
         assert store is not None
         known = await runtime.threads.run(read_founding, self.disk, config.data)
         founding = Founding(self.disk, runtime.threads, config.data, known, self._founding_pinned)
-        identity = Identity(
-            Role.CHUNK, config.node, self.cluster, folder.incarnation, config.key, known, config.versions
-        )
+        await runtime.threads.run(self.rings.load)
+        keys = self.rings.keys
+        identity = Identity(Role.CHUNK, config.node, self.cluster, folder.incarnation, keys, known, config.versions)
         self._leader = LeaderCaller(runtime, identity, config.meta)
         self._pool = BulkPool(runtime, identity, CONNECTIONS, self.cluster_time_ms)
         batcher = CommitBatcher(self._ask_leader)
         services = PutServices(
             runtime, config.node, store, self._pool, batcher.commit, batcher.add, batcher.finish_all, config.all_hash
         )  # fmt: skip
-        keys = KeyRing(config.key, self.cluster)
+        gate = Gate(config.node, keys, self.clock, runtime.reactor.seconds)
         gets = Gets(runtime.reactor, store)
-        service = self.service = ChunkService(services, keys, self.clock, gets)
+        service = self.service = ChunkService(services, gate, gets)
         store.quarantine.time_ms = self.cluster_time_ms
         quarantine = QuarantineReview(
             runtime,
@@ -181,7 +183,7 @@ class ChunkServer(Service):
         worker = Worker(runtime.reactor, config.node, store, self._pool, remover, lambda: status.number)
         jobs = self._jobs = JobQueue(runtime.reactor, worker.perform, config.copies, self._kick)
         who = NodeInfo(config.node, config.advertise, folder.incarnation, runtime.entropy(16), config.rack)
-        status = NodeStatus(runtime, who, store, jobs, self.clock, lambda: service.streams, founding)
+        status = NodeStatus(runtime, who, store, jobs, self.clock, lambda: service.streams, founding, gate, self.rings)
         if config.scrub_period:
             status.scrubber = Scrubber(runtime, store, config.scrub_period, lambda: service.streams > 0)
             self._upkeep.append(status.scrubber)
@@ -193,9 +195,13 @@ class ChunkServer(Service):
         store.damage.on_damage = partial(self._report_damage, status)
         counted = CountedService(service, service.counters)
         self._factory = ServerFactory(runtime, identity, counted, self.cluster_time_ms)
+        self._factory.secret_of = gate.secret_of
+        self.rings.changed = self._factory.close_retired
         await self._listen(self._factory)
         if config.short_circuit:
-            self._file_server = short_circuit.listen(runtime.reactor, self.cluster, config.node, store, gets.traffic)
+            self._file_server = short_circuit.listen(
+                runtime.reactor, self.cluster, config.node, store, gets.traffic, gate.check_local_read
+            )
         self._reporters = Reporters(status, identity, config.meta, self._leader, self._refused)
 
     async def _listen(self, factory: ServerFactory) -> None:

@@ -9,7 +9,7 @@ from attrs import evolve
 from twisted.internet.defer import Deferred, succeed
 from zope.interface import implementer
 
-from dfs.chunkserver.clock import ClusterClock
+from dfs.chunkserver.gate import Gate
 from dfs.chunkserver.jobs.rebuild import RebuildRequests
 from dfs.chunkserver.transfer.get import Gets
 from dfs.chunkserver.transfer.put import ChunkPayload, Payload, Put, PutServices
@@ -17,7 +17,7 @@ from dfs.chunkserver.transfer.put_batch import BatchPayload
 from dfs.chunkserver.transfer.targets import check_tree
 from dfs.protocol.counters import RequestCounters
 from dfs.protocol.errors import BadRequest, Busy, Forbidden, Unavailable, UnknownRequest, WrongCluster
-from dfs.protocol.interfaces import IBlockSink, IConnection, IIncomingStream, IOutgoingStream, IService
+from dfs.protocol.interfaces import IBlockSink, IConnection, IIncomingStream, IOutgoingStream, IService, PeerInfo
 from dfs.protocol.limits import MAX_BATCH, MAX_SMALL
 from dfs.protocol.messages import (
     AdoptCluster,
@@ -31,7 +31,7 @@ from dfs.protocol.messages import (
     Verified,
     VerifyChunk,
 )
-from dfs.protocol.security.keys import KeyRing, Spread
+from dfs.protocol.security.keys import Spread
 from dfs.protocol.security.labels import check_label, label_evidence
 from dfs.protocol.values import MAX_CHUNK_SIZE, ChunkRef, Grant, GrantKind, Label, Role
 
@@ -46,8 +46,8 @@ MOST_VERIFIES = 2
 class ChunkService:
     """Answers the requests on a chunk server's port."""
 
-    def __init__(self, services: PutServices, keys: KeyRing, clock: ClusterClock, gets: Gets) -> None:
-        self._services, self._keys, self._clock, self._gets = services, keys, clock, gets
+    def __init__(self, services: PutServices, gate: Gate, gets: Gets) -> None:
+        self._services, self._gate, self._gets = services, gate, gets
         self._puts: set[Put] = set()
         self._hanging: list[Put] = []
         self.rebuilding: RebuildRequests | None = None
@@ -88,13 +88,16 @@ class ChunkService:
                 drained.callback(None)
 
     def connected(self, connection: IConnection) -> None:
-        """Nothing is kept for a connection."""
+        if connection.peer.user:
+            self._gate.clients[connection] = None
 
     def disconnected(self, connection: IConnection) -> None:
         """Its streams are told by the connection."""
+        self._gate.clients.pop(connection, None)
 
     def handle(self, connection: IConnection, request: object) -> Deferred[object]:
         """Answer VerifyChunk, GetChunkMetrics, and what a rebuild asks."""
+        self._gate.check_connection(connection)
         if isinstance(request, GetChunkMetrics):
             metrics = self.counters.metrics(self._gets.traffic.received, self._gets.traffic.sent)
             return succeed(evolve(metrics, in_flight=self.streams))
@@ -119,10 +122,11 @@ class ChunkService:
     ) -> tuple[IBlockSink, Deferred[object]]:
         """Check the request, the grant and the limits, then receive.  Raises DFSError."""
         assert isinstance(request, PutChunk | PutChunks)
+        self._gate.check_connection(connection)
         payload: Payload
         if isinstance(request, PutChunks):
             self._check_room(request)
-            check_batch(request, self._check_clock(), self._keys)
+            check_batch(request, connection.peer, self._gate)
             payload = BatchPayload(self._services, request)
         else:
             self._check_put(connection, request)
@@ -162,24 +166,20 @@ class ChunkService:
                 raise Forbidden("a copy comes from a chunk server of this cluster")
         elif kind != GrantKind.PUT:
             raise Forbidden("this grant is not for writing")
-        now_ms = self._check_clock()
-        spread = Spread(request.targets, request.quorum)
-        self._keys.check(request.grant, kind, request.file_id, request.index, request.generation, now_ms, spread)
+        ref = ChunkRef(request.file_id, request.index, request.generation)
+        self._gate.check_write(connection.peer, request.grant, ref, Spread(request.targets, request.quorum))
         if isinstance(request, PutLabelled) and kind == GrantKind.PUT:
             check_label(request.grant, request.description.label)
 
-    def _check_clock(self) -> int:
-        """Cluster time in ms, in which grants expire.  Raises Busy."""
-        if not self._clock.known:
-            raise Busy(f"{self._services.node} has not reached the metadata servers yet", nodes=(self._services.node,))
-        return self._clock.now_ms(self._services.runtime.reactor.seconds())
-
     def get_opened(self, connection: IConnection, request: object, stream: IOutgoingStream) -> Deferred[object]:
         """The head; the blocks follow."""
+        assert isinstance(request, GetChunk | GetChunks)
+        self._gate.check_connection(connection)
+        for chunk in request.chunks if isinstance(request, GetChunks) else (request,):
+            self._gate.check_read(connection.peer, chunk.file_id, chunk.grant)
         host = connection.peer.address.rpartition(":")[0]
         if isinstance(request, GetChunks):
             return shielded(self._gets.open_many(request, stream, host))
-        assert isinstance(request, GetChunk)
         return shielded(self._gets.open(request, stream, host))
 
     def message_received(self, connection: IConnection, payload: bytes) -> None:
@@ -190,7 +190,7 @@ def _is_chunk_server(connection: IConnection) -> bool:
     return connection.peer.trusted and connection.peer.role == Role.CHUNK
 
 
-def check_batch(request: PutChunks, now_ms: int, keys: KeyRing) -> None:
+def check_batch(request: PutChunks, peer: PeerInfo, gate: Gate) -> None:
     """Raises BadRequest where a limit is broken, Forbidden where a grant is not metadata's for just this chunk."""
     if not request.chunks or sum(chunk.length for chunk in request.chunks) > MAX_BATCH:
         raise BadRequest(f"a batch has at least one chunk and at most {MAX_BATCH} bytes")
@@ -203,7 +203,7 @@ def check_batch(request: PutChunks, now_ms: int, keys: KeyRing) -> None:
         named = (chunk.file_id, 0, chunk.generation)
         label = Label(chunk.name, chunk.length, request.chunk_size, request.replication)
         grant = Grant(GrantKind.PUT, *named, request.expires_ms, label_evidence(label), chunk.mac)
-        keys.check(grant, GrantKind.PUT, *named, now_ms, spread)
+        gate.check_write(peer, grant, ChunkRef(*named), spread)
 
 
 def shielded(work: Coroutine[Any, Any, object]) -> Deferred[object]:

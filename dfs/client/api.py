@@ -62,7 +62,7 @@ from dfs.client.upload.upload import Uploadable, show_digest, upload_any
 from dfs.disk.interfaces import IDisk, IFilePassing
 from dfs.disk.real import RealDisk
 from dfs.protocol.connecting.leader import LeaderCaller
-from dfs.protocol.connecting.pool import BulkPool
+from dfs.protocol.connecting.tickets import TicketPool
 from dfs.protocol.errors import UnknownRequest
 from dfs.protocol.interfaces import Identity
 from dfs.protocol.limits import MAX_SMALL
@@ -590,7 +590,7 @@ def make_context(addresses: Iterable[str], runtime: Runtime, disk: IDisk, option
         runtime,
         disk,
         caller,
-        BulkPool(runtime, identity, cluster_time=caller.cluster_time_ms),
+        TicketPool(runtime, identity, caller, options.patience),
         Session(runtime.entropy, caller.cluster_time_ms),
         Reports(runtime.reactor, caller),
         options.state_folder or default_state_folder(),

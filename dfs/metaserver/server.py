@@ -44,7 +44,7 @@ from dfs.metaserver.startup import (
 from dfs.protocol.connecting.listen import ServerFactory, server_factory
 from dfs.protocol.counters import CountedService
 from dfs.protocol.interfaces import Identity
-from dfs.protocol.security.keys import KeyRing
+from dfs.protocol.security.ring_store import RingStore
 from dfs.protocol.values import Role
 from dfs.raft.errors import RaftError, StorageCorrupt
 from dfs.raft.node import RaftNode
@@ -87,6 +87,7 @@ class MetaServer(Service):
         self._factory: ServerFactory | None = None
         self._service: MetaService | None = None
         self._leadership: Leadership | None = None
+        self.rings = RingStore(runtime, disk, config.folder, config.cluster_key)
         self._members = Members(config.peers)
         self._alarms = Alarms()
         self._audit = AuditLog(runtime, disk, config.folder, config.audit_size)
@@ -106,6 +107,7 @@ class MetaServer(Service):
         config, threads = self.config, self._runtime.threads
         self._lane = lane = threads.lane(f"tables {config.node}")
         self._lock = await lane.run(lock_folder, self._disk, config.folder)
+        await lane.run(self.rings.load)
         self._machine = machine = await lane.run(open_machine, config, self._disk)
         self._raft = raft = RaftNode(
             config.raft(),
@@ -117,14 +119,15 @@ class MetaServer(Service):
             self._raft_failed,
             lane,
         )
-        self._service = service = MetaService(self._services(machine, raft), self._transport, raft, self._audit)
+        services = self._services(machine, raft)
+        self._service = service = MetaService(services, self._transport, raft, self._audit, self.rings)
         self._identities.read(await lane.run(lambda: members(machine.store)))
         raft.watch_leadership(self)
         await raft.start()
         assert raft.identity is not None
         founding = founding_of(raft.identity.configuration)
         identity = Identity(
-            Role.META, config.node, config.cluster_id, raft.identity.incarnation, service.services.keys,
+            Role.META, config.node, config.cluster_id, raft.identity.incarnation, services.keys,
             founding or self._identities.founding, config.versions,
         )  # fmt: skip
         if not (self._identities.admits(config.node, identity.incarnation) and self._identities.founded(founding)):
@@ -132,10 +135,12 @@ class MetaServer(Service):
         counted = CountedService(service, service.metrics.counters)
         self._factory = server_factory(self._runtime, identity, counted, self.cluster_time_ms)
         self._factory.secret_of, self._factory.refused = service.guard.secret, service.guard.note_refused
+        self.rings.changed = self._factory.close_retired
         self._port = await server_endpoint(self._runtime.reactor, config.listen).listen(self._factory)
         service.status.start()
         self._transport.start(raft, identity, service, self.cluster_time_ms)
         self._peers.start(identity)
+        service.keys.exchange.start()
         _log.info("{node} listens at {listen}", node=config.node, listen=config.listen)
         self._watching = raft.when_removed().addCallback(self._removed)
         self.ready.callback(None)
@@ -159,7 +164,7 @@ class MetaServer(Service):
             peers=self._peers,
             roster=Roster(config.suspect_after),
             alarms=alarms,
-            keys=KeyRing(config.cluster_key, config.cluster_id),
+            keys=self.rings.keys,
             disk_space=DiskSpace(self._disk, config.folder, config.node, config.spare_length, alarms),
         )
 
@@ -206,6 +211,7 @@ class MetaServer(Service):
             self._factory.stop()
         if self._service is not None:
             self._service.status.stop()
+            self._service.keys.exchange.stop()
         self._end_leadership()
         if self._raft is not None:
             await self._raft.stop()

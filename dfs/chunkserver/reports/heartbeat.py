@@ -20,6 +20,7 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from dfs.chunkserver.clock import ClusterClock
+from dfs.chunkserver.gate import Gate
 from dfs.chunkserver.jobs.jobs import JobQueue
 from dfs.chunkserver.reports.inventory import InventoryReport
 from dfs.chunkserver.store.founding import Founding
@@ -31,13 +32,16 @@ from dfs.protocol.messages import (
     BadPath,
     ChunkCommit,
     DurableReplica,
+    GetRing,
     Heartbeat,
     HeartbeatAnswer,
     HeldReplica,
+    NewerRing,
     Register,
     Registered,
     ReportHealth,
 )
+from dfs.protocol.security.ring_store import RingStore
 from dfs.protocol.values import NodeNumber
 from dfs.runtime.interfaces import Runtime
 
@@ -90,6 +94,8 @@ class NodeStatus:
         clock: ClusterClock,
         streams: Callable[[], int],
         founding: Founding,
+        gate: Gate,
+        rings: RingStore,
     ) -> None:
         self.number = NodeNumber(0)
         self.clients: Callable[[float], tuple[int, int]] = lambda now: (0, 0)
@@ -101,7 +107,7 @@ class NodeStatus:
         self.interval = FIRST_INTERVAL
         self.runtime, self.who, self.store, self.jobs, self.clock = runtime, who, store, jobs, clock
         self.streams = streams
-        self.founding = founding
+        self.founding, self.gate, self.rings = founding, gate, rings
 
     async def register(self) -> Register:
         """The registration to send now.  Its number says how far this folder has come, writes under way included:
@@ -127,6 +133,7 @@ class NodeStatus:
             self.jobs.running,
             self.jobs.results(RESULTS),
             *self.clients(self.runtime.reactor.seconds()),
+            ring=self.rings.keys.version,
         )
 
     def health(self) -> ReportHealth:
@@ -268,12 +275,23 @@ class Reporter:
         if answer.leads:
             if answer.next_ms:
                 status.interval = answer.next_ms / 1000
+            if answer.term >= status.term:
+                status.gate.observe(answer.protection)
             status.term = max(status.term, answer.term)
             status.jobs.taken(beat.results)
             status.jobs.accept(answer.jobs)
         if answer.inventory:
             self._begin_inventory(connection)
         await self._report_health(connection, health)
+        if answer.protection is not None and answer.protection.ring > beat.ring:
+            await self._fetch_ring(connection)
+
+    async def _fetch_ring(self, connection: IConnection) -> None:
+        rings = self._status.rings
+        newer = await connection.call(GetRing(rings.keys.version), CALL_TIMEOUT)
+        assert isinstance(newer, NewerRing)  # nothing else answers this request
+        await rings.take(newer.ring)
+        self._kicked = True  # `dfs key` waits to hear of it
 
     async def _report_health(self, connection: IConnection, health: ReportHealth) -> None:
         """At once when a trouble begins or ends; else now and then, where there is anything new to tell."""

@@ -5,15 +5,18 @@ from __future__ import annotations
 from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
+from dfs.chunkserver.clock import ClusterClock
+from dfs.chunkserver.gate import Gate
 from dfs.chunkserver.service import check_batch
 from dfs.chunkserver.test.fakes import CLUSTER, sha256_of
 from dfs.chunkserver.transfer.test.test_targets import targets
 from dfs.protocol.errors import BadRequest, DFSError, Forbidden
+from dfs.protocol.interfaces import PeerInfo
 from dfs.protocol.limits import MAX_BATCH, MAX_SMALL
 from dfs.protocol.messages import PutChunks, SmallChunk
 from dfs.protocol.security.keys import KeyRing, Spread
 from dfs.protocol.security.labels import label_evidence
-from dfs.protocol.values import FileId, Generation, GrantKind, Label
+from dfs.protocol.values import FileId, Generation, GrantKind, Label, Purpose, Role
 
 KEYS = KeyRing(b"k" * 32, CLUSTER)
 NOW_MS = 1_000
@@ -32,15 +35,21 @@ def batch(*chunks: SmallChunk) -> PutChunks:
     return PutChunks(1 << 16, 3, targets(0, 0), 0, 2, EXPIRES_MS, chunks)
 
 
+def check(request, now_ms=NOW_MS):
+    clock = ClusterClock()
+    clock.observe(now_ms, 0, leads=True)
+    check_batch(request, PeerInfo(Role.CLIENT, "", Purpose.BULK, b"", False, ""), Gate("", KEYS, clock, lambda: 0))
+
+
 class BatchTests(SynchronousTestCase):
     def refused(self, error: type[DFSError], request: PutChunks, now_ms: int = NOW_MS) -> None:
-        self.assertRaises(error, check_batch, request, now_ms, KEYS)
+        self.assertRaises(error, check, request, now_ms)
 
     def test_limits(self) -> None:
         """A batch has chunks, each of them small and there once, and no more bytes than fit in memory (S43)."""
-        check_batch(batch(chunk(1), chunk(2)), NOW_MS, KEYS)
+        check(batch(chunk(1), chunk(2)))
         most = MAX_BATCH // MAX_SMALL
-        check_batch(batch(*[chunk(number, MAX_SMALL) for number in range(1, most + 1)]), NOW_MS, KEYS)
+        check(batch(*[chunk(number, MAX_SMALL) for number in range(1, most + 1)]))
         self.refused(BadRequest, batch(*[chunk(number, MAX_SMALL) for number in range(1, most + 2)]))
         for wrong in ([], [chunk(1, 0)], [chunk(1, MAX_SMALL + 1)], [chunk(1), chunk(2), chunk(1)]):
             self.refused(BadRequest, batch(*wrong))

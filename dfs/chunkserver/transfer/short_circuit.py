@@ -7,6 +7,9 @@ most; when too many are open, readers use the network (S43)."""
 
 from __future__ import annotations
 
+import socket
+import struct
+from collections.abc import Callable
 from typing import Any
 
 from twisted.internet.defer import Deferred
@@ -20,7 +23,7 @@ from dfs.chunkserver.store.store import ChunkStore
 from dfs.chunkserver.transfer.traffic import ClientTraffic
 from dfs.disk.interfaces import IDiskFile, IFilePassing
 from dfs.protocol.errors import BadRequest, DFSError
-from dfs.protocol.short_circuit import ELSEWHERE, HERE, LENGTH, decode_question, socket_name
+from dfs.protocol.short_circuit import ELSEWHERE, HERE, Question, decode_question, question_length, socket_name
 from dfs.protocol.values import ChunkRef
 
 _log = Logger()
@@ -29,6 +32,11 @@ MOST_OPEN = 128
 """Connections at once: each is two descriptors."""
 
 PATIENCE = 5.0
+
+_PEER = struct.Struct("iII")  # process, user, group
+
+Check = Callable[[Question, int], None]
+"""Raises DFSError unless this user of the machine may have the file."""
 
 
 class FileRequest(Protocol):
@@ -49,22 +57,23 @@ class FileRequest(Protocol):
 
     def dataReceived(self, data: bytes) -> None:
         self._question += data
-        if len(self._question) < LENGTH:
+        if len(self._question) < question_length(self._question):
             return
         if self._answering is not None:
             self.transport.abortConnection()
             return
         try:
-            ref = decode_question(self._question)
+            question = decode_question(self._question)
         except BadRequest:
             self.transport.abortConnection()
             return
-        self._answering = Deferred.fromCoroutine(self._answer(ref)).addErrback(self._failed)
+        self._answering = Deferred.fromCoroutine(self._answer(question)).addErrback(self._failed)
 
-    async def _answer(self, ref: ChunkRef) -> None:
+    async def _answer(self, question: Question) -> None:
         self._opening = True
         try:
-            self._file = await self._server.open_file(ref)
+            if self._is_allowed(question):
+                self._file = await self._server.open_file(question.ref)
         finally:
             self._opening = False
         if self._over:
@@ -74,6 +83,15 @@ class FileRequest(Protocol):
             self.transport.sendFileDescriptor(self._server.files.descriptor(self._file))
         self.transport.write(ELSEWHERE if self._file is None else HERE)
         self.transport.loseConnection()  # once that is sent
+
+    def _is_allowed(self, question: Question) -> bool:
+        peer = self.transport.getHandle().getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _PEER.size)
+        _, uid, _ = _PEER.unpack(peer)
+        try:
+            self._server.check(question, uid)
+        except DFSError:
+            return False  # the ordinary read that follows is told why
+        return True
 
     def _failed(self, failure: Failure) -> None:
         _log.failure("a short-circuit read failed", failure)
@@ -103,8 +121,10 @@ class FileServer(Factory):
 
     noisy = False
 
-    def __init__(self, reactor: Any, store: ChunkStore, files: IFilePassing, traffic: ClientTraffic) -> None:
-        self.reactor, self.store, self.files = reactor, store, files
+    def __init__(
+        self, reactor: Any, store: ChunkStore, files: IFilePassing, traffic: ClientTraffic, check: Check
+    ) -> None:
+        self.reactor, self.store, self.files, self.check = reactor, store, files, check
         self.open: set[FileRequest] = set()
         self._traffic = traffic
 
@@ -125,12 +145,14 @@ class FileServer(Factory):
         return file
 
 
-def listen(reactor: Any, cluster: bytes, node: str, store: ChunkStore, traffic: ClientTraffic) -> IListeningPort | None:
+def listen(
+    reactor: Any, cluster: bytes, node: str, store: ChunkStore, traffic: ClientTraffic, check: Check
+) -> IListeningPort | None:
     """Listen for requests, where this machine can pass files."""
     files: Any = store.disk.files
     if not IReactorUNIX.providedBy(reactor) or not IFilePassing.providedBy(files):
         return None
-    factory = FileServer(reactor, store, files, traffic)
+    factory = FileServer(reactor, store, files, traffic, check)
     try:
         port: IListeningPort = reactor.listenUNIX(socket_name(cluster, node), factory)
     except CannotListenError as error:

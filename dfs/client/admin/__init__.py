@@ -5,6 +5,7 @@
 - :mod:`~dfs.client.admin.nodes`: chunk servers and their states, rebalancing, events;
 - :mod:`~dfs.client.admin.members`: who belongs to the metadata cluster;
 - :mod:`~dfs.client.admin.users`: users, their rights and keys;
+- :mod:`~dfs.client.admin.keys`: the rotation of the cluster's key;
 - :mod:`~dfs.client.admin.fsck`: whether files are whole, by :mod:`~dfs.client.admin.check`; and
   :mod:`~dfs.client.admin.whatif`: what a loss would cost.  Both read the :mod:`~dfs.client.admin.survey`;
 - :mod:`~dfs.client.admin.rebuild`: a new namespace from what chunk servers hold, decided by

@@ -147,7 +147,7 @@ class DeepCheck:
         context = self._context
         identity = chunk_id(context.caller.cluster, FileId(part.info.file_id), chunk.index)
         replica = Replica(node.name, node.address, node.state)
-        info = ChunkInfo(chunk.index, identity, chunk.generation, chunk.length, chunk.sha256, (replica,))
+        info = ChunkInfo(chunk.index, identity, chunk.generation, chunk.length, chunk.sha256, (replica,), chunk.grant)
         wanted = ChunkRange(part.info.name, part.info.file_id, info, 0, chunk.length)
         try:
             opened = await open_replica(context, wanted, NullDestination(), replica)

@@ -18,8 +18,8 @@ from dfs.client.context.session import Session
 from dfs.client.destination import Destination
 from dfs.disk.interfaces import IDisk
 from dfs.protocol.connecting.leader import LeaderCaller
-from dfs.protocol.connecting.pool import BulkPool
 from dfs.protocol.connecting.probes import large_messages_lost
+from dfs.protocol.connecting.tickets import TicketPool
 from dfs.protocol.errors import BadRequest, DeadlinePassed, InternalError, SessionExpired, UnknownRequest
 from dfs.protocol.interfaces import IConnection
 from dfs.protocol.messages import (
@@ -35,7 +35,8 @@ from dfs.protocol.messages import (
     OpenFiles,
     Operation,
 )
-from dfs.protocol.values import FileId, NodeState, Target
+from dfs.protocol.security.credentials import Credential
+from dfs.protocol.values import FileId, NodeState, ReadGrant, Target
 from dfs.runtime.interfaces import Runtime
 
 A = TypeVar("A")
@@ -54,7 +55,13 @@ class LocalReads(Protocol):
     """Reads that need no network: :class:`dfs.client.download.short_circuit.ShortCircuit`."""
 
     async def read(
-        self, cluster: bytes, node: str, file_id: FileId, chunk: ChunkInfo, destination: Destination
+        self,
+        cluster: bytes,
+        node: str,
+        file_id: FileId,
+        chunk: ChunkInfo,
+        destination: Destination,
+        ticket: Credential | None = None,
     ) -> bool:
         """Whether the whole chunk is written now, verified.  Raises ReplicaCorrupt, and what the destination raises."""
 
@@ -102,13 +109,14 @@ class Context:
     ``idle_timeout``: seconds without progress after which one transfer is given up and another replica tried.
     ``any_member``: whom reads of names and chunk lists go to instead of the leader.
     ``short_circuit``: reads from files of chunk servers on this machine, where that can be.
+    ``renewed``: by file, grants to read that replace those in the chunk lists of files that are open for long.
     ``upload_memory``: what uploads share, of UPLOAD_MEMORY bytes.
     ``hedge_after``: seconds without an answer after which a second replica is asked beside the first."""
 
     runtime: Runtime
     disk: IDisk
     caller: LeaderCaller
-    pool: BulkPool
+    pool: TicketPool
     session: Session
     reports: Reports
     state_folder: str
@@ -120,6 +128,7 @@ class Context:
     upload_memory: ByteSemaphore = field(factory=lambda: ByteSemaphore(UPLOAD_MEMORY))
     search: LoginSearch = field(factory=LoginSearch)
     read_rates: ReadRates = field(factory=ReadRates)
+    renewed: dict[FileId, ReadGrant] = field(init=False, factory=dict)
     _latest: Obstacle = field(init=False, factory=Obstacle)
     _older: Older = field(factory=Older)
 

@@ -13,7 +13,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from functools import partial
 
-from attrs import frozen
+from attrs import evolve, frozen
 
 from dfs.client.concurrency import every
 from dfs.client.context import Context
@@ -23,13 +23,22 @@ from dfs.client.destination import Destination
 from dfs.client.download.chunk_list import file_gone
 from dfs.client.download.replicas import ChunkRange, Opened, open_first, rank
 from dfs.client.errors import ChunkUnreachable, ChunkUnreadable, LocalFileError
-from dfs.protocol.errors import Cancelled, DeadlinePassed, DFSError, FileNotFound, ReplicaCorrupt, ReplicaNotFound
+from dfs.protocol.errors import (
+    Cancelled,
+    DeadlinePassed,
+    DFSError,
+    FileNotFound,
+    Forbidden,
+    ReplicaCorrupt,
+    ReplicaNotFound,
+)
 from dfs.protocol.limits import MAX_SMALL
 from dfs.protocol.messages import ChunkInfo, ChunkPage, ListChunks, Replica, ReportCorrupt
 from dfs.protocol.values import NodeState
 
 LOOK = 1.0  # seconds between looks at the pace of a read
 SOONER = 4  # another replica must promise the whole so many times sooner than this one the rest
+MAX_RENEWED = 1024  # files whose renewed grants are kept
 FIRST_PAUSE = 0.1  # at most, before the second round
 ROUNDS_OF_CORRUPTION = 2  # how often all replicas must be found bad before we say so
 BRING_BACK = "`dfs stat` shows where its replicas are; bring one of those nodes back, then run the same command again"
@@ -64,6 +73,10 @@ class Fetch:
         self._tried: dict[str, Failed] = {}
         self._has_left = False
         self._patience = Patience(context, FIRST_PAUSE)
+        self._was_refused = False
+        listed, renewed = wanted.chunk.grant, context.renewed.get(wanted.file_id)
+        if listed and renewed and renewed.expires_ms >= listed.expires_ms:
+            self._wanted = evolve(wanted, chunk=evolve(wanted.chunk, grant=renewed))
 
     async def run(self) -> bool:
         """Whether the bytes came by a short circuit.  Raises ChunkUnreadable, LocalFileError."""
@@ -90,10 +103,11 @@ class Fetch:
         wanted, short_circuit = self._wanted, self._context.short_circuit
         if short_circuit is None or not wanted.whole or wanted.length <= MAX_SMALL:  # the small ones are packed
             return False
+        ticket = None if wanted.chunk.grant is None else await self._context.pool.ticket()
         for replica in self._ordered(replicas):
             try:
-                cluster = self._context.caller.cluster
-                if await short_circuit.read(cluster, replica.node, wanted.file_id, wanted.chunk, self._destination):
+                cluster, node = self._context.caller.cluster, replica.node
+                if await short_circuit.read(cluster, node, wanted.file_id, wanted.chunk, self._destination, ticket):
                     self._moved(wanted.length)
                     return True
             except ReplicaCorrupt as error:
@@ -158,6 +172,7 @@ class Fetch:
 
     def _note(self, node: str, error: BaseException) -> None:
         """Remember what was tried where; report what looks corrupt."""
+        self._was_refused |= isinstance(error, Forbidden)
         corrupt = isinstance(error, ReplicaCorrupt)
         self._tried[node] = Failed(
             str(error) or type(error).__name__, not corrupt and not isinstance(error, ReplicaNotFound)
@@ -185,7 +200,7 @@ class Fetch:
         )
 
     async def _look_up(self) -> tuple[Replica, ...]:
-        """Where the replicas are now.  Raises FileGone."""
+        """Where the replicas are now; a new grant comes with it.  Raises FileGone, PermissionDenied."""
         wanted = self._wanted
         found: list[ChunkInfo] = []
         try:
@@ -196,4 +211,9 @@ class Fetch:
             found = []
         if not found or found[0].generation != wanted.chunk.generation:
             raise file_gone(wanted.name)
+        self._wanted, renewed = evolve(wanted, chunk=found[0]), self._context.renewed
+        if self._was_refused and found[0].grant is not None:
+            if len(renewed) >= MAX_RENEWED:
+                del renewed[next(iter(renewed))]
+            renewed[wanted.file_id] = found[0].grant
         return found[0].replicas

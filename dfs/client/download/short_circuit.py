@@ -11,6 +11,7 @@ destination, though a thread may still hang in a sick disk.
 from __future__ import annotations
 
 import hashlib
+import os
 import threading
 from contextlib import suppress
 
@@ -24,7 +25,8 @@ from dfs.disk.errors import DiskError
 from dfs.disk.interfaces import IDiskFile, IFilePassing
 from dfs.protocol.errors import Cancelled, DeadlinePassed, ReplicaCorrupt
 from dfs.protocol.messages import ChunkInfo
-from dfs.protocol.short_circuit import encode_question, socket_name
+from dfs.protocol.security.credentials import Credential
+from dfs.protocol.short_circuit import ReaderProof, encode_question, proof_of, socket_name
 from dfs.protocol.values import ChunkRef, FileId
 from dfs.runtime.interfaces import Runtime
 
@@ -108,23 +110,32 @@ class ShortCircuit:
         self._threads = 0  # at work for us, also for reads that were given up
 
     async def read(
-        self, cluster: bytes, node: str, file_id: FileId, chunk: ChunkInfo, destination: Destination
+        self,
+        cluster: bytes,
+        node: str,
+        file_id: FileId,
+        chunk: ChunkInfo,
+        destination: Destination,
+        ticket: Credential | None = None,
     ) -> bool:
         """Whether the whole chunk is written now, verified.  Raises ReplicaCorrupt, and what the destination
         raises."""
         if not self._may_ask(node):
             return False
-        return await locked(self._places, lambda: self._read(cluster, node, file_id, chunk, destination))
+        ref, proof = ChunkRef(file_id, chunk.index, chunk.generation), None
+        if ticket is not None and chunk.grant is not None:
+            proof = ReaderProof(ticket.claim, chunk.grant, proof_of(ticket.secret, node, os.geteuid(), ref))
+        question = encode_question(ref, proof)
+        return await locked(self._places, lambda: self._read(cluster, node, question, chunk, destination))
 
     def _may_ask(self, node: str) -> bool:
         return not self._hangs and self._held_off.get(node, 0.0) <= self._runtime.reactor.seconds()
 
     async def _read(
-        self, cluster: bytes, node: str, file_id: FileId, chunk: ChunkInfo, destination: Destination
+        self, cluster: bytes, node: str, question: bytes, chunk: ChunkInfo, destination: Destination
     ) -> bool:
         if self._threads >= AT_ONCE or not self._may_ask(node):  # found out while we waited for our turn
             return False
-        question = encode_question(ChunkRef(file_id, chunk.index, chunk.generation))
         copy = Copy(chunk, destination, node)
         try:
             return await self._watched(copy, socket_name(cluster, node), question)

@@ -10,7 +10,7 @@ import hashlib
 from collections.abc import Sequence
 from typing import TypeVar
 
-from attrs import frozen
+from attrs import evolve, frozen
 from twisted.internet.defer import Deferred
 from zope.interface import implementer
 
@@ -220,7 +220,7 @@ class SharedRequests:
         if not sound:
             raise ReplicaNotFound("no replica is known")
         replica = sound[(info.file_id // MAX_TOGETHER) % len(sound)]
-        wanted = WantedChunk(info.file_id, chunk.index, chunk.generation)
+        wanted = WantedChunk(info.file_id, chunk.index, chunk.generation, chunk.grant)
         found = await self._gets.add(SmallRead(replica, wanted, chunk.length, chunk.sha256))
         if isinstance(found, DFSError):
             raise found
@@ -305,6 +305,8 @@ class SharedRequests:
         try:
             sink = BatchSink()
             request = GetChunks(tuple(part.chunk for part in parts))
+            if parts[0].chunk.grant and not connection.peer.level:  # older releases know no grants
+                request = GetChunks(tuple(evolve(chunk, grant=None) for chunk in request.chunks))
             head, stream = await cancellable(connection.open_get(request, sink, context.idle_timeout))
             if not isinstance(head, ChunksHead):
                 raise InternalError(f"{replica.node} answered a batch with {type(head).__name__}")

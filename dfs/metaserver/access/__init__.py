@@ -2,8 +2,9 @@
 
 ::
 
-    guard       the one place where rights are checked, by the table in dfs.protocol.messages.rights
-    user_keys   whose key a number is, and its secret, which the tables hold sealed
-    audit       the log of who did what
-    guests      who still comes without a login
+    guard           the one place where rights are checked, by the table in dfs.protocol.messages.rights
+    session_grants  what an answer allows at chunk servers
+    user_keys       whose key a number is, and its secret, which the tables hold sealed
+    audit           the log of who did what
+    guests          who still comes without a login
 """

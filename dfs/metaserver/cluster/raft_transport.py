@@ -189,8 +189,8 @@ class RaftTransport:
         """Whoever refuses us after Hello has nothing against our key or version: it is our folder."""
         if member in self._met and isinstance(error, Forbidden):
             self._foreign(error.message)
-        self._met.discard(member)
 
     def _disconnected(self, purpose: Purpose, member: str, error: DFSError) -> None:
+        self._met.discard(member)
         if self._raft is not None and purpose is Purpose.RAFT and isinstance(error, Disconnected):
             self._raft.member_refused(member)

@@ -17,6 +17,7 @@ from dfs.protocol.errors import Forbidden
 from dfs.protocol.interfaces import PeerInfo
 from dfs.protocol.limits import MAX_CHUNK_SERVERS
 from dfs.protocol.messages import ChunkServerInfo, Heartbeat, ReportHealth
+from dfs.protocol.messages.keys import NOISE_LEVEL, RingHolder
 from dfs.protocol.values import NodeNumber, NodeState, Target
 
 
@@ -48,6 +49,8 @@ class ChunkServerEntry:
     quarantined_bytes: int = 0
     clients: int = 0
     client_rate: int = 0
+    ring: int = 0
+    outdated: bool = False
 
 
 class Opinions:
@@ -98,6 +101,8 @@ class Roster:
         is_other = entry is not None and entry.record.incarnation != incarnation
         if peer.incarnation != incarnation or is_other:
             raise Forbidden(f"{peer.name} speaks for another node's folder")
+        if entry is not None:
+            entry.outdated = peer.level < NOISE_LEVEL
 
     def recorded(self, number: int, record: NodeRecord, life: LifeRecord | None = None) -> None:
         """This is recorded of the node now."""
@@ -171,6 +176,20 @@ class Roster:
         entry.total, entry.free, entry.used = beat.total, beat.free, beat.used
         entry.chunks, entry.quarantined, entry.streams = beat.chunks, beat.quarantined, beat.streams
         entry.clients, entry.client_rate = beat.clients, beat.client_rate
+        entry.ring = beat.ring
+
+    def outdated(self) -> list[str]:
+        """The living nodes of a release that knows neither logins nor key rings."""
+        living = (entry for entry in self._entries.values() if entry.record.standing != Standing.DEAD)
+        return [entry.record.name for entry in living if entry.outdated]
+
+    def ring_holders(self, now: float) -> list[RingHolder]:
+        """The key ring of each node, as far as it is heard; of several with one name that of the newest."""
+        rings = {
+            entry.record.name: None if entry.heard is None or now - entry.heard >= self._suspect_after else entry.ring
+            for _, entry in sorted(self._entries.items())
+        }
+        return [RingHolder(name, version) for name, version in rings.items()]
 
     def health(self, report: ReportHealth) -> None:
         """It reported the state of its disk and its paths."""

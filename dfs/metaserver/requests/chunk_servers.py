@@ -17,7 +17,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from attrs import frozen
+from attrs import evolve, frozen
 
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.apply.answers import Changed, NodeRegistered
@@ -33,6 +33,7 @@ from dfs.protocol.errors import Forbidden, Unavailable
 from dfs.protocol.interfaces import PeerInfo
 from dfs.protocol.limits import MAX_CHUNK_SERVERS
 from dfs.protocol.messages import Heartbeat, HeartbeatAnswer, Register, Registered
+from dfs.protocol.messages.keys import NOISE_LEVEL, Protection
 from dfs.protocol.values import NodeNumber, NodeState
 
 SOON = 0.5  # seconds between heartbeats while something is to be healed
@@ -63,6 +64,8 @@ class ChunkServerRequests:
         leader, services = self._leading(), self._services
         if (peer.name, peer.incarnation) != (request.name, request.incarnation):
             raise Forbidden("a node registers under the name and folder that it named in Hello")
+        if self._is_shut_out(peer):
+            raise Forbidden(f"this cluster is protected, and {peer.name} would check no logins", hint="upgrade it")
         known = await services.database.look(_known, request.incarnation)
         leader.check()
         if known is not None:
@@ -76,6 +79,9 @@ class ChunkServerRequests:
         self._registered(leader, number, request)
         interval_ms = int(services.config.heartbeat_interval * 1000)
         return Registered(NodeNumber(number), interval_ms, leader.now_ms(), inventory=False)
+
+    def _is_shut_out(self, peer: PeerInfo) -> bool:
+        return peer.level < NOISE_LEVEL and self._services.machine.accounts.protected
 
     def _refuse_clone(self, leader: Leader, known: _Known, request: Register) -> None:
         """Raises Unavailable while it may have moved, Forbidden once it is proven to be a second process."""
@@ -147,7 +153,7 @@ class ChunkServerRequests:
     async def _lead(self, leader: Leader, peer: PeerInfo, beat: Heartbeat) -> HeartbeatAnswer:
         services, node = self._services, beat.node
         heard = leader.liveness.heard(node, beat.boot, services.seconds())
-        if heard is Beat.REGISTER or node not in services.roster:
+        if heard is Beat.REGISTER or node not in services.roster or self._is_shut_out(peer):
             return self._answer(leader, register=True)
         if heard is Beat.CONFLICT:
             sentence = f"the folder of {peer.name} is run by two processes at once, one of them at {peer.address}"
@@ -163,7 +169,10 @@ class ChunkServerRequests:
         leader.jobs.heard(node, (*beat.running, *(result.job for result in beat.results)))
         if beat.results and self._may_repair(leader):
             await leader.run("repair")  # so that the node has its next jobs in this very answer
-        return self._answer(leader, beat)
+        answer, accounts = self._answer(leader, beat), services.machine.accounts
+        if peer.level < NOISE_LEVEL:
+            return answer
+        return evolve(answer, protection=Protection(accounts.protected, accounts.revoked, services.keys.version))
 
     def _may_repair(self, leader: Leader) -> bool:
         """On a large cluster not for every heartbeat, for each round looks at every node: jobs that were given in

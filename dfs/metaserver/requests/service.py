@@ -15,6 +15,7 @@ from zope.interface import implementer
 
 from dfs.metaserver.access.audit import AuditLog
 from dfs.metaserver.access.guard import Guard
+from dfs.metaserver.access.session_grants import SessionGrants
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.cluster import feature_level
 from dfs.metaserver.cluster.raft_transport import RaftTransport
@@ -26,6 +27,7 @@ from dfs.metaserver.requests.explain import ExplainRequests
 from dfs.metaserver.requests.files import FileRequests
 from dfs.metaserver.requests.folders import FolderRequests
 from dfs.metaserver.requests.inventories import InventoryRequests
+from dfs.metaserver.requests.keys import KeyRequests
 from dfs.metaserver.requests.members import MemberRequests
 from dfs.metaserver.requests.metrics import MetricsRequests
 from dfs.metaserver.requests.multipart import MultipartRequests
@@ -39,6 +41,7 @@ from dfs.protocol.errors import BadRequest, Unavailable, UnknownRequest
 from dfs.protocol.interfaces import IBlockSink, IConnection, IIncomingStream, IOutgoingStream, IService, PeerInfo
 from dfs.protocol.messages import CommitOutcomes, Done
 from dfs.protocol.messages.users import ADMIN
+from dfs.protocol.security.ring_store import RingStore
 from dfs.raft.errors import RaftError
 from dfs.raft.node import RaftNode
 
@@ -47,7 +50,9 @@ from dfs.raft.node import RaftNode
 class MetaService:
     """:ivar leader: the present leadership of this server, or None."""
 
-    def __init__(self, services: Services, transport: RaftTransport, raft: RaftNode, audit: AuditLog) -> None:
+    def __init__(
+        self, services: Services, transport: RaftTransport, raft: RaftNode, audit: AuditLog, rings: RingStore
+    ) -> None:
         self.services = services
         self.leader: Leader | None = None
         self._transport, self._raft = transport, raft
@@ -60,6 +65,8 @@ class MetaService:
         multipart = MultipartRequests(services, self.leading)
         self.guard = Guard(services, audit, self.leading)
         users = UserRequests(services, self.leading, self.guard.guests)
+        self.keys = keys = KeyRequests(services, rings, self.leading)
+        self._grants = SessionGrants(services, lambda: status.cluster_time_ms)
         inventories = InventoryRequests(services, self.leading)
         self.metrics = metrics = MetricsRequests(services, self.leading)
         chunk_servers = ChunkServerRequests(
@@ -145,6 +152,9 @@ class MetaService:
         }
         """Those whose answer depends on the user."""
         self._handlers_of_peers: dict[type[Any], Callable[[PeerInfo, Any], Awaitable[object]]] = {
+            m.GetTicket: keys.ticket,
+            m.GetRing: keys.ring,
+            m.SpreadRing: keys.spread,
             m.Register: chunk_servers.register,
             m.Heartbeat: chunk_servers.heartbeat,
             m.Inventory: inventories.take,
@@ -221,17 +231,20 @@ class MetaService:
         return Deferred.fromCoroutine(self.guard.serve(peer, request, partial(self._answer, peer)))
 
     async def _answer(self, peer: PeerInfo, request: object, user: m.User) -> object:
-        kind = type(request)
         try:
-            if kind in self._handlers:
-                return await self._handlers[kind](request)
-            if kind in self._handlers_of_users:
-                return await self._handlers_of_users[kind](request, user)
-            if kind in self._handlers_of_peers:
-                return await self._handlers_of_peers[kind](peer, request)
-            raise UnknownRequest(f"a metadata server does not serve {kind.__name__}")
+            return await self._grants.add(peer, user, request, await self._dispatch(peer, request, user))
         except RaftError as error:
             raise translate(error, self.services.members) from error
+
+    def _dispatch(self, peer: PeerInfo, request: object, user: m.User) -> Awaitable[object]:
+        kind = type(request)
+        if kind in self._handlers:
+            return self._handlers[kind](request)
+        if kind in self._handlers_of_users:
+            return self._handlers_of_users[kind](request, user)
+        if kind in self._handlers_of_peers:
+            return self._handlers_of_peers[kind](peer, request)
+        raise UnknownRequest(f"a metadata server does not serve {kind.__name__}")
 
     def put_opened(
         self, connection: IConnection, request: object, stream: IIncomingStream

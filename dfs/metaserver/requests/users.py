@@ -13,7 +13,7 @@ from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables.accounts import Accounts, KeyRecord
 from dfs.protocol import messages as m
-from dfs.protocol.errors import BadRequest
+from dfs.protocol.errors import BadRequest, VersionMismatch
 from dfs.protocol.messages.users import MAX_ACCOUNTS
 
 SIGNING_DAYS = range(-7, 2)
@@ -47,6 +47,9 @@ class UserRequests:
     async def change(self, request: m.ChangeUser | m.RevokeKeys | m.Protect) -> m.Done:
         """The request is the command."""
         await self._leading().feature_level.require(USERS)
+        if isinstance(request, m.Protect) and request.on and (outdated := self._services.roster.outdated()):
+            sentence = f"an older release, which checks no logins, runs on {', '.join(outdated[:8])}"
+            raise VersionMismatch(sentence, hint="upgrade all chunk servers first")
         return await self._database.propose(request, m.Done)
 
     async def guests(self, request: m.ListGuests) -> m.Guests:

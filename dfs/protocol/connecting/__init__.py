@@ -6,6 +6,7 @@
     listen         take connections, up to a bound
     link           one connection that is opened again whenever it ends
     pool           connections for streams of bytes, kept for a while
+    tickets        a client's pool, whose connections prove a ticket from metadata
     paths          which chunk servers are far, slow or silent
     probes         whether large packets pass
     control_pool   one connection for requests to each server

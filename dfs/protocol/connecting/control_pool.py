@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from functools import partial
 
 from twisted.internet.defer import Deferred, DeferredList, fail, succeed
@@ -21,11 +22,13 @@ class ControlConnections:
 
     :ivar identity: what we say of ourselves on connections made from now on.
     :ivar cluster: the cluster id that the first to answer named, b"" before.
+    :ivar watcher: is given each new connection, before those that wait for it.
     """
 
     def __init__(self, runtime: Runtime, identity: Identity, service: IService | None) -> None:
         self.identity = identity
         self.cluster = identity.cluster
+        self.watcher: Callable[[IConnection], None] = lambda connection: None
         self._runtime = runtime
         self._service = service
         self._open: dict[str, IConnection] = {}
@@ -85,6 +88,7 @@ class ControlConnections:
             self._time_ms = connection.cluster_time_ms
             self._time_at = self._runtime.reactor.seconds()
         self._watching[connection] = connection.when_closed().addCallback(lambda _: self._lost(connection, address))
+        self.watcher(connection)
         for waiter in list(self._waiting.pop(address, [])):
             if not waiter.called:
                 waiter.callback(connection)

@@ -246,6 +246,10 @@ class LeaderCaller:
     def identity(self, identity: Identity) -> None:
         self._connections.identity = identity
 
+    def watch_connections(self, watcher: Callable[[IConnection], None]) -> None:
+        """Give it each new connection to a member."""
+        self._connections.watcher = watcher
+
     def obstacle(self, after: float) -> str:
         """Why a call has not been answered for more than ``after`` seconds, "" where there is none."""
         for attempts, since in self._waiting.items():

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Callable, Container
 from typing import Any
 
 from twisted.internet.interfaces import IAddress
@@ -45,7 +45,7 @@ class ServerFactory(Factory):
         max_connections: int = MAX_CONNECTIONS,
     ) -> None:
         self.identity = identity
-        self.connections: dict[Connection, None] = {}  # a dict for its order: a set's differs from run to run
+        self.connections: dict[Connection, Handshake] = {}
         self.secret_of: Callable[[Claim], bytes] = no_logins
         self.refused: Callable[[Claim, str], None] = lambda claim, address: None
         self._runtime = runtime
@@ -81,7 +81,7 @@ class ServerFactory(Factory):
 
         connection = Connection(self._runtime, handshake, False, self._service, established, ended)
         connection.factory = self
-        self.connections[connection] = None
+        self.connections[connection] = handshake
         return connection
 
     def _has_room(self) -> bool:
@@ -102,6 +102,12 @@ class ServerFactory(Factory):
                       limit=len(self.connections))  # fmt: skip
             self._refused = 0
             self._logged_at = now
+
+    def close_retired(self, held: Container[int]) -> None:
+        """End the connections of nodes and tickets whose cluster key is not among these; their dialers come again."""
+        for connection, handshake in list(self.connections.items()):
+            if handshake.cluster_key is not None and handshake.cluster_key not in held:
+                connection.close()
 
     def stop(self) -> None:
         """Accept no more, and close what is open."""

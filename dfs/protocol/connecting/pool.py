@@ -98,6 +98,9 @@ class BulkPool:
         if early is not None and early.taker is None:
             early.taker = Deferred()
             return early.taker
+        for connection in list(self._places[key].idle) if key in self._places else ():
+            if self._is_stale(connection):
+                self.release(connection)
         place = self._places.setdefault(key, _Place())
         if place.idle:
             return succeed(place.idle.pop())
@@ -118,7 +121,7 @@ class BulkPool:
         if key is None:
             return  # it ended and is forgotten already
         self.paths.unwatch(key[0], connection)
-        if connection.unsent or connection.streaming or self._stopped:
+        if connection.unsent or connection.streaming or self._stopped or self._is_stale(connection):
             if connection.unsent:
                 connection.abort()
             else:
@@ -154,9 +157,14 @@ class BulkPool:
         return self._dial(address, expect).addCallbacks(opened, failed)
 
     def _dial(self, address: str, expect: str) -> Deferred[IConnection]:
-        return connect(
-            self._runtime, address, self.identity, Purpose.BULK, None, expect, cluster_time=self._cluster_time
-        )
+        return self._connect(self.identity, address, expect)
+
+    def _connect(self, identity: Identity, address: str, expect: str) -> Deferred[IConnection]:
+        return connect(self._runtime, address, identity, Purpose.BULK, None, expect, cluster_time=self._cluster_time)
+
+    def _is_stale(self, connection: IConnection) -> bool:
+        """Whether it must not get another stream; see TicketPool."""
+        return False
 
     def _cut(self, address: str, sentence: str) -> None:
         for connection in [each for each, key in self._keys.items() if key[0] == address]:

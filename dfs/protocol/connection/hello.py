@@ -234,6 +234,13 @@ class Handshake:
         self.state = State.WELCOME if dialer else State.HELLO
         self.established: Established | None = None
 
+    @property
+    def cluster_key(self) -> int | None:
+        """The number of the cluster key by which the dialer comes in, if by any."""
+        if self.claim is None:
+            return 0 if self._proofs.dialer else None
+        return None if self.claim.kind is ClaimKind.USER else self.claim.cluster_key
+
     def start(self) -> bytes:
         """The dialer's first frame."""
         credential = self._credential if self._keys is None else self._keys.credential(Claim(ClaimKind.NODE))

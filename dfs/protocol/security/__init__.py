@@ -6,6 +6,7 @@
     credentials  what a dialer proves in Hello; sessions
     logins       a user's login, and its S3 secret
     ring         the cluster's keys as one value, and the steps of a rotation
+    ring_store   where a node keeps a ring that is newer than its key file
     keys         the key file; the MACs of tickets, of grants and of orders to remove a replica
     labels       the name of a file under the MAC of the grant to write it
 """

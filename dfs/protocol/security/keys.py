@@ -35,7 +35,7 @@ from dfs.codec.compile import Codec
 from dfs.codec.fields import U8
 from dfs.disk.errors import DiskError
 from dfs.disk.interfaces import IDisk
-from dfs.protocol.errors import Forbidden
+from dfs.protocol.errors import Forbidden, Unavailable
 from dfs.protocol.messages.keys import MAX_RING_LENGTH, Claim, ClaimKind
 from dfs.protocol.messages.removal import Removal
 from dfs.protocol.security.credentials import Credential, bound
@@ -72,20 +72,38 @@ def new_cluster_key(entropy: Callable[[int], bytes]) -> bytes:
     return entropy(KEY_LENGTH)
 
 
+def key_file_text(key: bytes) -> bytes:
+    return key.hex().encode("ascii") + b"\n"
+
+
 def write_key_file(disk: IDisk, path: str, key: bytes) -> None:
     """Store the key as one line of hex in a new file that only its owner reads (the disk makes files with mode 0600).
     Durable on return; an existing file is never replaced (dfs.disk.errors.Exists), and what was
     not written whole is taken away."""
+    _write_new(disk, path, key_file_text(key))
+    disk.sync_folder(path.rpartition("/")[0] or "/")
+
+
+def replace_file(disk: IDisk, path: str, content: bytes) -> None:
+    """The same for a file that may exist: after a crash it has the old content or the new."""
+    new = f"{path}.new"
+    if disk.exists(new):
+        disk.unlink(new)
+    _write_new(disk, new, content)
+    disk.rename(new, path)
+    disk.sync_folder(path.rpartition("/")[0] or "/")
+
+
+def _write_new(disk: IDisk, path: str, content: bytes) -> None:
     file = disk.open(path, create=True, exclusive=True)
     try:
-        file.pwrite([key.hex().encode("ascii") + b"\n"], 0)
+        file.pwrite([content], 0)
         file.sync()
     except DiskError:
         disk.unlink(path)
         raise
     finally:
         file.close()
-    disk.sync_folder(path.rpartition("/")[0] or "/")
 
 
 def read_key_file(disk: IDisk, path: str) -> bytes:
@@ -192,13 +210,12 @@ class KeyRing:
         return Credential(claim, self.secret_of(claim))
 
     def secret_of(self, claim: Claim) -> bytes:
-        """Of a node or a ticket: it fits just this claim.  Raises Forbidden."""
+        """Of a node or a ticket: it fits just this claim.  Raises Forbidden; Unavailable for a key still to come."""
         key = self.derive(b"dfs node 1" if claim.kind is ClaimKind.NODE else b"dfs ticket 1").get(claim.cluster_key)
+        if claim.cluster_key > self.ring.newest:
+            raise Unavailable(f"the node has not got cluster key {claim.cluster_key} yet", hint="ask again")
         if key is None:
-            raise Forbidden(
-                f"one side holds cluster key {claim.cluster_key}, the other key {self.current}: the key was rotated",
-                hint="copy the key file that `dfs key rotate` wrote to the side with the lower number, and restart it",
-            )
+            raise Forbidden(f"cluster key {claim.cluster_key} was retired: use the key file that `dfs key` wrote last")
         return _mac(key, _CLAIM.encode(claim))
 
     def sign_read(self, session: bytes, file_id: FileId, expires_ms: int) -> ReadGrant:

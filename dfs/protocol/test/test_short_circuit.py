@@ -16,7 +16,7 @@ class QuestionTests(SynchronousTestCase):
     def test_bytes(self) -> None:
         """A question has the bytes that are written down, and comes back from them."""
         self.assertEqual(encode_question(REF), GOLDEN)
-        self.assertEqual(decode_question(GOLDEN), REF)
+        self.assertEqual(decode_question(GOLDEN).ref, REF)
         self.assertEqual(len(GOLDEN), LENGTH)
 
     def test_strangers(self) -> None:

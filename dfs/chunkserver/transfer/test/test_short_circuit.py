@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import Any, cast
+from typing import Any
 
 from twisted.internet.defer import Deferred
 from twisted.python.failure import Failure
@@ -14,7 +14,7 @@ from dfs.chunkserver.transfer import short_circuit
 from dfs.chunkserver.transfer.short_circuit import MOST_OPEN, PATIENCE, FileRequest, FileServer
 from dfs.chunkserver.transfer.traffic import ClientTraffic
 from dfs.disk.errors import DiskError
-from dfs.disk.interfaces import IDiskFile, IFilePassing
+from dfs.disk.interfaces import IDiskFile
 from dfs.protocol.short_circuit import ELSEWHERE, HERE, encode_question
 from dfs.protocol.values import ChunkRef
 
@@ -36,6 +36,12 @@ class Transport:
     def __init__(self) -> None:
         self.events: list[object] = []
 
+    def getHandle(self):
+        return self
+
+    def getsockopt(self, level, option, length):
+        return bytes(length)
+
     def sendFileDescriptor(self, descriptor: int) -> None:
         self.events.append(descriptor)
 
@@ -53,7 +59,7 @@ class PassingTests(StoreCase):
     def setUp(self) -> None:
         super().setUp()
         self.files = Files()
-        self.factory = FileServer(self.clock, self.store, cast(IFilePassing, self.files), ClientTraffic())
+        self.factory = FileServer(self.clock, self.store, self.files, ClientTraffic(), lambda question, uid: None)
 
     def connect(self) -> tuple[FileRequest, list[object]]:
         """A reader's connection, and what it is told."""
@@ -135,4 +141,4 @@ class PassingTests(StoreCase):
 
     def test_no_such_sockets(self) -> None:
         """Where reactor or disk cannot pass files nothing listens, and that is no error."""
-        self.assertIsNone(short_circuit.listen(self.clock, b"c" * 16, "chunk-1", self.store, ClientTraffic()))
+        self.assertIsNone(short_circuit.listen(self.clock, b"c" * 16, "chunk-1", self.store, ClientTraffic(), self.factory.check))

@@ -62,7 +62,7 @@ class Neighbours:
         self.asked.append(node)
         if node not in self.here:
             raise DiskError(name, "Connection refused")
-        ref = decode_question(question)
+        ref = decode_question(question).ref
         content = self.served(self._cluster.servers[node].data[(ref.file_id, ref.index, ref.generation)])
         if content is None:
             return None

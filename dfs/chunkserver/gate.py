@@ -1,0 +1,96 @@
+"""Who may read and write here.  A chunk server asks nobody: tickets and grants are signed with the cluster's key, and
+the leader's answers to heartbeats tell whether the cluster is protected and which keys were revoked.
+
+A refusal here is Forbidden, never final: the client asks metadata for a new ticket or grant, and hears there whether it
+has lost the right.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from dfs.chunkserver.clock import ClusterClock
+from dfs.protocol.errors import Busy, Forbidden
+from dfs.protocol.interfaces import IConnection, PeerInfo
+from dfs.protocol.messages.keys import Claim, Protection
+from dfs.protocol.security.keys import KeyRing, Spread, same_mac
+from dfs.protocol.short_circuit import Question, proof_of
+from dfs.protocol.values import ChunkRef, FileId, Grant, GrantKind, ReadGrant, Role
+
+
+class Gate:
+    """The checks raise Forbidden, or Busy while metadata has not told enough.
+
+    :ivar clients: the open connections that proved a ticket.
+    """
+
+    def __init__(self, node: str, keys: KeyRing, clock: ClusterClock, seconds: Callable[[], float]) -> None:
+        self._node, self._keys, self._clock, self._seconds = node, keys, clock, seconds
+        self._protected: bool | None = None
+        self._revoked: frozenset[int] = frozenset()
+        self.clients: dict[IConnection, None] = {}
+
+    def observe(self, protection: Protection | None) -> None:
+        """The leader's word; one of an older release has none.  The transfers of revoked keys end."""
+        self._protected = protection is not None and protection.protected
+        self._revoked = frozenset(protection.revoked if protection else ())
+        for connection in [each for each in self.clients if each.peer.key in self._revoked]:
+            connection.abort()
+
+    def secret_of(self, ticket: Claim) -> bytes:
+        """For Hello."""
+        self._check_ticket(ticket)
+        return self._keys.secret_of(ticket)
+
+    def check_connection(self, connection: IConnection) -> None:
+        """Before each request.  A connection does not outlive its ticket."""
+        peer = connection.peer
+        if not peer.trusted and peer.claim is not None:
+            try:
+                self._check_ticket(peer.claim)
+            except Forbidden:
+                connection.close()
+                raise
+        elif not peer.trusted and self._protected:
+            raise Forbidden("permission denied: this cluster is protected", hint="run `dfs login`")
+
+    def check_read(self, peer: PeerInfo, file_id: FileId, grant: ReadGrant | None) -> None:
+        if not peer.trusted:
+            self._check_read(peer.claim, file_id, grant)
+
+    def check_local_read(self, question: Question, uid: int) -> None:
+        """On the UNIX socket, from a process of this user of the machine."""
+        proof = question.proof
+        if proof is None:
+            self._check_read(None, question.ref.file_id, None)
+            return
+        if not same_mac(proof.mac, proof_of(self.secret_of(proof.ticket), self._node, uid, question.ref)):
+            raise Forbidden("the ticket was not proven")
+        self._check_read(proof.ticket, question.ref.file_id, proof.grant)
+
+    def check_write(self, peer: PeerInfo, grant: Grant, ref: ChunkRef, spread: Spread) -> None:
+        """A put that a chunk server forwards was checked by its primary, which alone knows the session."""
+        if grant.kind is GrantKind.PUT and peer.trusted and peer.role is Role.CHUNK:
+            return
+        self._check_heard(self._clock.known)
+        now_ms, session = self._clock.now_ms(self._seconds()), peer.claim.session if peer.claim else b""
+        self._keys.check(grant, grant.kind, ref.file_id, ref.index, ref.generation, now_ms, spread, session)
+
+    def _check_read(self, ticket: Claim | None, file_id: FileId, grant: ReadGrant | None) -> None:
+        if self._protected is False:
+            return
+        if ticket is None or grant is None:
+            self._check_heard(self._protected is not None)
+            raise Forbidden("this cluster is protected: a read needs a grant from metadata")
+        self._keys.check_read(grant, ticket.session, file_id, self._clock.now_ms(self._seconds()))
+
+    def _check_ticket(self, ticket: Claim) -> None:
+        self._check_heard(self._clock.known)
+        if ticket.key in self._revoked:
+            raise Forbidden("the key of this ticket was revoked")
+        if self._clock.latest_ms(self._seconds()) >= ticket.expires_ms:
+            raise Forbidden("the ticket has expired", hint="ask metadata for a new one")
+
+    def _check_heard(self, has_heard: bool) -> None:
+        if not has_heard:
+            raise Busy(f"{self._node} has not reached the metadata servers yet", nodes=(self._node,))

@@ -1,0 +1,83 @@
+"""What an answer allows at chunk servers, for the session that asked and no other.
+
+The guard has let the request pass.  Each chunk that the answer locates gets a grant to read, and each grant to write is
+bound to the session.  In an open cluster the latter stay as they are, since chunk servers may be of an older release.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Any
+
+from attrs import evolve
+
+from dfs.metaserver.leader.grants import VALID_MS
+from dfs.metaserver.services import Services
+from dfs.metaserver.tables import visible
+from dfs.protocol import messages as m
+from dfs.protocol.interfaces import PeerInfo
+from dfs.protocol.messages.rights import Chunks
+from dfs.protocol.security.credentials import bound, session_of
+from dfs.protocol.values import FileId
+
+
+class SessionGrants:
+    """:param now_ms: cluster time."""
+
+    def __init__(self, services: Services, now_ms: Callable[[], int]) -> None:
+        self._services, self._now_ms = services, now_ms
+
+    async def add(self, peer: PeerInfo, user: m.User, request: Any, answer: object) -> object:
+        """:param user: whose rights count; the peer may be a gateway."""
+        if not peer.user:
+            return answer
+        session = session_of(peer.user, peer.incarnation)
+        if isinstance(answer, m.ChunkPageAt):
+            return evolve(answer, answer=await self.add(peer, user, request.request, answer.answer))
+        if isinstance(answer, m.ChunkPage) and not await self._may_read(user, request):
+            return answer
+        answer = self._readable(session, request, answer)
+        return _bind_writes(session, answer) if self._services.machine.accounts.protected else answer
+
+    async def _may_read(self, user: m.User, request: m.ListChunks) -> bool:
+        """The right to write suffices to list the chunks of an upload, but not to read them."""
+        if user.admin:
+            return True
+        need = m.Right.READ, Chunks(request.file_id, request.shown_by)
+        needs, _ = await self._services.database.look(visible.by_name, [need])
+        return any(isinstance(name, str) and user.may(m.Right.READ, name) for _, name in needs)
+
+    def _readable(self, session: bytes, request: Any, answer: object) -> object:
+        def granted(chunks: tuple[Any, ...], file_id: FileId) -> tuple[Any, ...]:
+            grant = self._services.keys.sign_read(session, file_id, self._now_ms() + VALID_MS)
+            return tuple([evolve(chunk, grant=grant) for chunk in chunks])
+
+        def opened(file: m.OpenedFile) -> m.OpenedFile:
+            if file.info is None or file.chunk is None:
+                return file
+            return m.OpenedFile(file.info, *granted((file.chunk,), file.info.file_id))
+
+        match answer:
+            case m.ChunkPage():
+                return evolve(answer, chunks=granted(answer.chunks, request.file_id))
+            case m.FilesOpened():
+                return evolve(answer, files=tuple(map(opened, answer.files)))
+            case m.RangeOpened(extents=located):
+                extents = (evolve(each, chunks=granted(each.chunks, each.extent.content.file_id)) for each in located)
+                return evolve(answer, extents=tuple(extents))
+            case m.SurveyPage():
+                files = (evolve(file, chunks=granted(file.chunks, file.info.file_id)) for file in answer.files)
+                return evolve(answer, files=tuple(files))
+        return answer
+
+
+def _bind_writes(session: bytes, answer: object) -> object:
+    def bind(grant: Any) -> Any:
+        return grant and evolve(grant, mac=bound(grant.mac, session))
+
+    match answer:
+        case m.UploadGranted() | m.Placements():
+            return evolve(answer, placements=tuple(evolve(each, grant=bind(each.grant)) for each in answer.placements))
+        case m.UploadsGranted():
+            return evolve(answer, outcomes=tuple(evolve(each, granted=bind(each.granted)) for each in answer.outcomes))
+    return answer

@@ -1,0 +1,76 @@
+"""Tickets, and how a new key ring spreads.
+
+Rings stay out of the log, which is copied and backed up.  `dfs key` gives a ring to the leader; members ask each other
+for a newer one, and chunk servers ask when the answer to a heartbeat names one.  So a node that was down catches up by
+itself, as long as its key is not retired.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from dfs.metaserver.leader.leader import Leader
+from dfs.metaserver.leader.periodic import Periodic
+from dfs.metaserver.services import Services
+from dfs.protocol import messages as m
+from dfs.protocol.errors import Forbidden, PermissionDenied
+from dfs.protocol.interfaces import PeerInfo
+from dfs.protocol.messages.keys import NOISE_LEVEL, Claim, ClaimKind, RingHolder
+from dfs.protocol.security.credentials import TICKET_LIFETIME, session_of
+from dfs.protocol.security.ring_store import RingStore
+
+INTERVAL = 10.0
+"""Seconds between a member's questions to the others."""
+
+
+class KeyRequests:
+    """:param leading: the present leadership; raises NotLeader or Unavailable.
+
+    :ivar exchange: runs while the server does.
+    """
+
+    def __init__(self, services: Services, rings: RingStore, leading: Callable[[], Leader]) -> None:
+        self._services, self._rings, self._leading = services, rings, leading
+        self._keys = rings.keys
+        self.exchange = Periodic(services.runtime.reactor, "key ring", INTERVAL, self._round)
+
+    async def ticket(self, peer: PeerInfo, request: m.GetTicket) -> m.Ticket:
+        if not peer.user:
+            raise PermissionDenied("permission denied: a ticket needs a login")
+        expires_ms = self._leading().now_ms() + int(TICKET_LIFETIME * 1000)
+        session = session_of(peer.user, peer.incarnation)
+        ticket = self._keys.credential(Claim(ClaimKind.TICKET, peer.user, peer.key, 0, session, expires_ms))
+        return m.Ticket(ticket.claim, self._services.machine.accounts.protected, ticket.secret)
+
+    async def ring(self, peer: PeerInfo, request: m.GetRing) -> m.NewerRing:
+        if peer.claim is None:
+            raise Forbidden("keys do not travel on a connection without Noise")
+        version = self._keys.version
+        if request.version > version:
+            self.exchange.wake()
+        return m.NewerRing(version, self._keys.ring.encode() if version > request.version else b"")
+
+    async def spread(self, peer: PeerInfo, request: m.SpreadRing) -> m.RingHolders:
+        self._leading()
+        services = self._services
+        await self._rings.take(request.ring)
+        versions = await self._ask_members()
+        levels = await services.peers.ask_all(m.GetUnderstood(), m.Understood)
+        outdated = [name for name, understood in levels.items() if understood.level < NOISE_LEVEL]
+        holders = [RingHolder(name, versions.get(name)) for name in services.members]
+        return m.RingHolders(
+            (*holders, *services.roster.ring_holders(services.seconds())),
+            (*outdated, *services.roster.outdated()),
+            resealed=services.machine.accounts.sealed_by <= {self._keys.current},
+        )
+
+    async def _ask_members(self) -> dict[str, int]:
+        """Take the newest ring; the versions of those that answered, and ours."""
+        answers = await self._services.peers.ask_all(m.GetRing(self._keys.version), m.NewerRing)
+        for answer in answers.values():
+            await self._rings.take(answer.ring)
+        return {name: each.version for name, each in answers.items()} | {self._services.config.node: self._keys.version}
+
+    async def _round(self) -> bool:
+        await self._ask_members()
+        return False
