@@ -59,7 +59,9 @@ class PutTests(SynchronousTestCase):
             self.cluster.world.hosts[f"chunk-{number}"].crash()
         for number in (1, 2, 3):
             self.cluster.world.hosts[f"chunk-{number}"].restart()
-            self.cluster.world.run_until(self.cluster.start(number).ready)
+            server = self.cluster.start(number)
+            self.cluster.world.run_until(server.ready)
+            self.cluster.world.run(1)  # until the leader has told that the cluster is open
             _, got = self.cluster.get(number, chunk(1), 0, len(CONTENT))
             self.assertEqual(bytes(got.content), CONTENT)
 
