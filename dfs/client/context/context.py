@@ -161,6 +161,8 @@ class Context:
         return await self._ask(request, answer, None)
 
     async def _ask(self, request: object, answer: type[A], any_member: AnyMember | None) -> A:
+        if not self.search.is_over:  # a client need not be entered
+            await self.log_in()
         if self.runtime.reactor.seconds() < self._older.without_properties:
             request = without_properties(request)
         try:
