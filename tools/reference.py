@@ -16,7 +16,7 @@ from typing import Any
 from dfs.codec import fields
 from dfs.codec.compile import Codec
 from dfs.metaserver.apply import answers, commands
-from dfs.metaserver.tables import records
+from dfs.metaserver.tables import accounts, records
 from dfs.protocol import errors, limits
 from dfs.protocol.messages.table import TABLE
 from dfs.protocol.values import Role
@@ -107,7 +107,7 @@ def settings() -> Iterator[str]:
 
 def record_fields() -> Iterator[str]:
     """The records of the tables; a version byte stands before the fields."""
-    for codec in vars(records).values():
+    for codec in (*vars(records).values(), *vars(accounts).values()):
         if isinstance(codec, Codec):
             yield f"{codec.cls.__name__}  version {codec.version}"
             yield fields_of(codec.layout)

@@ -4,7 +4,7 @@ What programs use:
 
 - :mod:`~dfs.client.api` on Twisted's reactor, :mod:`~dfs.client.blocking` for scripts, :mod:`~dfs.client.aio` for
   asyncio; the last two by way of :mod:`~dfs.client.reactor_thread`;
-- :mod:`~dfs.client.errors`.
+- :mod:`~dfs.client.errors`, :mod:`~dfs.client.logins`.
 
 What these are made of:
 

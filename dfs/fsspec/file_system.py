@@ -58,8 +58,8 @@ def split_url(url: str) -> tuple[str, str]:
 
 
 @lru_cache(maxsize=64)
-def _client(meta: tuple[str, ...], patience: float) -> blocking.BlockingClient:
-    return blocking.connect(meta, patience=patience)
+def _client(meta: tuple[str, ...], patience: float, login: str | None) -> blocking.BlockingClient:
+    return blocking.connect(meta, patience=patience, login=login)
 
 
 class _Surroundings:
@@ -132,6 +132,7 @@ class DfsFileSystem(AbstractFileSystem):  # type: ignore[misc]
     :param meta: the metadata nodes, ``host:port`` separated by commas; without them the cluster that the command takes:
         that of DFS_META, else that of ``./dfs-cluster``.
     :param patience: seconds without any progress after which a call gives up.
+    :param login: see :func:`dfs.client.api.connect`; workers on other machines get it with the file system.
     """
 
     protocol = "dfs"
@@ -139,18 +140,20 @@ class DfsFileSystem(AbstractFileSystem):  # type: ignore[misc]
     _extra_tokenize_attributes = ("_surroundings",)
     _surroundings = _Surroundings()
 
-    def __init__(self, meta: str | None = None, *, patience: float = 30.0, **storage_options: Any) -> None:
+    def __init__(
+        self, meta: str | None = None, *, patience: float = 30.0, login: str | None = None, **storage_options: Any
+    ) -> None:
         super().__init__(**storage_options)
-        self._meta = tuple(api.find_meta(meta))
-        self._patience = patience
+        self._meta = tuple(api.find_meta(meta, login))
+        self._patience, self._login = patience, login
 
     def __reduce__(self) -> tuple[Any, ...]:
         """The same cluster for whoever gets it, wherever it runs."""
-        return _again, (",".join(self._meta), self._patience)
+        return _again, (",".join(self._meta), self._patience, self._login)
 
     @property
     def _client(self) -> blocking.BlockingClient:
-        return _client(self._meta, self._patience)
+        return _client(self._meta, self._patience, self._login)
 
     # ---- names -----------------------------------------------------------------------------
 
@@ -485,8 +488,8 @@ class DfsFileSystem(AbstractFileSystem):  # type: ignore[misc]
         self._client.folders.remove(self._strip_protocol(path))
 
 
-def _again(meta: str, patience: float) -> DfsFileSystem:
-    return DfsFileSystem(meta, patience=patience)
+def _again(meta: str, patience: float, login: str | None = None) -> DfsFileSystem:
+    return DfsFileSystem(meta, patience=patience, login=login)
 
 
 def _progress(callback: Any) -> Callable[[Any], None]:

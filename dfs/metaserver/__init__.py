@@ -7,6 +7,7 @@
     server.py              starts and stops the parts; services.py: what the parts are given
     requests/              who asks what
     background/            the periodic jobs of a leader
+    access/                who asks, and whether they may; the audit log
     leader/                what one leadership knows
     healing/               which replicas to copy, and which to remove
     cluster/               the group of metadata servers, and what is known of the chunk servers

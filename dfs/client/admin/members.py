@@ -121,6 +121,7 @@ class Membership:
 
     async def _of_leader(self, patience: float | None = None) -> Members:
         context = self._context
+        await context.log_in()
         found = await cancellable(context.caller.call(GetMembers(True), patience=patience or context.patience))
         assert isinstance(found, Members)  # nothing else answers this request
         return found

@@ -28,7 +28,8 @@ _log = Logger()
 
 FILE_NAME = "audit.log"
 DELAY = 1.0
-MAX_WAITING = 10_000  # lines
+MAX_WAITING = 8 << 20  # bytes
+LINE_LENGTH = 200  # about, without names
 MAX_STRANGERS = 10  # lines in one DELAY
 
 Line = dict[str, Any]
@@ -41,7 +42,7 @@ class AuditLog:
         self._runtime, self._disk = runtime, disk
         self._path, self._size = f"{folder}/{FILE_NAME}", size
         self._waiting: list[tuple[float, Line]] = []
-        self._strangers = self._left_out = 0
+        self._length = self._strangers = self._left_out = 0
         self._timer: IDelayedCall | None = None
         self._writing = DeferredLock()
         self._stopped = not size
@@ -51,10 +52,11 @@ class AuditLog:
         if self._stopped:
             return
         self._strangers += is_stranger
-        if len(self._waiting) >= MAX_WAITING or (is_stranger and self._strangers > MAX_STRANGERS):
+        if self._length >= MAX_WAITING or (is_stranger and self._strangers > MAX_STRANGERS):
             self._left_out += 1
         else:
             self._waiting.append((self._runtime.wall_time(), line))
+            self._length += LINE_LENGTH + sum(map(len, line.get("names", ())))
         if self._timer is None:
             self._timer = self._runtime.reactor.callLater(DELAY, self._writing.run, self._flush)
 
@@ -67,7 +69,8 @@ class AuditLog:
 
     async def _flush(self) -> None:
         lines, left_out = self._waiting, self._left_out
-        self._waiting, self._strangers, self._left_out, self._timer = [], 0, 0, None
+        self._waiting, self._timer = [], None
+        self._length = self._strangers = self._left_out = 0
         if not lines:
             return
         gap = [(self._runtime.wall_time(), {"left_out": left_out})] if left_out else []

@@ -83,7 +83,7 @@ class Guard:
         except (DFSError, CancelledError) as error:
             if isinstance(error, PermissionDenied) or (row.changes and not isinstance(error, NotLeader)):
                 self._note(peer, caller, row, request, error)
-            if isinstance(error, PermissionDenied) and not peer.user:  # older clients would retry an unknown error
+            if isinstance(error, PermissionDenied) and not peer.level:  # older clients would retry an unknown error
                 raise Forbidden(error.message, error.hint) from None
             raise
         if row.changes or (self._services.config.audit_reads and row.needs(request)):

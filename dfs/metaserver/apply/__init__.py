@@ -12,5 +12,5 @@
 The rules, by what they are about; each gets a Transaction and a command, and returns an answer or refuses::
 
     uploads   chunks   files   folders   extents   batches   nodes   garbage   trims   events   history   rebuild
-    ranges   multipart
+    ranges   multipart   users
 """

@@ -10,6 +10,7 @@
     garbage.py             what deleted files left behind is removed
     folders.py             usage is counted, folders are renamed, old files expire
     node_admin.py          drains, removals and maintenance end; rebalancing
+    user_keys.py           users' keys expire, and are sealed again after a rotation
     warnings.py            alarms about healing
     housekeeping.py        uploads expire, cluster time goes on, events are recorded
 """

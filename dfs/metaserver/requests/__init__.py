@@ -12,6 +12,7 @@
     metrics.py          monitoring: counters, gateways, the overview of the console
     nodes.py            operators: chunk servers, rebalancing, redundancy, events
     members.py          operators: metadata members
+    users.py            operators: users, their keys, protection; signing keys for gateways
     keys.py             tickets for chunk servers; how a new cluster key spreads
     chunk_servers.py    chunk servers register and send heartbeats
     job_results.py      how their jobs ended

@@ -7,6 +7,8 @@
     queries       reading for requests and for the leader
     folders       reading usage, renames and rules of expiry
     multipart     reading multipart uploads, parts and recipes
+    accounts      users and their keys, stored and in memory
+    visible       reading for the check of rights: names of file ids, listings within prefixes
     survey        all files with their chunks, page by page
     overlay       changes of one run of entries over what the store holds
     transaction   typed reading and writing for the rules of dfs.metaserver.apply

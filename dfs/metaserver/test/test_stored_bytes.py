@@ -15,7 +15,7 @@ from dfs.codec.compile import Codec, Malformed, UnknownVersion
 from dfs.codec.declare import declared
 from dfs.codec.test.values import values
 from dfs.metaserver.apply import answers, commands
-from dfs.metaserver.tables import records, snapshot
+from dfs.metaserver.tables import accounts, records, snapshot
 from dfs.protocol.errors import FileNotFound, InternalError
 from dfs.protocol.test.samples import sample
 
@@ -25,7 +25,7 @@ GOLDEN = Path(__file__).parent / "golden" / "stored.hex"
 
 def codecs() -> Iterator[tuple[str, Codec[Any]]]:
     """Each with the name that it has in the golden file."""
-    for codec in (*vars(records).values(), *vars(snapshot).values()):
+    for codec in (*vars(records).values(), *vars(accounts).values(), *vars(snapshot).values()):
         if isinstance(codec, Codec):
             yield f"record {codec.cls.__name__}", codec
     for code, codec in commands.CODECS.items():

@@ -29,6 +29,7 @@ from dfs.protocol.errors import (
     Disconnected,
     Forbidden,
     NotLeader,
+    PermissionDenied,
     Unavailable,
     VersionMismatch,
     WrongCluster,
@@ -140,6 +141,10 @@ class Attempts:
         (self._heard.discard if is_silent else self._heard.add)(address)
         if isinstance(error, DeadlinePassed):
             self._silent[address] = self._silent.get(address, 0) + 1
+        if isinstance(error, PermissionDenied):  # a member that is not sure names the leader instead
+            raise error
+        if isinstance(error, NotLeader) and error.leader:
+            self._route.follow(error.leader)
         if isinstance(error, _REFUSALS):
             self._refused.add(address)
             if self._refused.issuperset(self._addresses):

@@ -40,8 +40,15 @@ class ReleasedTests(RealClusterCase):
         self.opens("berkeleydb")
 
     def test_semidbm(self) -> None:
-        """A cluster whose metadata lies in semidbm has each file, byte for byte."""
+        """A cluster whose metadata lies in semidbm has each file, byte for byte.  It is open until it is protected."""
         self.opens("semidbm")
+        stranger = ("ls", "--meta", must_read(self.dir).of_kind("meta")[0].address)
+        self.assertEqual(self.document("protect", "--dry-run"), {"protected": False, "guests": []})
+        self.assertEqual(self.run_dfs(*stranger, XDG_CONFIG_HOME=self.folder).returncode, 0)
+        self.assertRegex(self.dfs("protect", "on", "--dry-run"), r"(?s)^open.*127\.0\.0\.1 .* ListFiles")
+        self.dfs("protect", "on")
+        self.assertEqual(self.run_dfs(*stranger, XDG_CONFIG_HOME=self.folder).returncode, 7)
+        self.assertEqual(self.python(DIGESTS, stranger[-1]), (ARCHIVES / "sums").read_text(encoding="utf-8"))
 
     def opens(self, engine: str) -> None:
         """Start the cluster of an archive, and compare names and digests of all files."""

@@ -13,6 +13,7 @@ from dfs.client.admin.status import ask
 from dfs.client.api import ClientOptions, connect
 from dfs.client.errors import BadRequest, DFSError, FileExists, FileNotFound, PermissionDenied
 from dfs.protocol import messages as m
+from dfs.protocol.interfaces import PeerInfo
 from dfs.protocol.messages import table
 from dfs.protocol.messages.rights import RIGHTS
 from dfs.protocol.test.samples import samples
@@ -223,6 +224,26 @@ class GuardTests(SynchronousTestCase):
         self.denied(second.list())
         for call in (users.remove("admin"), users.revoke("admin"), users.change("admin", admin=False)):
             self.assertRaises(BadRequest, self.do, call)
+
+    def test_unknown_key(self):
+        """It is refused at once, whichever member is asked and though another is down."""
+        leader = self.do(self.admin.status()).leader
+        down, follower = (name for name in self.cluster.meta if name != leader)
+        self.cluster.meta[down].host.kill()
+        login = evolve(self.cluster.login, user="nobody", key=1 << 40)
+        for meta in (self.cluster.meta_addresses, self.cluster.peers[follower]):
+            self.denied(connect(meta, runtime=self.host.runtime, disk=self.host.disk, login=login).status())
+
+    def test_id_that_is_to_come(self):
+        """A request for an id that has no name yet does not reach the file which gets that id after the check."""
+        peer = PeerInfo(Role.CLIENT, "", Purpose.CONTROL, b"", False, "", user="ann", key=self.user().login.key)
+        guard = self.cluster.meta[self.do(self.admin.status()).leader].program._service.guard
+
+        async def handler(request, user):
+            return request
+
+        served = self.do(guard.serve(peer, m.OpenFiles((m.GetFile(None, self.secret.file_id + 1),)), handler))
+        self.assertEqual(served.files, (m.GetFile(None, 0),))
 
     def test_gateway(self):
         """A gateway gets signing keys of the last week and has just its user's rights; it cannot become an admin."""
