@@ -142,8 +142,9 @@ class Call:
         """Of the object or the bucket, without losing what another changes at the same time."""
         if not self.key and not (await self.own_bucket()).has_marker:
             await self.buckets.mark(self.bucket, self.fs)
+        reader = self.fs if self.key else await self.services.client()
         for _ in range(TRIES):
-            info = await self.fs.stat(self.name)
+            info = await reader.stat(self.name)
             former = properties_of(info)
             with suppress(PreconditionFailed):
                 info = await self.fs.set_properties(self.name, change(former), if_version=info.file_id, former=former)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from base64 import b64decode, urlsafe_b64encode
 from collections.abc import Callable
 from typing import Any
@@ -59,6 +60,8 @@ async def _page(call: Call, after: str, more: str) -> tuple[dict[str, Any], str 
 async def list_objects(call: Call) -> Response:
     marker, encode = call.query.get("marker", ""), encoder(call)
     elements, last = await _page(call, marker, OWNED)
+    # some SDKs decode this one and boto3 does not: both read it right if only what must be is encoded
+    elements["Prefix"] = re.sub("[%+\x00-\x08\x0b-\x1f]", lambda found: encode(found[0]), call.query.get("prefix", ""))
     return answer("ListBucketResult", {"Marker": encode(marker), "NextMarker": last and encode(last), **elements})
 
 

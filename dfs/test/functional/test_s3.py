@@ -207,7 +207,7 @@ class S3Tests(RealClusterCase):
         entity = b'<!DOCTYPE d [<!ENTITY k "kept">]><Delete><Object><Key>&k;</Key></Object></Delete>'
         self.assertIn(b"MalformedXML", self.send("POST", "/box?delete", entity).getresponse().read())
         for query in ("prefix", "marker", "delimiter", "uploads&prefix", "uploads&key-marker", "max-keys"):
-            self.assertEqual(self.send("GET", f"/box?{query}={'x' * 5000}").getresponse().status, 400, query)
+            self.assertEqual(self.send("GET", f"/box?{query}={'x' * 20_000}").getresponse().status, 400, query)
         self.assertEqual(self.get("kept"), b"by S3")
 
     def tags_and_cors(self):
@@ -227,7 +227,7 @@ class S3Tests(RealClusterCase):
     def second_gateway(self):
         """With a login of its own, a certificate that it makes, and buckets as host names."""
         http, https = free_ports(2, Random())
-        login = self.document("user", "add", "door", "--gateway", "--allow", "*:all")["login"]
+        login = self.document("user", "add", "door", "--gateway")["login"]
         command = [sys.executable, "-c", TWISTD, "-n", "-l", "second.log", "dfs-s3", "--data=tls", "--domain=s3.test"]
         command += [f"--listen=tcp:{http}:interface=127.0.0.1", f"--https=tcp:{https}:interface=127.0.0.1"]
         self.addCleanup(end, subprocess.Popen(command, cwd=self.folder, env={**self.environment, "DFS_LOGIN": login}))
