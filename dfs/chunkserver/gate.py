@@ -1,5 +1,5 @@
 """Who may read and write here.  A chunk server asks nobody: tickets and grants are signed with the cluster's key, and
-the leader's answers to heartbeats tell whether the cluster is protected and which keys were revoked.
+the answers to heartbeats tell whether the cluster is protected and which keys were revoked.
 
 A refusal here is Forbidden, never final: the client asks metadata for a new ticket or grant, and hears there whether it
 has lost the right.
@@ -17,6 +17,9 @@ from dfs.protocol.security.keys import KeyRing, Spread, same_mac
 from dfs.protocol.short_circuit import Question, proof_of
 from dfs.protocol.values import ChunkRef, FileId, Grant, GrantKind, ReadGrant, Role
 
+UNPROTECTED = Protection(False, (), 0, 0)
+"""What a leader of a release without users would say."""
+
 
 class Gate:
     """The checks raise Forbidden, or Busy while metadata has not told enough.
@@ -28,12 +31,20 @@ class Gate:
         self._node, self._keys, self._clock, self._seconds = node, keys, clock, seconds
         self._protected: bool | None = None
         self._revoked: frozenset[int] = frozenset()
+        self._told_ms = 0
+        self._unregistered_clock = ClusterClock()
         self.clients: dict[IConnection, None] = {}
 
-    def observe(self, protection: Protection | None) -> None:
-        """The leader's word; one of an older release has none.  The transfers of revoked keys end."""
-        self._protected = protection is not None and protection.protected
-        self._revoked = frozenset(protection.revoked if protection else ())
+    def observe(self, protection: Protection, is_current: bool) -> None:
+        """Take metadata's word; the transfers of revoked keys end.
+
+        :param is_current: False for a follower's, which may lag: it counts only if it is later, and opens nothing.
+        """
+        if not (is_current or (protection.protected and protection.cluster_time_ms > self._told_ms)):
+            return
+        self._protected, self._revoked = protection.protected, frozenset(protection.revoked)
+        self._told_ms = protection.cluster_time_ms
+        self._unregistered_clock.observe(self._told_ms, self._seconds(), leads=True)
         for connection in [each for each in self.clients if each.peer.key in self._revoked]:
             connection.abort()
 
@@ -70,11 +81,16 @@ class Gate:
 
     def check_write(self, peer: PeerInfo, grant: Grant, ref: ChunkRef, spread: Spread) -> None:
         """A put that a chunk server forwards was checked by its primary, which alone knows the session."""
+        self._check_heard(self._clock.known)
         if grant.kind is GrantKind.PUT and peer.trusted and peer.role is Role.CHUNK:
             return
-        self._check_heard(self._clock.known)
         now_ms, session = self._clock.now_ms(self._seconds()), peer.claim.session if peer.claim else b""
         self._keys.check(grant, grant.kind, ref.file_id, ref.index, ref.generation, now_ms, spread, session)
+
+    @property
+    def _read_clock(self) -> ClusterClock:
+        """A server that is not registered takes no chunks, but may hold the last replica of one."""
+        return self._clock if self._clock.known else self._unregistered_clock
 
     def _check_read(self, ticket: Claim | None, file_id: FileId, grant: ReadGrant | None) -> None:
         if self._protected is False:
@@ -82,13 +98,13 @@ class Gate:
         if ticket is None or grant is None:
             self._check_heard(self._protected is not None)
             raise Forbidden("this cluster is protected: a read needs a grant from metadata")
-        self._keys.check_read(grant, ticket.session, file_id, self._clock.now_ms(self._seconds()))
+        self._keys.check_read(grant, ticket.session, file_id, self._read_clock.now_ms(self._seconds()))
 
     def _check_ticket(self, ticket: Claim) -> None:
-        self._check_heard(self._clock.known)
+        self._check_heard(self._read_clock.known)
         if ticket.key in self._revoked:
             raise Forbidden("the key of this ticket was revoked")
-        if self._clock.latest_ms(self._seconds()) >= ticket.expires_ms:
+        if self._read_clock.latest_ms(self._seconds()) >= ticket.expires_ms:
             raise Forbidden("the ticket has expired", hint="ask metadata for a new one")
 
     def _check_heard(self, has_heard: bool) -> None:

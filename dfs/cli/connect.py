@@ -67,6 +67,19 @@ def folder_login(options: argparse.Namespace, addresses: list[str]) -> Login | N
     return logins.find(admin.cluster, (), folder)
 
 
+def cluster_key(options: argparse.Namespace) -> tuple[str, bytes]:
+    """The path and the content of --key-file, DFS_KEY_FILE or the local cluster's.  Raises CommandFailed, Forbidden."""
+    from dfs.disk.errors import DiskError
+    from dfs.disk.real import RealDisk
+    from dfs.protocol.security.keys import read_key_file
+
+    path = options.key_file or os.environ.get("DFS_KEY_FILE") or os.path.join(cluster_folder(options), KEY_FILE)
+    try:
+        return os.path.realpath(path), read_key_file(RealDisk(), path)
+    except DiskError as error:
+        raise CommandFailed(f"cannot read the cluster's key: {error}", "name it with --key-file", 2) from error
+
+
 def key_login(key_file: str) -> Login:
     """That of admin, from the cluster's key.  Raises CommandFailed, Forbidden."""
     from dfs.disk.errors import DiskError

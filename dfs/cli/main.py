@@ -131,6 +131,10 @@ async def without_client(options: argparse.Namespace, settings: Settings, reacto
         from dfs.cli.commands.store import STORE_ACTIONS
 
         return await STORE_ACTIONS[options.action](options, real_runtime(reactor), say)
+    if options.command == "key":
+        from dfs.cli.cluster.key import key
+
+        return await key(options, settings, real_runtime(reactor))
     if options.command == "rebuild":
         from dfs.cli.commands.rebuild import rebuild
 

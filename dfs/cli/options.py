@@ -362,9 +362,18 @@ def _fsck(parser: Parser) -> None:
     parser.add_argument("--parallel", type=at_least_one, metavar="N", help="replicas read at once (default 4)")
 
 
+def _key_file(parser: Parser) -> None:
+    parser.add_argument("--key-file", metavar="PATH", help="the cluster's key (default: the local cluster's)")
+
+
+def _retire(parser: Parser) -> None:
+    _key_file(parser)
+    parser.add_argument("--force", action="store_true", help="also if that shuts out servers that do not answer")
+
+
 def _rebuild(parser: Parser) -> None:
     parser.add_argument("--chunk-servers", metavar="HOST:PORT[,...]", help="all of them (default: the local cluster's)")
-    parser.add_argument("--key-file", metavar="PATH", help="the cluster's key (default: the local cluster's)")
+    _key_file(parser)
     parser.add_argument("--dry-run", action="store_true", help="say what would be recovered; nothing is changed")
     parser.add_argument("--allow-missing", action="store_true", help="go on without chunk servers that do not answer")
 
@@ -743,6 +752,15 @@ GROUPS: dict[str, tuple[Command, ...]] = {
             ),
         ),
         Command("protect", "Refuse whoever has no login, or let everybody in again.", _protect),
+        Command(
+            "key",
+            "Change the cluster's key without a pause.",
+            actions=(
+                Command("rotate", "Give all servers a new key, and write it to the key file.", _key_file),
+                Command("retire", "End the older keys, and the logins of admin that follow from them.", _retire),
+                Command("update", "Bring a key file up to date, and show which keys are valid.", _key_file),
+            ),
+        ),
     ),
     "start a cluster": (
         Command(

@@ -135,6 +135,7 @@ class MetaServer(Service):
         counted = CountedService(service, service.metrics.counters)
         self._factory = server_factory(self._runtime, identity, counted, self.cluster_time_ms)
         self._factory.secret_of, self._factory.refused = service.guard.secret, service.guard.note_refused
+        self._factory.refused_node = service.keys.note_refused
         self.rings.changed = self._factory.close_retired
         self._port = await server_endpoint(self._runtime.reactor, config.listen).listen(self._factory)
         service.status.start()

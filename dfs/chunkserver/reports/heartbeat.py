@@ -20,23 +20,25 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from dfs.chunkserver.clock import ClusterClock
-from dfs.chunkserver.gate import Gate
+from dfs.chunkserver.gate import UNPROTECTED, Gate
 from dfs.chunkserver.jobs.jobs import JobQueue
 from dfs.chunkserver.reports.inventory import InventoryReport
 from dfs.chunkserver.store.founding import Founding
 from dfs.chunkserver.store.store import ChunkStore
 from dfs.chunkserver.upkeep.scrub import Scrubber
-from dfs.protocol.errors import Advice, DeadlinePassed, DFSError, Disconnected, NotLeader
+from dfs.protocol.errors import Advice, DeadlinePassed, DFSError, Disconnected, NotLeader, Unavailable
 from dfs.protocol.interfaces import IConnection
 from dfs.protocol.messages import (
     BadPath,
     ChunkCommit,
     DurableReplica,
+    GetProtection,
     GetRing,
     Heartbeat,
     HeartbeatAnswer,
     HeldReplica,
     NewerRing,
+    Protection,
     Register,
     Registered,
     ReportHealth,
@@ -267,7 +269,8 @@ class Reporter:
             raise Disconnected(f"metadata answered a heartbeat with {type(answer).__name__}")
         status.clock.observe(answer.cluster_time_ms, self._clock.seconds(), answer.leads)
         status.heard = self._clock.seconds()
-        self.leads = answer.leads
+        self.leads, protection = answer.leads, answer.protection or UNPROTECTED
+        status.gate.observe(protection, is_current=answer.leads and answer.term >= status.term)
         if answer.register:
             self._registered = False
             self._kicked = True
@@ -275,19 +278,32 @@ class Reporter:
         if answer.leads:
             if answer.next_ms:
                 status.interval = answer.next_ms / 1000
-            if answer.term >= status.term:
-                status.gate.observe(answer.protection)
             status.term = max(status.term, answer.term)
             status.jobs.taken(beat.results)
             status.jobs.accept(answer.jobs)
         if answer.inventory:
             self._begin_inventory(connection)
         await self._report_health(connection, health)
-        if answer.protection is not None and answer.protection.ring > beat.ring:
-            await self._fetch_ring(connection)
+        await self._fetch_ring(connection, protection)
 
-    async def _fetch_ring(self, connection: IConnection) -> None:
+    async def _ask_protection(self, connection: IConnection, leads: bool) -> None:
+        """While this server is not registered."""
+        if not connection.peer.level:
+            self._status.gate.observe(UNPROTECTED, is_current=leads)
+            return
+        try:
+            protection = await connection.call(GetProtection(), FIRST_INTERVAL)
+        except DFSError as error:  # as long as nobody leads
+            _log.debug("whether the cluster is protected is not known yet: {error}", error=error)
+            return
+        assert isinstance(protection, Protection)  # nothing else answers this request
+        self._status.gate.observe(protection, is_current=True)
+        await self._fetch_ring(connection, protection)
+
+    async def _fetch_ring(self, connection: IConnection, protection: Protection) -> None:
         rings = self._status.rings
+        if protection.ring <= rings.keys.version:
+            return
         newer = await connection.call(GetRing(rings.keys.version), CALL_TIMEOUT)
         assert isinstance(newer, NewerRing)  # nothing else answers this request
         await rings.take(newer.ring)
@@ -310,10 +326,13 @@ class Reporter:
             answer = await connection.call(await self._status.register(), CALL_TIMEOUT)
         except NotLeader:
             self._registered = self._status.number != 0
+            if not self._registered:
+                await self._ask_protection(connection, leads=False)
             return
         except DFSError as error:
             if error.advice is Advice.FAIL:
                 raise RegistrationRefused(f"{error.message}; {error.hint}" if error.hint else error.message) from error
+            await self._ask_protection(connection, leads=isinstance(error, Unavailable))
             raise
         if not isinstance(answer, Registered):
             raise Disconnected(f"metadata answered a registration with {type(answer).__name__}")

@@ -7,18 +7,14 @@ asked; 6 a file is not whole and was not recovered.
 from __future__ import annotations
 
 import argparse
-import os
 from typing import Any
 
-from dfs.cli.connect import KEY_FILE, cluster_folder, meta_addresses, read_cluster_file
+from dfs.cli.connect import cluster_folder, cluster_key, meta_addresses, read_cluster_file
 from dfs.cli.errors import CommandFailed
 from dfs.cli.output import print_json, printable
 from dfs.client.admin.rebuild import Rebuild, Report
 from dfs.client.admin.rebuild import Settings as Wanted
 from dfs.client.admin.recovery import Finding, Verdict
-from dfs.disk.errors import DiskError
-from dfs.disk.real import RealDisk
-from dfs.protocol.security.keys import read_key_file
 from dfs.runtime.address import parse_addresses
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.options import META, PATIENCE
@@ -28,11 +24,7 @@ from dfs.runtime.units import format_size
 
 async def rebuild(options: argparse.Namespace, settings: Settings, runtime: Runtime) -> int:
     """One line a file that is not simply recovered, then the sum and what to do next."""
-    key_file = options.key_file or os.environ.get("DFS_KEY_FILE") or os.path.join(cluster_folder(options), KEY_FILE)
-    try:
-        key = await runtime.threads.run(read_key_file, RealDisk(), key_file)
-    except DiskError as error:
-        raise CommandFailed(f"cannot read the cluster's key: {error}", "name it with --key-file", 2) from error
+    _, key = await runtime.threads.run(cluster_key, options)
     wanted = Wanted(
         key,
         tuple(meta_addresses(options, settings, META)),

@@ -33,7 +33,7 @@ from dfs.protocol.errors import Forbidden, Unavailable
 from dfs.protocol.interfaces import PeerInfo
 from dfs.protocol.limits import MAX_CHUNK_SERVERS
 from dfs.protocol.messages import Heartbeat, HeartbeatAnswer, Register, Registered
-from dfs.protocol.messages.keys import NOISE_LEVEL, Protection
+from dfs.protocol.messages.keys import NOISE_LEVEL, GetProtection, Protection
 from dfs.protocol.values import NodeNumber, NodeState
 
 SOON = 0.5  # seconds between heartbeats while something is to be healed
@@ -141,6 +141,20 @@ class ChunkServerRequests:
 
     async def heartbeat(self, peer: PeerInfo, beat: Heartbeat) -> HeartbeatAnswer:
         """See Heartbeat.  Raises DFSError."""
+        answer = await self._heartbeat(peer, beat)
+        if peer.level < NOISE_LEVEL:
+            return answer
+        return evolve(answer, protection=self._protection(answer.cluster_time_ms))
+
+    async def protection(self, request: GetProtection) -> Protection:
+        """Any member answers, once it has caught up."""
+        return self._protection((await self._services.database.read(queries.head)).time_ms)
+
+    def _protection(self, time_ms: int) -> Protection:
+        accounts = self._services.machine.accounts
+        return Protection(accounts.protected, accounts.revoked, self._services.keys.version, time_ms)
+
+    async def _heartbeat(self, peer: PeerInfo, beat: Heartbeat) -> HeartbeatAnswer:
         self._services.roster.check_speaker(peer, beat.node, beat.incarnation)
         leader = self._leader()
         if leader is not None and leader.loaded:
@@ -169,10 +183,7 @@ class ChunkServerRequests:
         leader.jobs.heard(node, (*beat.running, *(result.job for result in beat.results)))
         if beat.results and self._may_repair(leader):
             await leader.run("repair")  # so that the node has its next jobs in this very answer
-        answer, accounts = self._answer(leader, beat), services.machine.accounts
-        if peer.level < NOISE_LEVEL:
-            return answer
-        return evolve(answer, protection=Protection(accounts.protected, accounts.revoked, services.keys.version))
+        return self._answer(leader, beat)
 
     def _may_repair(self, leader: Leader) -> bool:
         """On a large cluster not for every heartbeat, for each round looks at every node: jobs that were given in

@@ -22,6 +22,9 @@ from dfs.protocol.security.ring_store import RingStore
 INTERVAL = 10.0
 """Seconds between a member's questions to the others."""
 
+ALARM_FOR = 15.0
+"""Seconds after a node came with a retired key; it tries again sooner."""
+
 
 class KeyRequests:
     """:param leading: the present leadership; raises NotLeader or Unavailable.
@@ -32,6 +35,7 @@ class KeyRequests:
     def __init__(self, services: Services, rings: RingStore, leading: Callable[[], Leader]) -> None:
         self._services, self._rings, self._leading = services, rings, leading
         self._keys = rings.keys
+        self._shut_out: dict[str, float] = {}  # when each came last
         self.exchange = Periodic(services.runtime.reactor, "key ring", INTERVAL, self._round)
 
     async def ticket(self, peer: PeerInfo, request: m.GetTicket) -> m.Ticket:
@@ -71,6 +75,20 @@ class KeyRequests:
             await self._rings.take(answer.ring)
         return {name: each.version for name, each in answers.items()} | {self._services.config.node: self._keys.version}
 
+    def note_refused(self, name: str, key: int) -> None:
+        """Somebody who calls himself so did not prove the cluster key of this number."""
+        services = self._services
+        if key not in self._keys.secrets and (name in services.members or services.roster.find(name) is not None):
+            self._shut_out[name.partition("/")[0]] = services.seconds()
+            self._warn()
+
+    def _warn(self) -> None:
+        since = self._services.seconds() - ALARM_FOR
+        self._shut_out = {name: came for name, came in self._shut_out.items() if came > since}
+        advice = "holds a retired key: copy the key file that `dfs key retire` wrote there, and restart it"
+        self._services.alarms.replace("keys", {f"key of {name}": f"{name} {advice}" for name in self._shut_out})
+
     async def _round(self) -> bool:
+        self._warn()
         await self._ask_members()
         return False

@@ -141,6 +141,7 @@ class MetaService:
             m.BeginRebuild: self._begin_rebuild,
             m.RecoverFile: self._recover_file,
             m.GetUnderstood: self._understood,
+            m.GetProtection: chunk_servers.protection,
             m.GetRoom: self._room,
         }
         self._handlers_of_users: dict[type[Any], Callable[[Any, m.User], Awaitable[object]]] = {

@@ -12,7 +12,7 @@ from twisted.logger import Logger
 from dfs.protocol.connecting.dial import no_time
 from dfs.protocol.connection.connection import Connection
 from dfs.protocol.connection.hello import ENTROPY_LENGTH, Handshake, no_logins
-from dfs.protocol.errors import DFSError, PermissionDenied
+from dfs.protocol.errors import DFSError, Forbidden
 from dfs.protocol.interfaces import Identity, IService
 from dfs.protocol.limits import MAX_CONNECTIONS
 from dfs.protocol.messages.keys import Claim
@@ -32,6 +32,7 @@ class ServerFactory(Factory):
     :ivar connections: those that are open now, Hello finished or not.
     :ivar secret_of: gives the secret of a client's claim, or raises DFSError.
     :ivar refused: is told the claim and the address of each login that was denied.
+    :ivar refused_node: is told the name that a refused node gave, and the number of its cluster key.
     """
 
     noisy = False
@@ -48,6 +49,7 @@ class ServerFactory(Factory):
         self.connections: dict[Connection, Handshake] = {}
         self.secret_of: Callable[[Claim], bytes] = no_logins
         self.refused: Callable[[Claim, str], None] = lambda claim, address: None
+        self.refused_node: Callable[[str, int], None] = lambda name, key: None
         self._runtime = runtime
         self._service = service
         self._cluster_time = cluster_time
@@ -76,7 +78,11 @@ class ServerFactory(Factory):
 
         def ended(reason: DFSError) -> None:
             self.connections.pop(connection, None)
-            if handshake.claim and not handshake.established and isinstance(reason, PermissionDenied):
+            if handshake.claim is None or handshake.established or not isinstance(reason, Forbidden):
+                return
+            if not handshake.claim.user:
+                self.refused_node(handshake.their_name, handshake.claim.cluster_key)
+            else:
                 self.refused(handshake.claim, f"{getattr(addr, 'host', '')}:{getattr(addr, 'port', '')}")
 
         connection = Connection(self._runtime, handshake, False, self._service, established, ended)

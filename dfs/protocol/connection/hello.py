@@ -235,6 +235,10 @@ class Handshake:
         self.established: Established | None = None
 
     @property
+    def their_name(self) -> str:
+        return self._theirs.name
+
+    @property
     def cluster_key(self) -> int | None:
         """The number of the cluster key by which the dialer comes in, if by any."""
         if self.claim is None:

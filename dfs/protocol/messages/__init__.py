@@ -173,7 +173,16 @@ from dfs.protocol.messages.health import (
     ReportHealth,
     SetAside,
 )
-from dfs.protocol.messages.keys import GetRing, GetTicket, NewerRing, RingHolders, SpreadRing, Ticket
+from dfs.protocol.messages.keys import (
+    GetProtection,
+    GetRing,
+    GetTicket,
+    NewerRing,
+    Protection,
+    RingHolders,
+    SpreadRing,
+    Ticket,
+)
 from dfs.protocol.messages.members import (
     ChangeMember,
     Checkpoint,
@@ -276,7 +285,7 @@ from dfs.protocol.messages.users import (
 )
 
 __all__ = [
-    "GetRing", "GetTicket", "NewerRing", "RingHolders", "SpreadRing", "Ticket",
+    "GetProtection", "Protection", "GetRing", "GetTicket", "NewerRing", "RingHolders", "SpreadRing", "Ticket",
     "AbortMultipart", "AbortReserved", "AbortUpload", "Access", "Account", "AccountPage", "AddKey", "AddReplicas",
     "AdoptCluster", "AllocateChunks", "AsUser", "BadPath", "BeginMultipart", "BeginRebuild", "ChangeMember",
     "ChangeNode", "ChangeUser", "Checkpoint", "Checkpoints", "ChosenPart", "ChunkCommit", "ChunkHead", "ChunkInfo",

@@ -57,13 +57,19 @@ class Ticket:
 
 
 @record
+class GetProtection:
+    """From a chunk server that could not register, and so sends no heartbeats: it serves reads all the same."""
+
+
+@record
 class Protection:
-    """What the leader tells chunk servers.  ``revoked``: users' keys that ended lately; ``ring``: the version of its
+    """What metadata tells chunk servers.  ``revoked``: users' keys that ended lately; ``ring``: the version of its
     key ring."""
 
     protected: bool
     revoked: Annotated[tuple[U64, ...], AtMost(MAX_REVOKED)]
     ring: U64
+    cluster_time_ms: U64
 
 
 @record

@@ -7,7 +7,7 @@ others open real files), addresses are ``10.0.0.N:7000``.  Clients speak through
 
 from __future__ import annotations
 
-from collections.abc import Callable, Coroutine, Iterable
+from collections.abc import Awaitable, Callable, Coroutine, Iterable
 from typing import Any, TypeVar
 
 from attrs import evolve, frozen
@@ -16,6 +16,7 @@ from twisted.python.failure import Failure
 
 from dfs.chunkserver.config import ChunkServerConfig
 from dfs.chunkserver.server import ChunkServer
+from dfs.client.admin.keys import KeyState, Rotation
 from dfs.client.api import Client, ClientOptions, connect
 from dfs.disk.interfaces import IDisk
 from dfs.metaserver.config import MetaConfig
@@ -131,6 +132,18 @@ class ClusterClient:
         Deferred.fromCoroutine(coroutine).addBoth(ended)  # type: ignore[unused-awaitable]
         return outcome
 
+    async def change_keys(self, step: Callable[[Rotation], Awaitable[KeyState]]) -> KeyState:
+        """`dfs key` on this machine, whose key file has the cluster's first key in the beginning."""
+        disk, meta = self.host.disk, self.cluster.meta_addresses.split(",")
+        if not disk.exists(KEY_FILE):
+            disk.make_folders("/etc")
+            write_key_file(disk, KEY_FILE, self.cluster.first_key)
+        rotation = Rotation(self.host.runtime, disk, KEY_FILE, read_key_file(disk, KEY_FILE), meta, patience=15.0)
+        try:
+            return await step(rotation)
+        finally:
+            rotation.close()  # type: ignore[unused-awaitable]
+
     def put_local(self, content: bytes, name: str = "") -> str:
         """Write a local file of this machine; returns its path."""
         self._uploads += 1
@@ -176,7 +189,7 @@ class SimulatedCluster:
     def __init__(self, world: World, settings: ClusterSettings | None = None) -> None:
         self.world = world
         self.settings = settings if settings is not None else ClusterSettings()
-        key = new_cluster_key(entropy_of(world))
+        self.first_key = key = new_cluster_key(entropy_of(world))
         self.login = admin_login(key)
         self.cluster_id = cluster_id_of(key)
         self.meta: dict[str, SimulatedNode] = {}

@@ -14,6 +14,7 @@ from typing import Any
 
 from twisted.internet.defer import Deferred
 
+from dfs.client.admin.keys import Rotation
 from dfs.client.admin.members import Membership, NoSuchMember
 from dfs.client.errors import DFSError
 from dfs.simulation.cluster.cluster import ClusterClient
@@ -65,6 +66,10 @@ class MetadataAdmin:
     async def transfer(self) -> None:
         """Let the member that has caught up furthest lead."""
         await (await self._membership()).transfer()
+
+    async def rotate(self) -> None:
+        """Change the cluster's key.  The older ones stay, since clients and new servers have the first."""
+        await self.client().change_keys(Rotation.rotate)
 
     async def grow(self) -> None:
         """Add a server with an empty disk."""
@@ -153,6 +158,11 @@ def replace(context: FaultContext, operator: MetadataAdmin) -> None:
         operator.begin("member replaced", node.name, partial(operator.replace, node))
 
 
+def rotate(context: FaultContext, operator: MetadataAdmin) -> None:
+    """Change the cluster's key."""
+    operator.begin("key rotated", "", operator.rotate)
+
+
 Kind = Callable[[FaultContext, MetadataAdmin], None]
 
 KINDS: dict[str, tuple[Kind, float]] = {
@@ -160,5 +170,6 @@ KINDS: dict[str, tuple[Kind, float]] = {
     "grow": (grow, 0.5),
     "shrink": (shrink, 0.5),
     "replace": (replace, 0.3),
+    "rotate": (rotate, 0.3),
 }
 """Each kind with its usual weight."""

@@ -1,0 +1,63 @@
+"""`dfs key`: change the cluster's key while it serves."""
+
+from __future__ import annotations
+
+import argparse
+import os
+
+from attrs import evolve
+
+from dfs.cli.connect import cluster_key, key_login, meta_addresses
+from dfs.cli.output import print_json
+from dfs.client import logins
+from dfs.client.admin.keys import KeyState, Rotation
+from dfs.disk.real import RealDisk
+from dfs.protocol.security.logins import FIRST_USER_KEY
+from dfs.runtime.interfaces import Runtime
+from dfs.runtime.options import META, PATIENCE
+from dfs.runtime.settings import Settings
+
+
+async def key(options: argparse.Namespace, settings: Settings, runtime: Runtime) -> int:
+    path, held = await runtime.threads.run(cluster_key, options)
+    rotation = Rotation(runtime, RealDisk(), path, held, meta_addresses(options, settings, META), settings[PATIENCE])
+    try:
+        if options.action == "retire":
+            state = await rotation.retire(options.force)
+        else:
+            state = await (rotation.rotate() if options.action == "rotate" else rotation.update())
+    finally:
+        await rotation.close()
+    await runtime.threads.run(renew_logins, path)
+    if options.json:
+        keys = [each.number for each in state.ring.keys]
+        print_json({"key_file": path, "current": state.ring.current, "keys": keys, "absent": state.absent})
+    else:
+        print("\n".join(lines(state, path)))
+    return 0
+
+
+def renew_logins(key_file: str) -> None:
+    """This person's logins that follow from the cluster's key."""
+    admin = key_login(key_file)
+    for path in (logins.path_of(admin.cluster), os.path.join(os.path.dirname(key_file), logins.ADMIN_FILE)):
+        saved = logins.read(path)
+        if saved is not None and saved.cluster == admin.cluster and saved.key < FIRST_USER_KEY:
+            logins.write(evolve(admin, meta=saved.meta), path)
+
+
+def lines(state: KeyState, path: str) -> list[str]:
+    ring = state.ring
+    older = ", ".join(str(each.number) for each in ring.keys if each.number < ring.current)
+    found = [f"the cluster uses key {ring.current}; keep a copy of {path}"]
+    if ring.newest != ring.current:
+        found.append("a rotation was interrupted: `dfs key rotate` finishes it")
+    if state.absent:
+        advice = "it gets the key when it is back" if older else "if it has an older key, copy this file there"
+        found.append(f"no answer from {', '.join(state.absent)}: {advice}")
+    if older:
+        found.append(f"still valid: key {older}, with the login and the S3 key of admin that follow from it")
+        found.append("restart what runs with those (`dfs login --s3` prints the new key), then run `dfs key retire`")
+    else:
+        found.append("no older key is valid")
+    return found
