@@ -127,6 +127,7 @@ RIGHTS: dict[type[Any], Row] = {
     m.GetExpiry: Row(lambda r: [(LIST | DELETE, r.folder)]),
     m.SetExpiry: Row(lambda r: [(DELETE, r.folder)], changes=True),
     # the cluster
+    m.Echo: Row(rank=Rank.GUEST),  # the connection itself answers it
     m.GetStatus: Row(),
     m.GetMembers: Row(),
     m.ListNodes: Row(),
