@@ -50,6 +50,7 @@ class Cluster:
             self._serve(host, "meta", "--listen", "tcp:7000", "--peers", ",".join(map("=".join, meta.items())))
         for host in CHUNK:
             self._serve(host, "chunk", "--listen", "tcp:7100", "--advertise", f"{address(host)}:7100")
+        self.dfs("login", "--key-file", "key").check_returncode()
         wait_until(lambda: self.dfs("status").stdout.count("alive") >= len(CHUNK))
 
     def _start(self, host: int, command: Sequence[str | Path], **streams: Any) -> subprocess.Popen[str]:

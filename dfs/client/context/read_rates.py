@@ -1,0 +1,46 @@
+"""How fast each chunk server has lately given bytes to this client, whatever the cause: link, disk or load."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager
+
+from dfs.protocol.limits import MAX_CHUNK_SERVERS
+
+MEMORY = 60.0  # seconds after which a slow server is tried again
+RATIO = 8
+
+
+class ReadRates:
+    """By the server's name.  Pure.
+
+    :ivar reads: those in progress.
+    """
+
+    def __init__(self) -> None:
+        self.reads: Counter[str] = Counter()
+        self._rates: dict[str, tuple[float, float]] = {}  # bytes/s of one stream, and when
+
+    @contextmanager
+    def reading(self, node: str) -> Iterator[None]:
+        self.reads[node] += 1
+        try:
+            yield
+        finally:
+            self.reads -= Counter([node])
+
+    def note(self, node: str, rate: float, now: float) -> None:
+        if len(self._rates) > MAX_CHUNK_SERVERS:
+            self._rates.clear()
+        self._rates[node] = (rate, now)
+
+    def get(self, node: str, now: float) -> float | None:
+        """None where it is not known."""
+        found = self._rates.get(node)
+        return found[0] if found is not None and now - found[1] < MEMORY else None
+
+    def is_slow(self, node: str, others: Iterable[str], now: float) -> bool:
+        """Whether one of the others is far faster."""
+        own = self.get(node, now)
+        return own is not None and any((self.get(other, now) or 0) > RATIO * own for other in others)

@@ -1,0 +1,46 @@
+"""What an upload has learned of chunk servers, for the chunks that are still to come."""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from dfs.client.context import Context
+from dfs.protocol.limits import MAX_NODES
+from dfs.protocol.messages import Placement, Preference
+
+MEMORY = 30.0  # seconds after which a server that failed is tried again
+
+
+class KnownServers:
+    """Those that the upload's placements have named."""
+
+    def __init__(self, context: Context) -> None:
+        self._paths, self._seconds = context.pool.paths, context.runtime.reactor.seconds
+        self._addresses: dict[str, str] = {}
+        self._failed: dict[str, float] = {}
+
+    def failed(self, names: Iterable[str]) -> None:
+        """A put went on without these, or failed for them."""
+        self._failed |= dict.fromkeys(names, self._seconds())
+
+    def could_be_better(self, placement: Placement) -> bool:
+        """Whether it names a server that failed, or another of its servers would be a better primary."""
+        self._addresses |= {target.name: target.address for target in placement.targets}
+        while len(self._addresses) > MAX_NODES:
+            del self._addresses[next(iter(self._addresses))]
+        names = [target.name for target in placement.targets]
+        if any(name in names for name in self._lately_failed()):
+            return True
+        return self._is_distant(names[0]) and not all(map(self._is_distant, names))
+
+    def preference(self) -> Preference | None:
+        """What the leader is told, if there is anything."""
+        failed, distant = self._lately_failed(), tuple(filter(self._is_distant, self._addresses))
+        return Preference(failed, distant) if failed or distant else None
+
+    def _lately_failed(self) -> tuple[str, ...]:
+        return tuple(name for name, at in self._failed.items() if self._seconds() - at < MEMORY)[-MAX_NODES:]
+
+    def _is_distant(self, name: str) -> bool:
+        paths, address, others = self._paths, self._addresses[name], self._addresses.values()
+        return paths.is_silent(address) or paths.is_slow(address, others) or paths.is_far(address, others)
