@@ -9,6 +9,7 @@ from __future__ import annotations
 import os
 import tempfile
 from collections.abc import Collection
+from contextlib import suppress
 
 from dfs.client.errors import LocalFileError
 from dfs.protocol.security.logins import Login as Login
@@ -49,7 +50,7 @@ def find(cluster: bytes, addresses: Collection[str], folder: str = DEFAULT_FOLDE
 
 
 def saved_for(addresses: Collection[str]) -> Login | None:
-    """The login that was saved last for one of these addresses.  Raises SettingError."""
+    """The login that was saved last for one of these addresses."""
     found = _saved_for(addresses)
     return found[max(found, key=os.path.getmtime)] if found else None
 
@@ -64,8 +65,12 @@ def forget(addresses: Collection[str]) -> list[str]:
 
 def _saved_for(addresses: Collection[str]) -> dict[str, Login]:
     names = os.listdir(_folder()) if addresses and os.access(_folder(), os.R_OK) else []
-    paths = [os.path.join(_folder(), name) for name in names if name.endswith(".login")]
-    return {path: login for path in paths if (login := read(path)) and not set(login.meta).isdisjoint(addresses)}
+    found = {}
+    for path in (os.path.join(_folder(), name) for name in names if name.endswith(".login")):
+        with suppress(SettingError):  # a damaged file is reported to whoever uses its cluster, and stops no other
+            if (login := read(path)) and not set(login.meta).isdisjoint(addresses):
+                found[path] = login
+    return found
 
 
 def default() -> Login | None:

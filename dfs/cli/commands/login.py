@@ -31,7 +31,7 @@ def new_login(options: argparse.Namespace) -> Login | None:
             return Login.parse(getpass.getpass("paste the login (it is not shown): "))
         return Login.parse(text_of(sys.stdin.buffer.read(logins.MAX_LENGTH)))
     except (ValueError, EOFError):
-        hint = "give the whole line that `dfs user add` printed; it begins with dfs1:"
+        hint = "give the whole line that `dfs user add` printed; it begins with login1:"
         raise UsageError("this is no login", hint) from None
 
 

@@ -31,10 +31,10 @@ async def is_folder(client: Client, name: str) -> bool:
 
 
 async def is_file(client: Client, name: str) -> bool:
-    """Whether a file has just that name."""
+    """Whether a file has just that name, as far as the user may know."""
     try:
         await client.stat(name)
-    except FileNotFound:
+    except (FileNotFound, PermissionDenied):
         return False
     return True
 

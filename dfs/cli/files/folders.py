@@ -16,7 +16,7 @@ from dfs.cli.output import count, print_json, printable, table
 from dfs.client.api import Client
 from dfs.client.errors import FileExists, FileNotFound
 from dfs.client.folders import Folder, is_marker, under
-from dfs.protocol.messages import ExpiryRule, FileInfo, Usage
+from dfs.protocol.messages import ExpiryRule, FileInfo, Right, Usage
 from dfs.protocol.messages.folders import top_folder
 from dfs.runtime.units import format_duration, format_size
 
@@ -59,7 +59,9 @@ def _report(options: argparse.Namespace, sentence: str, **fields: object) -> Non
 async def disk_usage(client: Client, options: argparse.Namespace) -> int:
     """`dfs du`.  The cluster keeps the sums of top folders; those of others come from a listing."""
     folder = folder_named(options.folder)
-    usages = await _listed_usage(client, folder) if folder else [each async for each in client.folders.usage()]
+    user = (await client.users.whoami()).user if client.login and not folder else None
+    is_part = folder or (user and any(prefix != top_folder(prefix) for prefix in user.prefixes(Right.LIST)))
+    usages = await _listed_usage(client, folder) if is_part else [each async for each in client.folders.usage()]
     total = Usage(folder, sum(each.files for each in usages), sum(each.bytes for each in usages), None)
     shown = [] if options.summarize else [each for each in usages if each.folder != folder]
     _show_usage([*shown, total], options.json)
@@ -73,7 +75,7 @@ async def _listed_usage(client: Client, folder: str) -> list[Usage]:
         below = folder + top_folder(info.name.removeprefix(folder))
         files[below] += 1
         sizes[below] += info.size
-    if not files:
+    if folder and not files:
         raise nothing_below(folder)
     return [Usage(name, files[name], sizes[name], None) for name in files]
 

@@ -16,7 +16,7 @@ from dfs.cli.files.tally import Tally
 from dfs.cli.output import Bar, print_error, print_json, printable, show_time, table
 from dfs.client.api import Client
 from dfs.client.download.chunk_list import is_composed
-from dfs.client.errors import DFSError, FileNotFound
+from dfs.client.errors import DFSError, FileNotFound, PermissionDenied
 from dfs.client.folders import Folder, is_pattern, under
 from dfs.client.upload.upload import show_digest
 from dfs.protocol.errors import UnknownRequest
@@ -68,8 +68,8 @@ async def named_entries(client: Client, name: str, recursive: bool) -> AsyncIter
         try:
             yield await client.stat(name)
             return
-        except FileNotFound:
-            pass
+        except (FileNotFound, PermissionDenied):
+            pass  # the listing below is refused too, unless it is of something that the user may see
     folder = "" if name == "/" and not await is_folder(client, "/") else name and under(name)
     if is_pattern(name):
         async for found in client.matching(name):

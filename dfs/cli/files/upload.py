@@ -14,6 +14,7 @@ from attrs import asdict, evolve
 
 from dfs.cli.errors import UsageError
 from dfs.cli.files import names
+from dfs.cli.files.find import is_folder
 from dfs.cli.files.names import Move, line, within
 from dfs.cli.files.tally import EMPTY, Tally, at_once, or_how_to_go_on
 from dfs.cli.files.walk import Skipped, Walk
@@ -135,7 +136,7 @@ async def upload(client: Client, options: argparse.Namespace, settings: Settings
 
 async def check_no_folder(client: Client, path: str, name: str) -> None:
     """A plain name that is a folder of the cluster may have been meant as one.  Raises UsageError."""
-    async for _ in client.list(under(name), 1):
+    if await is_folder(client, name):
         raise names.either(
             f"{name!r} is a folder in the cluster",
             f"{line('put', path, under(name))} to put the file into it",

@@ -16,7 +16,7 @@ from dfs.runtime.errors import SettingError
 
 ANN = Login(b"c" * 16, "ann@example.org", 1 << 40, bytes(range(32)), ("meta:7001", "[::1]:7001"))
 LINE = (
-    "dfs1:ann@example.org:mnrwgy3dmnrwgy3dmnrwgy3dmmaaaaiaaaaaaaaaaebagbafaydqqcikbmg"
+    "login1:ann@example.org:mnrwgy3dmnrwgy3dmnrwgy3dmmaaaaiaaaaaaaaaaebagbafaydqqcikbmg"
     "a2dqpcaireeyuculbogazdinryhi6d5kpsf77@meta:7001,[::1]:7001"
 )
 

@@ -98,7 +98,7 @@ class Sessions:
 
     async def by_secret(self, access_key: str, secret: str) -> Signer:
         """``secret`` is that of the access key, or a whole login line."""
-        if secret.startswith("dfs1:"):
+        if secret.startswith("login1:"):
             try:
                 login = Login.parse(secret)
             except ValueError:

@@ -1,6 +1,6 @@
 """A user's login, and what is derived from its secret for S3.
 
-A login is one line: ``dfs1:USER:KEY@HOST:PORT,...``.  KEY is base32 of the cluster id (16 bytes), the key's number (8),
+A login is one line: ``login1:USER:KEY@HOST:PORT,...``.  KEY is base32 of the cluster id (16 bytes), key number (8),
 its secret (32) and the first 4 bytes of the SHA-256 of the user's name and these, which find a line that was cut or
 mistyped.  The addresses may be changed by hand, or left out with their ``@``.
 """
@@ -23,7 +23,7 @@ FIRST_USER_KEY = 1 << 32
 """A lower number is that of a cluster key, and stands for the key of admin that follows from it."""
 
 _KEY = struct.Struct(">16sQ32s")
-_LINE = re.compile(r"dfs1:([!-9;-~]+):([a-z2-7]{96})(?:@([!-~]+))?")
+_LINE = re.compile(r"login1:([!-9;-~]+):([a-z2-7]{96})(?:@([!-~]+))?")
 
 
 @frozen
@@ -40,7 +40,7 @@ class Login:
         """For `dfs login` and DFS_LOGIN.  It holds the secret."""
         key = _KEY.pack(self.cluster, self.key, self.secret)
         text = base64.b32encode(key + hashlib.sha256(self.user.encode() + key).digest()[:4]).decode().lower()
-        return f"dfs1:{self.user}:{text}" + (f"@{','.join(self.meta)}" if self.meta else "")
+        return f"login1:{self.user}:{text}" + (f"@{','.join(self.meta)}" if self.meta else "")
 
     @classmethod
     def parse(cls, line: str) -> Login:
@@ -50,7 +50,7 @@ class Login:
             login = cls(cluster, found[1], key, secret, tuple(found[3].split(",")) if found[3] else ())
             if login.line() == found[0]:
                 return login
-        raise ValueError("this is no login: give the whole line that `dfs user add` printed, which begins with dfs1:")
+        raise ValueError("this is no login: give the whole line that `dfs user add` printed (login1:...)")
 
     @property
     def access_key_id(self) -> str:

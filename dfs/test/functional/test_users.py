@@ -46,6 +46,13 @@ class UserTests(RealClusterCase):
         self.assertEqual(self.dfs("ls"), "reports/a\nsecret/b\n")
         self.assertEqual(set(self.states().values()), {"alive"})
 
+        self.dfs("user", "change", "reader", "--allow", "drop/:write", "--allow", "drop/mine/:read,list")
+        self.other("put", "a", "drop/a")
+        self.other("put", "a", "drop/mine/a")
+        self.other("get", "drop/mine/a", "copy")
+        self.assertEqual(self.other("ls", "*/*/a"), "drop/mine/a\n")
+        self.assertEqual(json.loads(self.other("du", "--summarize", "--json"))["files"], 1)
+
         self.dfs("user", "revoke", "reader")
         self.assertIn("revoked", self.other("ls", code=7))
         self.other("login", "--key-file", os.path.join(self.dir, "cluster.key"))

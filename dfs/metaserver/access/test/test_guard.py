@@ -110,7 +110,7 @@ class GuardTests(SynchronousTestCase):
         """Of all requests a guest may ask only who it is, and a user without rules only how the cluster stands."""
         self.assertEqual(self.allowed(None), {m.GetAccess, m.Echo})
         cluster = {m.GetStatus, m.GetMembers, m.ListNodes, m.GetRedundancy, m.GetMetrics, m.GetOverview}
-        self.assertEqual(self.allowed(self.user().login), {m.GetAccess, m.Echo, m.ReportCorrupt, *cluster})
+        self.assertEqual(self.allowed(self.user().login), {m.GetAccess, m.Echo, m.GetTicket, m.ReportCorrupt, *cluster})
 
     def test_reader(self):
         """Read and list allow no change, by name or by id, and a refusal by id does not tell the name."""
