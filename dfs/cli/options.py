@@ -8,6 +8,7 @@ from __future__ import annotations
 import argparse
 import difflib
 from collections.abc import Callable, Iterable, Sequence
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any, NamedTuple, NoReturn
 
 from dfs import __version__
@@ -107,6 +108,17 @@ def age(text: str) -> float:
     if not text[-1:].isalpha() or text.endswith(("m", "M")):
         raise argparse.ArgumentTypeError(f"write {text!r} with a clear unit, as in 30d, 12h or 90min")
     return duration(text)
+
+
+def listening(text: str) -> str:
+    """An IPv4 address and a port."""
+    from ipaddress import IPv4Address
+
+    host, _, port = text.rpartition(":")
+    with suppress(ValueError):
+        if 0 < int(port) < 65536:
+            return f"{IPv4Address(host or '127.0.0.1')}:{int(port)}"
+    raise argparse.ArgumentTypeError(f"write {text!r} as in 9000, or 0.0.0.0:9000 to serve other machines")
 
 
 def percent(text: str) -> float:
@@ -603,6 +615,9 @@ def _up(parser: Parser) -> None:
     )
     parser.add_argument("-s", "--chunk-servers", type=at_least_one, default=None, help="chunk servers (default 5)")
     parser.add_argument("--racks", type=not_negative, default=0, help="they lie in so many racks (default none)")
+    parser.add_argument(
+        "--gateway", type=listening, metavar="[IP:]PORT", help="where S3 and the web console listen; it is kept"
+    )
     parser.add_argument("--no-gateway", action="store_true", help="do not start S3 and the web console")
 
 
@@ -768,6 +783,7 @@ GROUPS: dict[str, tuple[Command, ...]] = {
             "A local cluster of real processes.",
             actions=(
                 Command("up", "Start a local cluster, or what is not running of it.", _up),
+                Command("run", "As up, but stay: restart what crashes, stop all on SIGTERM or Ctrl-C.", _up),
                 Command("down", "Stop all its servers.", _nothing),
                 Command("status", "Its processes, and the cluster's own status.", _nothing),
                 Command("add", "Start one server more; a metadata server votes once it has caught up.", _add_process),

@@ -38,7 +38,8 @@ def meta_addresses(folder: str, document: dict[str, Any]) -> list[str]:
 
 def gateway_url(document: dict[str, Any] | None) -> str:
     """Where the gateway of a cluster file serves, "" where it has none."""
-    return f"http://{document['gateway']}" if document and document.get("gateway") else ""
+    address = document.get("gateway") if document else None
+    return f"http://{address}".replace("//0.0.0.0:", "//127.0.0.1:") if address else ""
 
 
 def check_own(folder: str, nodes: Mapping[str, str]) -> list[str]:

@@ -10,6 +10,7 @@ from attrs import evolve
 
 from dfs.cli.cluster import config as layouts
 from dfs.cli.cluster.config import Node, free_ports
+from dfs.cli.cluster.foreground import run
 from dfs.cli.cluster.join import client_of, let_in
 from dfs.cli.cluster.lifecycle import (
     STEADY,
@@ -107,6 +108,7 @@ async def _ended(node: Node, runtime: Runtime) -> None:
 
 ACTIONS: dict[str, Callable[[argparse.Namespace, Runtime, Say], Action]] = {
     **STEADY,
+    "run": run,
     "add": add_node,
     "remove": remove_node,
 }

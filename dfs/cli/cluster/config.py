@@ -30,7 +30,7 @@ from attrs import frozen
 from dfs.cli.connect import KEY_FILE, no_cluster, read_cluster_file
 from dfs.cli.errors import CommandFailed
 from dfs.client import logins
-from dfs.runtime.local_cluster import CLUSTER_FILE, check_own, is_free
+from dfs.runtime.local_cluster import CLUSTER_FILE, check_own, gateway_url, is_free
 
 KEPT_ENVIRONMENT = "DFS_"
 FIRST_PORT = 20_000
@@ -85,6 +85,11 @@ class Layout:
         """The nodes, and the gateway where there is one."""
         gateway = Node("gateway", "gateway", self.gateway, os.path.join(self.folder, "gateway"))
         return (*self.nodes, gateway) if self.gateway else self.nodes
+
+    @property
+    def url(self) -> str:
+        """Of the gateway, for clients on this machine."""
+        return gateway_url({"gateway": self.gateway})
 
     def own_addresses(self) -> list[str]:
         """Those of its metadata servers.  Raises SettingError where the servers of another folder run there."""

@@ -129,10 +129,12 @@ def start_nodes(layout: Layout, nodes: list[Node]) -> None:
         raise failures[0]
 
 
-def start_gateway(layout: Layout, runtime: Runtime) -> Layout:
-    """Start it unless it runs; the first time on a free port, which is kept.  Raises CommandFailed."""
-    if not layout.gateway:
-        layout = evolve(layout, gateway=f"127.0.0.1:{layouts.free_ports(1, runtime.random)[0]}")
+def start_gateway(layout: Layout, address: str | None, runtime: Runtime) -> Layout:
+    """Start it unless it runs; without an address where it was, or on a free port.  Raises CommandFailed."""
+    address = address or layout.gateway or f"127.0.0.1:{layouts.free_ports(1, runtime.random)[0]}"
+    if address != layout.gateway:
+        stop(layout.of_kind("gateway"), STOP_TIMEOUT)
+        layout = evolve(layout, gateway=address)
         layouts.write(layout)
     start_nodes(layout, [node for node in layout.of_kind("gateway") if running_pid(node) is None])
     return layout
@@ -167,10 +169,10 @@ async def up(options: argparse.Namespace, runtime: Runtime, say: Say) -> int:
         layouts.write(layout)  # with settings that are known to work
         with_gateway = document.get("protected") and not options.no_gateway
         if with_gateway:
-            layout = await runtime.threads.run(start_gateway, layout, runtime)
+            layout = await runtime.threads.run(start_gateway, layout, options.gateway, runtime)
     if options.open and document["protected"]:
         print("dfs: --open counts for a new cluster; `dfs protect off` opens this one", file=sys.stderr)
-    url = f"http://{layout.gateway}" if with_gateway else None
+    url = layout.url if with_gateway else None
     if options.json:
         print_json({"dir": layout.folder, "started": [node.name for node in missing], "gateway": url, **document})
         return 0
@@ -251,7 +253,7 @@ async def status(options: argparse.Namespace, runtime: Runtime, say: Say) -> int
         problem = str(error)
     if options.json:
         nodes = [{"name": n.name, "kind": n.kind, "address": n.address, "pid": pids[n.name]} for n in layout.nodes]
-        gateway = {"url": f"http://{layout.gateway}", "pid": pids["gateway"]} if layout.gateway else None
+        gateway = {"url": layout.url, "pid": pids["gateway"]} if layout.gateway else None
         print_json({"dir": layout.folder, "nodes": nodes, "gateway": gateway, "status": document})
         return 0
     rows: list[tuple[str, ...]] = [("node", "address", "process")]

@@ -76,7 +76,7 @@ def words_of(pid: int) -> list[str]:
 
 def command_line(layout: Layout, node: Node) -> list[str]:
     """What starts it, daemonized."""
-    listen = f"tcp:{node.port}:interface=127.0.0.1"
+    listen = f"tcp:{node.port}:interface={node.address.rpartition(':')[0]}"
     twistd = [sys.executable, "-c", TWISTD, "--pidfile", node.pid_file, "--logfile", node.log]
     shared = ["--data", node.data, "--listen", listen, "--key-file", layout.key_file]
     meta = ",".join(peer.address for peer in layout.of_kind("meta"))
@@ -95,7 +95,8 @@ def start(layout: Layout, node: Node) -> subprocess.Popen[bytes]:
     if not is_free(node.port):
         raise CommandFailed(
             f"the port of {node.name}, {node.port}, is in use by another program",
-            "stop that program, or start a new cluster in another --dir",
+            "stop that program, or "
+            + ("give another --gateway PORT" if node.kind == "gateway" else "start a new cluster in another --dir"),
         )
     try:
         os.makedirs(node.folder, exist_ok=True)

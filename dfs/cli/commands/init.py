@@ -34,6 +34,7 @@ INSTALL = """{folder} has a folder for each machine. Copy and start them; each m
 Then look at the cluster, from here, where you are logged in as admin (`dfs user add` lets others in):
   export DFS_META={meta}
   dfs status
+Each machine serves S3 and the web console by HTTPS on port 9443; `dfs console` opens it.
 Keep a copy of {key} offline, then delete {folder}: who has the key has the cluster."""
 
 COPY = "  scp -r {place} root@{address}: && ssh root@{host} sh {host}/install.sh"

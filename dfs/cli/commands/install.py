@@ -8,7 +8,13 @@ import sys
 
 from dfs.cli.errors import CommandFailed
 
-META_PORT, CHUNK_PORT = 7001, 7002
+META_PORT, CHUNK_PORT, HTTPS_PORT = 7001, 7002, 9443
+
+KINDS = {
+    "meta": ("metadata server", META_PORT, "--node-id meta-{number} --listen {listen} --advertise {address}"),
+    "chunk": ("chunk server", CHUNK_PORT, "--node-id chunk-{number} --listen {listen} --advertise {address}"),
+    "s3": ("gateway for S3 and the web console", HTTPS_PORT, "--https {listen} --external-url https://{address}"),
+}
 
 UNIT = """[Unit]
 Description=dfs {what}
@@ -21,7 +27,7 @@ User=dfs
 StateDirectory=dfs
 WorkingDirectory=/var/lib/dfs
 ExecStart={twistd} -n --pidfile= dfs-{kind} --key-file /etc/dfs/cluster.key \\
-    --data /var/lib/dfs/{kind} --node-id {name} --listen {listen} --advertise {address} \\
+    --data /var/lib/dfs/{kind} {place} \\
     {others}
 Restart=on-failure
 RestartSec=10
@@ -66,22 +72,17 @@ def units_of(hosts: list[str], twistd: str) -> dict[str, dict[str, str]]:
     files: dict[str, dict[str, str]] = {}
     for number, host in enumerate(hosts, 1):
         files[host] = {"dfs-chunk.service": _unit(twistd, "chunk", number, host, f"--meta {addresses}")}
+        files[host]["dfs-s3.service"] = _unit(twistd, "s3", number, host, f"--meta {addresses}")
         if host in members:
             files[host]["dfs-meta.service"] = _unit(twistd, "meta", number, host, f"--peers {peers}")
     return files
 
 
 def _unit(twistd: str, kind: str, number: int, host: str, others: str) -> str:
-    what, port = {"meta": ("metadata server", META_PORT), "chunk": ("chunk server", CHUNK_PORT)}[kind]
-    return UNIT.format(
-        what=what,
-        kind=kind,
-        twistd=twistd,
-        name=f"{kind}-{number}",
-        listen=f"{'tcp6' if ':' in host else 'tcp'}:{port}",
-        address=address(host, port),
-        others=others,
-    )
+    what, port, flags = KINDS[kind]
+    listen = f"{'tcp6' if ':' in host else 'tcp'}:{port}"
+    place = flags.format(number=number, listen=listen, address=address(host, port))
+    return UNIT.format(what=what, kind=kind, twistd=twistd, place=place, others=others)
 
 
 def check_hosts(text: str) -> list[str]:

@@ -72,7 +72,7 @@ class FolderTests(SynchronousTestCase):
         """The key, readable by its owner only, the units, and a script that a shell understands."""
         self.assertEqual(self.prepare("10.0.0.1,10.0.0.2"), 0)
         place = os.path.join(self.folder, "10.0.0.2")
-        self.assertEqual(sorted(os.listdir(place)), ["cluster.key", "dfs-chunk.service", "install.sh"])
+        self.assertEqual(set(os.listdir(place)), {"cluster.key", "dfs-chunk.service", "dfs-s3.service", "install.sh"})
         self.assertEqual(stat.S_IMODE(os.stat(os.path.join(place, "cluster.key")).st_mode), 0o600)
         subprocess.run(["sh", "-n", os.path.join(place, "install.sh")], check=True)
         self.assertIn("DFS_META=10.0.0.1:7001\n", self.said[0])

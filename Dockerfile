@@ -1,0 +1,19 @@
+# A whole cluster in one container, with S3 and the web console on port 9000. See doc/operations.md.
+FROM python:3.11-slim-bookworm AS build
+RUN apt-get update && apt-get install -y --no-install-recommends gcc libc6-dev libdb5.3-dev
+COPY . /src
+RUN python3 -m venv /opt/dfs && /opt/dfs/bin/pip install --no-cache-dir "/src[berkeleydb]"
+
+FROM python:3.11-slim-bookworm
+RUN apt-get update && apt-get install -y --no-install-recommends libdb5.3 tini && rm -rf /var/lib/apt/lists/*
+RUN useradd --system --uid 900 --create-home --home-dir /var/lib/dfs dfs
+COPY --from=build /opt/dfs /opt/dfs
+ENV PATH=/opt/dfs/bin:$PATH
+# Twisted writes its list of plugins once, which the user dfs could not.
+RUN twistd --help > /dev/null
+USER dfs
+WORKDIR /var/lib/dfs
+VOLUME /var/lib/dfs
+EXPOSE 9000
+ENTRYPOINT ["tini", "--"]
+CMD ["dfs", "cluster", "run", "-m", "1", "-s", "3", "--gateway", "0.0.0.0:9000"]

@@ -1,0 +1,14 @@
+# docker compose up -d
+# docker compose exec dfs dfs login --s3    prints the keys for S3 clients
+# docker compose exec dfs dfs console       prints a link that opens the web console
+services:
+  dfs:
+    build: .
+    ports:
+      - "127.0.0.1:9000:9000"  # plain HTTP; "9000:9000" serves other machines too
+    volumes:
+      - data:/var/lib/dfs
+    restart: unless-stopped
+    stop_grace_period: 70s
+volumes:
+  data:
