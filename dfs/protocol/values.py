@@ -12,6 +12,7 @@ from typing import Annotated, NewType
 from attrs import evolve, frozen
 
 from dfs.codec.fields import U8, U16, U32, U64, AtMost, Bytes32, Raw, Since, Text
+from dfs.codec.record import record
 from dfs.protocol.errors import BadRequest
 
 FileId = NewType("FileId", U64)  # from a replicated counter, never reused
@@ -199,7 +200,7 @@ class GrantKind(enum.IntEnum):
     DELETE = 3
 
 
-@frozen
+@record
 class Grant:
     """Leave from metadata for one operation on one generation of a chunk.
 
@@ -229,7 +230,7 @@ Readable = Annotated[ReadGrant | None, Since(4)]
 """None for a guest, who can read only while the cluster is open."""
 
 
-@frozen
+@record
 class Label:
     """What the chunks of a file say of it, so that names can be rebuilt from chunk servers alone.  ``size`` is None
     where it was not known when the upload began."""
@@ -262,7 +263,7 @@ def parse_label_name(text: str) -> tuple[str, PartKey | None]:
     return (text[found.end() :], PartKey(int(found[1], 16), int(found[2]))) if found else (text, None)
 
 
-@frozen
+@record
 class Description:
     """What a replica says of its file.  ``last``: no chunk follows this one.  ``written_ms`` is the wall time at which
     the chunk was stored first, for display and for the order of events after a disaster; 0: to be set by the writer."""
@@ -272,7 +273,7 @@ class Description:
     written_ms: U64
 
 
-@frozen
+@record
 class Target:
     """A place in a put's tree: ``parent`` is the position in the list of who forwards to it
     (the receiver of the put is position 0, whose parent is 0 too)."""

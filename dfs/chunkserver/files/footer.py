@@ -49,11 +49,11 @@ import struct
 import sys
 from array import array
 
-from attrs import frozen
 from construct import Array, Bytes, Const, If, Int8ub, Int16ub, Int32ub, Int64ub, OneOf
 from construct import Struct as Layout
 from crc32c import crc32c
 
+from dfs.codec.record import record
 from dfs.protocol.values import (
     MAX_CHUNK_SIZE,
     MAX_NAME,
@@ -119,7 +119,7 @@ class BadFooter(Exception):
         self.reason = reason
 
 
-@frozen
+@record
 class Footer:
     """What a chunk file says of itself.  ``crcs`` has one CRC-32C a piece; ``number`` counts adds at this node;
     ``description`` is None where the writer did not know the file's name."""

@@ -46,6 +46,7 @@ import struct
 from attrs import frozen
 from crc32c import crc32c
 
+from dfs.codec.record import record
 from dfs.protocol.messages import HeldReplica
 from dfs.protocol.values import PIECE, ChunkRef, FileId, Generation
 
@@ -65,7 +66,7 @@ _SEGMENT = struct.Struct(">B3sI16s8s")
 _HEAD = struct.Struct(">B3sBB2xII8sIIQIQQI32s")
 
 
-@frozen
+@record
 class Place:
     """Where a record begins: a segment, by number from 1 on, and an offset in bytes."""
 
@@ -82,7 +83,7 @@ class SegmentHead:
     nonce: bytes
 
 
-@frozen
+@record
 class RecordHead:
     """What a record says of itself; the fields are those of the module's table."""
 

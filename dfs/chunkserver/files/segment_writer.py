@@ -28,6 +28,7 @@ from dfs.chunkserver.files import segment_format
 from dfs.chunkserver.files.paths import Layout
 from dfs.chunkserver.files.segment_format import BODY, PAGE, REPLICA, Place, RecordHead, SegmentHead
 from dfs.chunkserver.files.writer import ChunkWriter, WriteRules, coming, sync_file
+from dfs.codec.record import record
 from dfs.disk.errors import DiskError, DiskFull, SyncFailed
 from dfs.disk.interfaces import IDisk, IDiskFile
 from dfs.protocol.blocks import piece_crc
@@ -38,7 +39,7 @@ from dfs.protocol.values import ChunkRef, Description
 _NAME = re.compile(r"([0-9]{8})\.seg")
 
 
-@frozen
+@record
 class SmallPut:
     """One small replica to store: its bytes, the client's checksums (one, or none for no bytes) and SHA-256, and what
     the footer says of the file, None where nobody told."""
@@ -64,7 +65,7 @@ class SmallPut:
         return HeldReplica(ref.file_id, ref.index, ref.generation, len(self.content), self.sha256, number)
 
 
-@frozen
+@record
 class Record:
     """A replica to append: ``body`` is what its file would be."""
 
@@ -296,7 +297,7 @@ def _change(file: IDiskFile, mark: Mark) -> int:
     return head.end - head.place.offset
 
 
-@frozen
+@record
 class NewRecord:
     """A put under the number that it was given."""
 

@@ -28,6 +28,7 @@ from attrs import frozen
 
 from dfs.codec.compile import Codec, Malformed, UnknownVersion
 from dfs.codec.fields import U8, U16, U32, U64, Absent, AtMost, Bytes16, Forms, Since
+from dfs.codec.record import record
 from dfs.metaserver.tables.accounts import KeyRecord
 from dfs.metaserver.tables.records import Short
 from dfs.protocol import messages
@@ -168,7 +169,7 @@ class CloseRange:
     granted: U16 | None
 
 
-@frozen
+@record
 class ReservedUpload:
     """A small file that was granted a reserved id, for a put to ``nodes``."""
 

@@ -14,6 +14,7 @@ from attrs import define, fields, frozen
 
 from dfs.codec.compile import Codec
 from dfs.codec.fields import U8, U16, U32, U64, AtMost, Bytes16, Bytes32, Raw, Since, Text
+from dfs.codec.record import record
 from dfs.protocol.limits import Sentence
 from dfs.protocol.messages import Expiry, FolderRename
 from dfs.protocol.values import NOTHING, Name, PartKey, Properties, Replaces
@@ -26,7 +27,7 @@ MAX_ANSWERS = 64  # remembered answers of one session
 Short = Annotated[str, Text(255)]  # a node's name, address or rack
 
 
-@frozen
+@record
 class FileRecord:
     """A committed file.  Once it was deleted or replaced it waits until ``ends_ms`` of cluster time, without its name:
     who has it open reads on, and it can be restored.  At KEPT it is content that other files show.  ``extents``: the
@@ -45,7 +46,7 @@ class FileRecord:
     extents: Annotated[U64, Since(3)] = 0
 
 
-@frozen
+@record
 class UsageRecord:
     """The names below a top folder, the sum of their sizes, and its limit."""
 
@@ -139,7 +140,7 @@ class MultipartRecord:
     file: FileRecord | None = None
 
 
-@frozen
+@record
 class UploadRecord:
     """A file that is being written.  ``count``, ``bytes`` and ``extent`` (highest committed index + 1) run along with
     the commits of chunks, so that CommitFile looks at no chunk but the last."""
@@ -160,7 +161,7 @@ class UploadRecord:
     part: Annotated[PartKey | None, Since(4)] = None
 
 
-@frozen
+@record
 class RangeRecord:
     """Reserved ids, with generations from ``generation`` on.  ``used`` and ``aborted`` have a bit for each id.  The
     range is closed after ``ends_ms`` of cluster time."""
@@ -171,7 +172,7 @@ class RangeRecord:
     aborted: Annotated[bytes, Raw(RANGE_IDS // 8)]
 
 
-@frozen
+@record
 class ChunkRecord:
     """A chunk that was allocated.  ``nodes`` are its targets until it is committed, its recorded replicas from then on;
     ``tried`` are other nodes that may hold bytes of it, of any generation: they are told when the file is garbage."""
@@ -185,7 +186,7 @@ class ChunkRecord:
     tried: Annotated[tuple[U32, ...], AtMost(MAX_NODES_OF_A_CHUNK)]
 
 
-@frozen
+@record
 class ReplicaRecord:
     """A replica on a node; ``number`` is that of its durable add (S06)."""
 
@@ -203,7 +204,7 @@ class Standing(enum.IntEnum):
     DRAINED = 6
 
 
-@frozen
+@record
 class NodeRecord:
     """A chunk server's folder.  ``chunks`` and ``bytes`` count its recorded replicas; ``highest`` is the highest number
     under which one was ever recorded: where the folder counts lower, it was put back from an older copy (S06)."""
@@ -234,7 +235,7 @@ class NodeRecord:
         )
 
 
-@frozen
+@record
 class GarbageRecord:
     """A file that ended; ``ended`` is the log index of the entry that ended it: the evidence of each deletion."""
 
@@ -243,7 +244,7 @@ class GarbageRecord:
     was_committed: bool
 
 
-@frozen
+@record
 class SessionRecord:
     """What is remembered of a client: answers of ``sequences`` (ascending); below ``floor`` they were forgotten."""
 
@@ -267,7 +268,7 @@ class MemberRecord:
     incarnation: Bytes16
 
 
-@frozen
+@record
 class NumberRecord:
     """Points to a file id or a node number."""
 
