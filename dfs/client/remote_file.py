@@ -58,6 +58,10 @@ class ReadAhead:
         self._next: Deferred[bytes | Exception] | None = None
         self._closed = False
 
+    @property
+    def is_empty(self) -> bool:
+        return not self._window
+
     async def at(self, offset: int) -> tuple[bytes, int]:
         """The window that has this byte, which is within the file, and where in it the byte is.  Raises ValueError when
         it was closed meanwhile."""
@@ -282,7 +286,7 @@ class RemoteFile:
         pieces: list[bytes] = []
         at = self._position
         while at < end:
-            if end - at >= LARGEST_WINDOW:  # so much is read from several chunks at once
+            if end - at >= LARGEST_WINDOW or (end - at == self.size and self._ahead.is_empty):  # no window would help
                 piece = await self._fetch(at, end)
             else:
                 window, start = await self._ahead.at(at)

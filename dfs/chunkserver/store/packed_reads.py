@@ -2,17 +2,20 @@
 
 from __future__ import annotations
 
+import hashlib
 from collections.abc import Sequence
+from contextlib import ExitStack, suppress
 
 from dfs.chunkserver.errors import Unreadable
 from dfs.chunkserver.files.paths import Layout
 from dfs.chunkserver.files.reader import ChunkReader
-from dfs.chunkserver.files.segment_format import SMALL, Place
+from dfs.chunkserver.files.segment_format import BODY, REPLICA, SMALL, NewerRecord, Place, decode_head
+from dfs.chunkserver.files.segment_writer import name_of
 from dfs.chunkserver.store.damage import DamageCheck
 from dfs.chunkserver.store.disk import StoreDisk
 from dfs.chunkserver.store.index import ReplicaIndex
 from dfs.disk.errors import DiskError, NotFound
-from dfs.disk.interfaces import IDisk
+from dfs.disk.interfaces import IDisk, IDiskFile
 from dfs.protocol.errors import BadRequest, DFSError, DiskFailed, ReplicaCorrupt, ReplicaNotFound
 from dfs.protocol.values import ChunkRef
 
@@ -24,9 +27,9 @@ async def get_batch(
     was read wrongly (S11).  Raises DiskFailed."""
 
     async def read(refs: Sequence[ChunkRef], most: int) -> dict[ChunkRef, memoryview | DFSError]:
-        wanted = [(ref, index.place(ref)) for ref in refs]
+        wanted = [(ref, place) for ref in refs if (place := index.place(ref)) or index.get(ref)]
         contents: list[memoryview | DFSError] = await disk.with_files(read_batch, wanted, most)
-        return dict(zip(refs, contents, strict=True))
+        return {ref: content for (ref, _), content in zip(wanted, contents, strict=True)}
 
     found = await read(refs, most)
     left = most - sum(len(each) for each in found.values() if isinstance(each, memoryview))
@@ -51,9 +54,10 @@ def read_batch(
     :param most: bytes of all together; what is beyond is refused.
     """
     found: list[memoryview | DFSError] = []
-    for ref, place in wanted:
+    sound = _read_sound(disk, layout, wanted)
+    for at, (ref, place) in enumerate(wanted):
         try:
-            content = _read(disk, layout, ref, place, most)
+            content = sound[at] if at in sound and len(sound[at]) <= most else _read(disk, layout, ref, place, most)
         except NotFound:
             found.append(ReplicaNotFound("the replica is not there"))
         except DiskError as error:
@@ -64,6 +68,26 @@ def read_batch(
             most -= len(content)
             found.append(content)
     return found
+
+
+def _read_sound(disk: IDisk, layout: Layout, wanted: Sequence[tuple[ChunkRef, Place | None]]) -> dict[int, memoryview]:
+    """The packed ones whose head and SHA-256 are right, by their place in ``wanted``; each segment is opened once.
+    :func:`_read` finds out what is wrong with the others.  Only it and the scrub look at footers."""
+    sound: dict[int, memoryview] = {}
+    files: dict[int, IDiskFile] = {}
+    with suppress(DiskError, NewerRecord), ExitStack() as stack:
+        for at, (ref, place) in enumerate(wanted):
+            if place is None:
+                continue
+            if (file := files.get(place.segment)) is None:
+                file = files[place.segment] = disk.open(layout.segment(name_of(place.segment)), writable=False)
+                stack.callback(file.close)
+            head = decode_head(file.pread(BODY, place.offset), place, None)
+            if head is not None and head.kind == REPLICA and head.ref == ref and 0 < head.held.length <= SMALL:
+                content = file.pread(head.held.length, place.offset + BODY)
+                if hashlib.sha256(content).digest() == head.held.sha256:
+                    sound[at] = memoryview(content)
+    return sound
 
 
 def _read(disk: IDisk, layout: Layout, ref: ChunkRef, place: Place | None, most: int) -> memoryview:

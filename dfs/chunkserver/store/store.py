@@ -257,8 +257,7 @@ class ChunkStore:
     async def get_small(self, refs: Sequence[ChunkRef], most: int) -> list[memoryview | DFSError]:
         """Whole small replicas, checked: see :func:`dfs.chunkserver.store.packed_reads.get_batch`.  Raises
         DiskFailed."""
-        listed = [ref for ref in refs if self.index.get(ref) is not None]
-        found = await get_batch(self.disk, self.index, self.damage, listed, most)
+        found = await get_batch(self.disk, self.index, self.damage, refs, most)
         missing = ReplicaNotFound(f"{self.disk.node} does not hold this replica")
         return [found.get(ref, missing) for ref in refs]
 

@@ -10,7 +10,7 @@ import hashlib
 from collections.abc import Sequence
 from typing import TypeVar
 
-from attrs import evolve, frozen
+from attrs import evolve
 from twisted.internet.defer import Deferred
 from zope.interface import implementer
 
@@ -21,6 +21,7 @@ from dfs.client.context.patience import Patience
 from dfs.client.download.replicas import rank
 from dfs.client.errors import Unavailable
 from dfs.client.small.coalesce import Coalescer
+from dfs.codec.record import record
 from dfs.protocol.blocks import cut_blocks
 from dfs.protocol.errors import (
     BY_CODE,
@@ -76,7 +77,7 @@ GETS_AT_ONCE = 8
 RANKED_FOR = 0.25  # seconds
 
 
-@frozen
+@record
 class SmallUpload:
     """An upload to begin."""
 
@@ -85,7 +86,7 @@ class SmallUpload:
     replication: int
 
 
-@frozen
+@record
 class BatchPlacement:
     """Where a batch of uploads puts its chunks."""
 
@@ -97,7 +98,7 @@ class BatchPlacement:
     replication: int
 
 
-@frozen
+@record
 class GrantedUpload:
     """An upload that was granted: of epoch 1; ``generation`` is 0 where it has no bytes."""
 
@@ -112,7 +113,7 @@ class GrantedUpload:
         return Grant(GrantKind.PUT, self.file_id, 0, self.generation, self.placement.expires_ms, evidence, self.mac)
 
 
-@frozen
+@record
 class SmallPut:
     """A chunk on its way."""
 
@@ -121,7 +122,7 @@ class SmallPut:
     content: bytes
 
 
-@frozen
+@record
 class SmallRead:
     """A small chunk that is wanted, and a replica of it."""
 
@@ -149,6 +150,7 @@ class SharedRequests:
         self._reserves: Coalescer[SmallUpload, GrantedUpload | None] = Coalescer(
             reactor, self._send_reserves, _shape, _upload_bytes, MAX_TOGETHER, ASKED_BYTES
         )
+        self._to_ask: set[str] = set()  # chunk servers for which gets have gathered
         self._older_until = 0.0  # the leader does not know ReserveUploads
         self._puts: Coalescer[SmallPut, ChunkOutcome] = Coalescer(
             reactor, self._send_puts, lambda part: part.placement, lambda part: part.chunk.length, MAX_TOGETHER,
@@ -214,12 +216,15 @@ class SharedRequests:
         return opened
 
     async def get(self, info: FileInfo, chunk: ChunkInfo) -> bytes:
-        """One try to get a small chunk whole, compared with the committed SHA-256.  Files that were begun together are
-        asked of one server.  Raises DFSError."""
+        """One try to get a small chunk whole, compared with the committed SHA-256.  It goes to a server that is about
+        to be asked for others, if one of these is as good as any.  Raises DFSError."""
         sound = self._best(chunk.replicas)
         if not sound:
             raise ReplicaNotFound("no replica is known")
-        replica = sound[(info.file_id // MAX_TOGETHER) % len(sound)]
+        replica = next((each for each in sound if each.node in self._to_ask), None)
+        if replica is None:
+            replica = sound[int(self.context.runtime.random.random() * len(sound))]
+            self._to_ask.add(replica.node)
         wanted = WantedChunk(info.file_id, chunk.index, chunk.generation, chunk.grant)
         found = await self._gets.add(SmallRead(replica, wanted, chunk.length, chunk.sha256))
         if isinstance(found, DFSError):
@@ -301,6 +306,7 @@ class SharedRequests:
 
     async def _send_gets(self, parts: Sequence[SmallRead]) -> Sequence[bytes | DFSError]:
         context, replica = self.context, parts[0].replica
+        self._to_ask.discard(replica.node)
         connection = await cancellable(context.pool.acquire(replica.address, replica.node), context.pool.release)
         try:
             sink = BatchSink()

@@ -79,7 +79,7 @@ class SmallReadTests(PackedCase):
 
     def test_read_wrongly_once(self) -> None:
         """A replica that is whole at the second look is given after all."""
-        self.disk.inject("pread", self.segment(), DiskError, errno.EIO, count=2)
+        self.disk.inject("pread", self.segment(), DiskError, errno.EIO, count=3)
         self.assertEqual(self.got(1, 2), [bytes_of(1), bytes_of(2)])
         self.assertEqual((self.told, self.held()), ([], [1, 2, 3, 4]))
 
