@@ -304,6 +304,8 @@ class UploadRequests:
         """See AbortReserved."""
         leader = self._leading()
         await leader.feature_level.require(RANGES)
+        if any(each.upload.name != request.name for each in leader.reserved_ids.pending([request.file_id])):
+            raise BadRequest("this id was granted for another name")  # rights were checked for the name in the request
         leader.reserved_ids.forget(request.file_id)
         return await self._database.propose(request, m.ReservedAborted)
 

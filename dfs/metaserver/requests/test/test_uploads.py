@@ -13,7 +13,7 @@ from dfs.metaserver.leader.clock import ClusterClock
 from dfs.metaserver.placement.policy import NodeView
 from dfs.metaserver.test.cluster import Cluster
 from dfs.protocol import messages as m
-from dfs.protocol.errors import FileExists, StaleEpoch, Unavailable, UploadGone
+from dfs.protocol.errors import BadRequest, FileExists, StaleEpoch, Unavailable, UploadGone
 from dfs.protocol.values import CHUNK_SIZE, file_digest
 
 
@@ -165,6 +165,17 @@ class UploadingTests(SynchronousTestCase):
         self.assertEqual(cluster.create("a").lease_ms, 2000)
         together = m.CreateUploads(cluster.operation(), CHUNK_SIZE, 3, (m.NewUpload("b", 1),))
         self.assertEqual(cluster.done(together, m.UploadsGranted).lease_ms, 2000)
+
+    def test_reserved_ids(self) -> None:
+        """Only parts that could be committed get a reserved id, and it is aborted under its own name only (S43)."""
+        cluster = self.cluster(3)
+        cluster.world.run(3.0)
+        parts = [("a", 1), ("", 1), ("empty", 0), ("large", 1 << 20), ("other version", 1, 12345)]
+        request = m.ReserveUploads(CHUNK_SIZE, 3, tuple(m.NewUpload(*part) for part in parts))
+        first, *others = [outcome.granted for outcome in cluster.done(request, m.UploadsGranted).outcomes]
+        self.assertEqual(others, [None] * 4)
+        self.assertRaises(BadRequest, cluster.ask, cluster.leader(), m.AbortReserved("b", first.file_id))
+        self.assertTrue(cluster.done(m.AbortReserved("a", first.file_id), m.ReservedAborted).in_time)
 
     def test_an_abandoned_upload_expires(self) -> None:
         """S15, S40: an upload that nobody renews ends after its time to live, a renewed one does not."""
