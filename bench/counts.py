@@ -22,11 +22,12 @@ import sys
 from collections import Counter
 from collections.abc import AsyncIterator, Callable, Coroutine, Sequence
 from types import CodeType, FrameType
-from typing import Any
+from typing import Any, TypeVar
 
 from twisted.internet.defer import Deferred, gatherResults
 
-from dfs.simulation.cluster.cluster import ClusterClient, ClusterSettings, SimulatedCluster
+from dfs.client.small.many import Ended, Pair
+from dfs.simulation.cluster.cluster import LOCAL, ClusterClient, ClusterSettings, SimulatedCluster
 from dfs.simulation.runs.run import prepare
 from dfs.simulation.world.disk import SimulatedDisk, SimulatedFile
 from dfs.simulation.world.host import World
@@ -39,6 +40,8 @@ SEEDS = range(1, 6)
 
 CHUNK, CHUNKS = 4 << 20, 12
 OPERATIONS, PARALLEL = 64, 4
+FOLDER = 128  # files of 4 KiB
+SETTLE = 3.0  # seconds in which inventories and garbage collection end
 WINDOW = 2 << 20
 """Bytes that a connection takes before they are read, as on loopback."""
 
@@ -48,6 +51,7 @@ GROWTH = 1.1
 RARE = 0.2
 """What happens less often in an operation is left to chance."""
 
+T = TypeVar("T")
 Counts = dict[str, dict[str, float]]
 
 WATCHED: dict[str, tuple[type, tuple[str, ...]]] = {
@@ -119,7 +123,7 @@ class Meter:
 async def create(client: ClusterClient, number: int) -> None:
     """An empty file: two entries of the log."""
     files = await client.enter()
-    await files.upload(from_pieces(), f"empty/{number}")
+    await files.upload(each_of(list[bytes]()), f"empty/{number}")
 
 
 async def stat(client: ClusterClient, number: int) -> None:
@@ -142,11 +146,9 @@ async def small_down(client: ClusterClient, number: int) -> None:
     await client.download(f"small/{number}")
 
 
-async def from_pieces() -> AsyncIterator[bytes]:
-    """No bytes at all."""
-    none: tuple[bytes, ...] = ()
-    for piece in none:
-        yield piece
+async def each_of(items: Sequence[T]) -> AsyncIterator[T]:
+    for item in items:
+        yield item
 
 
 async def at_once(client: ClusterClient, work: Callable[[ClusterClient, int], Coroutine[Any, Any, None]]) -> None:
@@ -163,6 +165,7 @@ async def at_once(client: ClusterClient, work: Callable[[ClusterClient, int], Co
 async def measured(cluster: SimulatedCluster, meter: Meter) -> Counts:
     """All counts, by operation."""
     await cluster.wait_ready()
+    await cluster.sleep(SETTLE)
     client = cluster.client()
     content = bytes(range(256)) * (CHUNK // 256)
     await client.upload(content, "first")  # connections are open, sessions too
@@ -173,6 +176,13 @@ async def measured(cluster: SimulatedCluster, meter: Meter) -> Counts:
     works = {"4 KiB file up": small_up, "4 KiB file down": small_down, "create": create, "stat": stat, "delete": delete}
     for name, work in works.items():
         found[name] = await meter.of(at_once(client, work), OPERATIONS)
+    files, ended = await client.enter(), list[Ended]()
+    pairs = [Pair(client.put_local(bytes(4096)), f"folder/{number // 20}/{number}") for number in range(FOLDER)]
+    await cluster.sleep(SETTLE)
+    found["in a folder up"] = await meter.of(files.trees.upload(each_of(pairs), ended.append), FOLDER)
+    download = files.trees.download("folder", f"{LOCAL}/back", ended.append, real_path=lambda path: path)
+    found["in a folder down"] = await meter.of(download, FOLDER)
+    assert [each.error for each in ended] == [None] * 2 * FOLDER
     return found
 
 
