@@ -10,6 +10,7 @@ from typing import Any
 
 from attrs import evolve
 
+from dfs.runtime.errors import SettingError
 from dfs.runtime.interfaces import UNBOUNDED, Runtime
 from dfs.runtime.names import Names
 from dfs.runtime.options import one_of
@@ -44,7 +45,10 @@ def real_runtime(reactor: Any) -> Runtime:
 
 def serving_runtime(reactor: Any) -> Runtime:
     """The same for a process that serves: it may open as many files and connections as the kernel lets it."""
-    return evolve(real_runtime(reactor), descriptors=allow_descriptors())
+    try:
+        return evolve(real_runtime(reactor), descriptors=allow_descriptors())
+    except SettingError as error:
+        raise SystemExit(str(error)) from error
 
 
 def allow_descriptors() -> int:

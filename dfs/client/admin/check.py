@@ -11,15 +11,15 @@ import enum
 import hashlib
 from collections.abc import Sequence
 
-from attrs import frozen
+from attrs import evolve, frozen
 
 from dfs.client.admin.survey import Part
 from dfs.client.concurrency import gather
 from dfs.client.context import Context
 from dfs.client.download.replicas import ChunkRange, open_replica
 from dfs.client.errors import DFSError
-from dfs.protocol.errors import ReplicaCorrupt, ReplicaNotFound, StaleGeneration
-from dfs.protocol.messages import ChunkInfo, Replica, ReportCorrupt, SurveyedChunk, SurveyedNode
+from dfs.protocol.errors import FileNotFound, Forbidden, ReplicaCorrupt, ReplicaNotFound, StaleGeneration
+from dfs.protocol.messages import ChunkInfo, ChunkPage, ListChunks, Replica, ReportCorrupt, SurveyedChunk, SurveyedNode
 from dfs.protocol.values import FileId, chunk_id
 
 
@@ -134,6 +134,13 @@ class DeepCheck:
     async def _replica(self, part: Part, chunk: SurveyedChunk, node: SurveyedNode) -> list[Finding]:
         self.replicas += 1
         error = await self._read(part, chunk, node)
+        if isinstance(error, Forbidden):  # a page of the survey may take longer than its grants last
+            try:
+                page = await self._context.ask(ListChunks(part.info.file_id, chunk.index, 1), ChunkPage)
+            except FileNotFound:
+                return []
+            for listed in page.chunks:
+                error = await self._read(part, evolve(chunk, grant=listed.grant), node)
         if error is None:
             return []
         damage = DAMAGE_OF.get(type(error), Damage.UNREACHABLE)

@@ -11,7 +11,6 @@ from typing import Any
 
 from attrs import evolve
 
-from dfs.metaserver.leader.grants import VALID_MS
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables import visible
 from dfs.protocol import messages as m
@@ -19,6 +18,9 @@ from dfs.protocol.interfaces import PeerInfo
 from dfs.protocol.messages.rights import Chunks
 from dfs.protocol.security.credentials import bound, session_of
 from dfs.protocol.values import FileId
+
+READ_VALID_MS = 600_000
+"""So long a file that is open can be read after the right to it was taken away."""
 
 
 class SessionGrants:
@@ -49,7 +51,7 @@ class SessionGrants:
 
     def _readable(self, session: bytes, request: Any, answer: object) -> object:
         def granted(chunks: tuple[Any, ...], file_id: FileId) -> tuple[Any, ...]:
-            grant = self._services.keys.sign_read(session, file_id, self._now_ms() + VALID_MS)
+            grant = self._services.keys.sign_read(session, file_id, self._now_ms() + READ_VALID_MS)
             return tuple([evolve(chunk, grant=grant) for chunk in chunks])
 
         def opened(file: m.OpenedFile) -> m.OpenedFile:

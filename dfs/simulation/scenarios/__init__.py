@@ -15,6 +15,7 @@
     upgrades.py      two releases beside each other (S39)
     rebuilding.py    all metadata is lost for good (S16, S28)
     small_files.py   small files under reserved ids (S15, S16, S26)
+    keys.py          tickets and grants expire, keys are revoked and rotated (S43)
     clients.py       clients, and strangers who pretend to be some (S40 to S48)
 """
 
@@ -25,6 +26,7 @@ from dfs.simulation.scenarios import (
     collection,
     consensus,
     damage,
+    keys,
     membership,
     metadata,
     moves,
@@ -50,6 +52,7 @@ ALL: tuple[Scenario, ...] = (
     *upgrades.SCENARIOS,
     *rebuilding.SCENARIOS,
     *clients.SCENARIOS,
+    *keys.SCENARIOS,
     *small_files.SCENARIOS,
 )
 

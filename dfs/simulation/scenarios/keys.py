@@ -1,0 +1,120 @@
+"""Tickets and grants expire, keys are revoked, and the cluster's key is rotated (S43)."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
+from functools import partial
+
+from twisted.internet.defer import Deferred
+
+from dfs.client.admin.keys import Rotation
+from dfs.protocol.errors import BadRequest, PermissionDenied
+from dfs.protocol.security.keys import key_file_text, replace_file
+from dfs.simulation.cluster.cluster import KEY_FILE, ClusterSettings
+from dfs.simulation.scenarios.scenario import Environment, Scenario, check, refused
+
+
+async def _become_user(env: Environment) -> None:
+    """All clients from now on have a key that does not follow from the cluster's."""
+    env.cluster.login = await (await env.client.enter()).users.add("operator", admin=True)
+    env.client = env.cluster.client()
+
+
+@asynccontextmanager
+async def _traffic(env: Environment) -> AsyncIterator[None]:
+    """Uploads and downloads meanwhile, of which none may fail."""
+
+    async def work() -> None:
+        while running:
+            name = f"file-{len(env.stored)}"
+            await env.put(name, env.dice.pick([1_000, 100_000]))
+            check(await env.client.download(name) == env.stored[name], f"{name} came back as other bytes")
+            await env.sleep(0.3)
+
+    running = True
+    working = Deferred.fromCoroutine(work())
+    yield
+    running = False
+    await working
+
+
+async def rotation(env: Environment) -> None:
+    """Nothing fails; nodes that were down catch up; all start again with their first key file."""
+    cluster, first_admin = env.cluster, env.client
+    await _become_user(env)
+    away = [(await env.followers())[0], cluster.chunks["chunk-1"]]
+    async with _traffic(env):
+        for node in away:
+            node.crash()
+        state = await env.client.change_keys(Rotation.rotate)
+        check(state.absent == tuple(node.name for node in away), f"{state.absent} are said to be absent")
+        await refused(env.client.change_keys(Rotation.retire), BadRequest)
+        await first_admin.names()
+        opened = await env.client.files.open("file-0")
+        await opened.read(0, 10)
+        cluster.start()
+        await cluster.wait_ready()
+        await env.client.change_keys(Rotation.rotate)
+        await env.client.change_keys(Rotation.retire)
+        check(await opened.read(900, 10) == env.stored["file-0"][900:910], "an open file gave other bytes")
+        await env.sleep(2)
+    await refused(first_admin.names(), PermissionDenied)
+    for node in cluster.nodes.values():
+        node.crash()
+
+
+async def shut_out(env: Environment) -> None:
+    """A node with a retired key is refused, status says what to do, and that works."""
+    await _become_user(env)
+    await env.put("file")
+    node = env.cluster.chunks["chunk-1"]
+    node.crash()
+    await env.client.change_keys(Rotation.rotate)
+    state = await env.client.change_keys(partial(Rotation.retire, force=True))
+    node.start()
+    await env.sleep(2)
+    alarms = (await env.client.files.status()).alarms
+    check(any("chunk-1 holds a retired key" in alarm for alarm in alarms), f"the alarms are {alarms}")
+    replace_file(node.host.disk, KEY_FILE, key_file_text(state.ring.encode()))
+    node.crash()
+    node.start()
+    await env.cluster.wait_ready()
+
+
+async def protection_changes(env: Environment) -> None:
+    """A client with a login notices neither `protect off` nor `protect on`."""
+    users = (await env.client.enter()).users
+    async with _traffic(env):
+        for on in (False, True, False, True):
+            await users.protect(on)
+            await env.sleep(env.dice.between(0.5, 2))
+
+
+async def long_read(env: Environment) -> None:
+    """A file stays open for longer than its grant and the first ticket last, until the key is revoked."""
+    users, admin = (await env.client.enter()).users, env.cluster.login
+    await env.put("file")
+    await _become_user(env)
+    env.cluster.login = admin
+    opened = await (await env.client.enter()).open("file")
+    for number, pause in enumerate((0, 110, 110, 110, 110, 110, 110, 0)):
+        await env.sleep(pause)
+        at = number % 2 * 150_000
+        check(await opened.read(at, 10) == env.stored["file"][at : at + 10], "an open file gave other bytes")
+    await users.revoke("operator")
+    await env.sleep(10)
+    await refused(opened.read(70_000, 10), PermissionDenied)
+
+
+_SMALL = ClusterSettings(meta_nodes=1, chunk_servers=3)
+_QUIET = ClusterSettings(
+    meta_nodes=1, chunk_servers=3, heartbeat_interval=9, suspect_after=30, dead_after=60, tick=0.5, scrub_period=0
+)
+
+SCENARIOS = (
+    Scenario("S43", "the cluster's key is rotated", rotation),
+    Scenario("S43", "a node holds a retired key", shut_out, _SMALL),
+    Scenario("S43", "protection goes off and on", protection_changes, _SMALL),
+    Scenario("S43", "a read outlasts its grant", long_read, _QUIET),
+)
