@@ -100,4 +100,6 @@ def prepare(options: argparse.Namespace, say: Callable[[str], None]) -> int:
         for host in hosts
     )
     say(INSTALL.format(folder=folder, program=sys.prefix, copies=copies, meta=",".join(meta), key=path))
+    if len(hosts) == 1:
+        say("One machine keeps one copy of each file: its gateway is set so, and commands need DFS_REPLICATION=1.")
     return 0

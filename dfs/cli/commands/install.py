@@ -69,10 +69,11 @@ def units_of(hosts: list[str], twistd: str) -> dict[str, dict[str, str]]:
     members = hosts[: member_count(len(hosts))]
     addresses = ",".join(address(host, META_PORT) for host in members)
     peers = ",".join(f"meta-{number}={address(host, META_PORT)}" for number, host in enumerate(members, 1))
+    copies = " --replication 1" if len(hosts) == 1 else ""  # one chunk server is no quorum of three
     files: dict[str, dict[str, str]] = {}
     for number, host in enumerate(hosts, 1):
         files[host] = {"dfs-chunk.service": _unit(twistd, "chunk", number, host, f"--meta {addresses}")}
-        files[host]["dfs-s3.service"] = _unit(twistd, "s3", number, host, f"--meta {addresses}")
+        files[host]["dfs-s3.service"] = _unit(twistd, "s3", number, host, f"--meta {addresses}{copies}")
         if host in members:
             files[host]["dfs-meta.service"] = _unit(twistd, "meta", number, host, f"--peers {peers}")
     return files
