@@ -12,7 +12,7 @@ from urllib.parse import quote
 
 from dfs.client.api import Client
 from dfs.client.concurrency import gather
-from dfs.client.errors import FileNotFound
+from dfs.client.errors import FileNotFound, PermissionDenied
 from dfs.client.remote_file import RemoteFile
 from dfs.gateway.console.call import Call, Document, argument, endpoint
 from dfs.gateway.console.tokens import LIFETIMES, SCOPE, Token, day_of
@@ -22,9 +22,9 @@ from dfs.gateway.s3 import conditions, metadata
 from dfs.gateway.s3.call import is_bucket_name
 from dfs.gateway.s3.payload import Payload
 from dfs.gateway.s3.signature import UNSIGNED, Signature
-from dfs.protocol.messages import FileInfo
+from dfs.protocol.messages import FileInfo, Right
 from dfs.protocol.values import NodeState
-from dfs.runtime.units import format_duration
+from dfs.runtime.units import format_duration, format_size
 
 MAX_BATCH = 200
 MAX_DELETED = 2000
@@ -71,6 +71,23 @@ async def details(call: Call) -> Document:
 
 
 # ---- bytes
+
+
+async def check_upload(call: Call) -> None:
+    """Refuse now what the cluster would refuse after the last byte."""
+    name, needed = call.text("name"), argument(call.arguments, "size", int)
+    if not (await call.fs.users.whoami()).user.may(Right.WRITE, name):
+        raise HttpError(403, "You may not write here. Ask an admin for the right.")
+    with suppress(FileNotFound):
+        needed -= (await call.fs.stat(name)).size
+        if not argument(call.arguments, "replace", bool):
+            raise HttpError(409, "This name is taken.")
+    if "/" in name and needed > 0:
+        with suppress(PermissionDenied):  # who may not list it learns at the end
+            async for usage in call.fs.folders.usage(name[: name.index("/") + 1]):
+                if usage.quota is not None and usage.bytes + needed > usage.quota:
+                    left = format_size(max(0, usage.quota - usage.bytes))
+                    raise HttpError(403, f"The bucket's quota leaves {left}. Delete files, or have it raised.")
 
 
 async def upload(call: Call) -> Document:

@@ -41,7 +41,7 @@ def is_local(server: Server) -> bool:
 
 def shortfall(lost: int, single: int, short: int, gap: str) -> list[Band]:
     """``short`` chunks have several copies, but not all."""
-    return [Band(lost, 0, gap, "no copy"), Band(single, 1, gap, "one copy"), Band(short, 2, gap, "too few copies")]
+    return [Band(lost, 0, gap, "with no copy"), Band(single, 1, gap, "with one"), Band(short, 2, gap, "with too few")]
 
 
 def with_rest(chunks: int, worst_first: Sequence[Band]) -> list[Band]:
@@ -62,7 +62,7 @@ def bands(status: Status, overview: Overview) -> list[Band]:
         found.append(Band(min(left, held), max(0, LINES - len(silent)), "doubt", "in doubt"))
     elif fewer > 0:
         is_counting = status["healing"]["counting"] or debt["chunks"]
-        gap, label = ("doubt", "being counted") if is_counting else ("unwanted", "at most were stored with fewer")
+        gap, label = ("doubt", "being counted") if is_counting else ("unwanted", "at most with fewer by choice")
         found.append(Band(min(left, fewer), 1 if fewer > left else 2, gap, label))
     return with_rest(overview.chunks, found)
 

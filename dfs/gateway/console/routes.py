@@ -12,7 +12,7 @@ from typing import Any
 
 from dfs.client.admin.monitor import Snapshot
 from dfs.client.admin.prometheus import CONTENT_TYPE, exposition
-from dfs.client.errors import DFSError, FileExists, Unavailable
+from dfs.client.errors import DFSError, FileExists, FileNotFound, PermissionDenied, PreconditionFailed, Unavailable
 from dfs.gateway.console import access, files, health
 from dfs.gateway.console.call import Call, Document, argument, endpoint, read_json, within
 from dfs.gateway.console.sessions import Sessions, Signer, header_token
@@ -41,6 +41,7 @@ CALLS: dict[str, Callable[[Call], Coroutine[Any, Any, Document | Response | None
     "GET files": files.list_folder,
     "GET details": files.details,
     "GET file": files.download,
+    "POST check-upload": files.check_upload,
     "PUT file": files.upload,
     "POST share": files.share,
     "POST folder": files.make_folder,
@@ -56,6 +57,12 @@ CALLS: dict[str, Callable[[Call], Coroutine[Any, Any, Document | Response | None
     "POST revoke": access.revoke_key,
     "POST rights": access.change_rights,
     "POST quota": access.set_quota,
+}
+HINTS: dict[type[DFSError], str] = {  # in place of those that name commands and flags
+    PermissionDenied: "ask an admin for the right",
+    FileExists: "choose another name",
+    FileNotFound: "load the page again",
+    PreconditionFailed: "load the page again",
 }
 COUNTED = {"GET file": "ConsoleDownload", "PUT file": "ConsoleUpload"}
 
@@ -77,7 +84,8 @@ def _refusal(error: Exception) -> Response:
     status, text = error.status if isinstance(error, HttpError | S3Error) else 400, str(error)
     if isinstance(error, DFSError):
         status = 409 if isinstance(error, FileExists) else translate(error).status
-        text = "; ".join(filter(None, (error.message, error.hint)))
+        hint = HINTS.get(type(error), error.hint)
+        text = f"{error.message}; {hint}" if hint else error.message
     sentence = f"{text[:1].upper()}{text[1:].removesuffix('.')}.\n"
     return Response(status, {"Content-Type": "text/plain; charset=utf-8", **HEADERS}, sentence.encode())
 

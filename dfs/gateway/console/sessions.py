@@ -21,7 +21,8 @@ from dfs.gateway.services import Services
 from dfs.protocol.messages.users import ADMIN, User
 from dfs.protocol.security.logins import Login, signing_key
 
-MAX_REMEMBERED = 1024  # keys, and tickets that were used
+MAX_REMEMBERED = 1024  # keys
+MAX_TICKETS = 32  # of one key that were used and have not ended
 WAIT = 3.0  # seconds until the cluster counts as away
 WRONG_KEY = "This key is wrong, or was revoked."
 ENDED = {
@@ -91,14 +92,14 @@ class Sessions:
         """A gateway takes a ticket once: it stands in a command line and in the browser's history."""
         ticket, signer = await self.check(text, "ticket")
         self._used = {each for each in self._used if each.expires > self._now()}
-        if ticket in self._used or len(self._used) >= MAX_REMEMBERED:
+        if ticket in self._used or sum(each.access_key == ticket.access_key for each in self._used) >= MAX_TICKETS:
             raise HttpError(401, ENDED["ticket"])
         self._used.add(ticket)
         return signer
 
     async def by_secret(self, access_key: str, secret: str) -> Signer:
         """``secret`` is that of the access key, or a whole login line."""
-        if secret.startswith("login1:"):
+        if ":" in secret:
             try:
                 login = Login.parse(secret)
             except ValueError:

@@ -161,7 +161,8 @@ def _whole(status: Status, replication: int) -> Verdict:
     if dead:
         lines = "\n".join(shlex.join(["dfs", "node", "remove", each["name"]]) for each in dead[:5])
         advice.append(Advice("Or remove what will not come back.", command=lines))
-    space = f"{format_size(status['bytes'])} stored, room for about {format_size(room(status, replication))} more."
+    stored = f"{format_size(status['bytes'])} are stored. " if files else ""
+    space = f"{stored}There is room for about {format_size(room(status, replication))}."
     if not files:
         advice.append(Advice("Store a first file", link="#/files/"))
     headline = "Every file has all its copies." if files else "Nothing is stored yet."

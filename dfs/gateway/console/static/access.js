@@ -2,7 +2,9 @@
 
 import { get, post, session } from "./api.js";
 import { folderLink, newFolder } from "./files.js";
-import { button, cells, choice, copyable, count, date, dialog, field, fill, h, meter, named, size, table, toast } from "./ui.js";
+import {
+  button, cells, choice, copyable, date, dialog, field, fill, h, meter, named, size, table, toast,
+} from "./ui.js";
 
 const RIGHTS = { read: 1, list: 4, write: 2, delete: 8 };
 const PRESETS = [[15, "read, write and delete"], [7, "read and write"], [5, "read only"]];
@@ -27,7 +29,8 @@ async function load() {
         button(each.name, () => open(each.name), "bare"),
         role(each) || each.rules.map((rule) => h("div", {}, place(rule))))))),
       h("div.row", {}, h("h2", {}, "Buckets"), button("New bucket", () => newFolder("", load))),
-      buckets.length ? table(["Name", "Stored", "Quota"], buckets.map(bucketRow)) : h("p.soft", {}, "There are none yet."),
+      buckets.length ? table(["Name", "Stored", "Quota"], buckets.map(bucketRow))
+        : h("p.soft", {}, "There are none yet."),
       more && h("p.soft", {}, "There are more: dfs du shows all.")),
     user && userDetails(user)),
     h("datalist", { id: "buckets" }, buckets.map((each) => h("option", { value: each.folder }))));
@@ -44,13 +47,13 @@ const ruleFields = () => [
 const ruleOf = ({ folder, rights }) =>
   ({ prefix: folder.trim() && folder.trim().replace(/\/?$/, "/"), rights: Number(rights) });
 
-function bucketRow({ folder, files, bytes, quota }) {
+function bucketRow({ folder, bytes, quota }) {
   const limit = quota === null ? "" : size(quota);
   const edit = () => dialog(["Quota of ", named(folder)],
-    field("At most, as in 50 GiB; empty for no limit", { name: "quota", placeholder: limit }),
-    "Save", (values) => change("quota", { folder, ...values }));
+    field("At most, as in 50 GiB; empty for no limit", { name: "quota", value: limit }),
+    "Save", (values) => values.quota !== limit && change("quota", { folder, ...values }));
   return h("tr", {}, cells(h("a", { href: folderLink(folder) }, named(folder)),
-    [`${size(bytes)}, ${count(files, "name")}`, limit && meter(bytes / (quota || 1), bytes > 0.9 * quota ? "full" : "")],
+    [size(bytes), limit && meter(bytes / (quota || 1), bytes > 0.9 * quota ? "full" : "")],
     button(limit || "Set a quota", edit, "bare")));
 }
 
@@ -68,7 +71,8 @@ function userDetails(user) {
   const addRule = () => dialog(`Let ${name} use more`, ruleFields(), "Allow",
     (values) => change("rights", { name, ...ruleOf(values), on: true }));
   const end = (verb, what, action, body) => () => dialog(`${verb} ${what}?`,
-    h("p", {}, "Programs and links that use it stop working within seconds. Files stay."), verb, () => change(action, body));
+    h("p", {}, "Programs and links that use it stop working within seconds. Files stay."),
+      verb, () => change(action, body));
   return h("section.stack", {},
     h("div.row.selection", {}, h("h2", {}, name),
       name !== "admin" && button("Remove", end("Remove", name, "remove-user", { name }), "bare")),
@@ -111,6 +115,7 @@ function showKey(name, { key, secret, login }) {
     fill(lines, copyable(tools[tool]));
   }, "bare"));
   tabs[0].click();
-  dialog(`The key of ${name}`, [h("p", {}, "The secret is shown only now."), h("div.tabs", {}, tabs), lines], "I have it");
+  dialog(`The key of ${name}`,
+    [h("p", {}, "The secret is shown only now."), h("div.tabs", {}, tabs), lines], "I have it");
   load();
 }

@@ -43,7 +43,8 @@ export async function filesPage(root, signal, path) {
 class FolderPage {
   chosen = new Set();
   order = { key: "name", sign: 1 };
-  search = h("input", { type: "search", placeholder: "Find here", "aria-label": "Find here", oninput: () => this.draw() });
+  search = h("input",
+    { type: "search", placeholder: "Find here", "aria-label": "Find here", oninput: () => this.draw() });
   selection = h("div.row.selection");
   listing = h("div.stack");
   split = h("div.split", {}, this.listing);
@@ -160,7 +161,8 @@ class FolderPage {
 
   rename(entry) {
     const value = this.base(entry).replace(/\/$/, "");
-    dialog("Rename", field("New name", { name: "name", value, required: true, dir: "auto" }), "Rename", async ({ name }) => {
+    const input = field("New name", { name: "name", value, required: true, dir: "auto" });
+    dialog("Rename", input, "Rename", async ({ name }) => {
       if (name === value) return;
       const { left } = await post("rename", { source: entry.name, parent: this.folder, name });
       if (left) toast(`${count(left, "file")} kept the old name: the new one is taken, too long or over a quota.`);
@@ -183,7 +185,8 @@ class FolderPage {
       toast([what(), " deleted"], kept && (() => inBatches("restore", files)));
     };
     if (kept && !chosen.some(isFolder)) return run();
-    const amount = `${count(files.filter((file) => !isFolder(file)).length, "file")}, ${size(sum(files.map((file) => file.size)))}`;
+    const sizes = files.filter((file) => !isFolder(file)).map((file) => file.size);
+    const amount = `${count(sizes.length, "file")}, ${size(sum(sizes))}`;
     dialog(["Delete ", what(), "?"],
       h("p", {}, `${amount}. ${kept ? `You can restore them for ${kept}.` : "This cannot be undone."}`), "Delete", run);
   }
@@ -191,7 +194,7 @@ class FolderPage {
 
 async function inBatches(action, files) {
   try {
-    for (let from = 0; from < files.length; from += BATCH) await post(action, { files: files.slice(from, from + BATCH) });
+    for (let at = 0; at < files.length; at += BATCH) await post(action, { files: files.slice(at, at + BATCH) });
   } finally {
     dispatchEvent(new Event("stored"));
   }
@@ -214,10 +217,12 @@ async function preview(file, media) {
   const src = url("file", { name: file.name, version: file.version });
   if (!file.size) return null;
   if (media) return h(media === "image" ? "img" : media, { src, alt: "Preview", controls: true, preload: "metadata" });
-  const bytes = new Uint8Array(await (await request(src, { headers: { Range: `bytes=0-${PREVIEW - 1}` } })).arrayBuffer());
+  const head = await request(src, { headers: { Range: `bytes=0-${PREVIEW - 1}` } });
+  const bytes = new Uint8Array(await head.arrayBuffer());
   const encoding = { "255,254": "utf-16le", "254,255": "utf-16be" }[bytes.slice(0, 2)] ?? "utf-8";
   const text = new TextDecoder(encoding).decode(bytes, { stream: true });
-  return /[\0-\x08]/.test(text) ? h("p.soft", {}, "No preview for this kind of file.") : h("pre", { tabindex: 0 }, text);
+  return /[\0-\x08]/.test(text) ? h("p.soft", {}, "No preview for this kind of file.")
+    : h("pre", { tabindex: 0 }, text);
 }
 
 function share({ name }, base) {
@@ -251,5 +256,5 @@ export async function deletedPage(root) {
       more && " There are more than these: dfs trash list shows all."),
     files.length ? table(["Name", "Size", "Kept until", h("span.unseen", {}, "Action")], files.map((file) =>
       h("tr", {}, cells(named(file.name), size(file.size), date(file.until),
-        button("Restore", () => restoreOrAsk(file), "bare"))))) : blank("Nothing to restore."));
+        button("Restore", () => restoreOrAsk(file), "bare")))), "deleted") : blank("Nothing to restore."));
 }

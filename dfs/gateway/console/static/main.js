@@ -58,7 +58,10 @@ function signInPage(problem) {
 }
 
 addEventListener("hashchange", route);
-addEventListener("unhandledrejection", (event) => toast(event.reason.message));
+addEventListener("unhandledrejection", (event) => {
+  toast(event.reason.message);
+  if ("status" in event.reason) event.preventDefault();  // a refusal, and no defect of the page
+});
 // A file that is dropped on another page must not replace the console.
 for (const kind of ["dragover", "drop"]) addEventListener(kind, (event) => event.preventDefault());
 

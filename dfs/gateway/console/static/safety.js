@@ -2,9 +2,12 @@
 // The gateway chooses the words (verdict.py); this file draws them.
 
 import { get, post, session } from "./api.js";
-import { $, button, copyable, count, date, dialog, facts, fill, glyph, h, named, number, size, sum, update } from "./ui.js";
+import {
+  $, button, copyable, count, date, dialog, facts, fill, glyph, h, named, number, size, sum, update,
+} from "./ui.js";
 
-const STATES = { suspect: "silent", dead: "dead", maintenance: "maintenance", draining: "draining", drained: "drained" };
+const STATES =
+  { suspect: "silent", dead: "dead", maintenance: "maintenance", draining: "draining", drained: "drained" };
 const CROWD = 8;
 const MAX_ARCS = 6;
 const chosen = new Set();
@@ -68,11 +71,13 @@ function lines(bands) {
   return h("div", {},
     [0, 1, 2].map((row) => h("div.line", {}, drawn.map((band) => piece(band, row)))),
     h("p.row.legend", {}, h("span.grow", {}, whatIf?.bands ? "Chunks after that loss" : "One line for each copy"),
-      bands.map((band) => h("span", {}, glyph(band.copies, band.gap), h("b", {}, number(band.chunks)), ` ${band.label}`))));
+      bands.map((band) =>
+        h("span", {}, glyph(band.copies, band.gap), h("b", {}, number(band.chunks)), ` ${band.label}`))));
 }
 
 function machines({ machines: all, routes }) {
-  const crowded = all.length > CROWD, height = crowded ? 80 : 140, largest = Math.max(1, ...all.map((each) => each.total));
+  const crowded = all.length > CROWD, height = crowded ? 80 : 120;
+  const largest = Math.max(1, ...all.map((each) => each.total));
   const groups = [...new Set(all.map((each) => each.group))];
 
   function machine({ name, state, used, total }) {
@@ -83,7 +88,8 @@ function machines({ machines: all, routes }) {
       { name, title, "aria-pressed": String(chosen.has(name)), onclick: () => choose([name]) },
       h("span.disk", { style: { height: `${tall}px`, marginTop: `${height - tall}px` } },
         h("i", { style: { height: used ? `max(4px, ${Math.min(100, (100 * used) / total)}%)` : 0 } })),
-      h("b", {}, named(name)), h(state === "dead" ? "small.error" : "small", {}, STATES[state]), h("small", {}, amount));
+      h("b", {}, named(name)),
+        h(state === "dead" ? "small.error" : "small", {}, STATES[state]), h("small", {}, amount));
   }
 
   const members = (group) => health.picture.machines.filter((each) => each.group === group);
@@ -141,7 +147,8 @@ function about(all) {
   return [
     h("div", {}, h("h2", {}, whatIf.headline), h("p", {}, whatIf.detail)),
     whatIf.command && copyable(whatIf.command),
-    facts([["Holds", count(sum(picked.map((each) => each.chunks)), "chunk")], ...(one ? [["Address", one.address]] : [])]),
+    facts([["Holds", count(sum(picked.map((each) => each.chunks)), "chunk")],
+      ...(one ? [["Address", one.address]] : [])]),
     h("div.row", {}, changes.map(([verb, change]) => button(verb, () => changeNode(verb, change))),
       button("Back to now", () => choose([...chosen]), "bare")),
   ];

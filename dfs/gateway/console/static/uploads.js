@@ -1,9 +1,10 @@
 // The queue of uploads and its tray. It goes on while other pages are shown.
 
-import { failure, session, url } from "./api.js";
+import { failure, post, session, url } from "./api.js";
 import { $, button, count, h, meter, shortened, size, sum, update } from "./ui.js";
 
 const PARALLEL = 3;
+const ASK_FIRST = 1 << 20;  // bytes: a browser reads no refusal before it has sent the whole file
 const SHOWN = 5;
 const NOTES = { failed: "", taken: "This name is taken.", sending: "", waiting: "waits", stored: "stored" };
 let jobs = [], drawing = false;
@@ -44,25 +45,33 @@ function advance() {
   drawing = true;
 }
 
-function send(job) {
-  const request = new XMLHttpRequest();  // fetch() tells no progress
-  Object.assign(job, { request, state: "sending", sent: 0, note: "" });
+async function send(job) {
+  Object.assign(job, { state: "sending", sent: 0, note: "" });
+  const { name, file, replace = false } = job;
+  try {
+    if (file.size > ASK_FIRST) await post("check-upload", { name, size: file.size, replace });
+    if (jobs.includes(job) && (await put(job)).degraded) job.note = "stored; a copy is still missing";
+    job.state = "stored";
+  } catch (error) {
+    Object.assign(job, error.status === 409 ? { state: "taken" } : { state: "failed", note: error.message });
+    if (job.state === "taken" && job.copy) keepBoth(job);
+  }
+  advance();
+  if (!inState("sending").length) dispatchEvent(new Event("stored"));
+}
+
+const put = (job) => new Promise((resolve, reject) => {
+  const request = (job.request = new XMLHttpRequest());  // fetch() tells no progress
   request.open("PUT", url("file", { name: job.name, replace: job.replace ? "yes" : "" }));
   request.setRequestHeader("X-Dfs-Token", session.token);
   request.upload.onprogress = (event) => {
     job.sent = event.loaded;
     advance();
   };
-  request.onloadend = () => {
-    job.state = { 200: "stored", 409: "taken" }[request.status] ?? "failed";
-    if (job.state === "failed") job.note = failure(request.status, request.responseText).message;
-    if (job.state === "stored" && JSON.parse(request.responseText).degraded) job.note = "stored; a copy is still missing";
-    if (job.state === "taken" && job.copy) keepBoth(job);
-    advance();
-    if (!inState("sending").length) dispatchEvent(new Event("stored"));
-  };
+  request.onloadend = ({ target: { status, responseText } }) =>
+    (status === 200 ? resolve(JSON.parse(responseText)) : reject(failure(status, responseText)));
   request.send(job.file);
-}
+});
 
 function keepBoth(job) {
   do {
@@ -75,7 +84,7 @@ function keepBoth(job) {
 function close() {
   const running = inState("sending");
   jobs = [];
-  for (const job of running) job.request.abort();
+  for (const job of running) job.request?.abort();
   draw();
 }
 
