@@ -19,7 +19,7 @@ import io
 import os
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
 from contextlib import suppress
-from functools import lru_cache
+from functools import lru_cache, partial
 from types import TracebackType
 from typing import Any
 from weakref import WeakKeyDictionary
@@ -53,12 +53,12 @@ from dfs.client.progress import Meter, Observer
 from dfs.client.remote_file import RemoteFile
 from dfs.client.results import DownloadResult, UploadResult
 from dfs.client.small.requests import SharedRequests
-from dfs.client.small.small import upload_small
+from dfs.client.small.small import upload_small, write_granted
 from dfs.client.trees import Trees
 from dfs.client.upload.begin import PARALLEL, GivenProperties, UploadOptions
 from dfs.client.upload.recipes import RecipeQueue
 from dfs.client.upload.sources import ISource
-from dfs.client.upload.upload import Uploadable, show_digest, upload_any
+from dfs.client.upload.upload import Uploadable, show_digest, upload_any, upload_path
 from dfs.disk.interfaces import IDisk, IFilePassing
 from dfs.disk.real import RealDisk
 from dfs.protocol.connecting.leader import LeaderCaller
@@ -256,6 +256,9 @@ class Client:
             if options.final_properties is not None:
                 options = evolve(options, properties=options.final_properties(), final_properties=None)
             return await options.unsharing(lambda: upload_small(self._requests, content, options, progress))
+        if isinstance(source, str | os.PathLike) and self._context.caller.is_far and not options.final_properties:
+            small = partial(write_granted, self._requests)
+            return await upload_path(self._context, os.path.abspath(source), options, progress, small)
         return await upload_any(self._context, source, options, progress)
 
     @property

@@ -16,7 +16,7 @@ from zope.interface import implementer
 
 from dfs.client.progress import Meter, Observer
 from dfs.client.results import UploadResult
-from dfs.client.small.requests import GrantedUpload, SharedRequests, SmallPut, SmallUpload
+from dfs.client.small.requests import BatchPlacement, GrantedUpload, SharedRequests, SmallPut, SmallUpload
 from dfs.client.upload.begin import GIVING_UP, UploadOptions, abort_upload, committed_file
 from dfs.client.upload.sources import BufferedBody, ISource
 from dfs.client.upload.store_chunk import FINAL
@@ -81,6 +81,20 @@ async def upload_small(
     return UploadResult(options.name, begun.file_id, size, digest, min(size, 1), writer.degraded, size, 0, seconds)
 
 
+async def write_granted(
+    requests: SharedRequests, upload: UploadGranted, name: str, content: bytes, meter: Meter
+) -> UploadResult:
+    """Store a small file whose upload was just created alone.  The result has no time."""
+    (place,) = upload.placements
+    assert place.grant is not None
+    batch = BatchPlacement(
+        upload.lease_ms, place.targets, place.quorum, place.grant.expires_ms, upload.chunk_size, upload.replication
+    )
+    writer, size = SmallWriter(requests, name, content, meter), len(content)
+    await writer.write_created(GrantedUpload(upload.file_id, place.generation, place.grant.mac, batch), alone=False)
+    return UploadResult(name, upload.file_id, size, show_digest(writer.digest), 1, writer.degraded, size, 0, 0.0)
+
+
 class SmallWriter:
     """Takes one small file from its grant to its name.
 
@@ -133,7 +147,7 @@ class SmallWriter:
             try:
                 return await self._put(begun)
             except DFSError as error:
-                if isinstance(error, FINAL):
+                if isinstance(error, FINAL) and not isinstance(error, UnknownRequest):
                     raise
         granted = _granted(begun, self._name, len(self._content))
         upload = Upload(self._context, HeldSource(self._content), self._name, granted, {}, self._meter, 1)

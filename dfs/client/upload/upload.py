@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import io
 import os
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
 from typing import Any, BinaryIO, cast
 
 from attrs import evolve
@@ -27,12 +27,14 @@ from dfs.client.upload.manifest import Manifest, ManifestFolder
 from dfs.client.upload.sources import ChunkBody, ISource, PathSource, from_file_object, from_iterator
 from dfs.client.upload.store_chunk import ChunkUploader
 from dfs.protocol.errors import DFSError, StaleEpoch, UploadGone
+from dfs.protocol.limits import MAX_SMALL
 from dfs.protocol.messages import CommitFile, CommittedChunk, FileInfo, Lease, RenewLease, UploadGranted
 from dfs.protocol.values import MAX_CHUNK_SIZE, file_digest, label_name
 
 _log = Logger()
 
 Uploadable = str | os.PathLike[str] | bytes | BinaryIO | AsyncIterator[bytes] | ISource
+WriteSmall = Callable[[UploadGranted, str, bytes, Meter], Awaitable[UploadResult]]
 
 
 class Upload:
@@ -194,8 +196,13 @@ async def upload_any(
         lane.stop()  # type: ignore[unused-awaitable]  # a read that still waits ends when it ends
 
 
-async def upload_path(context: Context, path: str, options: UploadOptions, progress: Observer | None) -> UploadResult:
-    """Store a file of this machine, going on where a former try stopped (S40)."""
+async def upload_path(
+    context: Context, path: str, options: UploadOptions, progress: Observer | None, small: WriteSmall | None = None
+) -> UploadResult:
+    """Store a file of this machine, going on where a former try stopped (S40).
+
+    :param small: stores and names a small file in one round trip instead of two.
+    """
     began = context.runtime.reactor.seconds()
     source = PathSource(context.disk, context.runtime.threads, path)
     try:
@@ -213,6 +220,12 @@ async def upload_path(context: Context, path: str, options: UploadOptions, progr
             result = await _upload_once(context, source, start.granted, options, progress, began)
             return evolve(result, warning=warning)
         meter = Meter(context.runtime.reactor.seconds, source.size, progress)
+        if small is not None and len(start.granted.placements) == 1 and source.body(0).length <= MAX_SMALL:
+            content = await context.runtime.threads.run(source.body(0).read, 0, source.body(0).length)
+            await source.check_unchanged()
+            result = await small(start.granted, options.name, bytes(content), meter)
+            await _remember(folder, start.manifest)
+            return evolve(result, seconds=context.runtime.reactor.seconds() - began)
         upload = Upload(context, source, options.name, start.granted, start.durable, meter, options.parallel)
         try:
             digest = await upload.run()

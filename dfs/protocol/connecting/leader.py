@@ -14,6 +14,7 @@ from __future__ import annotations
 from collections.abc import Callable, Sequence
 
 from twisted.internet.defer import CancelledError, Deferred, fail
+from twisted.internet.interfaces import IDelayedCall
 from twisted.python.failure import Failure
 
 from dfs.protocol.connecting.control_pool import ControlConnections
@@ -222,6 +223,7 @@ class LeaderCaller:
         self._running: dict[Deferred[object], None] = {}  # a dict for its order: a set's differs from run to run
         self._waiting: dict[Attempts, float] = {}  # when the calls that run began
         self._stopped = False
+        self._fan_out: IDelayedCall | None = None
         self.is_far: bool | None = None
         """Whether round trips to the cluster are long; None before the first connection."""
         self._learnt_at: float = runtime.reactor.seconds()
@@ -274,6 +276,8 @@ class LeaderCaller:
         (Cancelled)."""
         if self._stopped:
             return fail(Disconnected("the caller of the metadata servers was stopped"))
+        if self._fan_out is None and not any(each.startswith(LOOPBACK) for each in self._addresses):
+            self._fan_out = self._runtime.reactor.callLater(2 * NEAR, self._connect_to_all)
         running = Deferred.fromCoroutine(self._call(request, timeout, patience, anyone))
         if not running.called:
             self._running[running] = None
@@ -297,6 +301,8 @@ class LeaderCaller:
     def stop(self) -> Deferred[None]:
         """Give every call up and close all connections; fires when they are closed."""
         self._stopped = True
+        if self._fan_out is not None and self._fan_out.active():
+            self._fan_out.cancel()
         if self._learning is not None:
             self._learning.cancel()
         for running in list(self._running):
@@ -329,7 +335,8 @@ class LeaderCaller:
                 at_once = isinstance(error, DeadlinePassed)
             else:
                 if self.is_far is None:
-                    self._first_connected(connection)
+                    info = connection.tcp_info()
+                    self.is_far = info is not None and info.min_rtt / 1e6 > NEAR
                 try:
                     answer = await connection.call(request, each)
                 except DFSError as error:
@@ -345,11 +352,9 @@ class LeaderCaller:
             if delay:
                 await self._sleep(delay)
 
-    def _first_connected(self, connection: IConnection) -> None:
-        """Where round trips are long, connect to the other members now: one of them may lead."""
-        info = connection.tcp_info()
-        self.is_far = info is not None and info.min_rtt / 1e6 > NEAR
-        for address in self._addresses if self.is_far else ():
+    def _connect_to_all(self) -> None:
+        """Where the first connection takes long, open the others beside it: any of these members may lead."""
+        for address in self._addresses if self.is_far is None else ():
             self._connections.get(address, CONNECT_TIMEOUT).addErrback(_not_learnt)  # type: ignore[unused-awaitable]
 
     def _answered(self, request: object, answer: object, connection: IConnection, address: str) -> None:

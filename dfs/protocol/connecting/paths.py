@@ -44,8 +44,10 @@ class Rate:
     _count: int = 0
     _seconds: float = 0.0
     _last: tuple[int, float] = (0, 0.0)
+    _latest: float = math.inf
 
     def add(self, count: int, seconds: float, window: float) -> None:
+        self._latest = count / seconds if seconds > TICK / 2 else math.inf
         self._count += count
         self._seconds += seconds
         if self._count >= SLOW or self._seconds >= window:
@@ -60,6 +62,10 @@ class Rate:
     def is_low(self) -> bool:
         """Whether it has been below SLOW for a whole window, and still is."""
         return 0 < self._last[0] < SLOW and self.value < SLOW
+
+    def is_slow_beside(self, other: Rate) -> bool:
+        """Whether it is low, and the other is far faster even by its latest sample."""
+        return self.is_low and RATIO * self.value < min(other.value, other._latest)
 
 
 @define
@@ -77,6 +83,7 @@ class _Path:
     round_trip: float = math.inf
     rate: Rate = Factory(Rate)
     found_slow: float = -math.inf
+    faster: Rate = Factory(Rate)  # beside which it was found slow
     is_silent: bool = False
     silence: float = SILENCE
     cut_at: float = -math.inf
@@ -129,10 +136,11 @@ class Paths:
     def is_slow(self, address: str, others: Iterable[str]) -> bool:
         """Whether it is slow beside one of the others.  If so, :meth:`bad` tells of it."""
         path = self._get(address)
-        if not path.rate.is_low or all(self._get(other).rate.value < RATIO * path.rate.value for other in others):
-            return False
-        path.found_slow = self._clock.seconds()
-        return True
+        for other in map(self._get, others) if path.rate.is_low else ():
+            if path.rate.is_slow_beside(other.rate):
+                path.found_slow, path.faster = self._clock.seconds(), other.rate
+                return True
+        return False
 
     def bad(self) -> tuple[BadPath, ...]:
         """Those that were lately found to be slow, or to lose large packets."""
@@ -141,7 +149,7 @@ class Paths:
             if self.probes.loses_large(address):
                 self.probes.start(address)
                 found.append(BadPath(path.name, 0))
-            elif path.rate.is_low and self._clock.seconds() - path.found_slow < MEMORY:
+            elif path.rate.is_slow_beside(path.faster) and self._clock.seconds() - path.found_slow < MEMORY:
                 found.append(BadPath(path.name, math.ceil(path.rate.value)))
         return tuple(found[:MAX_NODES])
 

@@ -9,6 +9,7 @@
     moves.py         drains, trims, racks, balance (S03 to S20)
     damage.py        disks that hold something else than was written (S07, S09, S10, S30)
     obstacles.py     full disks, slow and unreachable servers, strangers (S13 to S23, S33, S43, S44)
+    networks.py      links that are slow, far, silent, or lose large packets (S22, S23)
     consensus.py     metadata and consensus (S24 to S31, S34, S35)
     metadata.py      lost answers, large files, states that differ (S26 to S38)
     membership.py    members of the metadata cluster come and go (S24 to S32, R56, R57)
@@ -30,6 +31,7 @@ from dfs.simulation.scenarios import (
     membership,
     metadata,
     moves,
+    networks,
     obstacles,
     rebuilding,
     replicas,
@@ -46,6 +48,7 @@ ALL: tuple[Scenario, ...] = (
     *moves.SCENARIOS,
     *damage.SCENARIOS,
     *obstacles.SCENARIOS,
+    *networks.SCENARIOS,
     *consensus.SCENARIOS,
     *metadata.SCENARIOS,
     *membership.SCENARIOS,

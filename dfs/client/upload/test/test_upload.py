@@ -256,10 +256,11 @@ class RetryTests(UploadCase):
         self.assertEqual([request.avoid for request in self.metadata.of(m.ReplaceChunk)], [("chunk-3",)])
 
     def test_unreachable_primary(self) -> None:
-        """A primary that cannot be reached is avoided itself."""
+        """A primary that cannot be reached is avoided itself, and later chunks do not try it."""
         self.cluster.servers["chunk-1"].down = Disconnected("refused", nodes=("chunk-1:1",))
         self.upload(sample(3 * CHUNK))
-        self.assertEqual({request.avoid for request in self.metadata.of(m.ReplaceChunk)}, {("chunk-1",)})
+        asked = {(request.avoid, request.preference.failed) for request in self.metadata.of(m.ReplaceChunk)}
+        self.assertEqual(asked, {(("chunk-1",), ("chunk-1",)), ((), ("chunk-1",))})
         self.assertEqual(self.stored(), sample(3 * CHUNK))
 
     def test_lost_answer_is_no_second_copy(self) -> None:
