@@ -152,14 +152,10 @@ async def each_of(items: Sequence[T]) -> AsyncIterator[T]:
 
 
 async def at_once(client: ClusterClient, work: Callable[[ClusterClient, int], Coroutine[Any, Any, None]]) -> None:
-    """OPERATIONS times, PARALLEL at once."""
-    numbers = iter(range(OPERATIONS))
-
-    async def worker() -> None:
-        for number in numbers:
-            await work(client, number)
-
-    await gatherResults([Deferred.fromCoroutine(worker()) for _ in range(PARALLEL)])
+    """OPERATIONS times, PARALLEL at once.  They begin together: workers that run freely fall into a rhythm by chance,
+    which moves the counts by half."""
+    for first in range(0, OPERATIONS, PARALLEL):
+        await gatherResults([Deferred.fromCoroutine(work(client, number)) for number in range(first, first + PARALLEL)])
 
 
 async def measured(cluster: SimulatedCluster, meter: Meter) -> Counts:
