@@ -371,7 +371,8 @@ class BatchSink:
         """All is here."""
         if not self._over:
             self._over = True
-            self.whole.callback(b"".join(self._pieces))
+            content, self._pieces = b"".join(self._pieces), []  # frees the receive buffers for the next batch
+            self.whole.callback(content)
 
     def stream_failed(self, error: DFSError) -> None:
         """It ends too early."""

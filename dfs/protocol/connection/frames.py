@@ -231,11 +231,10 @@ class FrameDecoder:
     def next_frame(self) -> Frame | None:
         """The next whole frame, None if more bytes are needed.  Raises DFSError (BadRequest, VersionMismatch) when the
         bytes are no frame; then and ever after, since nothing tells where the next one would begin."""
-        if self._header is None and self._filling is None and self._dead is None and self.cipher is None:
-            if self._size < HEADER_LENGTH:
+        if self._header is None and self._filling is None and self._dead is None:
+            if self._size < (HEADER_LENGTH if self.cipher is None else _PREFIX):
                 return None
-            frame = self._whole_frame()
-            if frame is not None:
+            if self.cipher is None and (frame := self._whole_frame()) is not None:
                 return frame
         if self._dead is not None:
             raise self._dead
@@ -312,8 +311,6 @@ class FrameDecoder:
         """The bytes of the next sealed frame, once all have come."""
         filling = self._filling
         if filling is None:
-            if self._size < _PREFIX:
-                return None
             length = int.from_bytes(self._take(_PREFIX))
             if not 0 <= length - HEADER_LENGTH - TAG_LENGTH <= (MAX_BLOCK_BODY if self.blocks else self.limit):
                 raise BadRequest(f"a sealed frame of {length} bytes")

@@ -27,6 +27,7 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 NAME = b"Noise_NNpsk0_25519_AESGCM_SHA256"
 DH_LENGTH = 32
 TAG_LENGTH = 16
+NONCE_LENGTH = 12
 LAST_NONCE = 2**64 - 1  # reserved for REKEY
 
 REKEY_AFTER = 1 << 16
@@ -35,10 +36,6 @@ REKEY_AFTER = 1 << 16
 
 class NotAuthentic(Exception):
     """The message was made with another key, was changed, or is not the next one."""
-
-
-def _nonce(number: int) -> bytes:
-    return bytes(4) + number.to_bytes(8, "big")
 
 
 class CipherState:
@@ -53,9 +50,9 @@ class CipherState:
         assert number < LAST_NONCE
         self._count += 1
         if number and not number % REKEY_AFTER:
-            self._key = self._aead.encrypt(_nonce(LAST_NONCE), bytes(32), b"")[:32]
+            self._key = self._aead.encrypt(LAST_NONCE.to_bytes(NONCE_LENGTH), bytes(32), b"")[:32]
             self._aead = AESGCM(self._key)
-        return _nonce(number)
+        return number.to_bytes(NONCE_LENGTH)
 
     def encrypt(self, plaintext: bytes, associated: bytes = b"") -> bytes:
         nonce = self._next_nonce()
