@@ -53,7 +53,7 @@ from dfs.client.progress import Meter, Observer
 from dfs.client.remote_file import RemoteFile
 from dfs.client.results import DownloadResult, UploadResult
 from dfs.client.small.requests import SharedRequests
-from dfs.client.small.small import upload_small, write_granted
+from dfs.client.small.small import open_small, upload_small, write_granted
 from dfs.client.trees import Trees
 from dfs.client.upload.begin import PARALLEL, GivenProperties, UploadOptions
 from dfs.client.upload.recipes import RecipeQueue
@@ -410,15 +410,20 @@ class Client:
 
         async def fetch(info: FileInfo) -> DownloadResult:
             meter = Meter(self._seconds, info.size, progress)
+            only = opened.chunk if info.file_id == first.file_id else None
             if callable(out):
-                await download_to_stream(self._context, info, write, parallel, meter)
+                await download_to_stream(self._context, info, write, parallel, meter, only)
             else:
-                await FileDownload(self._context, info, path, force, sync, meter).run(parallel)
+                await FileDownload(self._context, info, path, force, sync, meter, only).run(parallel)
             seconds = self._seconds() - began
             digest = show_digest(info.digest, is_composed(info))
             return DownloadResult(info.name, info.size, digest, seconds, path, meter.short_circuit)
 
-        info = await find_file(self._context, name)
+        opened = await open_small(self._requests, GetFile(name, None, properties=True))
+        assert opened.info is not None
+        info = first = opened.info
+        if info.properties is None and not callable(out):  # older servers leave them out of that answer
+            info = await find_file(self._context, name)
         return await retry_if_replaced(self._context, info, fetch, lambda: not written)
 
     async def open(self, name: str, *, parallel: int = 4, offset: int = 0, length: int | None = None) -> RemoteFile:

@@ -100,8 +100,10 @@ class ChunkList:
     """All chunks of a file, one after the other: each as the part of it that the file shows, with where in the file it
     begins.  Safe for several coroutines."""
 
-    def __init__(self, context: Context, info: FileInfo) -> None:
+    def __init__(self, context: Context, info: FileInfo, only: ChunkInfo | None = None) -> None:
+        """:param only: its chunk, if it has just one and that is known."""
         self._context = context
+        self._known = () if only is None else (only,)
         self._info = info
         self._ready: deque[tuple[int, ChunkRange]] = deque()
         self._lock = DeferredLock()
@@ -125,7 +127,8 @@ class ChunkList:
 
     async def _list(self) -> None:
         info = self._info
-        for chunk in await chunk_page(self._context, info, self._next, min(PAGE, info.count - self._next)):
+        page = self._known or await chunk_page(self._context, info, self._next, min(PAGE, info.count - self._next))
+        for chunk in page:
             part = ChunkRange(info.name, info.file_id, chunk, 0, chunk.length)
             self._ready.append((chunk.index * info.chunk_size, part))
             self._hashes.update(chunk.sha256)

@@ -128,12 +128,13 @@ class FileDownload:
     """Into a file of this machine."""
 
     def __init__(
-        self, context: Context, info: FileInfo, path: str, force: bool, sync: bool, meter: Meter
-    ) -> None:
+        self, context: Context, info: FileInfo, path: str, force: bool, sync: bool, meter: Meter,
+        only: ChunkInfo | None = None,
+    ) -> None:  # fmt: skip
         self._context = context
         self._disk: IDisk = context.disk
         self._threads: IThreads = context.runtime.threads
-        self._info = info
+        self._info, self._only = info, only
         self._path = path
         self._force = force
         self._sync = sync
@@ -164,7 +165,7 @@ class FileDownload:
         file = await self._threads.run(self._disk.open, self._partial, True)
         try:
             await self._threads.run(file.truncate, self._info.size)
-            chunks = ChunkList(self._context, self._info)
+            chunks = ChunkList(self._context, self._info, self._only)
             await gather(self._context.runtime.reactor, (self._work(file, chunks, known) for _ in range(parallel)))
             chunks.check()
             if self._sync:
@@ -205,10 +206,11 @@ class FileDownload:
 
 
 async def download_to_stream(
-    context: Context, info: FileInfo, write: Callable[[bytearray], Awaitable[None]], parallel: int, meter: Meter
-) -> None:
+    context: Context, info: FileInfo, write: Callable[[bytearray], Awaitable[None]], parallel: int, meter: Meter,
+    only: ChunkInfo | None = None,
+) -> None:  # fmt: skip
     """A whole file; see :func:`stream_chunks`."""
-    chunks = ChunkList(context, info)
+    chunks = ChunkList(context, info, only)
     await stream_chunks(context, info, chunks.take, write, parallel, meter)
     chunks.check()
 
