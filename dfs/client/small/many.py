@@ -238,6 +238,7 @@ class DownloadMany:
         self._force, self._skip_same, self._sync = force, skip_same, sync
         self._told, self._meter = told, meter
         self._feeding, self._large = DeferredLock(), DeferredLock()
+        self._ready: deque[tuple[FileInfo, str]] = deque()
         self._writes: Coalescer[Write, bool | DFSError] = Coalescer(
             requests.context.runtime.reactor, self._write_all, lambda write: None, lambda write: len(write.content),
             MAX_TOGETHER, MAX_BATCH, 2,
@@ -248,12 +249,9 @@ class DownloadMany:
         await gather(self._context.runtime.reactor, (self._work(parallel) for _ in range(parallel)))
 
     async def _work(self, parallel: int) -> None:
-        while (info := await locked(self._feeding, partial(next_of, self._infos))) is not None:
-            path = ""
+        while (found := await locked(self._feeding, self._next)) is not None:
+            info, path = found
             try:
-                path = await self._path_of(info)
-                if is_marker(info):  # its folder is made now
-                    continue
                 skipped = await retry_if_replaced(
                     self._context, info, partial(self._download, path=path, parallel=parallel), lambda: True
                 )
@@ -263,6 +261,20 @@ class DownloadMany:
                 self._told(Ended(info.name, path, info.size, False, error))
             else:
                 self._told(Ended(info.name, path, info.size, skipped, None))
+
+    async def _next(self) -> tuple[FileInfo, str] | None:
+        """A file and its path.  Folders are made ahead, for many files at a time: workers that each waited for a folder
+        would fall out of step, and share fewer requests."""
+        if not self._ready:
+            while len(self._ready) < MAX_TOGETHER and (info := await next_of(self._infos)) is not None:
+                try:
+                    path = await self._path_of(info)
+                except DFSError as error:
+                    self._told(Ended(info.name, "", info.size, False, error))
+                else:
+                    if not is_marker(info):  # its folder is made now
+                        self._ready.append((info, path))
+        return self._ready.popleft() if self._ready else None
 
     async def _download(self, info: FileInfo, path: str, parallel: int) -> bool:
         """Whether it was there.  Raises DFSError."""

@@ -58,6 +58,17 @@ async def one_entry(env: Environment) -> None:
         node.crash()
 
 
+async def few_rounds(env: Environment) -> None:
+    """A folder of 64 small files comes down in four rounds of sixteen, each with one request to one chunk server."""
+    await leadership(env)
+    for number in range(64):
+        await put(env, f"top/{number // 10}/{number}", 100)
+    files = await env.cluster.client().enter()
+    await files.trees.download("top", "/out", lambda ended: check(not ended.error, str(ended)), real_path=str)
+    rounds = files._requests._opens.batches, files._requests._gets.batches
+    check(rounds == (4, 4), f"there were {rounds} opens and gets")
+
+
 async def ids_rise(env: Environment) -> None:
     """Later files have higher ids, small or not, as a rebuild needs it.  A range without failures leaves no record."""
     leader, _ = await warmed(env)
@@ -123,6 +134,7 @@ async def put_back(env: Environment) -> None:
 
 SCENARIOS = (
     Scenario("S05", "small files take one entry", one_entry),
+    Scenario("S45", "small files come down together", few_rounds),
     Scenario("S28", "reserved ids rise", ids_rise),
     Scenario("S46", "two small files want one name", one_name_twice),
     Scenario("S26", "the answer for a small file is lost", lost_answer),

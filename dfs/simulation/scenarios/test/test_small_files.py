@@ -31,3 +31,7 @@ class SmallFileScenarios(ScenarioCase):
     def test_put_back(self):
         """No range covers files that metadata has forgotten (S16)."""
         self.play("S16", "older metadata reserves no ids")
+
+    def test_few_rounds(self):
+        """A download shares its requests, however the files were uploaded (S45)."""
+        self.play("S45", "small files come down together")
