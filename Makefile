@@ -10,7 +10,7 @@ SEED ?= 0
 JOBS ?= $(shell nproc)
 MINUTES ?= 10
 
-.PHONY: help setup demo test lint docs functional doors test-long chaos soak planted bench bench-check bench-peers clean
+.PHONY: help setup demo test lint docs functional doors test-long chaos lab soak planted bench bench-check bench-peers clean
 
 help:
 	@echo 'make demo             a real cluster on this machine: upload, kill, download, heal'
@@ -23,6 +23,7 @@ help:
 	@echo 'make soak HOURS=20    so many virtual hours of a simulated cluster under faults, from SEED on'
 	@echo 'make test-long        what takes hours: all graphs, 10,000 crash states, 1,000 seeds twice, blind hunts'
 	@echo 'make chaos            kill, stop, partition and fill up a real cluster for ten minutes'
+	@echo 'make lab              a real cluster on slow, lossy, far and broken links (root, cc, iproute2; else skipped)'
 	@echo 'make bench            measure this machine and the system on it'
 	@echo 'make bench-check      count what an operation costs: calls, receives, sends, jobs, syncs; none may grow'
 	@echo 'make bench-peers      the same work through SeaweedFS, MooseFS and etcd (root, Debian)'
@@ -61,6 +62,9 @@ test-long: setup
 
 chaos: setup
 	@$(RUN) -m bench.chaos --minutes $(MINUTES)
+
+lab: setup
+	@mkdir -p .build && $(RUN) -m twisted.trial --temp-directory=.build/lab bench.lab
 
 planted: setup
 	@$(RUN) tools/planted.py

@@ -479,7 +479,8 @@ class Put:
         if not self._quorum.pending(group):
             return False
         paths, address = self._services.pool.paths, self._children[group].targets[0].address
-        others = (target.address for target in self._payload.request.targets)
+        behind = [child.targets[0] for child in self._children.values() if child.paused]
+        others = (target.address for target in self._payload.request.targets if target not in behind)
         return paths.is_silent(address) or paths.is_slow(address, others)
 
     def _members_ended(self, _: object) -> None:

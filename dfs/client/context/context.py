@@ -20,7 +20,7 @@ from dfs.disk.interfaces import IDisk
 from dfs.protocol.connecting.leader import LeaderCaller
 from dfs.protocol.connecting.probes import large_messages_lost
 from dfs.protocol.connecting.tickets import TicketPool
-from dfs.protocol.errors import BadRequest, DeadlinePassed, InternalError, SessionExpired, UnknownRequest
+from dfs.protocol.errors import BadRequest, DeadlinePassed, InternalError, SessionExpired, Unavailable, UnknownRequest
 from dfs.protocol.interfaces import IConnection
 from dfs.protocol.messages import (
     ChunkInfo,
@@ -204,10 +204,9 @@ class Context:
         wait = min(self.hedge_after, 2 * min(map(pool.paths.round_trip, servers)) + HELLO)
         await at_most(reactor, wait, DeferredList(map(after, tries), consumeErrors=True))
 
-    def check_mtu(self, addresses: Iterable[str]) -> None:
-        """Raises Unavailable where large packets are known to be lost on the way to one of these chunk servers."""
-        for address in filter(self.pool.paths.probes.loses_large, addresses):
-            raise large_messages_lost(address)
+    def mtu_error(self, addresses: Iterable[str]) -> Unavailable | None:
+        """The error to tell where large packets are known to be lost on the way to one of these chunk servers."""
+        return next(map(large_messages_lost, filter(self.pool.paths.probes.loses_large, addresses)), None)
 
     async def put_at(self, server: Target, put: Callable[[IConnection], Coroutine[Deferred[Any], Any, A]]) -> A:
         """Do this with a connection of its own to a chunk server.  It is used again, unless the put timed out: then the

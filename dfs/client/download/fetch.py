@@ -190,8 +190,8 @@ class Fetch:
         if not self._patience.is_over(where) and not all_bad:
             return
         wanted = self._wanted
-        if unreachable:
-            self._context.check_mtu(each.address for each in wanted.chunk.replicas)
+        if unreachable and (error := self._context.mtu_error(each.address for each in wanted.chunk.replicas)):
+            raise ChunkUnreachable(f"{wanted.name!r} cannot be read: {error.message}", error.hint)
         kind = ChunkUnreachable if unreachable else ChunkUnreadable
         raise kind(
             f"chunk {wanted.chunk.index} of {wanted.name!r} ({wanted.chunk.chunk_id.hex()}) cannot be read: {where}",

@@ -158,8 +158,7 @@ class ChunkUploader:
         if isinstance(error, FINAL):
             raise error
         if patience.is_over(error):
-            self._context.check_mtu(target.address for target in placement.targets)
-            raise Unavailable(
+            raise self._context.mtu_error(target.address for target in placement.targets) or Unavailable(
                 f"no progress for {patience.lasted:.0f} s; chunk {placement.index} could not be stored: {error.message}",
                 "check `dfs status`, then run the same command again: it resumes, unless it reads a stream",
                 error.nodes,

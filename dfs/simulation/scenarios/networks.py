@@ -123,6 +123,7 @@ async def an_unplugged_client(env: Environment) -> None:
 
 async def a_small_file_from_afar(env: Environment) -> None:
     """A new client stores it in six round trips, whichever member it asks first."""
+    await env.sleep(2.0)  # until followers know the chunk servers too
     for number in range(4):
         client = env.cluster.client()
         shape(links(env, [client.host.name]), 0, 0.1)

@@ -123,3 +123,20 @@ VECTORS = [(5, 4, 6), (5, 6, 7), (5, 7, 6), (6, 7, 5), (6, 4, 5), (4, 6, 2)]
 RACK_VECTORS = [(5, 6), (2, 4)]
 DEEP_VECTORS = [(7, 8, 6, 1), (6, 5, 8, 7), (8, 7, 6, 5), (6, 7, 1, 8), (8, 5, 7, 6), (6, 7, 4, 5)]
 DEEP_RACK_VECTORS = [(6, 5), (8, 4), (6, 7)]
+
+
+class SlowNodeTests(SynchronousTestCase):
+    """Node 0 is behind a slow link."""
+
+    def drawn(self, racks):
+        nodes = [NodeView(n, rack, NodeState.ALIVE, 1 << 40, 1 << 39, 0, is_slow=not n) for n, rack in enumerate(racks)]
+        return {0 in NodePool(nodes).draw(3, (), lambda draw=draw: draw) for draw in (0.0, 0.5, 0.99)}
+
+    def test_passed_over(self):
+        """It gets nothing while others suffice."""
+        self.assertEqual(self.drawn("aabb"), {False})
+        self.assertEqual(self.drawn("aaa"), {True})
+
+    def test_racks_count_more(self):
+        """It gets its replica where no other node is in its rack (S20)."""
+        self.assertEqual(self.drawn("abbb"), {True})

@@ -1,0 +1,86 @@
+"""Accidents on the kernel's own TCP.  These tests count bytes and read sentences; `python -m bench.lab` has times."""
+
+from contextlib import ExitStack
+
+from twisted.trial.unittest import SkipTest, SynchronousTestCase
+
+from bench.chaos.places import NotPermitted
+from bench.lab.cluster import CHUNK, CLIENT, FAR, MIB, NEAR, laboratory, wait_until
+from bench.lab.network import HOSTS
+
+SIZE = 96 * MIB
+
+
+class AccidentTests(SynchronousTestCase):
+    """Each has a new cluster.  Every download is compared with the file."""
+
+    def setUp(self):
+        cleanup = ExitStack()
+        self.addCleanup(cleanup.close)
+        try:
+            self.cluster = cleanup.enter_context(laboratory())
+        except NotPermitted as error:
+            raise SkipTest(str(error)) from error
+        self.network = self.cluster.network
+        self.cluster.make_file(SIZE)
+
+    def status(self):
+        return self.cluster.dfs("status").stdout
+
+    def logs(self):
+        return "".join(path.read_text() for path in self.cluster.folder.glob("*.log"))
+
+    def sent_in_download(self, hosts):
+        before = self.network.sent(hosts)
+        self.cluster.download("a")
+        return self.network.sent(hosts) - before
+
+    def test_vanished_server(self):
+        """A host that vanishes in an upload is noticed by its missing acknowledgements."""
+        self.cluster.upload("a", vanishing=4)
+        self.cluster.download("a")
+        self.assertIn("nothing has reached chunk-4", self.logs())
+
+    def test_slow_server(self):
+        """A server behind 10 Mbit/s is hardly read from, and it alone is called slow."""
+        self.cluster.upload("a")
+        self.network.rate(4, 10)
+        self.assertLess(self.sent_in_download([4]), SIZE / 10)
+        self.cluster.upload("b")
+        self.cluster.download("b")
+        wait_until(lambda: "chunk-4 is slow" in self.status())
+        self.assertEqual(self.status().count("is slow"), 1)
+
+    def test_two_sites(self):
+        """No chunk is read from the far site."""
+        self.cluster.upload("a")
+        self.network.path(NEAR, FAR, round_trip=0.03, mbit=50)
+        self.assertLess(self.sent_in_download(FAR), MIB)
+
+    def test_nobody_is_slow(self):
+        """Neither 1 % loss nor 100 Mbit/s everywhere makes a server count as slow."""
+        self.network.path(HOSTS, HOSTS, loss=0.01)
+        self.cluster.upload("a")
+        self.network.path(HOSTS, HOSTS)
+        for host in CHUNK:
+            self.network.rate(host, 100)
+        self.cluster.upload("b")
+        self.cluster.download("a")
+        self.assertNotIn("is slow", self.logs())
+
+    def test_small_mtu(self):
+        """Between servers it is worked around and is an alarm; between client and leader the error names it."""
+        self.network.path([self.cluster.leader()], CHUNK, mtu=1400)
+        self.cluster.upload("a")
+        self.cluster.download("a")
+        wait_until(lambda: "check the MTU" in self.status())
+        self.network.path(HOSTS, HOSTS)
+        self.network.path([CLIENT], HOSTS, mtu=1400)
+        done = self.cluster.dfs("upload", "--file", "file", "--name", "b")
+        self.assertEqual(done.returncode, 5)
+        self.assertIn("check the MTU", done.stderr)
+
+    def test_unplugged_client(self):
+        """When everybody is silent, the error points at the client's own network."""
+        self.network.path([CLIENT], HOSTS, loss=1)
+        self.assertIn("own network", self.cluster.dfs("list").stderr)
