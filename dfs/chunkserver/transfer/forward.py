@@ -64,7 +64,7 @@ class Forwarder:
         self._request = request
         self._put: IPut | None = None
         self._pending: list[Block] = []
-        self._pending_bytes = 0
+        self._pending_bytes = self._buffered = 0
         self._end: tuple[int, bytes] | None = None
         self._given_up: DFSError | None = None
         self._cut = False  # the connection is of no use any more
@@ -121,6 +121,12 @@ class Forwarder:
         if self._put is not None and self._given_up is None:
             self.resumeProducing()  # nothing more is produced, whatever is still in the transport
             self._put.end(length, sha256)
+
+    def note_drip(self) -> None:
+        """Count it as progress if the child has taken any byte since the last call."""
+        before, self._buffered = self._buffered, 0 if self._put is None else self._put.buffered
+        if self._buffered < before:
+            self.since = self._clock.seconds()
 
     def give_up(self, error: DFSError, cut: bool = False) -> None:
         """Tell the child to forget the stream.  A child that takes no bytes is cut off: it could not hear us,

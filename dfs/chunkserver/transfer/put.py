@@ -463,6 +463,8 @@ class Put:
             self._close()
         waited = 0.0 if self._enough_since is None else now - self._enough_since
         for group, child in list(self._children.items()):
+            if all(each.paused for each in self._children.values()):  # then it is no slower than the others
+                child.note_drip()
             stalled = now - child.since if child.paused or child.ended else 0.0
             if stalled > PATIENCE or (child.paused and stalled > GRACE and self._quorum.may_lose(group)):
                 self._quorum.lose(group)
