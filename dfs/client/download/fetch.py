@@ -84,7 +84,8 @@ class Fetch:
         if await self._short_circuit(replicas):
             return True
         if self._wanted.length >= LARGE:
-            await self._context.find_nearest({each.address: each.node for each in replicas})
+            alive = {each.address: each.node for each in replicas if each.state is NodeState.ALIVE}
+            await self._context.find_nearest(alive)
         rounds = 0
         while True:
             remaining = self._ordered(replicas)

@@ -158,9 +158,10 @@ class ChunkUploader:
         if isinstance(error, FINAL):
             raise error
         if patience.is_over(error):
+            index = placement.index
             mtu_error = self._context.mtu_error(target.address for target in placement.targets)
             raise mtu_error or Unavailable(
-                f"no progress for {patience.lasted:.0f} s; chunk {placement.index} could not be stored: {error.message}",
+                f"no progress for {patience.lasted:.0f} s; chunk {index} could not be stored: {error.message}",
                 "check `dfs status`, then run the same command again: it resumes, unless it reads a stream",
                 error.nodes,
             ) from error

@@ -19,6 +19,7 @@ from dfs.client.upload import begin as granting
 from dfs.client.upload.upload import LeaseRenewal
 from dfs.protocol import messages as m
 from dfs.protocol.errors import (
+    BadRequest,
     Cancelled,
     DeadlinePassed,
     Disconnected,
@@ -261,6 +262,14 @@ class RetryTests(UploadCase):
         self.upload(sample(3 * CHUNK))
         asked = {(request.avoid, request.preference.failed) for request in self.metadata.of(m.ReplaceChunk)}
         self.assertEqual(asked, {(("chunk-1",), ("chunk-1",)), ((), ("chunk-1",))})
+        self.assertEqual(self.stored(), sample(3 * CHUNK))
+
+    def test_older_leader(self) -> None:
+        """A leader that cannot read a preference is asked without one from then on."""
+        self.cluster.servers["chunk-1"].down = Disconnected("refused")
+        self.metadata.faults[m.ReplaceChunk] = [BadRequest("malformed ReplaceChunk")]
+        self.upload(sample(3 * CHUNK))
+        self.assertEqual({request.preference for request in self.metadata.of(m.ReplaceChunk)[1:]}, {None})
         self.assertEqual(self.stored(), sample(3 * CHUNK))
 
     def test_lost_answer_is_no_second_copy(self) -> None:
