@@ -78,12 +78,20 @@ class OpenFile:
 
 @define(eq=False)
 class Handle:
-    """One ``open``.  Each reads ahead for itself."""
+    """One ``open``.  Each reads ahead for itself.
+
+    :ivar writer: the one process that wrote since the last ``close``; 0 for several or an unknown one.
+    """
 
     file: OpenFile
     writes: bool
     reader: RemoteFile | None
+    writer: int | None = None
     lock: DeferredLock = Factory(DeferredLock)
+
+    def written_by(self, process: int) -> OpenFile:
+        self.writer = process if self.writer in (None, process) else 0
+        return self.file
 
 
 class Files:
@@ -249,10 +257,12 @@ class Files:
 
     # ---- storing ---------------------------------------------------------------------------
 
-    async def flush(self, handle: Handle) -> None:
-        """At each ``close``.  For ``command > file`` a shell closes a descriptor before the command writes: so a file
-        that was only emptied waits for the last one, and the old version is not lost for an empty one."""
-        if handle.writes and (handle.file.error or not handle.file.is_emptied):
+    async def flush(self, handle: Handle, process: int) -> None:
+        """At each ``close``, but two would put half a file in place of a whole one: a shell's before the command of
+        ``command > file`` has written, and that of a child that only inherited the descriptor."""
+        is_early = handle.file.is_emptied or handle.writer not in (None, 0, process)
+        if handle.writes and (handle.file.error or not is_early):
+            handle.writer = None
             await self.store(handle.file)
 
     async def release(self, handle: Handle) -> None:

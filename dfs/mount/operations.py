@@ -112,7 +112,7 @@ class Operations:
     ) -> bytes:  # fmt: skip
         inode = request.inode
         if valid & SET_SIZE and valid & SET_BY_HANDLE:
-            await self.files.truncate(self._handles[handle].file, size)
+            await self.files.truncate(self._handles[handle].written_by(0), size)
         elif valid & SET_SIZE:
             await self._namespace.truncate(inode, size)
         if valid & SET_ATIME:
@@ -174,13 +174,14 @@ class Operations:
     async def read(self, request: Request, handle: int, offset: int, length: int) -> bytes:
         return await self.files.read(self._handles[handle], offset, length)
 
-    async def write(self, request: Request, handle: int, offset: int, write_flags: int, flags: int) -> bytes:
-        appends = flags & os.O_APPEND and not write_flags & FROM_CACHE
-        await self.files.write(self._handles[handle].file, None if appends else offset, request.rest)
+    async def write(self, request: Request, handle: int, offset: int, kind: int, process: int, flags: int) -> bytes:
+        """``process`` is the kernel's lock owner, 0 for a write through the page cache."""
+        appends = flags & os.O_APPEND and not kind & FROM_CACHE
+        await self.files.write(self._handles[handle].written_by(process), None if appends else offset, request.rest)
         return pack("=I4x", len(request.rest))
 
-    async def flush(self, request: Request, handle: int) -> None:
-        await self.files.flush(self._handles[handle])
+    async def flush(self, request: Request, handle: int, process: int) -> None:
+        await self.files.flush(self._handles[handle], process)
 
     async def fsync(self, request: Request, handle: int) -> None:
         await self.files.store(self._handles[handle].file)
@@ -230,11 +231,11 @@ OPERATIONS: dict[int, tuple[Callable[..., Awaitable[bytes | None]], Struct]] = {
     13: (Operations.link, Struct("")),
     14: (Operations.open, Struct("=I")),
     15: (Operations.read, Struct("=QQI")),
-    16: (Operations.write, Struct("=QQ4xI8xI4x")),
+    16: (Operations.write, Struct("=QQ4xIQI4x")),
     17: (Operations.statfs, Struct("")),
     18: (Operations.release, Struct("=Q")),
     20: (Operations.fsync, Struct("=Q")),
-    25: (Operations.flush, Struct("=Q")),
+    25: (Operations.flush, Struct("=Q8xQ")),
     26: (Operations.init, Struct("=8xII")),
     27: (Operations.opendir, Struct("")),
     29: (Operations.releasedir, Struct("=Q")),
