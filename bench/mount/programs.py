@@ -1,0 +1,70 @@
+"""Real programs work on one mount, and a second mount checks what the cluster has.
+
+    python -m bench.mount.programs
+"""
+
+from __future__ import annotations
+
+import os
+import shlex
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+
+from bench.local import DFS, LocalCluster
+from bench.mount import mounted
+
+SCRIPTS = {
+    "tar": "tar c tree > tree.tar; tar xf tree.tar -C a; tar df tree.tar -C b",
+    "rsync": """rsync -a tree/ a/rsync; echo more >> tree/api.py; rsync -a --inplace tree/ a/rsync
+        rsync -a b/rsync/ back; changes=$(rsync -acni --delete tree/ back); test -z "$changes" """,
+    "git": """git() { command git -c user.name=n -c user.email=n@example.org "$@"; }
+        cp -a tree a/git; cd a/git; git init -q; git add .; git commit -qm one
+        git checkout -qb other; git mv small little; git rm -qr admin; git commit -qm two; git checkout -q -; git gc -q
+        cd ../..; git -C b/git fsck --strict; git -C b/git diff --exit-code
+        git clone -q b/git clone; diff -r -x .git -x empty tree clone; rm -rf a/git""",
+    "vim": """echo 0 > a/text
+        for copy in yes no; do vim -Nesu NONE -i NONE "+set backupskip= backupcopy=$copy" '+s/$/1/' +wq a/text; done
+        test "$(cat b/text)" = 011""",
+    "sqlite3": """for mode in delete wal; do
+            sqlite3 a/$mode.db "pragma journal_mode=$mode; create table t(b)"
+            add() { for n in $(seq 20); do
+                sqlite3 -cmd '.timeout 60000' a/$mode.db 'insert into t values (randomblob(20000))'; done; }
+            add & add; wait $!; sqlite3 a/$mode.db 'delete from t where rowid % 2; vacuum'
+            test "$(sqlite3 b/$mode.db 'pragma integrity_check; select count(*) from t' | xargs)" = 'ok 20'
+        done""",
+    "cat, while the leader and a chunk server die": """head -c 30M /dev/urandom > large
+        leader=$(dfs status | awk '$1 == "leader" { sub(",", ""); print $2 }')
+        { head -c 20M large; dfs cluster kill $leader >&2; dfs cluster kill chunk-1 >&2; tail -c 10M large; } |
+            cat > a/large
+        cmp large b/large""",
+}
+"""By the program that each needs.  ``a`` and ``b`` are the mounts."""
+
+
+def main() -> int:
+    failed = False
+    with LocalCluster() as cluster, mounted(cluster, "a"), mounted(cluster, "b"):
+        tree = Path(cluster.folder, "tree")
+        shutil.copytree(Path(__file__).parents[2] / "dfs/client", tree, ignore=shutil.ignore_patterns("__pycache__"))
+        (tree / "empty").mkdir(0o700)
+        (tree / "link").symlink_to("api.py")
+        (tree / "a größer one").write_bytes(os.urandom(9 << 20))
+        dfs = f'dfs() {{ {shlex.join(DFS)} "$@" --dir cluster; }}\n'
+        for name, script in SCRIPTS.items():
+            if not shutil.which(name.partition(",")[0]):
+                print(f"{name}: not installed")
+                continue
+            done = subprocess.run(
+                ["bash", "-exo", "pipefail", "-c", dfs + script], cwd=cluster.folder, input="", capture_output=True,
+                text=True, check=False, timeout=600,
+            )  # fmt: skip
+            failed |= bool(done.returncode)
+            print(f"{name}: FAILED\n{done.stdout}{done.stderr[-2000:]}" if done.returncode else f"{name}: ok")
+        print(Path(cluster.folder, "state/mount.log").read_text(), end="")
+    return failed
+
+
+if __name__ == "__main__":
+    sys.exit(main())
