@@ -112,6 +112,7 @@ def pause(reactor: Any, seconds: float) -> Deferred[None]:
 @contextmanager
 def every(reactor: Any, seconds: float, look: Callable[[], None]) -> Iterator[None]:
     """Call ``look`` at this interval while the block runs."""
+    timer: Any
 
     def tick() -> None:
         nonlocal timer

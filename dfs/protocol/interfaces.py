@@ -18,8 +18,8 @@ from dfs.protocol.errors import DFSError
 from dfs.protocol.messages.keys import Claim
 from dfs.protocol.security.credentials import Credential
 from dfs.protocol.security.keys import KeyRing
-from dfs.protocol.tcp import TcpInfo
 from dfs.protocol.values import Purpose, Role
+from dfs.runtime.tcp import TcpInfo
 
 SPOKEN = (1, 1)
 """The lowest and the highest version of the protocol that this program speaks."""

@@ -6,7 +6,7 @@
     real.py            the Runtime of production; threads.py: real threads; clock.py: a monotonic reactor
     ticker.py          calls at fixed intervals; timeout.py: deadlines; backoff.py: waiting before the next try
     address.py         host and port; how to connect to them; names.py: looking host names up
-    listening.py       where a server listens
+    listening.py       where a server listens; tcp.py: what the kernel knows of a connection
     local_cluster.py   the cluster that `dfs cluster up` has started
     settings.py        settings from flags, environment and a file; options.py: the settings; units.py: sizes and times
     daemon.py          options, start and end of a daemon's process; logging.py: its log; owners.py: who owns its files

@@ -1,7 +1,7 @@
 """What a process knows of the network between itself and each chunk server: far, slow or silent.
 
 Bytes that our kernel took are not bytes received, and a server that answers late may only be busy.  So a path is judged
-by what the peer's kernel acknowledges (dfs.protocol.tcp).  A path within this machine is not judged.  Nor is
+by what the peer's kernel acknowledges (dfs.runtime.tcp).  A path within this machine is not judged.  Nor is
 any where the system does not tell: there the timeouts of streams are all that holds.
 
 - **Far**: its shortest round trip is much longer than another path's.
@@ -26,7 +26,7 @@ from dfs.protocol.connecting.probes import MEMORY, Probes
 from dfs.protocol.interfaces import IConnection
 from dfs.protocol.limits import MAX_CHUNK_SERVERS, MAX_NODES
 from dfs.protocol.messages import BadPath
-from dfs.protocol.tcp import TcpInfo
+from dfs.runtime.tcp import TcpInfo
 
 TICK = 0.25
 NEAR = 0.005  # seconds of a round trip that make no difference

@@ -41,9 +41,9 @@ from dfs.protocol.limits import (
 from dfs.protocol.messages import Echo, Echoed, GetChunk, GetChunks, PutChunk, PutChunks
 from dfs.protocol.messages import table as wire
 from dfs.protocol.messages.failures import decode_error
-from dfs.protocol.tcp import TcpInfo, read_tcp_info
 from dfs.protocol.values import Purpose, Role
 from dfs.runtime.interfaces import Runtime
+from dfs.runtime.tcp import TcpInfo, read_tcp_info
 
 _log = Logger()
 

@@ -21,7 +21,7 @@ from collections import deque
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any
 
-from dfs.protocol.tcp import LAYOUT, TCP_INFO, TcpInfo
+from dfs.runtime.tcp import LAYOUT, TCP_INFO, TcpInfo
 
 if TYPE_CHECKING:
     from dfs.simulation.world.network import SimulatedNetwork

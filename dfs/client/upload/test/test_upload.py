@@ -19,7 +19,6 @@ from dfs.client.upload import begin as granting
 from dfs.client.upload.upload import LeaseRenewal
 from dfs.protocol import messages as m
 from dfs.protocol.errors import (
-    BadRequest,
     Cancelled,
     DeadlinePassed,
     Disconnected,

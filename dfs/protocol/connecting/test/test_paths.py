@@ -5,7 +5,7 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.protocol.connecting.paths import TICK, Paths
-from dfs.protocol.tcp import TcpInfo
+from dfs.runtime.tcp import TcpInfo
 
 
 class Connection:
