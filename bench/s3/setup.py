@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import signal
 import subprocess
 import sys
 from collections.abc import Iterator
@@ -53,6 +54,7 @@ class Served:
 @contextmanager
 def served() -> Iterator[Served]:
     """One metadata server, three chunk servers and a gateway.  Raises RuntimeError if the gateway logs a traceback."""
+    signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that `timeout` leaves no server behind
     with LocalCluster(1, 3) as cluster, Processes("gateway") as run:
         http, https = free_ports(2)
         pid_file = Path(run.folder, "pid")
