@@ -10,10 +10,12 @@ reactor uses ``poll``, which keeps its list of sockets in the process; that of `
 
 from __future__ import annotations
 
+import atexit
 import os
 import threading
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Sequence
 from concurrent.futures import Future
+from concurrent.futures import wait as wait_for
 from typing import Any, TypeVar
 
 from twisted.internet.defer import Deferred
@@ -23,6 +25,7 @@ from twisted.python.failure import Failure
 from dfs.client import api
 from dfs.client.errors import Cancelled, DFSError
 from dfs.client.remote_file import RemoteFile
+from dfs.client.upload import recipes
 from dfs.runtime.clock import install_monotonic
 from dfs.runtime.errors import SettingError
 
@@ -122,7 +125,14 @@ def _after_fork() -> None:
         _thread = None
 
 
+def _at_exit() -> None:
+    """Nobody closes the client behind ``dfs://``."""
+    if (thread := _thread) is not None:
+        wait_for([thread.begin(lambda: recipes.close_queues(thread.reactor))], recipes.PATIENCE)
+
+
 os.register_at_fork(after_in_child=_after_fork)
+atexit.register(_at_exit)
 
 
 def wait(future: Future[T]) -> T:

@@ -8,6 +8,7 @@ appends of one second share a recipe.  A recipe that is missed is stored with th
 from __future__ import annotations
 
 from contextlib import suppress
+from weakref import WeakSet
 
 from twisted.internet.defer import Deferred
 from twisted.logger import Logger
@@ -28,6 +29,13 @@ AT_ONCE = 16
 CROWDED = 64  # waiting names from which callers are slowed down
 MOST_WAITING = 1024
 PATIENCE = 5.0  # seconds for which a caller waits for the recipes before its own, and a client that closes for all
+
+_used: WeakSet[RecipeQueue] = WeakSet()
+
+
+async def close_queues(reactor: object) -> None:
+    """For a program that ends without closing its clients."""
+    await gather(reactor, [queue.close() for queue in _used if queue._reactor is reactor])
 
 
 async def store_recipes(context: Context, name: str) -> None:
@@ -62,6 +70,7 @@ class RecipeQueue:
         self._names[name] = None
         if self._is_idle:
             self._is_idle = False
+            _used.add(self)
             self._running = Deferred.fromCoroutine(self._run())
 
     async def close(self) -> None:

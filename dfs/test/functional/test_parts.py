@@ -33,6 +33,8 @@ with blocking.connect(sys.argv[1]) as fs, ThreadPoolExecutor(4) as pool:
     assert fs.multipart.parts(upload) == parts
     fs.multipart.complete(upload, parts)
     assert fs.stat("kept").properties.mode == 29
+
+blocking.connect(sys.argv[1]).__enter__().copy("digits", "never closed")
 """
 
 
@@ -48,3 +50,6 @@ class PartsTests(RealClusterCase):
         self.assertEqual(self.dfs("cat", "all"), "234" + "0123456789" * 3 + numbers * 2)
         self.dfs("compose", "log", "all", code=4)
         self.dfs("compose", "--length", "11", "kept", "long", code=1)
+        found, errors = self.begin("rebuild", "--dry-run", "--json").communicate(timeout=60)  # exit 1 with old versions
+        for name in ("never closed", "all", "parts", "log"):
+            self.assertIn(f'"recovered", "name": "{name}"', found.decode(), errors)

@@ -7,11 +7,15 @@ from typing import Any
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.chunkserver.store.store import ChunkStore
+from dfs.metaserver.apply import extents, files
 from dfs.metaserver.requests.uploads import UploadRequests
 from dfs.protocol.errors import Forbidden
 from dfs.protocol.values import ChunkRef
+from dfs.simulation.cluster.cluster import ClusterSettings
 from dfs.simulation.runs.run import Run
 from dfs.simulation.workload import workload
+from dfs.simulation.workload.plan import Plan
+from dfs.simulation.workload.workload import run_plan
 from dfs.simulation.world.disk import SimulatedFile
 
 
@@ -51,3 +55,18 @@ class ChecksTests(SynchronousTestCase):
 
         self.patch(ChunkStore, "delete", keep)
         self.assertIn("replicas of files that are gone", self.violations(4))
+
+    def changes(self) -> str:
+        """The violations of a short run in which clients only change shared files."""
+        plan = Plan(ClusterSettings(meta_nodes=1, upload_ttl=3.0), clients=0, changers=4, seconds=25.0, mix={})
+        return " ".join(run_plan(1, plan).violations)
+
+    def test_conditions_are_ignored(self) -> None:
+        """A composition takes its name whatever has it."""
+        self.patch(files, "check_target", lambda *arguments: None)
+        self.assertIn("the order of the changes", self.changes())
+
+    def test_parts_are_never_released(self) -> None:
+        """A part that goes keeps its count."""
+        self.patch(extents, "drop_part", lambda state, owner, number: state.put_part(owner, number, None))
+        self.assertIn("kept for nobody", self.changes())
