@@ -63,5 +63,5 @@ class MemoryDestination:
     def write(self, offset: int, pieces: Sequence[memoryview]) -> None:
         at, found = within(self._offset, len(self.data), offset, pieces)
         for piece in found:
-            self.data[at : at + len(piece)] = piece
+            memoryview(self.data)[at : at + len(piece)] = piece  # a bytearray would copy the piece first
             at += len(piece)

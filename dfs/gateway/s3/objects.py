@@ -19,6 +19,7 @@ from dfs.protocol.messages import FileInfo, Source
 from dfs.protocol.messages.multipart import MAX_PARTS
 from dfs.protocol.values import ANYTHING
 
+CHUNKS_AHEAD = 32  # that all downloads together fetch ahead, but one each
 DELETES_AT_ONCE = 128
 NOT_MODIFIED = ("ETag", "Last-Modified", "Cache-Control", "Expires")
 
@@ -49,7 +50,8 @@ async def get_object(call: Call) -> Response:
         file, info = None, await call.fs.stat(call.name)
     else:
         hint = None if first is None or last is None else last + 1 - first
-        file = await call.fs.open(call.name, offset=first or 0, length=hint)
+        ahead = max(1, min(4, CHUNKS_AHEAD // call.services.in_flight))
+        file = await call.fs.open(call.name, parallel=ahead, offset=first or 0, length=hint)
         info = file.info
     headers = _headers(call, info)
     if not conditions.is_wanted(call.headers, info):

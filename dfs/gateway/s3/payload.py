@@ -26,6 +26,7 @@ from dfs.protocol.values import CHECKSUM, ETAG, Properties
 from dfs.runtime.interfaces import IThreads
 
 BATCH = 1 << 20  # bytes that are hashed at once
+MAX_PIECES = 256  # of one batch
 MAX_FRAMING = 4096  # bytes between two chunks, and behind the last
 SIGNED_CHUNKS = (f"STREAMING-{ALGORITHM}-PAYLOAD", f"STREAMING-{ALGORITHM}-PAYLOAD-TRAILER")
 STREAMING = (*SIGNED_CHUNKS, f"STREAMING-{UNSIGNED}-TRAILER")
@@ -152,19 +153,20 @@ class Payload:
         self._compare(self._decoder.finish() if self._decoder else {})
 
     async def _batches(self) -> AsyncIterator[bytes]:
-        batch, length = bytearray(), 0
+        batch: list[bytes | memoryview] = []
+        length = given = 0
         async for received in self._request.body():
             for content in self._decoder.feed(received) if self._decoder else (received,):
-                batch += content
+                batch.append(content)
                 length += len(content)
             if self._length is not None and length > self._length:
                 break
-            if len(batch) >= BATCH:
-                yield bytes(batch)
-                batch.clear()
+            if length - given >= BATCH or len(batch) >= MAX_PIECES:
+                joined, batch, given = b"".join(batch), [], length
+                yield joined
         if self._length not in (None, length):
             raise S3Error("IncompleteBody", f"the body does not have the {self._length} bytes that were announced")
-        yield bytes(batch)
+        yield b"".join(batch)
 
     def _compare(self, trailers: dict[str, str]) -> None:
         if self._sha256 and self._hashes["SHA256"].hexdigest() != self._sha256:
