@@ -21,6 +21,7 @@ PART = 8 << 20
 async def measure(cluster: LocalCluster, options: argparse.Namespace, reactor: Any) -> None:
     """Print a line for a plain file and one for a file of parts."""
     data, cpu = os.urandom(options.size << 20), cluster.cpu_meter()
+    dice = random.Random(1)
     async with connect(cluster.meta(), reactor) as fs:
         await fs.upload(data, "plain")
         upload, starts = await fs.multipart.begin("parts"), enumerate(range(0, len(data), PART), 1)
@@ -28,7 +29,7 @@ async def measure(cluster: LocalCluster, options: argparse.Namespace, reactor: A
         await fs.multipart.complete(upload, parts)
 
         async def read(name: str, at_once: bool, _: int) -> None:
-            at = random.randrange(0, len(data), PIECE)
+            at = dice.randrange(0, len(data), PIECE)
             file = await (fs.open(name, offset=at, length=PIECE) if at_once else fs.open(name))
             if await file.read(at, PIECE) != data[at : at + PIECE]:
                 raise AssertionError(f"{name} came back different")

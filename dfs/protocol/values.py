@@ -243,23 +243,26 @@ class Label:
 
 @frozen
 class PartKey:
-    """Which part of which multipart upload.  Number 0 is a recipe of the file ``owner``, from ``first_row`` on."""
+    """Which part of which multipart upload.  Number 0 is a recipe of the file ``owner``, from ``first_row`` on;
+    metadata vouches for its ``sha256`` in the label, so no client can store a recipe of its own making."""
 
     owner: U64
     number: U16
     first_row: U32 = 0
+    sha256: Sha256 | None = None
 
 
 def label_name(name: str, part: PartKey | None) -> str:
     """The name in the label of an upload.  That of a part has a NUL, so a rebuild never takes it for the file."""
     if part is None:
         return name
-    return f"{part.owner:016x}.{part.number:05}\0{name}".encode()[:MAX_NAME].decode(errors="ignore")
+    sha256 = "" if part.sha256 is None else f".{part.sha256.hex()}"
+    return f"{part.owner:016x}.{part.number:05}{sha256}\0{name}".encode()[:MAX_NAME].decode(errors="ignore")
 
 
 def parse_label_name(text: str) -> tuple[str, PartKey | None]:
-    """The reverse of :func:`label_name`, but for ``first_row`` and the end of a very long name."""
-    found = re.match(r"([0-9a-f]{16})\.([0-9]{5})\0", text)
+    """The reverse of :func:`label_name`, for owner and number; a very long name has lost its end."""
+    found = re.match(r"([0-9a-f]{16})\.([0-9]{5})(?:\.[0-9a-f]{64})?\0", text)
     return (text[found.end() :], PartKey(int(found[1], 16), int(found[2]))) if found else (text, None)
 
 

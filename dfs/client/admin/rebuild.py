@@ -293,7 +293,7 @@ class Rebuild:
         return composed
 
     async def _read_recipe(self, server: Server, replica: DescribedReplica) -> None:
-        """If the replica is of one that was not read yet.  It counts only for the file that its label names."""
+        """If the replica is of one that was not read yet.  It counts only if its label vouches for it."""
         held, label = replica.held, replica.description.label.name if replica.description else ""
         part = parse_label_name(label)[1]
         if part is None or part.number or held.file_id in self._recipes or held.length > MIN_CHUNK_SIZE:
@@ -302,7 +302,7 @@ class Rebuild:
             recipe = recipe_codec.decode(await self._read(server, held))
         except (DFSError, Malformed):
             return  # another replica may do; else the second pass reports it
-        if label == label_name(recipe.file.name, PartKey(recipe.file.file_id, 0)):
+        if label == label_name(recipe.file.name, PartKey(recipe.file.file_id, 0, sha256=held.sha256)):
             self._recipes[held.file_id] = recipe
 
     async def _read(self, server: Server, held: HeldReplica) -> bytes:

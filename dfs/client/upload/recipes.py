@@ -7,6 +7,7 @@ appends of one second share a recipe.  A recipe that is missed is stored with th
 
 from __future__ import annotations
 
+import hashlib
 from contextlib import suppress
 from weakref import WeakSet
 
@@ -17,7 +18,7 @@ from dfs.client.concurrency import Gate, at_most, gather
 from dfs.client.context import Context
 from dfs.client.upload.begin import UploadOptions
 from dfs.client.upload.upload import upload_any
-from dfs.protocol.errors import DFSError, FileNotFound, UnknownRequest
+from dfs.protocol.errors import DFSError, FileNotFound, PreconditionFailed, UnknownRequest
 from dfs.protocol.messages import GetRecipe, Recipe
 from dfs.protocol.messages.recipes import recipe_codec
 from dfs.protocol.values import MIN_CHUNK_SIZE, PartKey
@@ -42,9 +43,10 @@ async def store_recipes(context: Context, name: str) -> None:
     """All that the file lacks; none where it is plain or gone, or where the servers are older than recipes."""
     with suppress(FileNotFound, UnknownRequest):
         while isinstance(recipe := await context.ask(GetRecipe(name), object), Recipe):
-            key = PartKey(recipe.file.file_id, 0, recipe.first_row)
+            data = recipe_codec.encode(recipe)
+            key = PartKey(recipe.file.file_id, 0, recipe.first_row, hashlib.sha256(data).digest())
             options = UploadOptions(name, MIN_CHUNK_SIZE, recipe.file.replication, 1, False, part=key)
-            await upload_any(context, recipe_codec.encode(recipe), options, None)
+            await upload_any(context, data, options, None)
             if recipe.first_row + len(recipe.rows) == recipe.count:
                 return
 
@@ -101,5 +103,7 @@ class RecipeQueue:
         del self._names[name]
         try:
             await store_recipes(self._context, name)
+        except PreconditionFailed:  # the file changed meanwhile
+            self._names[name] = None
         except DFSError as error:
             _log.warn("the recipe of {name!r} is not stored: {error}", name=name, error=error)

@@ -24,7 +24,7 @@ from dfs.metaserver.cluster.feature_level import KEEPING, PARTS, RANGES, REPLACI
 from dfs.metaserver.leader.allocation import Nodes, Reservation
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.services import Services
-from dfs.metaserver.tables import queries
+from dfs.metaserver.tables import multipart, queries
 from dfs.metaserver.tables.records import UploadRecord
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol import messages as m
@@ -75,6 +75,8 @@ class UploadRequests:
         check_replication(request.replication)
         if request.replaces != NOTHING or request.properties is not None or request.part is not None:
             await leader.feature_level.require(PARTS if request.part else REPLACING)
+            if request.part is not None and not request.part.number:
+                await self._database.read(multipart.check_recipe, request.name, request.part)
             leader.check()
         quorum = self._services.config.write_quorum.of(request.replication)
         count = _wanted(request.count, request.size, request.chunk_size)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import hashlib
 from bisect import bisect_right
 
 from dfs.kv.interfaces import IKeyValueStore, prefix_end
@@ -9,9 +10,9 @@ from dfs.metaserver.tables import keys, queries
 from dfs.metaserver.tables.queries import MAX_PAGE, PAGE_BYTES, ROW_BYTES
 from dfs.metaserver.tables.records import KEPT, MultipartRecord, PartRecord, multipart_codec, part_codec
 from dfs.protocol import messages as m
-from dfs.protocol.errors import UploadGone
-from dfs.protocol.messages.recipes import RECIPE_ROWS
-from dfs.protocol.values import FileId, length_of, with_checksums
+from dfs.protocol.errors import FileNotFound, PreconditionFailed, UploadGone
+from dfs.protocol.messages.recipes import RECIPE_ROWS, recipe_codec
+from dfs.protocol.values import FileId, PartKey, length_of, with_checksums
 
 
 def known(record: MultipartRecord | None, name: str) -> MultipartRecord:
@@ -100,15 +101,31 @@ def locate_part(store: IKeyValueStore, request: m.LocatePart) -> m.PartRange:
 
 def next_recipe(store: IKeyValueStore, name: str) -> m.Recipe | m.Done:
     """See GetRecipe.  Raises FileNotFound."""
-    info = queries.get_file(store, name, None, True)
-    list_id = queries.readable_file(store, info.file_id).extents
+    file_id = queries.get_file(store, name, None).file_id
+    recipe, stored = _recipe(store, file_id, None), store.get(keys.part_key(file_id, 0))
+    is_named = stored and queries.readable_file(store, part_codec.decode(stored).content).name == name
+    return m.Done() if recipe is None or (is_named and not recipe.rows) else recipe
+
+
+def check_recipe(store: IKeyValueStore, name: str, key: PartKey) -> None:
+    """Whether metadata can vouch for the recipe that a client wants to store.  Raises FileNotFound,
+    PreconditionFailed."""
+    recipe = _recipe(store, key.owner, key.first_row)
+    if recipe is None or recipe.file.name != name:
+        raise FileNotFound(f"there is no file with id {key.owner}")
+    if hashlib.sha256(recipe_codec.encode(recipe)).digest() != key.sha256:
+        raise PreconditionFailed(f"this is not the present recipe of {name!r}")
+
+
+def _recipe(store: IKeyValueStore, file_id: int, first_row: int | None) -> m.Recipe | None:
+    """From this row on, or from the first that no stored recipe has; None for a plain file."""
+    file = queries.readable_file(store, file_id)
+    info, list_id = queries.describe(file_id, file, True), file.extents
     if not list_id:
-        return m.Done()
+        return None
     extents = queries.extent_list(store, list_id)
     count = bisect_right(range(extents.rows), info.size, key=lambda row: queries.extent(store, list_id, row).end)
-    first, stored = min(extents.recorded, count), store.get(keys.part_key(info.file_id, 0))
-    if first == count and stored and queries.readable_file(store, part_codec.decode(stored).content).name == name:
-        return m.Done()
+    first = min(extents.recorded if first_row is None else first_row, count)
     rows = []
     for number in range(first, min(count, first + RECIPE_ROWS)):
         row = queries.extent(store, list_id, number)

@@ -2,14 +2,22 @@
 
 from __future__ import annotations
 
+import hashlib
 import io
 from functools import partial
+
+from attrs import evolve
 
 from dfs.client import Properties, Source
 from dfs.client.admin.rebuild import Rebuild, Report, Settings
 from dfs.client.admin.recovery import Finding, Verdict
-from dfs.client.errors import Forbidden, Unavailable
+from dfs.client.errors import Forbidden, PreconditionFailed, Unavailable
+from dfs.client.upload.begin import UploadOptions
+from dfs.client.upload.upload import upload_any
+from dfs.protocol.messages import GetRecipe, Recipe
+from dfs.protocol.messages.recipes import recipe_codec
 from dfs.protocol.security.keys import read_key_file
+from dfs.protocol.values import PartKey
 from dfs.simulation.cluster.cluster import DATA, KEY_FILE, ClusterClient
 from dfs.simulation.cluster.inspection import machine_of
 from dfs.simulation.scenarios.scenario import Environment, Scenario, check, ending, refused
@@ -278,7 +286,28 @@ async def composed_files_come_back(env: Environment) -> None:
     check(len(lost := await client.names("lost+found/")) == len(apart), f"lost+found has {lost}")
 
 
+async def made_up_recipe(env: Environment) -> None:
+    """Metadata refuses the hash of a recipe that is not its own, and a rebuild other bytes under the true hash."""
+    await env.put("a", 10)
+    await env.client.files.copy("a", "b")
+    env.client.host.kill()  # before it has stored the recipe
+    context = (await env.cluster.client().enter())._context
+    recipe = await context.ask(GetRecipe("b"), Recipe)
+    true, false = recipe_codec.encode(recipe), recipe_codec.encode(evolve(recipe, parts=7))
+
+    async def store(announced: bytes) -> None:
+        key = PartKey(recipe.file.file_id, 0, 0, hashlib.sha256(announced).digest())
+        await upload_any(context, false, UploadOptions("b", None, 3, 1, False, part=key), None)
+
+    await refused(store(false), PreconditionFailed)
+    await store(true)
+    found: list[Finding] = []
+    await rebuilt(env, found, dry_run=True)
+    check([each.verdict for each in found] == [Verdict.RECOVERED, Verdict.INCOMPLETE], f"{found} was found")
+
+
 SCENARIOS = (
+    Scenario("S16", "a made-up recipe", made_up_recipe, heals=False),
     Scenario("S16", "composed files come back", composed_files_come_back, heals=False),
     Scenario("S16", "metadata is lost", metadata_is_lost, heals=False),
     Scenario("S28", "metadata is lost and moves", metadata_is_lost_and_moves, heals=False),

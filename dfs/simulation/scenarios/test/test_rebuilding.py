@@ -30,3 +30,7 @@ class RebuildingScenarios(ScenarioCase):
     def test_composed_files(self) -> None:
         """Appended, copied and multipart files come back whole, or are reported (S16)."""
         self.play("S16", "composed files come back")
+
+    def test_made_up_recipe(self) -> None:
+        """A rebuild believes only recipes that metadata vouched for (S16)."""
+        self.play("S16", "a made-up recipe")
