@@ -24,6 +24,7 @@ from twisted.internet import protocol
 from twisted.internet.defer import Deferred
 from twisted.logger import Logger
 
+from dfs.client.concurrency import pause
 from dfs.protocol.errors import DFSError
 from dfs.runtime.interfaces import Runtime
 
@@ -205,6 +206,8 @@ class HttpConnection(protocol.Protocol):
         try:
             while await self._exchange():
                 self._parser.start_next_cycle()
+                if self._parser.trailing_data[0]:  # pipelined requests must not keep the reactor from others
+                    await pause(self._reactor, 0.0)
             end = self._reactor.seconds() + LINGER
             while self._parser.their_state is h11.SEND_BODY:
                 await self._receive(end)

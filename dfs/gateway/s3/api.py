@@ -74,7 +74,7 @@ OPERATIONS: dict[str, tuple[str, Operation]] = {
 SUBRESOURCES = {route.partition("?")[2].removesuffix(" copy") for route in OPERATIONS}
 MAY_BE_EMPTY = (
     "prefix", "delimiter", "marker", "start-after", "continuation-token", "fetch-owner", "key-marker", "max-",
-    "version-id-marker", "upload-id-marker", "part-number-marker", "versionid", "response-", "x-",
+    "version-id-marker", "upload-id-marker", "part-number-marker", "versionid", "encoding-type", "response-", "x-",
 )  # fmt: skip
 """Any other parameter without a value is a subresource: ``DELETE /bucket?website`` must not delete the bucket."""
 

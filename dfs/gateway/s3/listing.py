@@ -21,9 +21,9 @@ LATEST = element("VersionId", "null") + element("IsLatest", True)
 
 def encoder(call: Call) -> Callable[[str], str]:
     """How the client wants keys written."""
-    if call.query.get("encoding-type") not in (None, "url"):
+    if call.query.get("encoding-type") not in (None, "", "url"):
         raise S3Error("InvalidArgument", "the only encoding-type is url")
-    return quote if "encoding-type" in call.query else str
+    return quote if call.query.get("encoding-type") else str
 
 
 async def _page(call: Call, after: str, more: str) -> tuple[dict[str, Any], str | None]:

@@ -7,6 +7,8 @@ from typing import Any
 from urllib.parse import unquote
 from xml.etree.ElementTree import Element
 
+from attrs import evolve
+
 from dfs.client.concurrency import gather
 from dfs.gateway.http import Response
 from dfs.gateway.s3 import checksums, conditions, metadata
@@ -145,6 +147,7 @@ async def copy_object(call: Call) -> Response:
         if version == ANYTHING:
             raise S3Error("SlowDown", "the source was replaced during the copy; try again") from None
         raise
+    info = evolve(info, properties=source.properties)  # the answer has none, and a copy keeps the checksums
     result = {"ETag": f'"{etag_of(info)}"', "LastModified": timestamp(info.created_ms)}
     return answer("CopyObjectResult", result | checksums.as_elements(checksums.stored(info.properties)))
 

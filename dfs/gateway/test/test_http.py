@@ -115,7 +115,11 @@ class HttpTests(SynchronousTestCase):
         self.assertEqual([socket.connected for socket in sockets], [True, False, True, False])
 
     def test_pipelining(self):
-        self.assertEqual(self.connect(GET + GET.replace(b"GET", b"HEAD") + GET).value().count(b"hello"), 2)
+        """One request in each turn of the reactor."""
+        socket = self.connect(GET + GET.replace(b"GET", b"HEAD") + GET)
+        self.assertEqual(len(self.finished), 1)
+        self.clock.advance(0)
+        self.assertEqual(socket.value().count(b"hello"), 2)
         self.assertEqual([each.sent for each in self.finished], [5, 0, 5])
 
     def test_malformed(self):

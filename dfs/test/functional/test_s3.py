@@ -213,9 +213,10 @@ class S3Tests(RealClusterCase):
     def tags_and_cors(self):
         tags = [{"Key": "a b", "Value": "ü&"}]
         self.s3.put_object_tagging(**BOX, Key="kept", Tagging={"TagSet": tags})
-        self.s3.copy_object(**BOX, Key="kept", CopySource="box/kept", MetadataDirective="REPLACE", Metadata={"m": "1"})
+        changes = {"MetadataDirective": "REPLACE", "Metadata": {"m": "1"}}
+        copy = self.s3.copy_object(**BOX, Key="kept", CopySource="box/kept", **changes)["CopyObjectResult"]
         self.assertEqual(self.s3.get_object_tagging(**BOX, Key="kept")["TagSet"], tags)
-        head = self.s3.head_object(**BOX, Key="kept")
+        head = self.s3.head_object(**BOX, Key="kept", IfMatch=copy["ETag"])
         self.assertEqual((head["Metadata"], head["ETag"][1:-1]), ({"m": "1"}, hashlib.md5(b"by S3").hexdigest()))
         rules = [{"AllowedOrigins": ["https://*.example"], "AllowedMethods": ["PUT"]}]
         self.s3.put_bucket_cors(**BOX, CORSConfiguration={"CORSRules": rules})
