@@ -176,9 +176,11 @@ class Client:
         return self._context.search.login
 
     def change_login(self, login: Login) -> None:
-        """For new connections, so that a program that runs for long outlives its first key."""
+        """Go on with another login, so that a program that runs for long outlives its first key."""
         context = self._context
         context.search.login, context.caller.identity = login, with_login(context.caller.identity, login)
+        context.caller.reconnect()
+        context.pool.forget_ticket()
 
     def acting_as(self, access_key_id: str | None) -> Client:
         """For gateways: a client with the rights of this key's user, or with None of a guest.  It shares this one's

@@ -8,6 +8,7 @@ from attrs import frozen
 from twisted.logger import Logger
 
 from dfs.client.api import Client, connect
+from dfs.client.upload.recipes import close_queues
 from dfs.disk.errors import DiskError
 from dfs.disk.real import RealDisk
 from dfs.gateway.http import Exchange, HttpServer
@@ -83,4 +84,5 @@ class Services:
 
     async def close(self) -> None:
         if self._client is not None:
+            await close_queues(self.runtime.reactor)  # the recipes of what was completed in the names of users
             await self._client.close()

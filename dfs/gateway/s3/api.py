@@ -153,8 +153,8 @@ class S3:
         own = await services.client()
         try:
             signing_key = await own.users.signing_key(signature.access_key, signature.day, signature.region)
-        except PermissionDenied:
-            raise S3Error("InvalidAccessKeyId", "the key is unknown or revoked; see `dfs login --s3`") from None
+        except PermissionDenied as error:
+            raise S3Error("InvalidAccessKeyId", f"{error.message}; `dfs login --s3` prints your keys") from None
         # a host that names the bucket must be the one that was signed
         verify(signed, signature, signing_key, "" if self.hosted_bucket(signed) else services.config.external_url)
         if operation is None:

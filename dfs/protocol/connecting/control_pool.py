@@ -111,6 +111,11 @@ class ControlConnections:
             if not connection.is_local:
                 self.probes.start(address)
 
+    def retire(self) -> None:
+        """Calls under way are answered; the next ones get new connections."""
+        while self._open:
+            self._open.popitem()[1].retire()
+
     def _forget(self, connection: IConnection, address: str) -> None:
         if self._open.get(address) is connection:
             del self._open[address]

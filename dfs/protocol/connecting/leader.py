@@ -253,6 +253,10 @@ class LeaderCaller:
     def identity(self, identity: Identity) -> None:
         self._connections.identity = identity
 
+    def reconnect(self) -> None:
+        """Make further calls on new connections, and so with the present identity."""
+        self._connections.retire()
+
     def watch_connections(self, watcher: Callable[[IConnection], None]) -> None:
         """Give it each new connection to a member."""
         self._connections.watcher = watcher

@@ -45,6 +45,10 @@ class TicketPool(BulkPool):
             await answered
         return ticket
 
+    def forget_ticket(self) -> None:
+        """After a change of login."""
+        self._ticket = None
+
     def _usable(self) -> Credential | None:
         age = self._runtime.reactor.seconds() - self._issued
         if self._ticket is not None and age >= RENEW_AFTER:

@@ -57,6 +57,7 @@ class S3Tests(RealClusterCase):
         self.tags_and_cors()
         self.second_gateway()
         self.rules_go_with_their_bucket()
+        self.outlives_the_cluster_key()
         self.assertNotIn("Traceback", Path(self.dir, "gateway", "node.log").read_text())
         self.dfs("cluster", "down")
         self.assertTrue(is_free(int(self.url.rpartition(":")[2])))
@@ -250,3 +251,11 @@ class S3Tests(RealClusterCase):
         self.s3.create_bucket(Bucket="other")
         code = outcome(self.s3.get_bucket_lifecycle_configuration, Bucket="other")
         self.assertEqual(code, "NoSuchLifecycleConfiguration")
+
+    def outlives_the_cluster_key(self):
+        self.dfs("key", "rotate")
+        self.dfs("key", "retire")
+        self.s3 = boto_client(self.url, keys_of(self.document("login", "--s3")))
+        self.until(lambda: not outcome(self.s3.head_bucket), "the gateway's new login", patience=10)
+        self.s3.put_object(**BOX, Key="later", Body=b"new key")
+        self.assertEqual(self.get("later"), b"new key")
