@@ -68,6 +68,7 @@ class HttpTests(SynchronousTestCase):
         self.assertTrue(socket.value().endswith(b"%d" % (HIGH_WATER + 1)))
 
     def test_refusal_before_the_body(self):
+        """A client that waits for 100 gets the refusal instead."""
         self.response = Response(403)
         self.assertRegex(self.connect(PUT % 5).value(), rb"(?s)^HTTP/1.1 403 .*Connection: close")
 
@@ -123,5 +124,6 @@ class HttpTests(SynchronousTestCase):
         self.assertEqual([each.sent for each in self.finished], [5, 0, 5])
 
     def test_malformed(self):
+        """What is not HTTP gets 400, and ends the connection."""
         for data in (b"\x16\x03\x01\x02\x00", b"GET / HTTP/1.1\r\n\r\n", b"HEAD /%ff HTTP/1.1\r\nHost: h\r\n\r\n"):
             self.assertRegex(self.connect(data).value(), rb"(?s)^HTTP/1.1 400 .*Connection: close")

@@ -39,12 +39,14 @@ def follow(now=NOW, method="GET", path="/b/k", more="", external_url="https://ou
 
 class SignatureTests(SynchronousTestCase):
     def test_link(self):
+        """Ours has the signature of the published one."""
         url = presign(
             "GET", "https://examplebucket.s3.amazonaws.com", "test.txt", "AKIAIOSFODNN7EXAMPLE", KEY, NOW, 86400
         )
         self.assertEqual(url[-64:], "aeeed9bbccd4d02ee5c0109b86d86835f995330da4c265957d157751f604d404")
 
     def test_link_is_good_for_one_thing(self):
+        """Its holder can change neither time, method, object nor headers."""
         follow(now=NOW + 59)
         for code, change in [
             ("AccessDenied", {"now": NOW + 60}),
@@ -63,6 +65,7 @@ class SignatureTests(SynchronousTestCase):
             self.assertEqual(decode(BODY[:cut], BODY[cut:]), (b"a" * 66560, {"x-amz-checksum-crc32c": "sOO8/Q=="}))
 
     def test_changed_chunks(self):
+        """Bytes or trailers that were changed, and chunks that are missing, are refused."""
         second, last = BODY.index(b"400;"), BODY.rindex(b"0;")
         changed = BODY.replace(b"aaaa", b"aaab", 1), BODY.replace(b"sOO8", b"sOO9")
         for body in (*changed, BODY[:last], BODY[second:], BODY[:second] + BODY[last:], b"plain\n" * 1000):

@@ -31,10 +31,12 @@ class OptionsTests(SynchronousTestCase):
         self.assertEqual((self.certificate.read_bytes(), self.key.stat().st_mode & 0o777), (first, 0o600))
 
     def test_certificate_saved_on_windows(self):
+        """Key and certificate may share a file, in UTF-16 with CRLF."""
         self.certificate.write_text(self.key.read_text() + self.certificate.read_text(), "utf-16", newline="\r\n")
         self.assertIsNotNone(self.parse(HTTPS, f"--cert={self.certificate}").tls)
 
     def test_mistakes(self):
+        """Each ends the start with a sentence."""
         other_key = self_signed(self.folder / "other", ["localhost"])[1]
         for sentence, *words in [
             ("needs --cert FILE", HTTPS),

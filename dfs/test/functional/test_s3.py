@@ -40,6 +40,7 @@ def outcome(call, **arguments):
 
 class S3Tests(RealClusterCase):
     def test_gateway(self):
+        """`cluster up` starts a gateway that keeps the promises of doc/s3.md, and `down` stops it."""
         self.environment["DFS_READ_GRACE"] = "600"
         printed = self.dfs("cluster", "up", "-m", "1", "-s", "3")
         self.url = self.document("cluster", "status")["gateway"]["url"]
