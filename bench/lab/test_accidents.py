@@ -66,7 +66,7 @@ class AccidentTests(SynchronousTestCase):
             self.network.rate(host, 100)
         self.cluster.upload("b")
         self.cluster.download("a")
-        self.assertNotIn("is slow", self.logs())
+        self.assertEqual([line for line in self.logs().splitlines() if "is slow" in line], [])
 
     def test_small_mtu(self):
         """Between servers it is worked around and is an alarm; between client and leader the error names it."""

@@ -32,6 +32,7 @@ TICK = 0.25
 NEAR = 0.005  # seconds of a round trip that make no difference
 SLOW = 4 << 20
 RATIO = 10
+DOUBT = 4  # windows until RATIO is enough; the first needs DOUBT times as much, since TCP shares a full link unfairly
 SILENCE = 2.0  # and four round trips; it doubles with each cut, so that a link with dropouts is endured
 REDIAL = 10.0
 CHATTER = 1024  # bytes in a tick that pings and short answers may account for
@@ -44,6 +45,7 @@ class Rate:
     _count: int = 0
     _seconds: float = 0.0
     _last: tuple[int, float] = (0, 0.0)
+    _low_windows: int = 0  # in a row
     _latest: float = math.inf
 
     def add(self, count: int, seconds: float, window: float) -> None:
@@ -51,6 +53,7 @@ class Rate:
         self._count += count
         self._seconds += seconds
         if self._count >= SLOW or self._seconds >= window:
+            self._low_windows = self._low_windows + 1 if self._count < SLOW else 0
             self._last, self._count, self._seconds = (self._count, self._seconds), 0, 0.0
 
     @property
@@ -61,11 +64,12 @@ class Rate:
     @property
     def is_low(self) -> bool:
         """Whether it has been below SLOW for a whole window, and still is."""
-        return 0 < self._last[0] < SLOW and self.value < SLOW
+        return self._low_windows > 0 and self.value < SLOW
 
     def is_slow_beside(self, other: Rate) -> bool:
         """Whether it is low, and the other is far faster even by its latest sample."""
-        return self.is_low and RATIO * self.value < min(other.value, other._latest)
+        ratio = RATIO * max(1, DOUBT + 1 - self._low_windows)
+        return self.is_low and ratio * self.value < min(other.value, other._latest)
 
 
 @define

@@ -59,6 +59,11 @@ class PathTests(SynchronousTestCase):
         self.assertFalse(self.is_slow_after(0.25, 100e6))
         self.assertEqual(self.paths.bad(), ())
 
+    def test_doubt(self):
+        """A smaller difference has to last longer."""
+        self.assertFalse(self.is_slow_after(1, 3e6))
+        self.assertTrue(self.is_slow_after(1, 3e6))
+
     def test_busy_peer(self):
         """A server that reads little or nothing is neither slow nor silent."""
         self.assertFalse(self.is_slow_after(20, 1e6, unread=0.99))
