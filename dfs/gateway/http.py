@@ -354,7 +354,7 @@ class HttpConnection(protocol.Protocol):
             headers["Content-Length"] = str(length)
         if self._parser.their_state is not h11.DONE or self._server.stopping:
             headers["Connection"] = "close"
-        fields = [(name, value.encode("latin-1")) for name, value in headers.items()]
+        fields = [(name.encode(), value.encode("latin-1")) for name, value in headers.items()]
         return h11.Response(status_code=response.status, headers=fields, reason=HTTPStatus(response.status).phrase)
 
     async def _write(self, data: bytes) -> None:

@@ -61,11 +61,11 @@ class Gateway(Service):
         _log.info("serving {scheme} at {description}", scheme=scheme, description=description)
 
     def startService(self) -> None:
-        super().startService()
+        super().startService()  # type: ignore[no-untyped-call]
         self._reporter.start(self.ports[-1].getHost())
 
     def stopService(self) -> Deferred[None]:
-        super().stopService()
+        super().stopService()  # type: ignore[no-untyped-call]
         self._reporter.stop()
         return Deferred.fromCoroutine(self._stop())
 

@@ -53,7 +53,7 @@ class Options(DaemonOptions):
         if not settings[META] and not login.meta:
             raise SettingError("no metadata servers are named: give --meta host:port,... or set DFS_META")
         self.config = config = GatewayConfig(
-            meta=tuple(map(str, settings[META])) or login.meta,
+            meta=tuple(str(address) for address in settings[META]) or login.meta,
             login=login,
             key_file=key_file,
             listen=self["listen"] or ("" if self["https"] else DEFAULT_LISTEN),

@@ -45,9 +45,9 @@ S3_LINES = """
 S3 and the web console are at {url}.  For S3 clients:
   eval "$(dfs {where} login --s3)"
   export AWS_ENDPOINT_URL={url} AWS_DEFAULT_REGION=us-east-1
-  aws s3 ls
+  aws --endpoint-url {url} s3 ls
   rclone config create dfs s3 provider=Other env_auth=true endpoint={url}
-  python -c 'import boto3; print(boto3.client("s3").list_buckets()["Buckets"])'\
+  python -c 'import boto3; print(boto3.client("s3", endpoint_url="{url}").list_buckets()["Buckets"])'\
 """
 Say = Callable[[str], None]
 Action = Coroutine[Deferred[Any], Any, int]

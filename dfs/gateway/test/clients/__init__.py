@@ -14,17 +14,17 @@ SCRIPTS = {path.stem.removeprefix("with_"): path for path in sorted(Path(__file_
 TREE = {"empty": 0, "a b+c=d&é.txt": 100, "deep/er/100%.bin": 70_000, "large": 17 << 20}
 
 
-def boto_client(url, keys, certificate=None, **options):
+def boto_client(url: str, keys: tuple[str, str]) -> object:
     import boto3
     from botocore.config import Config
 
     os.environ["AWS_EC2_METADATA_DISABLED"] = "true"
-    config = Config(**{"signature_version": "s3v4", "retries": {"total_max_attempts": 1}, "proxies": {}, **options})
+    config = Config(signature_version="s3v4", retries={"total_max_attempts": 1}, proxies={})
     secrets = {"aws_access_key_id": keys[0], "aws_secret_access_key": keys[1]}
-    return boto3.client("s3", REGION, endpoint_url=url, verify=certificate, config=config, **secrets)
+    return boto3.client("s3", REGION, endpoint_url=url, config=config, **secrets)
 
 
-def client_environment(url, keys, home, certificate):
+def client_environment(url: str, keys: tuple[str, str], home: str, certificate: str) -> dict[str, str]:
     return {
         "PATH": os.environ["PATH"],
         "HOME": home,
@@ -47,7 +47,7 @@ def client_environment(url, keys, home, certificate):
     }
 
 
-def run_script(name, programs, environment):
+def run_script(name: str, programs: Path | str, environment: dict[str, str]) -> str:
     """The end of its output if it fails, else "".  ``programs`` is the folder of python and of the client."""
     script = SCRIPTS[name]
     shell = ["bash", "-euxo", "pipefail"] if script.suffix == ".sh" else ["python"]
