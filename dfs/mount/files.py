@@ -28,7 +28,7 @@ from dfs.client.results import UploadResult
 from dfs.disk.errors import DiskError
 from dfs.mount.inodes import Inode, Inodes, holding, refusal
 from dfs.mount.local_copy import BUFFER, CopySource, LocalCopy
-from dfs.protocol.messages import Source
+from dfs.protocol.messages import Access, Right, Source
 from dfs.protocol.values import CHUNK_SIZE, Properties, with_checksums
 from dfs.runtime.interfaces import IThreads
 
@@ -106,13 +106,27 @@ class Files:
         self._client, self._threads, self._inodes, self._warn = client, threads, inodes, warn
         self.options = options
         self.opened: dict[Inode, OpenFile] = {}
+        self._access: Access | None = None
+
+    async def check_writable(self, name: str) -> None:
+        """The cluster would refuse only the ``close``, whose errors many programs ignore.  Raises EACCES."""
+
+        def may(access: Access | None) -> bool:
+            return access is not None and (not access.protected or access.user.may(Right.WRITE, name))
+
+        if not may(self._access):
+            self._access = await self._client.users.whoami()
+            if not may(self._access):
+                raise refusal(errno.EACCES)
 
     async def open(self, inode: Inode, flags: int, is_fresh: bool = False) -> Handle:
         """Raises ESTALE where the name has another version now: the kernel then looks it up and opens that.
 
         :param is_fresh: the inode was made or looked up for this very call.
         """
-        reader = None
+        reader, writes = None, flags & os.O_ACCMODE != os.O_RDONLY
+        if writes and inode.version:
+            await self.check_writable(inode.name)
         if inode in self.opened and self.opened[inode].error:
             raise refusal(errno.ESTALE)
         if not (is_fresh or inode.is_dirty or inode.is_removed):
@@ -126,7 +140,7 @@ class Files:
         elif flags & os.O_TRUNC:
             await self.truncate(file, 0)
             file.is_emptied = True
-        return Handle(file, flags & os.O_ACCMODE != os.O_RDONLY, reader)
+        return Handle(file, writes, reader)
 
     async def _check(self, inode: Inode) -> RemoteFile | None:
         asked_at, reader = self._inodes.reactor.seconds(), None

@@ -68,6 +68,7 @@ class Namespace:
         """:param own: its properties.  With None it is a file that is opened now, and stored when it is closed."""
         kind, (uid, gid), now = modes.S_IFMT(mode), owner, time.time_ns()
         name = folder.name_of(part) + "/" * modes.S_ISDIR(mode)
+        await self._files.check_writable(name)
         if folder.mode & modes.S_ISGID:
             gid, mode = self._inodes.owner(folder)[1], mode | modes.S_ISGID * modes.S_ISDIR(mode)
         properties = self._inodes.with_owner(Properties(now), uid, gid).changed(own or {})

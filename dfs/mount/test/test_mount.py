@@ -32,12 +32,12 @@ class MountTests(RealClusterCase):
         self.a, self.b = self.mount("a"), self.mount("b")
         for step in (
             self.close_to_open, self.two_writers, self.random_changes, self.large_files, self.names, self.many_names,
-            self.the_command, self.lost_cluster,
+            self.rights, self.the_command, self.lost_cluster,
         ):  # fmt: skip
             step()
 
-    def mount(self, name, *flags):
-        folder = self.document("mount", name, *flags)["folder"]
+    def mount(self, name, **settings):
+        folder = self.document("mount", name, **settings)["folder"]
         self.addCleanup(fusermount.unmount, folder)
         return Path(folder)
 
@@ -146,6 +146,13 @@ class MountTests(RealClusterCase):
         (self.a / "t/few/one").unlink()
         self.assertEqual(os.listdir(self.b / "t/few"), [])
         shutil.rmtree(self.a / "t/few")
+
+    def rights(self):
+        login = self.dfs("user", "add", "reader", "--allow", "folder/:read,list").strip()
+        theirs = self.mount("theirs", DFS_LOGIN=login)
+        self.assertEqual(os.listdir(theirs), ["folder"])
+        for name in ("folder/large", "folder/new"):
+            self.refused(errno.EACCES, os.open, theirs / name, os.O_WRONLY | os.O_CREAT)
 
     def the_command(self):
         self.assertIn("is not empty", self.dfs("mount", "local", code=1))
