@@ -187,7 +187,7 @@ class ChunkService:
 
 
 def _is_chunk_server(connection: IConnection) -> bool:
-    return connection.peer.trusted and connection.peer.role == Role.CHUNK
+    return bool(connection.peer.trusted) and connection.peer.role is Role.CHUNK
 
 
 def check_batch(request: PutChunks, peer: PeerInfo, gate: Gate) -> None:

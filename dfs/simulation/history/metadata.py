@@ -26,6 +26,7 @@ from dfs.client.context.any_member import AnyMember
 from dfs.client.errors import DFSError, FileExists, FileNotFound
 from dfs.client.small.requests import error_of
 from dfs.protocol.connecting.leader import LeaderCaller
+from dfs.protocol.limits import MAX_SMALL
 from dfs.protocol.messages import (
     AbortUpload,
     CommitFile,
@@ -475,4 +476,6 @@ class RecordedCaller:
 
     def _ended(self, result: Any, asked: RequestRecord) -> Any:
         self._history.end(asked, result.value if isinstance(result, Failure) else result)
+        if isinstance(result, UploadGranted) and 0 < (result.size or 0) <= MAX_SMALL:
+            self._history.may_commit(asked, result)
         return result
