@@ -15,10 +15,11 @@ from collections.abc import Mapping, Sequence
 from attrs import frozen
 from zope.interface import Attribute, Interface
 
+from dfs.codec.record import record
 from dfs.raft.core.types import SnapshotMark as SnapshotMark
 
 
-@frozen
+@record
 class Command:
     """A committed entry for the state machine.  ``payload`` is what ``propose`` was given;
     b"" is a leader's no-op of its own term and is applied like any other (it changes the applied index only)."""

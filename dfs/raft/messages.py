@@ -13,6 +13,7 @@ import enum
 from attrs import field, frozen
 
 from dfs.codec.fields import U64, Bit
+from dfs.codec.record import record
 
 
 class EntryKind(enum.IntEnum):
@@ -71,7 +72,7 @@ class VoteReply:
     pre: Bit
 
 
-@frozen
+@record
 class AppendRequest:
     """Entries after (previous_index, previous_term); with none it is a heartbeat or a probe.
 
@@ -87,7 +88,7 @@ class AppendRequest:
     entries: tuple[Entry, ...] = ()
 
 
-@frozen
+@record
 class AppendReply:
     """Whether the follower holds what the request assumed.
 

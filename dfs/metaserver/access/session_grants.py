@@ -77,9 +77,14 @@ def _bind_writes(session: bytes, answer: object) -> object:
     def bind(grant: Any) -> Any:
         return grant and evolve(grant, mac=bound(grant.mac, session))
 
+    def bind_outcome(outcome: m.UploadOutcome) -> m.UploadOutcome:  # for each small file, so without evolve
+        if (granted := outcome.granted) is None:
+            return outcome
+        return m.UploadOutcome(m.GrantedUpload(granted.file_id, granted.generation, bound(granted.mac, session)), None)
+
     match answer:
         case m.UploadGranted() | m.Placements():
             return evolve(answer, placements=tuple(evolve(each, grant=bind(each.grant)) for each in answer.placements))
         case m.UploadsGranted():
-            return evolve(answer, outcomes=tuple(evolve(each, granted=bind(each.granted)) for each in answer.outcomes))
+            return evolve(answer, outcomes=tuple(map(bind_outcome, answer.outcomes)))
     return answer

@@ -121,7 +121,8 @@ class Overlay:
     def add(self, key: bytes, codec: Codec[Record], record: Record) -> None:
         """Set a record under a key of which the caller knows that the store has it not: spares a look."""
         self.originals.setdefault(key, None)
-        self.write(key, codec, record)
+        self._codecs[key[0]] = codec
+        self.put(key, record)
 
     def put(self, key: bytes, value: object) -> None:
         """Set plain bytes, or with None delete."""

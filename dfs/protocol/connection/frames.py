@@ -46,9 +46,10 @@ import struct
 from collections import deque
 from collections.abc import Callable
 
-from attrs import define, frozen
+from attrs import define
 from crc32c import crc32c
 
+from dfs.codec.record import record
 from dfs.protocol.connection.buffers import BUFFERS, WASTE
 from dfs.protocol.errors import BadRequest, DFSError, VersionMismatch
 from dfs.protocol.interfaces import Block
@@ -93,7 +94,7 @@ _TYPES = {int(member): member for member in FrameType}
 BLOCK_TYPE = int(FrameType.BLOCK)
 
 
-@frozen
+@record
 class Frame:
     """One frame received.  ``block`` is there for a BLOCK that is wanted, the ``body`` for all other types."""
 

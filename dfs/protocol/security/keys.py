@@ -28,6 +28,7 @@ import hashlib
 import hmac
 import struct
 from collections.abc import Callable
+from functools import cached_property
 
 from attrs import evolve, frozen
 
@@ -157,6 +158,11 @@ class Spread:
     targets: Targets = ()
     quorum: U8 = 0
 
+    @cached_property
+    def digest(self) -> bytes:
+        """Computed once for all grants of a batch."""
+        return hashlib.sha256(_SPREAD.encode(self)).digest()
+
 
 NOWHERE = Spread()
 """What a grant covers that is not for writing."""
@@ -165,7 +171,7 @@ _SPREAD = Codec(Spread)
 
 
 def _grant_text(grant: Grant, spread: Spread) -> bytes:
-    return _GRANT.encode(grant)[:-MAC_LENGTH] + hashlib.sha256(_SPREAD.encode(spread)).digest()
+    return _GRANT.encode(grant)[:-MAC_LENGTH] + spread.digest
 
 
 def _removal_text(removal: Removal) -> bytes:

@@ -7,6 +7,7 @@ from typing import Protocol
 
 from attrs import define, frozen
 
+from dfs.codec.record import record
 from dfs.raft.membership import Configuration as Configuration
 from dfs.raft.messages import Entry, Message, SnapshotPiece, SnapshotReply
 
@@ -98,7 +99,7 @@ class Refusal(enum.StrEnum):
     NOT_ALIVE = "not alive"
 
 
-@frozen
+@record
 class Proposed:
     """The result for a batch of payloads: the first ``accepted`` of them got the indexes from ``first_index`` on,
     the others were refused for ``refusal`` (None where all were accepted)."""
@@ -141,7 +142,7 @@ class Membership:
     leaving: tuple[tuple[str, str], ...] = ()
 
 
-@frozen
+@record
 class Outgoing:
     """A message, and the member that it is for."""
 
@@ -149,7 +150,7 @@ class Outgoing:
     message: Message
 
 
-@frozen
+@record
 class ReadState:
     """A confirmed read: it may be answered once the state machine has applied ``index`` (R47)."""
 
