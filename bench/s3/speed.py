@@ -18,7 +18,6 @@ from collections import defaultdict
 from collections.abc import Callable
 from concurrent.futures import ThreadPoolExecutor
 from statistics import median
-from typing import Any
 
 from bench.data import make_file
 from bench.local import peak_bytes, process_cpu, warm
@@ -35,7 +34,7 @@ class Target:
 
     def __init__(self, gateway: Served, url: str, cpu: Callable[[], float]) -> None:
         self.cpu, self._environment = cpu, gateway.environment(url)
-        self.s3: Any = boto_client(url, gateway.keys)
+        self.s3 = boto_client(url, gateway.keys)
         self.s3.create_bucket(Bucket=BUCKET)
 
     def move(self, client: str, up: bool, path: str, key: str) -> None:

@@ -8,13 +8,14 @@ import os
 import subprocess
 import tempfile
 from pathlib import Path
+from typing import Any
 
 REGION = "us-east-1"
 SCRIPTS = {path.stem.removeprefix("with_"): path for path in sorted(Path(__file__).parent.glob("with_*"))}
 TREE = {"empty": 0, "a b+c=d&é.txt": 100, "deep/er/100%.bin": 70_000, "large": 17 << 20}
 
 
-def boto_client(url: str, keys: tuple[str, str]) -> object:
+def boto_client(url: str, keys: tuple[str, str]) -> Any:
     import boto3
     from botocore.config import Config
 
