@@ -62,7 +62,7 @@ def bands(status: Status, overview: Overview) -> list[Band]:
         found.append(Band(min(left, held), max(0, LINES - len(silent)), "doubt", "in doubt"))
     elif fewer > 0:
         is_counting = status["healing"]["counting"] or debt["chunks"]
-        gap, label = ("doubt", "being counted") if is_counting else ("unwanted", "at most with fewer by choice")
+        gap, label = ("doubt", "being counted") if is_counting else ("unwanted", "at most want fewer copies")
         found.append(Band(min(left, fewer), 1 if fewer > left else 2, gap, label))
     return with_rest(overview.chunks, found)
 

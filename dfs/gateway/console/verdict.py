@@ -107,7 +107,7 @@ def judge(status: Status, dead_in_ms: int | None, replication: int) -> Verdict:
     else:
         verdict = _in_doubt(status, dead_in_ms) or _whole(status, replication)
     urgent = [*map(_alarm, status["alarms"]), *_start(_unreachable(status), "meta", "Most of them must run.")]
-    advice = [*urgent, *verdict.advice, *_shared_hosts(status)] or [Advice("Nothing.")]
+    advice = [*urgent, *verdict.advice, *(() if verdict.tone else _shared_hosts(status))] or [Advice("Nothing.")]
     return evolve(verdict, tone=verdict.tone or ("doubt" if urgent else ""), advice=advice)
 
 
@@ -176,7 +176,7 @@ def _alarm(sentence: str) -> Advice:
 
 def _shared_hosts(status: Status) -> list[Advice]:
     servers = [server for server in status["chunk_servers"] if server["state"] != "dead"]
-    if len({host_of(server) for server in servers}) == 1 and not status["debt"]["chunks"]:
+    if len({host_of(server) for server in servers}) == 1:
         return [Advice("Add other machines.", "All chunk servers run on one: if it is lost, so is every copy.")]
     return []
 
