@@ -40,7 +40,7 @@ class ExpositionTests(SynchronousTestCase):
         cluster.start()
         cluster.run(cluster.wait_ready())
         document: dict[str, Any] | None = world.run_until(
-            status(world.host("reader").runtime, list(cluster.peers.values()))
+            status(world.host("reader").runtime, list(cluster.peers.values()), cluster.login)
         )
         assert document is not None
         found = read(exposition(Snapshot(document)))

@@ -23,10 +23,11 @@ class StatusTests(SynchronousTestCase):
         self.cluster.start()
         self.cluster.run(self.cluster.wait_ready())
         self.reader = self.world.host("reader")
+        self.login = self.cluster.login
 
     def roles(self, address: str) -> list[str]:
         """The roles shown when this address alone is given."""
-        document = self.world.run_until(status(self.reader.runtime, [address]))
+        document = self.world.run_until(status(self.reader.runtime, [address], self.login))
         assert document is not None
         return sorted(member["role"] for member in document["meta"])
 
@@ -54,10 +55,12 @@ class StatusTests(SynchronousTestCase):
             return evolve(view, members=tuple(members))
 
         addresses = [address for each, address in self.cluster.peers.items() if each != name]
-        views = self.world.run_until(Deferred.fromCoroutine(ask_all(self.reader.runtime, addresses)))
+        views = self.world.run_until(Deferred.fromCoroutine(ask_all(self.reader.runtime, addresses, via=self.login)))
         views = [hide(view) for view in views if view.node != name]
         names = Names(self.reader.reactor, lambda _, host: fail(NameNotFound(host, "no such name")))
-        found = Deferred.fromCoroutine(ask(evolve(self.reader.runtime, names=names), where, GetStatus(), Status))
+        found = Deferred.fromCoroutine(
+            ask(evolve(self.reader.runtime, names=names), where, GetStatus(), Status, self.login)
+        )
         problem = self.assertRaises(Disconnected, self.world.run_until, found).message
         shown = show(merge(views, {where: problem}))
         self.assertIn(f"leader  {name} as the others say", shown)
@@ -67,7 +70,7 @@ class StatusTests(SynchronousTestCase):
         """All alarms of the leader are shown, and what the others say of themselves: a leader does not see how full
         their disks are (R32)."""
         addresses = list(self.cluster.peers.values())
-        views = self.world.run_until(Deferred.fromCoroutine(ask_all(self.reader.runtime, addresses)))
+        views = self.world.run_until(Deferred.fromCoroutine(ask_all(self.reader.runtime, addresses, via=self.login)))
         assert views is not None
         leader = next(view for view in views if view.node == view.leader)
         alarms = {view.node: (f"{view.node}: little room", "chunk-1: of a former leadership") for view in views}
