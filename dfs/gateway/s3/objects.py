@@ -110,7 +110,8 @@ async def copy_source(call: Call) -> FileInfo:
     """The file that x-amz-copy-source names, if it meets the request's conditions."""
     path, _, version = call.headers["x-amz-copy-source"].partition("?versionId=")
     check_version(version)
-    bucket, _, key = unquote(path.encode("latin-1")).removeprefix("/").partition("/")
+    name = unquote(path.replace("+", " ").encode("latin-1"))  # s5cmd writes a space so; a plus comes as %2B
+    bucket, _, key = name.removeprefix("/").partition("/")
     if not bucket or not key:
         raise S3Error("InvalidArgument", "x-amz-copy-source must be BUCKET/KEY")
     try:
