@@ -125,7 +125,7 @@ class Users:
         :raises BadRequest: the day is not from a week ago to tomorrow.
         """
         request = m.GetSigningKey(key_number(access_key_id), day, region, service)
-        now = self._context.runtime.reactor.seconds()
+        now: float = self._context.runtime.reactor.seconds()
         until, key = self._signing_keys.get(request, (now, b""))
         if until <= now:
             key = (await self._context.ask(request, m.SigningKey)).key

@@ -182,7 +182,7 @@ def _refusal(user: User, need: Need, is_named: bool) -> DFSError:
     name = subject.prefix if isinstance(subject, Below) else subject
     if right is Right.ALL and is_named and _has(user, (right, Below(f"{str(name).rstrip('/')}/"))):
         return FileNotFound(f"there is no file named {name!r}")  # tools ask so about each folder on their way
-    verb = "see" if right is Right.ALL else str(next(iter(right)).name).lower()
+    verb = "see" if right is Right.ALL else " or ".join(str(each.name).lower() for each in Right if each & right)
     what = "this file" if not is_named else repr(name) if name else "files"
     return PermissionDenied(f"permission denied: {user.name} may not {verb} {what}", ASK_ADMIN)
 
