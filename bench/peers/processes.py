@@ -88,6 +88,11 @@ class Processes:
         process.kill()
         process.wait()
 
+    def kill_all(self) -> None:
+        """SIGKILL to each that was started here."""
+        for name in list(self._running):
+            self.kill(name)
+
     def stop(self, name: str) -> None:
         """SIGTERM, and SIGKILL if that is not enough."""
         process = self._running.pop(name)

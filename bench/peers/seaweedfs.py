@@ -53,6 +53,11 @@ class SeaweedFS(Peer):
         wait(lambda: listens(self._filer), "the filer of SeaweedFS")
         wait(self._takes_files, "SeaweedFS")
 
+    def end(self) -> None:
+        """Each of its servers would take ten seconds to stop in order, and their data are dropped anyway."""
+        self.processes.kill_all()
+        super().end()
+
     def start_s3(self, access_key: str, secret: str) -> str:
         """Its S3 gateway, with one user; the URL."""
         run, (port, grpc) = self.processes, free_ports(2)
