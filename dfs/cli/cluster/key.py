@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import argparse
 import os
+import shutil
+from functools import partial
 
 from attrs import evolve
 
@@ -21,6 +23,7 @@ from dfs.runtime.settings import Settings
 async def key(options: argparse.Namespace, settings: Settings, runtime: Runtime) -> int:
     path, held = await runtime.threads.run(cluster_key, options)
     rotation = Rotation(runtime, RealDisk(), path, held, meta_addresses(options, settings, META), settings[PATIENCE])
+    rotation.prepare = partial(copy_access, path)
     try:
         if options.action == "retire":
             state = await rotation.retire(options.force)
@@ -35,6 +38,13 @@ async def key(options: argparse.Namespace, settings: Settings, runtime: Runtime)
     else:
         print("\n".join(lines(state, path)))
     return 0
+
+
+def copy_access(old: str, new: str) -> None:
+    """Servers must be able to read a key file that root replaced."""
+    found = os.stat(old)
+    os.chown(new, found.st_uid, found.st_gid)
+    shutil.copymode(old, new)
 
 
 def renew_logins(key_file: str) -> None:

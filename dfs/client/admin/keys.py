@@ -6,7 +6,7 @@ before.  So the file always opens the cluster, and a rotation that was interrupt
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from typing import Any
 
 from attrs import frozen
@@ -17,7 +17,7 @@ from dfs.client.errors import LocalFileError
 from dfs.disk.errors import DiskError
 from dfs.disk.interfaces import IDisk
 from dfs.protocol.connecting.leader import LeaderCaller
-from dfs.protocol.errors import BadRequest, Unavailable, VersionMismatch
+from dfs.protocol.errors import BadRequest, Unavailable, UnknownRequest, VersionMismatch
 from dfs.protocol.interfaces import Identity
 from dfs.protocol.messages import GetRing, SpreadRing
 from dfs.protocol.security.keys import KeyRing, key_file_text, new_cluster_key, replace_file
@@ -41,12 +41,15 @@ class Rotation:
 
     :param cluster_key: what the key file at ``path`` holds.
     :param patience: seconds that the nodes have for one step.
+
+    :ivar prepare: see replace_file; it may raise OSError.
     """
 
     def __init__(
         self, runtime: Runtime, disk: IDisk, path: str, cluster_key: bytes, meta: Sequence[str], patience: float = 30.0
     ) -> None:
         self._runtime, self._disk, self._path, self._patience = runtime, disk, path, patience
+        self.prepare: Callable[[str], None] = lambda new: None
         self._keys = KeyRing(cluster_key)
         identity = Identity(Role.META, "dfs key", self._keys.cluster, runtime.entropy(16), self._keys)
         self._caller = LeaderCaller(runtime, identity, meta)
@@ -99,13 +102,17 @@ class Rotation:
             await deferLater(reactor, POLL)
 
     async def _ask(self, request: object) -> Any:
-        return await self._caller.call(request, timeout=10.0, patience=self._patience)
+        try:
+            return await self._caller.call(request, timeout=10.0, patience=self._patience)
+        except UnknownRequest as error:
+            raise VersionMismatch("a metadata server is of an older release", hint="upgrade it first") from error
 
     async def _save(self, ring: Ring) -> None:
         if ring == self._keys.ring:
             return
         try:
-            await self._runtime.threads.run(replace_file, self._disk, self._path, key_file_text(ring.encode()))
-        except DiskError as error:
+            text = key_file_text(ring.encode())
+            await self._runtime.threads.run(replace_file, self._disk, self._path, text, self.prepare)
+        except (DiskError, OSError) as error:
             raise LocalFileError(f"cannot write {self._path}: {error}", "give a copy in a folder of yours") from error
         self._keys.replace(ring)

@@ -85,12 +85,16 @@ def write_key_file(disk: IDisk, path: str, key: bytes) -> None:
     disk.sync_folder(path.rpartition("/")[0] or "/")
 
 
-def replace_file(disk: IDisk, path: str, content: bytes) -> None:
-    """The same for a file that may exist: after a crash it has the old content or the new."""
+def replace_file(disk: IDisk, path: str, content: bytes, prepare: Callable[[str], None] = lambda new: None) -> None:
+    """The same for a file that may exist: after a crash it has the old content or the new.
+
+    :param prepare: is given the path of the new file before that takes the name.
+    """
     new = f"{path}.new"
     if disk.exists(new):
         disk.unlink(new)
     _write_new(disk, new, content)
+    prepare(new)
     disk.rename(new, path)
     disk.sync_folder(path.rpartition("/")[0] or "/")
 

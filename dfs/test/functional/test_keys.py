@@ -58,6 +58,7 @@ class KeyTests(RealClusterCase):
         path, old_login = self.local("steps", 3 * MIB), Path(self.dir, "admin.login").read_text()
         words = "upload", "--file", "-", "--name", "large/steps", "--chunk-size", "256KiB"
         upload = self.begin_as("writer", *words, stdin=subprocess.PIPE)
+        os.chmod(f"{self.dir}/cluster.key", 0o440)
         with open(path, "rb") as source:
             upload.stdin.write(source.read(MIB))
             self.kill("chunk-4")
@@ -70,4 +71,4 @@ class KeyTests(RealClusterCase):
         self.ends(upload)
         self.assert_all_same({"large/steps": path})
         self.dfs("ls", code=7, DFS_LOGIN=old_login)
-        self.assertEqual(os.stat(f"{self.dir}/cluster.key").st_mode & 0o777, 0o600)
+        self.assertEqual(os.stat(f"{self.dir}/cluster.key").st_mode & 0o777, 0o440)
