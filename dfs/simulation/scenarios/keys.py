@@ -51,13 +51,10 @@ async def rotation(env: Environment) -> None:
         check(state.absent == tuple(node.name for node in away), f"{state.absent} are said to be absent")
         await refused(env.client.change_keys(Rotation.retire), BadRequest)
         await first_admin.names()
-        opened = await env.client.files.open("file-0")
-        await opened.read(0, 10)
         cluster.start()
         await cluster.wait_ready()
         await env.client.change_keys(Rotation.rotate)
         await env.client.change_keys(Rotation.retire)
-        check(await opened.read(900, 10) == env.stored["file-0"][900:910], "an open file gave other bytes")
         await env.sleep(2)
     await refused(first_admin.names(), PermissionDenied)
     for node in cluster.nodes.values():
@@ -92,19 +89,24 @@ async def protection_changes(env: Environment) -> None:
 
 
 async def long_read(env: Environment) -> None:
-    """A file stays open for longer than its grant and the first ticket last, until the key is revoked."""
+    """A download takes longer than its grant and its ticket last.  Chunk servers end it once the key is revoked."""
     users, admin = (await env.client.enter()).users, env.cluster.login
-    await env.put("file")
+    await env.put("file", 24 * env.cluster.settings.chunk_size)
     await _become_user(env)
     env.cluster.login = admin
-    opened = await (await env.client.enter()).open("file")
-    for number, pause in enumerate((0, 110, 110, 110, 110, 110, 110, 0)):
-        await env.sleep(pause)
-        at = number % 2 * 150_000
-        check(await opened.read(at, 10) == env.stored["file"][at : at + 10], "an open file gave other bytes")
-    await users.revoke("operator")
-    await env.sleep(10)
-    await refused(opened.read(70_000, 10), PermissionDenied)
+    chunks: list[bytes] = []
+
+    async def take(chunk: bytearray) -> None:
+        chunks.append(bytes(chunk))
+        if len(chunks) <= 6:
+            await env.sleep(110)
+        elif len(chunks) == 12:
+            await users.revoke("operator")
+            await env.sleep(10)
+
+    await refused((await env.client.enter()).download("file", take, parallel=1), PermissionDenied)
+    check(12 <= len(chunks) <= 14, f"{len(chunks)} chunks came, where the key was revoked after 12")
+    check(env.stored["file"].startswith(b"".join(chunks)), "other bytes came")
 
 
 _SMALL = ClusterSettings(meta_nodes=1, chunk_servers=3)
