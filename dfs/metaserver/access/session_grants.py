@@ -29,7 +29,7 @@ class SessionGrants:
     def __init__(self, services: Services, now_ms: Callable[[], int]) -> None:
         self._services, self._now_ms = services, now_ms
 
-    async def add(self, peer: PeerInfo, user: m.User, request: Any, answer: object) -> object:
+    async def add(self, peer: PeerInfo, user: m.User, request: Any, answer: object) -> Any:
         """:param user: whose rights count; the peer may be a gateway."""
         if not peer.user:
             return answer

@@ -20,6 +20,7 @@ from collections.abc import Callable
 from attrs import evolve, frozen
 
 from dfs.kv.interfaces import IKeyValueStore
+from dfs.metaserver.apply import history
 from dfs.metaserver.apply.answers import Changed, NodeRegistered
 from dfs.metaserver.apply.commands import NodeReturned, RegisterNode
 from dfs.metaserver.leader.leader import Leader
@@ -148,7 +149,10 @@ class ChunkServerRequests:
 
     async def protection(self, request: GetProtection) -> Protection:
         """Any member answers, once it has caught up."""
-        return self._protection((await self._services.database.read(queries.head)).time_ms)
+        head = await self._services.database.read(queries.head)
+        if head is None or not await self._services.database.look(history.is_begun):  # so long it looks open
+            raise Unavailable("the cluster is not founded yet", hint="ask again")
+        return self._protection(head.time_ms)
 
     def _protection(self, time_ms: int) -> Protection:
         accounts = self._services.machine.accounts

@@ -109,6 +109,17 @@ async def long_read(env: Environment) -> None:
     check(env.stored["file"].startswith(b"".join(chunks)), "other bytes came")
 
 
+async def unregistered(env: Environment) -> None:
+    """A chunk server that starts without reaching the leader serves the last replicas."""
+    await env.put("file")
+    node = env.cluster.chunks["chunk-1"]
+    for each in env.cluster.chunks.values():
+        each.crash()
+    env.world.partition(node.name, (await env.leader()).name)
+    node.start()
+    await env.check_readable()
+
+
 _SMALL = ClusterSettings(meta_nodes=1, chunk_servers=3)
 _QUIET = ClusterSettings(
     meta_nodes=1, chunk_servers=3, heartbeat_interval=9, suspect_after=30, dead_after=60, tick=0.5, scrub_period=0
@@ -119,4 +130,5 @@ SCENARIOS = (
     Scenario("S43", "a node holds a retired key", shut_out, _SMALL),
     Scenario("S43", "protection goes off and on", protection_changes, _SMALL),
     Scenario("S43", "a read outlasts its grant", long_read, _QUIET),
+    Scenario("S43", "a server that cannot register checks tickets", unregistered, ClusterSettings(chunk_servers=3)),
 )

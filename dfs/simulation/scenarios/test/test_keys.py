@@ -19,3 +19,7 @@ class KeyScenarios(ScenarioCase):
     def test_long_read(self):
         """Tickets and grants are renewed until the key is revoked (S43)."""
         self.play("S43", "a read outlasts its grant")
+
+    def test_unregistered(self):
+        """Protection takes no replica out of reach."""
+        self.play("S43", "a server that cannot register checks tickets")
