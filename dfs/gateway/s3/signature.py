@@ -12,7 +12,7 @@ from collections.abc import Iterator, Mapping
 from datetime import datetime
 from email.utils import parsedate_to_datetime
 from hashlib import sha256
-from urllib.parse import quote, urlsplit
+from urllib.parse import quote, unquote, urlsplit
 
 from attrs import frozen
 
@@ -141,12 +141,13 @@ def verify(request: Request, signature: Signature, key: bytes, external_url: str
 
 def _addresses(request: Request, external_url: str) -> Iterator[tuple[str, str]]:
     """The hosts and paths that the client may have signed.  All of them mean the same object."""
-    host = request.headers.get("host", "")
-    if request.raw_path.isascii():
-        yield host, request.raw_path
-    yield host, quote(request.path)
+    host, external = request.headers.get("host", ""), urlsplit(external_url)
+    # a signature for the external /s3/b/k is one for the bucket b, never for a bucket s3
+    if not (external.path and host == external.netloc and request.path.startswith(f"{unquote(external.path)}/")):
+        if request.raw_path.isascii():
+            yield host, request.raw_path
+        yield host, quote(request.path)
     if external_url:
-        external = urlsplit(external_url)
         yield external.netloc, external.path + quote(request.path)
 
 

@@ -48,12 +48,14 @@ class SignatureTests(SynchronousTestCase):
     def test_link_is_good_for_one_thing(self):
         """Its holder can change neither time, method, object nor headers."""
         follow(now=NOW + 59)
+        follow(host="outside")
         for code, change in [
             ("AccessDenied", {"now": NOW + 60}),
             ("AccessDenied", {"x-amz-copy-source": "b/other"}),
             ("RequestTimeTooSkewed", {"now": NOW - 901}),
             ("SignatureDoesNotMatch", {"method": "DELETE"}),
             ("SignatureDoesNotMatch", {"path": "/b/other"}),
+            ("SignatureDoesNotMatch", {"path": "/s3/b/k", "host": "outside"}),
             ("SignatureDoesNotMatch", {"more": "&X-Amz-Expires=600"}),
             ("SignatureDoesNotMatch", {"external_url": ""}),
         ]:
