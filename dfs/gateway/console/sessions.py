@@ -25,6 +25,7 @@ MAX_REMEMBERED = 1024  # keys
 MAX_TICKETS = 32  # of one key that were used and have not ended
 WAIT = 3.0  # seconds until the cluster counts as away
 WRONG_KEY = "This key is wrong, or was revoked."
+FOR_ADMINS = " Admins can sign in only at a gateway that runs as an admin."
 ENDED = {
     "ticket": "This address was used already or is too old. Run dfs console again.",
     "session": "Sign in first.",
@@ -54,6 +55,7 @@ class Sessions:
         self._services = services
         self._now = services.runtime.wall_time
         self._cookie = f"dfs-{services.login.cluster.hex()[:8]}"  # cookies do not tell the ports of a host apart
+        self._advice = "" if services.login.user == ADMIN.name else FOR_ADMINS
         self._seen: dict[tuple[str, str], Signer] = {}
         self._used: set[Token] = set()
 
@@ -85,7 +87,8 @@ class Sessions:
         token = Token.parse(text)
         signer = await self._signer(token.access_key, token.day) if token else None
         if token is None or signer is None or not token.is_valid(signer.key, purpose, self._now()):
-            raise HttpError(403 if purpose == "link" else 401, ENDED[purpose])
+            advice = self._advice if purpose == "ticket" else ""
+            raise HttpError(403 if purpose == "link" else 401, ENDED[purpose] + advice)
         return token, signer
 
     async def by_ticket(self, text: str) -> Signer:
@@ -107,7 +110,7 @@ class Sessions:
             access_key, secret = login.access_key_id, login.secret_access_key
         signer = await self._signer(access_key, day_of(self._now()))
         if signer is None or not hmac.compare_digest(signer.key, signing_key(secret, signer.day, *SCOPE)):
-            raise HttpError(401, WRONG_KEY)
+            raise HttpError(401, WRONG_KEY + self._advice)
         return signer
 
     async def by_cookie(self, request: Request) -> tuple[Token, Signer]:

@@ -122,7 +122,6 @@ class MetaService:
             m.RevokeKeys: users.change,
             m.Protect: users.change,
             m.ListGuests: users.guests,
-            m.GetSigningKey: users.signing_key,
             m.GetStatus: status.status,
             m.GetCheckpoints: status.checkpoints,
             m.GetMetrics: metrics.metrics,
@@ -150,6 +149,7 @@ class MetaService:
             m.ListFilesAt: files.list_files_at,
             m.ListUsage: folders.usage,
             m.GetAccess: users.access,
+            m.GetSigningKey: users.signing_key,
         }
         """Those whose answer depends on the user."""
         self._handlers_of_peers: dict[type[Any], Callable[[PeerInfo, Any], Awaitable[object]]] = {

@@ -13,7 +13,7 @@ from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables.accounts import Accounts, KeyRecord
 from dfs.protocol import messages as m
-from dfs.protocol.errors import BadRequest, VersionMismatch
+from dfs.protocol.errors import BadRequest, PermissionDenied, VersionMismatch
 from dfs.protocol.messages.users import MAX_ACCOUNTS
 
 SIGNING_DAYS = range(-7, 2)
@@ -58,9 +58,12 @@ class UserRequests:
         theirs = [guest for answer in others.values() for guest in answer.guests]
         return m.Guests(self._guests.merged(theirs, self._services.seconds()))
 
-    async def signing_key(self, request: m.GetSigningKey) -> m.SigningKey:
+    async def signing_key(self, request: m.GetSigningKey, user: m.User) -> m.SigningKey:
         """See GetSigningKey."""
         await self._accounts()
+        if request.service != "s3" and self._keys.owner(request.key).admin and not user.admin:
+            # with the console's key it could sign in as that admin at another gateway
+            raise PermissionDenied(f"permission denied: {user.name} is no admin, and gets only S3 keys of admins")
         login = self._keys.login(request.key)
         today = datetime.fromtimestamp(self._services.runtime.wall_time(), UTC)
         if request.day not in [f"{today + timedelta(days):%Y%m%d}" for days in SIGNING_DAYS]:

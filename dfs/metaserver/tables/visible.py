@@ -8,7 +8,7 @@ from typing import Any, TypeVar
 from dfs.kv.interfaces import IKeyValueStore, prefix_end
 from dfs.metaserver.tables import keys as tables
 from dfs.metaserver.tables import queries
-from dfs.metaserver.tables.records import FileRecord, file_codec
+from dfs.metaserver.tables.records import KEPT, FileRecord, file_codec, number_codec
 from dfs.protocol.errors import FileNotFound
 from dfs.protocol.messages import Right, User
 from dfs.protocol.messages.rights import Chunks, Need
@@ -16,20 +16,36 @@ from dfs.protocol.messages.rights import Chunks, Need
 Found = TypeVar("Found")
 
 
-
 def by_name(store: IKeyValueStore, needs: list[Need]) -> tuple[list[Need], set[int]]:
-    """The same needs with names in place of file ids, and the ids that no file or upload has."""
+    """The same needs with names in place of file ids, and the ids that no name stands for."""
     unknown: set[int] = set()
     found: list[Need] = []
     for need in needs:
         right, subject = _owner(store, need[1]) if isinstance(need[1], Chunks) else need
         if not isinstance(subject, int):
             found.append(need)
-        elif (record := _file(store, subject) or queries.upload(store, subject)) is not None:
-            found.append((right, record.name))
+        elif (name := _name(store, subject, right)) is not None:
+            found.append((right, name))
         else:
             unknown.add(subject)
     return found, unknown
+
+
+def _name(store: IKeyValueStore, file_id: int, right: Right) -> str | None:
+    """Content keeps the name under which it was stored, wherever the files that show it have moved.  So that name gives
+    no right to read it, except to the version that a reader opened before an append."""
+    record = _file(store, file_id) or queries.upload(store, file_id)
+    if isinstance(record, FileRecord) and record.ends_ms == KEPT and right is Right.READ:
+        return record.name if _begins_with(store, record.name, file_id) else None
+    return None if record is None else record.name
+
+
+def _begins_with(store: IKeyValueStore, name: str, content: int) -> bool:
+    raw = store.get(tables.name_key(name))
+    file = None if raw is None else _file(store, number_codec.decode(raw).number)
+    if file is None or not (file.extents and file.size):
+        return False
+    return queries.extent(store, file.extents, 0).content == content
 
 
 def _file(store: IKeyValueStore, file_id: int) -> FileRecord | None:

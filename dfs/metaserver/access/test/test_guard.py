@@ -160,6 +160,28 @@ class GuardTests(SynchronousTestCase):
         for request in (m.ListExtents(copy.file_id, 0, 9), m.OpenRange("reports/copy", 0, 9)):
             self.assertNotIn("secret", repr(self.do(self.ask(ann.login, request))))
 
+    def test_content_under_a_former_name(self):
+        """Parts and the originals of copies are closed to readers of the name under which they were stored."""
+        ann = self.user("reports/:read")
+        upload = self.do(self.admin.multipart.begin("reports/parts"))
+        part = self.do(self.admin.multipart.upload_part(upload, 1, b"part"))
+        self.do(self.admin.multipart.complete(upload, [part]))
+        self.do(self.admin.rename("reports/parts", "secret/parts"))
+        self.do(self.admin.copy("reports/a", "secret/a"))
+        self.do(self.admin.copy("secret/b", "reports/a", replace=True))
+        self.assertEqual(self.do(self.admin.trash()), [])
+        for content in (part.version, self.report.file_id):
+            self.assertRaises(FileNotFound, self.do, self.ask(ann.login, m.ListChunks(content, 0, 1)))
+            opened = self.do(self.ask(ann.login, m.OpenFiles((m.GetFile(None, content),))))
+            self.assertEqual(opened.files, (m.OpenedFile(None, None),))
+
+    def test_reader_during_an_append(self):
+        """The version that was opened before still gets grants."""
+        ann = self.user("reports/:read")
+        self.do(self.admin.upload(b"more", "reports/a", append=True))
+        (chunk,) = self.do(ann.chunks(self.report))
+        self.assertIsNotNone(chunk.grant)
+
     def test_listings(self):
         """Pages, folders, usage and open uploads show only what one may list, also by followers."""
         for name in ("a", "reports/x/1", "secret/open/1", "secret/open/2", "secret/z", "z/1"):
@@ -260,6 +282,15 @@ class GuardTests(SynchronousTestCase):
         self.denied(gateway.acting_as(self.cluster.login.access_key_id).users.add("more", admin=True))
         self.do(self.admin.users.revoke("ann"))
         self.denied(acting.list())
+
+    def test_console_key_of_an_admin(self):
+        """A gateway that is no admin does not get it: it would sign in as admin at the console of another gateway."""
+        gateway, admin = self.user(name="s3", gateway=True), self.cluster.login.access_key_id
+        today = f"{datetime.fromtimestamp(self.host.runtime.wall_time(), UTC):%Y%m%d}"
+        self.denied(gateway.users.signing_key(admin, today, "dfs", "console"))
+        self.do(gateway.users.signing_key(admin, today, "dfs", "s3"))
+        self.do(gateway.users.signing_key(self.user().login.access_key_id, today, "dfs", "console"))
+        self.do(self.admin.users.signing_key(admin, today, "dfs", "console"))
 
     def test_open(self):
         """Guests of an open cluster may do everything but make keys; protection ends that on open connections too."""
