@@ -72,7 +72,8 @@ async def ask_all(
     if not views:
         raise Unavailable(
             f"no metadata server answers ({'; '.join(problems.get(address, address) for address in addresses)})",
-            "check --meta or DFS_META, and that the servers run (`dfs cluster status` for a local cluster)",
+            "check --meta or DFS_META, this machine's own network, and that the servers run"
+            " (`dfs cluster status` for a local cluster)",
         )
     known = {view.node for view in views}
     named = {member.address for view in views for member in view.members if member.name not in known}

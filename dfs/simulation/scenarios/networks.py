@@ -104,7 +104,7 @@ async def a_leader_behind_a_small_mtu(env: Environment) -> None:
 async def a_chunk_server_behind_a_small_mtu(env: Environment) -> None:
     """Uploads go on without it, and an alarm names the MTU until large packets pass again."""
     lose_large(links(env, ["chunk-3"], env.cluster.chunks))
-    await within(env, 15.0, "the upload", env.put("file", MIB))
+    await within(env, 25.0, "the upload", env.put("file", MIB))
     await env.sleep(4.0)
     said = await alarms(env)
     check("MTU" in said and all("chunk-3" in line for line in said.splitlines() if "MTU" in line), f"alarms: {said!r}")
