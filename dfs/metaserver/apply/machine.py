@@ -58,6 +58,10 @@ from dfs.raft.interfaces import Command, ISnapshotSink, ISnapshotSource, IStateM
 
 MAX_STEP_MS = 5_000
 
+MAX_CHANGES = 4096
+"""Changed keys after which a batch ends.  An entry of a few bytes may rewrite hundreds of the largest records, and the
+store refuses a batch above dfs.kv.interfaces.MAX_BATCH."""
+
 
 def _advance(state: Transaction, command: commands.AdvanceTime) -> Changed:
     """The envelope carried the time; it is counted already."""
@@ -209,12 +213,15 @@ class MetadataMachine:
     def apply(self, entries: Sequence[Command]) -> list[bytes]:
         answers: list[bytes] = []
         for run in self.checkpoints.runs(entries):
-            answers += self._apply_run(run)
+            end = len(answers) + len(run)
+            while len(answers) < end:
+                answers += self._apply_batch(entries[len(answers) : end])
             if self.checkpoints.is_due(self._head.index):
                 self.checkpoints.note(self._head.index, self.state_hash())
         return answers
 
-    def _apply_run(self, entries: Sequence[Command]) -> list[bytes]:
+    def _apply_batch(self, entries: Sequence[Command]) -> list[bytes]:
+        """Apply as many of the entries as one batch takes, and answer these."""
         overlay = Overlay(self._store)
         state = Transaction(overlay, self._head.copied())
         sessions = Sessions(state, self._max_sessions)
@@ -224,6 +231,8 @@ class MetadataMachine:
                 raise StoreCorrupt(f"entry {entry.index} comes after {state.head.index} was applied")
             answers.append(self._apply_one(state, sessions, entry))
             state.head.index, state.head.term = entry.index, entry.term
+            if len(overlay.changes) >= MAX_CHANGES:
+                break
         sessions.write()
         batch = overlay.batch()
         state.head.hash = updated(state.head.hash, overlay.originals, batch.changes)

@@ -6,8 +6,10 @@ from collections import Counter
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from dfs.kv import guard
 from dfs.metaserver.apply import commands as c
 from dfs.metaserver.apply import folders as rules
+from dfs.metaserver.apply import machine
 from dfs.metaserver.tables import folders, queries
 from dfs.metaserver.test.bench import CHUNK, Bench
 from dfs.protocol import errors
@@ -83,6 +85,21 @@ class RenameTests(FolderCase):
         self.do(m.SetQuota, "b/", 1)
         self.assertEqual(self.do(m.RenameFolder, "a/", "b/", True), m.FolderRename(0, 0, 0, 1))
         self.assertEqual(tuple(info.file_id for info in self.files()), stored)
+
+    def test_catching_up(self):
+        """A member that was away gets all steps at once.  They change more than the store takes in one batch."""
+        self.patch(guard, "MAX_BATCH", 2000)
+        self.patch(machine, "MAX_CHANGES", 12)
+        ends = []
+        for at_once in (1, 30):
+            self.setUp()
+            self.store(*(f"a/{number}" for number in range(50)))
+            begun = self.do(m.RenameFolder, "a/", "b/", False)
+            steps = [self.bench.entry(c.ContinueRename(begun.number)) for _ in range(30)]
+            for at in range(0, len(steps), at_once):
+                self.assertEqual(len(self.bench.machine.apply(steps[at : at + at_once])), at_once)
+            ends.append(self.bench.machine.state_hash())
+        self.assertEqual(*ends)
 
     def test_records_are_bounded(self):
         """The oldest rename that is over is forgotten."""
