@@ -66,11 +66,14 @@ def _step(state: Transaction, command: CompleteMultipart, record: MultipartRecor
             extents.hold(state, assembly.extents, -1)
         assembly = Assembly(extents.new_list(state, command.count), 0, 0, NO_DIGEST)
     assembly = _add_parts(state, command, assembly)
+    size = state.extent_list(assembly.extents).length
+    if size > files.MOST_SHOWN:
+        raise BadRequest("the parts have more bytes than can be counted", hint="choose fewer parts")
     record = evolve(record, choice=command.choice, assembly=assembly)
     if assembly.place < command.count:
         return record
     file = FileRecord(
-        record.name, state.extent_list(assembly.extents).length, assembly.digest, record.replication, CHUNK_SIZE, 0,
+        record.name, size, assembly.digest, record.replication, CHUNK_SIZE, 0,
         command.wall_ms, 1, properties=command.properties or record.properties, extents=assembly.extents,
     )  # fmt: skip
     if not file.size:

@@ -2,13 +2,16 @@
 
 import os
 
+from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
+from dfs.kv.interfaces import Batch
 from dfs.metaserver.apply import commands
-from dfs.metaserver.tables import multipart, queries
+from dfs.metaserver.tables import keys, multipart, queries
 from dfs.metaserver.tables.overlay import Overlay
+from dfs.metaserver.tables.records import file_codec
 from dfs.metaserver.test.bench import CHUNK, Bench, sha
-from dfs.protocol.errors import PreconditionFailed
+from dfs.protocol.errors import BadRequest, PreconditionFailed
 from dfs.protocol.messages import ChosenPart, DeleteFile, LocatePart, PartRange, Source
 from dfs.protocol.messages.multipart import MAX_PARTS
 from dfs.protocol.values import NOTHING, PartKey
@@ -25,8 +28,8 @@ class LargeTests(SynchronousTestCase):
         self.touched, batch = [], Overlay.batch  # keys that each entry read or wrote
         self.patch(Overlay, "batch", lambda overlay: self.touched.append(len(overlay.originals)) or batch(overlay))
 
-    def part(self, number):
-        key, source = PartKey(self.upload, number), Source("source", 0, number % CHUNK, 2)
+    def part(self, number, length=2):
+        key, source = PartKey(self.upload, number), Source("source", 0, number % CHUNK, length)
         part = self.bench.do(commands.CopyPart(self.bench.operation(), "a", key, source, None, 0))
         return ChosenPart(number, part.version)
 
@@ -55,6 +58,13 @@ class LargeTests(SynchronousTestCase):
             bench.do(commands.EndExtents(*lists))
         self.assertIsNotNone(queries.garbage(store, self.content))
         self.assertLess(max(self.touched), 600)
+
+    def test_too_many_bytes(self):
+        """Copies of copies cost no space.  Parts whose sum outgrows 64 bits are refused, and stop no member."""
+        store = self.bench.machine.store
+        huge = evolve(queries.readable_file(store, self.content), size=1 << 60)
+        store.apply(Batch({keys.file_key(self.content): file_codec.encode(huge)}))
+        self.assertRaises(BadRequest, self.step, [self.part(1, None)] * 300, 0)
 
     def test_two_choices(self):
         """Of two callers that complete with different parts the later one wins, and their rows never mix."""
