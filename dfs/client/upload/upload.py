@@ -128,6 +128,7 @@ class Upload:
             self.sent += stored.sent
             self.resumed += stored.resumed
             self.degraded = self.degraded or stored.degraded
+            del body  # else each worker that waits keeps the bytes of a chunk, beyond the bound
 
     async def _take(self) -> ChunkBody | None:
         """The next body, with its memory.  One worker at a time, so an upload holds no more than one without: and a
