@@ -123,7 +123,7 @@ class Comparison:
     async def changes(self, folder: str = "", is_new: bool = False) -> AsyncIterator[Change | Skipped]:
         """What makes the target like the source, in an order in which it can be done."""
         source, target = await self.source(folder), {} if is_new else await self.target(folder)
-        is_made = "" in target
+        is_made = "" in target or "/" in target  # the second may be a file with bytes, named like the marker
         if skipped := source.pop("", Entry()).skipped or target.pop("", Entry()).skipped:
             yield skipped
             return

@@ -2,7 +2,8 @@
 
 The folders are compared up to three times, so that no list of all files is kept: to count the bytes, to copy, and to
 delete.  Files whose size, time or permissions differ go the way of ``--recursive --skip-same --force``, which compares
-their bytes.  What the source lacks is deleted last, and only if nothing failed.
+their bytes.  What the source lacks is deleted last, and only if nothing failed.  It must have been lacking from the
+start: a file that was moved during the run may not have been copied, and a disk may have been unmounted.
 """
 
 from __future__ import annotations
@@ -151,6 +152,7 @@ class Sync:
         self._tally = Tally(sides.options.json, bar)
         self._under_way: dict[str, Change] = {}
         self._touched: list[Change] = []
+        self._lacking: set[int] = set()  # hashes of the paths that the survey found to delete
         self._total = 0
 
     async def run(self, is_new: bool) -> int:
@@ -179,6 +181,8 @@ class Sync:
                 self._tally.ended(Ended(change.path, "", change.entry.size, True, None))
             else:
                 actions.add(change.action)
+                if change.action == "delete":
+                    self._lacking.add(hash(change.path))
                 self._total += change.entry.size if change.action == "copy" else 0
                 action = "delete" if change.action != "copy" else "update" if change.former else "add"
                 if options.dry_run and options.json:
@@ -228,7 +232,7 @@ class Sync:
     async def _delete(self) -> None:
         reactor, batch = self._sides.runtime.reactor, list[Change]()
         async for change in self._comparison.changes():
-            if isinstance(change, Change) and change.action == "delete":
+            if isinstance(change, Change) and change.action == "delete" and hash(change.path) in self._lacking:
                 if len(batch) == AT_ONCE or change.path.endswith("/"):  # a folder waits for its files
                     await gather(reactor, map(self._remove, batch))
                     batch = []

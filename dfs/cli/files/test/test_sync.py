@@ -4,7 +4,15 @@ import os
 import shutil
 from pathlib import Path
 
+from dfs.cli.files.sync import ToCluster
 from dfs.test.functional.cluster import RealClusterCase
+
+STORE = """
+import sys
+from dfs.client import blocking
+with blocking.connect(sys.argv[1]) as fs:
+    fs.upload(b"text", sys.argv[2], replication=1)
+"""
 
 
 def contents(folder):
@@ -21,7 +29,7 @@ class SyncTests(RealClusterCase):
         """Folders come back as they were, nothing outside them changes, and head and tail show the ends of files."""
         self.up(meta=1, chunks=1, DFS_REPLICATION="1")
         self.a, self.b, self.outside = (Path(self.folder, name) for name in ("a", "b", "outside"))
-        for step in (self.there_and_back, self.changes, self.refusals, self.ends_of_files):
+        for step in (self.there_and_back, self.changes, self.refusals, self.spared, self.ends_of_files):
             step()
 
     def both_ways(self, *flags):
@@ -73,6 +81,23 @@ class SyncTests(RealClusterCase):
         (self.b / "extra").touch()
         self.assertIn("was not deleted", self.dfs("sync", "dfs:t", "b", "--delete", code=1))
         self.assertEqual(((self.outside / "kept").read_text(), (self.b / "extra").exists()), ("text", True))
+
+    def spared(self):
+        source, transfer = Path(self.folder, "c"), ToCluster.transfer
+        (source / "full").mkdir(parents=True)
+        (source / "moved").write_text("text")
+        self.dfs("put", "c/moved", "c/old")
+        self.python(STORE, self.nodes()["meta-1"]["address"], "c/full/")
+
+        async def transfer_and_move(*arguments):
+            await transfer(*arguments)
+            (source / "moved").rename(source / "not copied")
+
+        self.patch(ToCluster, "transfer", transfer_and_move)  # commands are forks of this process
+        self.dfs("sync", "c", "dfs:c", "--delete")
+        self.assertTrue((source / "not copied").exists())
+        self.assertEqual(self.dfs("ls", "c/").split(), ["c/full/", "c/moved"])
+        self.assertEqual(self.document("stat", "--name", "c/full/")["size"], 4)
 
     def ends_of_files(self):
         lines = [f"{number}\n" for number in range(40000)]
