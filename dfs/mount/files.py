@@ -29,7 +29,7 @@ from dfs.disk.errors import DiskError
 from dfs.mount.inodes import Inode, Inodes, holding, refusal
 from dfs.mount.local_copy import BUFFER, CopySource, LocalCopy
 from dfs.protocol.messages import Access, Right, Source
-from dfs.protocol.values import CHUNK_SIZE, Properties, with_checksums
+from dfs.protocol.values import CHUNK_SIZE, S3_TIME, Properties, for_other_bytes
 from dfs.runtime.interfaces import IThreads
 
 LARGEST_FILE = 1 << 43
@@ -366,7 +366,7 @@ class Files:
         )  # fmt: skip
 
     def _properties(self, inode: Inode) -> Properties:
-        return evolve(with_checksums(inode.properties, None) or Properties(), modified_ns=inode.modified_ns)
+        return evolve(for_other_bytes(inode.properties).changed({S3_TIME: None}), modified_ns=inode.modified_ns)
 
     def _replication(self, inode: Inode) -> int:
         return inode.info.replication if inode.info else self.options.replication

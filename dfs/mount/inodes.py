@@ -22,10 +22,9 @@ from twisted.internet.defer import Deferred, DeferredLock
 
 from dfs.client.concurrency import pause
 from dfs.protocol.messages import FileInfo
-from dfs.protocol.values import LINK, MAX_NAME, Properties
+from dfs.protocol.values import LINK, MAX_NAME, SPECIAL, Properties
 
 OWNER = "dfs.owner"  # "uid:gid"; without it a file belongs to whoever mounts
-SPECIAL = "dfs.special"  # "type:device" of a pipe, socket or device, the type as in st_mode
 SPECIAL_TYPES = (modes.S_IFIFO, modes.S_IFSOCK, modes.S_IFCHR, modes.S_IFBLK)
 
 FRESH = 1  # seconds for which names and attributes are taken as known

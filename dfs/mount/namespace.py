@@ -9,6 +9,7 @@ import errno
 import os
 import stat as modes
 import time
+from collections.abc import Callable
 from contextlib import nullcontext, suppress
 
 from attrs import evolve
@@ -150,10 +151,8 @@ class Namespace:
         self, inode: Inode, mode: int | None, uid: int | None, gid: int | None, modified_ns: int | None
     ) -> None:
         """None leaves one as it is.  Those of a changed file are stored with its bytes, unless these are appended."""
-        file = self._files.opened.get(inode)
-        if file is not None and file.is_appended:
-            await self._files.store(file)
-        async with self._inodes.locked(inode):
+
+        def changed() -> Properties:
             properties = inode.properties if mode is None else with_mode(inode.properties, mode)
             if (uid, gid) != (None, None):
                 user, group = self._inodes.owner(inode)
@@ -161,19 +160,33 @@ class Namespace:
                 properties = self._inodes.with_owner(properties, *owner)
             if modified_ns is not None:
                 properties = evolve(properties, modified_ns=min(max(1, modified_ns), (1 << 63) - 1))
-            if properties != inode.properties and inode.name and not (inode.is_dirty or inode.is_removed):
-                await self._set_properties(inode, properties)
-            inode.properties = properties
+            return properties
+
+        file = self._files.opened.get(inode)
+        if file is not None and file.is_appended:
+            await self._files.store(file)
+        async with self._inodes.locked(inode):
+            if changed() != inode.properties and inode.name and not (inode.is_dirty or inode.is_removed):
+                await self._set_properties(inode, changed)
+            inode.properties = changed()
             if modified_ns is not None:
-                inode.modified_ns = properties.modified_ns
+                inode.modified_ns = inode.properties.modified_ns
             self._inodes.edited(inode)
 
-    async def _set_properties(self, inode: Inode, properties: Properties) -> None:
+    async def _set_properties(self, inode: Inode, changed: Callable[[], Properties]) -> None:
+        """What others have set meanwhile stays: tags, say, or the CORS rules of a bucket."""
+
+        async def send() -> None:
+            await self._client.set_properties(inode.name, changed(), if_version=inode.version, former=inode.properties)
+
         try:
             if inode.version:
-                await self._client.set_properties(inode.name, properties, if_version=inode.version)
+                with suppress(PreconditionFailed):
+                    return await send()
+                self._inodes.update(inode, await self._client.stat(file_id=inode.version))
+                await send()
             elif inode.is_folder:
-                inode.version = await self._store(inode.name, properties)
+                inode.version = await self._store(inode.name, changed())
             else:
                 raise refusal(errno.ESTALE)  # storing it failed
         except (FileExists, FileNotFound, PreconditionFailed) as error:

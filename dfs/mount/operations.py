@@ -16,10 +16,10 @@ from struct import Struct, pack
 from typing import NamedTuple
 
 from dfs.mount.files import Files, Handle
-from dfs.mount.inodes import FRESH, LONGEST_PART, SPECIAL, Inode, Inodes, pair, refusal
+from dfs.mount.inodes import FRESH, LONGEST_PART, Inode, Inodes, pair, refusal
 from dfs.mount.listing import Listing
 from dfs.mount.namespace import Namespace
-from dfs.protocol.values import LINK
+from dfs.protocol.values import LINK, SPECIAL
 
 ATTRIBUTES = Struct("=3Q3q9I4x")  # fuse_attr
 ENTRY = Struct("=Q8xQQ8x")  # fuse_entry_out up to its attributes: inode, seconds for the name and for the attributes

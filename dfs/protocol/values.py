@@ -80,8 +80,11 @@ class Properties:
 
 # Own keys with a meaning.  They are no fields, so that released clients can list the files that have them.
 LINK = "dfs.link"  # the file is a symbolic link to this target
+SPECIAL = "dfs.special"  # "type:device" of a pipe, socket or device, the type as in st_mode
 ETAG = "dfs.etag"  # the MD5 in hex; of a multipart upload the MD5 of the parts' MD5s, "-" and their count
 CHECKSUM = "dfs.checksum"  # another checksum that the writer computed
+S3_DIGESTS = ("md5chksum", "s3cmd-attrs")  # where rclone and s3cmd note the MD5
+S3_TIME = "mtime"  # where rclone notes the time by which it finds changes
 
 
 def with_checksums(properties: Properties | None, of: Properties | None) -> Properties | None:
@@ -89,6 +92,13 @@ def with_checksums(properties: Properties | None, of: Properties | None) -> Prop
     given, source = properties or Properties(), of or Properties()
     changes = {key: source.get(key) or None for key in (ETAG, CHECKSUM) if source.get(key) != given.get(key)}
     return given.changed(changes) if changes else properties
+
+
+def for_other_bytes(properties: Properties) -> Properties:
+    """Without the keys that would hide the new bytes, or make them look corrupt or unchanged.  On a file that S3 did
+    not store, S3_TIME may be the user's own key."""
+    outdated = (LINK, SPECIAL, ETAG, CHECKSUM, *S3_DIGESTS, *([S3_TIME] if properties.get(ETAG) else []))
+    return properties.changed(dict.fromkeys(outdated))
 
 
 def length_of(properties: Properties | None) -> int:

@@ -12,7 +12,7 @@ from dfs.metaserver.apply import extents
 from dfs.metaserver.tables.multipart import next_recipe
 from dfs.protocol.errors import BadRequest, FileExists, FileNotFound, PreconditionFailed, UploadGone
 from dfs.protocol.messages import Done, ExpiryRule, OpenRange, PartRange
-from dfs.protocol.values import ETAG
+from dfs.protocol.values import ETAG, LINK, SPECIAL
 from dfs.simulation.cluster.cluster import ClusterSettings, SimulatedCluster
 from dfs.simulation.cluster.inspection import store_of
 from dfs.simulation.scenarios.scenario import refused
@@ -161,6 +161,19 @@ class MultipartTests(SynchronousTestCase):
         await fs.upload(b"c", "small", append=True)
         found = {info.name: etag async for info in fs.list() if (etag := info.properties.get(ETAG))}
         self.assertEqual(found, {"large": "200000", "copy": "2"})
+
+    @on_cluster
+    async def test_outdated_properties(self, fs):
+        """A link that grows becomes a file, and what S3 clients noted of the old bytes is dropped."""
+        own = dict.fromkeys((ETAG, LINK, SPECIAL, "md5chksum", "s3cmd-attrs", "mtime", "place"), "1")
+        await fs.upload(b"1", "grown", properties=lambda: Properties().changed(own))
+        await fs.upload(b"1", "plain", properties=Properties().changed({"mtime": "1"}))
+        await fs.copy("grown", "copy")
+        await fs.compose(["grown", "plain"], "joined")
+        for name in ("grown", "plain"):
+            await fs.upload(b"2", name, append=True)
+        found = {info.name: {each.key for each in info.properties.own} async for info in fs.list()}
+        self.assertEqual(found, {"copy": set(own), "grown": {"place"}, "joined": {"place"}, "plain": {"mtime"}})
 
     @on_cluster
     async def test_ranges(self, fs):

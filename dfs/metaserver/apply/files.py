@@ -27,6 +27,7 @@ from dfs.protocol.values import (
     Properties,
     check_name,
     check_properties,
+    for_other_bytes,
     with_checksums,
 )
 
@@ -113,11 +114,15 @@ def _append(state: Transaction, command: CommitFile, upload: UploadRecord) -> Fi
     grown = extents.appended(state, file_id, file, [row] if command.size else [])
     if not command.size:
         extents.release(state, command.file_id, content)
-    properties = _with_checksums(state, file.properties, None)
+    properties = _for_other_bytes(state, file.properties)
     if properties is not None and properties.modified_ns and state.has_level(4):
         given_ns = upload.properties.modified_ns if upload.properties else 0
         properties = evolve(properties, modified_ns=given_ns or min(command.wall_ms * 1_000_000, (1 << 64) - 1))
     return take_name(state, upload.name, evolve(grown, created_ms=command.wall_ms, properties=properties))
+
+
+def _for_other_bytes(state: Transaction, properties: Properties | None) -> Properties | None:
+    return for_other_bytes(properties) if properties is not None and state.has_level(4) else properties
 
 
 def _with_checksums(state: Transaction, properties: Properties | None, of: Properties | None) -> Properties | None:
@@ -146,7 +151,8 @@ def compose(state: Transaction, command: ComposeFile) -> FileInfo:
     file = extents.compose(state, command.sources, None if there is None or former is None else (there, former))
     source = named_file(state, command.sources[0].name)[1]
     is_copy = former is None and len(command.sources) == 1 and source.size == file.size
-    properties = _with_checksums(state, command.properties or file.properties, source.properties if is_copy else None)
+    inherited = file.properties if is_copy else _for_other_bytes(state, file.properties)
+    properties = _with_checksums(state, command.properties or inherited, source.properties if is_copy else None)
     return take_name(state, command.target, evolve(file, created_ms=command.wall_ms, properties=properties))
 
 

@@ -32,7 +32,7 @@ class MountTests(RealClusterCase):
         self.a, self.b = self.mount("a"), self.mount("b")
         for step in (
             self.close_to_open, self.two_writers, self.random_changes, self.large_files, self.names, self.many_names,
-            self.rights, self.the_command, self.lost_cluster,
+            self.properties, self.rights, self.the_command, self.lost_cluster,
         ):  # fmt: skip
             step()
 
@@ -146,6 +146,17 @@ class MountTests(RealClusterCase):
         (self.a / "t/few/one").unlink()
         self.assertEqual(os.listdir(self.b / "t/few"), [])
         shutil.rmtree(self.a / "t/few")
+
+    def properties(self):
+        path = self.a / "noted"
+        path.write_bytes(b"old")
+        with path.open("rb") as file:
+            self.dfs("set", "noted", "place=coast", "mtime=12", "md5chksum=old")
+            os.fchmod(file.fileno(), 0o600)
+        self.assertIn("md5chksum", self.dfs("stat", "noted"))
+        path.write_bytes(b"new")
+        shown = self.dfs("stat", "noted")
+        self.assertEqual([each for each in ("0600", "coast", "mtime", "md5chksum") if each in shown], ["0600", "coast"])
 
     def rights(self):
         login = self.dfs("user", "add", "reader", "--allow", "folder/:read,list").strip()
