@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import hashlib
 import io
 from collections.abc import AsyncIterator
@@ -11,11 +12,12 @@ from twisted.internet.defer import CancelledError, Deferred, DeferredList
 from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.client.concurrency import ByteSemaphore
+from dfs.client.concurrency import ByteSemaphore, pause
 from dfs.client.errors import BadName, BadRequest, LocalFileChanged, LocalFileError, Unavailable
 from dfs.client.test.fake_servers import FakePut
 from dfs.client.test.fakes import CHUNK, FakeCluster, sample
 from dfs.client.upload import begin as granting
+from dfs.client.upload.sources import BufferedBody
 from dfs.client.upload.upload import LeaseRenewal
 from dfs.protocol import messages as m
 from dfs.protocol.errors import (
@@ -115,6 +117,21 @@ class SizeTests(UploadCase):
 
         self.assertEqual(most(), 3)
         self.assertEqual(most(parallel=4), 12)
+
+    def test_stored_chunks_are_freed(self) -> None:
+        """While a stream is quiet, none of its stored chunks stays in memory."""
+
+        def bodies() -> int:
+            gc.collect()
+            return sum(type(each) is BufferedBody for each in gc.get_objects())
+
+        async def pieces() -> AsyncIterator[bytes]:
+            before = bodies()
+            yield sample(6 * CHUNK + 1)
+            await pause(self.cluster.context.runtime.reactor, 10)
+            self.assertEqual(bodies(), before)
+
+        self.cluster.run(self.cluster.client.upload(pieces(), "name", chunk_size=CHUNK))
 
     def test_some_are_sent_while_others_are_synced(self) -> None:
         """Eight chunks are in flight and two of them are being sent, unless somebody said how many: all of those."""
