@@ -32,11 +32,18 @@ class Allocation:
         self._pools = {size: NodePool() for size in SIZES}
         self._ailing: set[int] = set()
         self._primaries: deque[int] = deque(maxlen=2)  # of the latest chunks
+        self._counted = 0  # the highest generation that was answered
         roster.changed.update(roster.numbers())
 
     def reserve(self) -> Reservation:
         """For the chunks of one request."""
-        return Reservation(self._roster, self._choose)
+        return Reservation(self._roster, self._choose, self._unseen)
+
+    def _unseen(self, placements: Iterable[Placement]) -> list[Placement]:
+        """Those that no earlier answer had: a retry may draw the very nodes of its remembered answer."""
+        found = [each for each in placements if each.generation > self._counted]
+        self._counted = max((each.generation for each in found), default=self._counted)
+        return found
 
     def _choose(self, count: int, length: int, avoid: Collection[int], preference: Preference | None) -> Nodes:
         """See dfs.metaserver.placement.policy; ``length`` bytes are promised to each.  A node that has no room for a
@@ -72,8 +79,13 @@ class Allocation:
 class Reservation:
     """:param choose: count, length, nodes to avoid, what the writer prefers."""
 
-    def __init__(self, roster: Roster, choose: Callable[[int, int, Collection[int], Preference | None], Nodes]) -> None:
-        self._roster, self._choose = roster, choose
+    def __init__(
+        self,
+        roster: Roster,
+        choose: Callable[[int, int, Collection[int], Preference | None], Nodes],
+        unseen: Callable[[Iterable[Placement]], list[Placement]],
+    ) -> None:
+        self._roster, self._choose, self._unseen = roster, choose, unseen
         self._given: list[tuple[int, Nodes, int]] = []
 
     def chunks(self, first: int, count: int, replication: int, chunk_size: int, size: int | None) -> tuple[Nodes, ...]:
@@ -92,7 +104,7 @@ class Reservation:
 
     def answered(self, placements: Iterable[Placement]) -> None:
         """The command was answered with these placements: what was chosen and is not among them is given back."""
-        taken = {(each.index, *(target.node for target in each.targets)) for each in placements}
+        taken = {(each.index, *(target.node for target in each.targets)) for each in self._unseen(placements)}
         for index, nodes, length in self._given:
             if (index, *nodes) not in taken:
                 self._roster.withdraw(nodes, length)

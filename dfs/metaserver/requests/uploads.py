@@ -248,8 +248,8 @@ class UploadRequests:
         taken: tuple[Placement, ...] = ()
         try:
             granted = await self._database.propose(command, UploadsGranted)
-            if any(outcome.granted is not None for outcome in granted.outcomes):
-                taken = (Placement(0, 0, granted.targets, granted.quorum, None, None),)  # type: ignore[arg-type]
+            if generations := [outcome.granted.generation for outcome in granted.outcomes if outcome.granted]:
+                taken = (Placement(0, max(generations), granted.targets, granted.quorum, None, None),)
         finally:
             reservation.answered(taken)
         leader.check()
