@@ -34,8 +34,8 @@ class SocketTests(TestCase):
         store = await opened(runtime, disk, os.path.abspath(self.mktemp()))
         await put(store, REF, CONTENT)
         traffic, node = ClientTraffic(), f"chunk-{os.urandom(8).hex()}"  # the name is the whole machine's
-        port: Any = passing.listen(reactor, CLUSTER, node, store, traffic)
-        self.assertIsNone(passing.listen(reactor, CLUSTER, node, store, traffic), "the name is taken")
+        port: Any = passing.listen(reactor, CLUSTER, node, store, traffic, lambda *_: None)
+        self.assertIsNone(passing.listen(reactor, CLUSTER, node, store, traffic, lambda *_: None), "the name is taken")
         path = os.path.abspath(self.mktemp())
         out = disk.open(path, create=True)
         self.addCleanup(out.close)

@@ -10,7 +10,7 @@ from __future__ import annotations
 import io
 import os
 from collections.abc import AsyncIterator, Awaitable, Callable
-from typing import Any, BinaryIO, cast
+from typing import Any, BinaryIO
 
 from attrs import evolve
 from twisted.internet.defer import Deferred, DeferredLock
@@ -187,7 +187,7 @@ async def upload_any(
     if isinstance(source, AsyncIterator):
         return await upload_stream(context, from_iterator(source, options.chunk_size_for(None)), options, progress)
     if ISource.providedBy(source):
-        return await upload_stream(context, cast(ISource, source), options, progress)
+        return await upload_stream(context, source, options, progress)
     file: Any = io.BytesIO(source) if isinstance(source, bytes) else source
     lane = context.runtime.threads.lane(f"upload {options.name}")  # a pipe may be quiet for hours
     stream = from_file_object(file, lane, options.chunk_size_for(None))

@@ -47,7 +47,11 @@ class ResolveTests(SynchronousTestCase):
                 "DFS_SETTLE_AFTER": 600.0,
                 "DFS_SCRUB_PERIOD": 14 * 86400.0,
                 "DFS_SEGMENTS": "on",
+                "DFS_WRITE_HASH": "primary",
                 "DFS_SHORT_CIRCUIT": "on",
+                "DFS_PROTECT": "on",
+                "DFS_AUDIT": "changes",
+                "DFS_AUDIT_SIZE": 64 << 20,
                 "DFS_LOG_FORMAT": "text",
             },
         )

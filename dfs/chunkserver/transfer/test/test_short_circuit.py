@@ -141,4 +141,5 @@ class PassingTests(StoreCase):
 
     def test_no_such_sockets(self) -> None:
         """Where reactor or disk cannot pass files nothing listens, and that is no error."""
-        self.assertIsNone(short_circuit.listen(self.clock, b"c" * 16, "chunk-1", self.store, ClientTraffic(), self.factory.check))
+        port = short_circuit.listen(self.clock, b"c" * 16, "chunk-1", self.store, ClientTraffic(), self.factory.check)
+        self.assertIsNone(port)
