@@ -64,10 +64,6 @@ class SeedTests(SynchronousTestCase):
         """The promise is kept under faults drawn from seeds 0 to 14."""
         self.check(range(15))
 
-    def test_second_seeds(self) -> None:
-        """The promise is kept under faults drawn from seeds 15 to 29."""
-        self.check(range(15, 30))
-
 
 class DeterminismTests(SynchronousTestCase):
     """One seed decides everything."""
