@@ -255,7 +255,8 @@ class FakePool:
         return succeed(connection)
 
     def release(self, connection: FakeConnection) -> None:
-        self.out.remove(connection)
+        if connection not in self.cut:  # the real pool has forgotten those too
+            self.out.remove(connection)
 
     def stop(self) -> Deferred[None]:
         return succeed(None)

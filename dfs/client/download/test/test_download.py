@@ -380,6 +380,7 @@ class ReplicaTests(DownloadCase):
 
     def test_slow_and_sound(self) -> None:
         """A replica that was only slower than one that turns out to be corrupt is read after it (S11, S42)."""
+        self.patch(Fetch, "_ordered", lambda _, replicas: sorted(replicas, key=lambda each: each.node))
         self.cluster.servers["chunk-1"].heads_after = 1.5
         for node in ("chunk-2", "chunk-3"):
             self.spoil(node, lambda data: bytes(len(data)))
