@@ -6,7 +6,6 @@ Each round of each row has a new cluster, and each transfer a new client: nobody
 from __future__ import annotations
 
 import argparse
-import signal
 import statistics
 import sys
 import time
@@ -105,7 +104,6 @@ def main() -> None:
     options = parser.parse_args()
     if options.rounds < 1 or options.mib < 2:
         parser.error("give at least 1 round and 2 MiB")
-    signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that the hosts are removed
     for name in options.rows:
         print(f"{name}: {ROWS[name].__doc__}", flush=True)
         rounds = []

@@ -5,6 +5,7 @@ from __future__ import annotations
 import filecmp
 import json
 import os
+import signal
 import subprocess
 import sys
 import tempfile
@@ -120,4 +121,6 @@ class Cluster:
 def laboratory() -> Iterator[Cluster]:
     """A new cluster on a sound network.  Raises NotPermitted."""
     with tempfile.TemporaryDirectory(prefix="dfs-lab-") as folder, ExitStack() as cleanup:
+        former = signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that the hosts are removed then too
+        cleanup.callback(signal.signal, signal.SIGTERM, former)
         yield Cluster(Path(folder), cleanup)

@@ -1,5 +1,6 @@
 """Accidents on the kernel's own TCP.  These tests count bytes and read sentences; `python -m bench.lab` has times."""
 
+import atexit
 from contextlib import ExitStack
 
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
@@ -17,6 +18,7 @@ class AccidentTests(SynchronousTestCase):
     def setUp(self):
         cleanup = ExitStack()
         self.addCleanup(cleanup.close)
+        atexit.register(cleanup.close)  # trial runs no cleanups when it is interrupted
         try:
             self.cluster = cleanup.enter_context(laboratory())
         except NotPermitted as error:
