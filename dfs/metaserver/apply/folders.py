@@ -158,7 +158,8 @@ def expire(state: Transaction, command: ExpireFiles) -> Changed:
         return Changed(0)
     now_ms = expiry_time(record, command.wall_ms, state.head.time_ms)
     due_ms = state.head.time_ms + command.rest_ms if command.rules == record.expiry else record.due_ms
-    state.put_expiry(command.folder, ExpiryRecord(record.expiry, now_ms, state.head.time_ms, due_ms))
+    reached_ms = max(now_ms, record.wall_ms)  # a clock that is behind does not hold up later leaders
+    state.put_expiry(command.folder, ExpiryRecord(record.expiry, reached_ms, state.head.time_ms, due_ms))
     count = 0
     for file_id in command.files:
         file = state.file(file_id)

@@ -176,6 +176,13 @@ class ExpiryTests(FolderCase):
         self.bench.do(c.ExpireFiles("a/", 1000 * DAY, stored))
         self.assertEqual(self.names(), ["a/log"])
 
+    def test_clock_far_behind(self):
+        """After a leader whose clock is behind, the next one deletes what is due."""
+        stored = self.store("a/log")
+        self.rule(2 * DAY)
+        self.assertEqual(self.bench.do(c.ExpireFiles("a/", 0, stored)).count, 0)
+        self.assertEqual(self.bench.do(c.ExpireFiles("a/", 2 * DAY, stored)).count, 1)
+
     def test_rule_of_another_folder(self):
         """A rule reaches no name outside of its folder."""
         rules = m.Expiry((m.ExpiryRule("", DAY),))
