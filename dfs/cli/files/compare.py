@@ -55,7 +55,8 @@ def local_level(folder: str) -> Level:
         return {"": Entry(skipped=Skipped(folder, f"is {owner} and is left out"))}
     try:
         with os.scandir(folder) as found:
-            return {"": Entry(), **dict(_local_entry(each) for each in found if not is_partial(each.name))}
+            itself = Entry(mode=modes.S_IMODE(os.stat(folder).st_mode))
+            return {"": itself, **dict(_local_entry(each) for each in found if not is_partial(each.name))}
     except OSError as error:
         return {"": _unreadable(folder, error)}
 
@@ -124,11 +125,13 @@ class Comparison:
         """What makes the target like the source, in an order in which it can be done."""
         source, target = await self.source(folder), {} if is_new else await self.target(folder)
         is_made = "" in target or "/" in target  # the second may be a file with bytes, named like the marker
-        if skipped := source.pop("", Entry()).skipped or target.pop("", Entry()).skipped:
+        itself = source.pop("", Entry())
+        if skipped := itself.skipped or target.pop("", Entry()).skipped:
             yield skipped
             return
-        if folder and not is_made and (self.makes_folders or not source):
-            yield Change("copy", folder, Entry())
+        is_private = not itself.mode & modes.S_IXOTH  # only a marker can say so
+        if folder and not is_made and (self.makes_folders or is_private or not source):
+            yield Change("copy", folder, Entry(mode=itself.mode))
         for name, entry in sorted(source.items()):
             path, former, twin = folder + name, target.get(name), _twin(name)
             if self._is_excluded(path):

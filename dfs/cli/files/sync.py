@@ -76,7 +76,7 @@ class ToCluster(Sides):
         link = change.entry.link
         await self.client.upload(
             link.encode(), self.prefix + change.path, replication=self.settings[REPLICATION], replace=True,
-            properties=Properties().changed({LINK: link}) if link else None,
+            properties=Properties().changed({LINK: link}) if link else Properties(mode=change.entry.mode),
         )  # fmt: skip
 
     async def touch(self, change: Change) -> None:
@@ -127,7 +127,7 @@ class FromCluster(Sides):
     def _make(self, change: Change) -> None:
         path = self._path(change)
         if not change.entry.link:
-            os.mkdir(path)
+            os.mkdir(path, (change.entry.mode or 0o777) & 0o777 | 0o700)
             return
         partial = partial_path(path, int.from_bytes(self.runtime.entropy(8)))
         os.symlink(change.entry.link, partial)

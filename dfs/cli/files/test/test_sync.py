@@ -45,7 +45,9 @@ class SyncTests(RealClusterCase):
         (self.a / "image").write_bytes(bytes(3 << 20) + b"x" + bytes(2 << 20))
         (self.a / "out").symlink_to(self.outside)
         (self.a / "link").symlink_to(self.outside / "kept")
+        (self.a / "empty").chmod(0o700)
         self.assertEqual(self.both_ways(), [(6, 0), (6, 0)])
+        self.assertEqual((self.b / "empty").stat().st_mode & 0o777, 0o700)
         for paths in ([self.b / "image"], self.chunk_files("chunk-1")):
             self.assertLess(sum(os.stat(path).st_blocks * 512 for path in paths), 1 << 19)
         self.dfs("get", "-r", "t", "got")
