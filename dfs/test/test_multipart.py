@@ -176,6 +176,14 @@ class MultipartTests(SynchronousTestCase):
         self.assertEqual(found, {"copy": set(own), "grown": {"place"}, "joined": {"place"}, "plain": {"mtime"}})
 
     @on_cluster
+    async def test_time_of_composed(self, fs):
+        """A copy keeps the time of change; other bytes get a new one, or `dfs sync` would miss them."""
+        await fs.upload(b"1", "a", properties=Properties(modified_ns=5))
+        await fs.copy("a", "copy")
+        await fs.compose(["a", "a"], "joined")
+        self.assertEqual([info.name async for info in fs.list() if info.properties.modified_ns == 5], ["a", "copy"])
+
+    @on_cluster
     async def test_ranges(self, fs):
         """A range of any file takes one request to metadata, read or streamed; the rest of the file can be read too."""
         await self.client.upload(LARGE, "plain", properties=Properties(mode=1))

@@ -114,15 +114,15 @@ def _append(state: Transaction, command: CommitFile, upload: UploadRecord) -> Fi
     grown = extents.appended(state, file_id, file, [row] if command.size else [])
     if not command.size:
         extents.release(state, command.file_id, content)
-    properties = _for_other_bytes(state, file.properties)
-    if properties is not None and properties.modified_ns and state.has_level(4):
-        given_ns = upload.properties.modified_ns if upload.properties else 0
-        properties = evolve(properties, modified_ns=given_ns or min(command.wall_ms * 1_000_000, (1 << 64) - 1))
+    given_ns = upload.properties.modified_ns if upload.properties else 0
+    properties = _for_other_bytes(state, file.properties, given_ns or command.wall_ms * 1_000_000)
     return take_name(state, upload.name, evolve(grown, created_ms=command.wall_ms, properties=properties))
 
 
-def _for_other_bytes(state: Transaction, properties: Properties | None) -> Properties | None:
-    return for_other_bytes(properties) if properties is not None and state.has_level(4) else properties
+def _for_other_bytes(state: Transaction, properties: Properties | None, changed_ns: int) -> Properties | None:
+    if properties is None or not state.has_level(4):
+        return properties
+    return evolve(for_other_bytes(properties), modified_ns=properties.modified_ns and min(changed_ns, (1 << 64) - 1))
 
 
 def _with_checksums(state: Transaction, properties: Properties | None, of: Properties | None) -> Properties | None:
@@ -151,7 +151,7 @@ def compose(state: Transaction, command: ComposeFile) -> FileInfo:
     file = extents.compose(state, command.sources, None if there is None or former is None else (there, former))
     source = named_file(state, command.sources[0].name)[1]
     is_copy = former is None and len(command.sources) == 1 and source.size == file.size
-    inherited = file.properties if is_copy else _for_other_bytes(state, file.properties)
+    inherited = file.properties if is_copy else _for_other_bytes(state, file.properties, command.wall_ms * 10**6)
     properties = _with_checksums(state, command.properties or inherited, source.properties if is_copy else None)
     return take_name(state, command.target, evolve(file, created_ms=command.wall_ms, properties=properties))
 
