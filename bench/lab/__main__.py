@@ -13,6 +13,7 @@ import time
 from bench.chaos.places import NotPermitted
 from bench.lab.cluster import CLIENT, FAR, MIB, NEAR, Cluster, laboratory
 from bench.lab.network import HOSTS
+from bench.local import warm
 
 Figures = dict[str, float]
 
@@ -20,8 +21,10 @@ Figures = dict[str, float]
 def gigabit(cluster: Cluster, mib: int) -> Figures:
     """1 Gbit/s, 0.3 ms, three copies"""
     cluster.make_file(mib * MIB)
+    copy = cluster.socket_copy()
+    warm(3 * mib * MIB)
     return {
-        "socket, MiB/s": mib / cluster.socket_copy(),
+        "socket, MiB/s": mib / copy,
         "up, MiB/s": mib / cluster.upload("a"),
         "down, MiB/s": mib / cluster.download("a"),
     }

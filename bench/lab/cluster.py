@@ -44,7 +44,6 @@ class Cluster:
         meta = {f"meta-{host}": f"{address(host)}:7000" for host in META}
         self._environment = {name: value for name, value in os.environ.items() if not name.startswith("DFS_")}
         self._environment |= {"DFS_META": ",".join(meta.values()), "DFS_STATE": str(folder / "state")}
-        self._environment["XDG_CONFIG_HOME"] = str(folder / "config")
         self._environment["XDG_CONFIG_HOME"] = str(folder / "config")  # where the login is kept
         self.dfs("init", "--key-file", "key").check_returncode()
         for host in META:
