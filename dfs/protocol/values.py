@@ -111,9 +111,11 @@ def length_of(properties: Properties | None) -> int:
 
 def check_properties(properties: Properties | None) -> None:
     """Raises BadRequest where they are too long."""
+    if properties is None:
+        return
     if (length := length_of(properties)) > MAX_PROPERTIES:
         raise BadRequest(f"a file's own properties have {length} bytes; at most {MAX_PROPERTIES} are kept")
-    if properties is not None and len(properties.own) > MAX_OWN:
+    if len(properties.own) > MAX_OWN:
         raise BadRequest(f"a file has at most {MAX_OWN} own properties, not {len(properties.own)}")
 
 

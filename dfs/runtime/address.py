@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 from collections.abc import Sequence
 from typing import Any
 
@@ -47,7 +48,7 @@ def parse_address(text: str) -> Address:
             raise SettingError(f"{text!r} is not an address: what stands in brackets must be an IPv6 address")
     elif ":" in host:
         raise SettingError(f"{text!r} is not an address: write an IPv6 address in brackets, as in [::1]:7000")
-    if not colon or not host or any(letter.isspace() or letter in "/[]" for letter in host):
+    if not colon or not host or re.search(r"[\s/\[\]]", host):
         raise SettingError(f"{text!r} is not an address: write host:port, as in 127.0.0.1:7000")
     if not (port.isascii() and port.isdigit() and len(port) <= 5 and 1 <= int(port) <= 65535):
         raise SettingError(f"{text!r} is not an address: the port must be a number from 1 to 65535")

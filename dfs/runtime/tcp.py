@@ -32,11 +32,6 @@ class TcpInfo(NamedTuple):
         """Whether the peer's kernel owes an acknowledgement."""
         return self.unacked > 0 or self.probes > 1
 
-    @property
-    def sending(self) -> float:
-        """Seconds in which the network set the pace."""
-        return (self.busy_time - self.rwnd_limited) / 1e6
-
 
 def read_tcp_info(transport: Any) -> TcpInfo | None:
     """None where the system does not tell, or the transport has no socket."""

@@ -12,6 +12,7 @@ that the caller finds them when those that it was given are gone.
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from itertools import count
 
 from twisted.internet.defer import CancelledError, Deferred, fail
 from twisted.internet.interfaces import IDelayedCall
@@ -37,7 +38,7 @@ from dfs.protocol.errors import (
 )
 from dfs.protocol.interfaces import IConnection, Identity, IService
 from dfs.protocol.messages import GetMembers, GetStatus, Members, Status
-from dfs.runtime.backoff import Backoff, full_jitter
+from dfs.runtime.backoff import full_jitter
 from dfs.runtime.interfaces import Runtime
 
 FIRST_DELAY = 0.05
@@ -282,10 +283,12 @@ class LeaderCaller:
             return fail(Disconnected("the caller of the metadata servers was stopped"))
         if self._fan_out is None and not any(each.startswith(LOOPBACK) for each in self._addresses):
             self._fan_out = self._runtime.reactor.callLater(2 * NEAR, self._connect_to_all)
-        running = Deferred.fromCoroutine(self._call(request, timeout, patience, anyone))
+        attempts = Attempts(self._route, self._addresses, self._connections.probes.loses_large)
+        self._waiting[attempts] = self._runtime.reactor.seconds()
+        running = Deferred.fromCoroutine(self._try(attempts, request, timeout, patience, anyone))
         if not running.called:
             self._running[running] = None
-        return running.addBoth(self._ended, running)
+        return running.addBoth(self._ended, running, attempts)
 
     async def call_member(self, address: str, request: object, timeout: float) -> object:
         """Ask this member, once.  Raises DFSError."""
@@ -296,7 +299,8 @@ class LeaderCaller:
             self._connections.failed(connection, address, error)
             raise
 
-    def _ended(self, result: object, running: Deferred[object]) -> object:
+    def _ended(self, result: object, running: Deferred[object], attempts: Attempts) -> object:
+        del self._waiting[attempts]
         self._running.pop(running, None)
         if isinstance(result, Failure) and result.check(CancelledError):
             return Failure(Cancelled("the caller gave up"))
@@ -313,20 +317,12 @@ class LeaderCaller:
             running.cancel()
         return self._connections.stop()
 
-    async def _call(self, request: object, timeout: float, patience: float, anyone: bool) -> object:
-        attempts = Attempts(self._route, self._addresses, self._connections.probes.loses_large)
-        self._waiting[attempts] = self._runtime.reactor.seconds()
-        try:
-            return await self._try(attempts, request, timeout, patience, anyone)
-        finally:
-            del self._waiting[attempts]
-
     async def _try(
         self, attempts: Attempts, request: object, timeout: float, patience: float, anyone: bool
     ) -> object:
         seconds = self._runtime.reactor.seconds
         deadline = seconds() + patience
-        backoff = Backoff(full_jitter(self._runtime.random, FIRST_DELAY, MAX_DELAY))
+        pauses = count()
         while True:
             address = self._route.any_address() if anyone else self._route.next_address()
             each = min(timeout, max(deadline - seconds(), 0.1))
@@ -350,7 +346,7 @@ class LeaderCaller:
                     if not anyone:
                         self._answered(request, answer, connection, address)
                     return answer
-            delay = 0.0 if at_once else backoff.next_delay()
+            delay = 0.0 if at_once else full_jitter(self._runtime.random, FIRST_DELAY, MAX_DELAY)(next(pauses))
             if seconds() + delay >= deadline:
                 raise attempts.give_up(patience)
             if delay:

@@ -109,11 +109,9 @@ class Paths:
         self._timer: IDelayedCall | None = None
         self.probes = Probes(clock, lambda address: dial(address, self._get(address).name), self._passed)
 
-    def __contains__(self, address: str) -> bool:
-        return address in self._paths and self._clock.seconds() - self._paths[address].used < MEMORY
-
     def _get(self, address: str) -> _Path:
-        return self._paths[address] if address in self else _Path("")
+        path = self._paths.get(address)
+        return path if path is not None and self._clock.seconds() - path.used < MEMORY else _Path("")
 
     # ---- what is known
 
@@ -128,14 +126,17 @@ class Paths:
 
     def is_far(self, address: str, others: Iterable[str]) -> bool:
         """Whether one of the others is much nearer.  An address that was never dialed is not far."""
-        own = self.round_trip(address)
-        return own > NEAR and address in self and any(own > 2 * self.round_trip(other) + NEAR for other in others)
+        path = self._get(address)
+        if path.round_trip <= NEAR or path.used == -math.inf:
+            return False
+        return any(path.round_trip > 2 * self.round_trip(other) + NEAR for other in others)
 
     def is_silent(self, address: str) -> bool:
         """Asking about a silent path has it probed."""
-        if self._get(address).is_silent:
+        path = self._get(address)
+        if path.is_silent:
             self.probes.start(address)
-        return self._get(address).is_silent
+        return path.is_silent
 
     def is_slow(self, address: str, others: Iterable[str]) -> bool:
         """Whether it is slow beside one of the others.  If so, :meth:`bad` tells of it."""
@@ -218,7 +219,8 @@ class Paths:
             sample.info = info = connection.tcp_info() or before
             sent += info.bytes_acked - before.bytes_acked
             received += info.bytes_received - before.bytes_received
-            seconds = max(seconds, info.sending - before.sending)
+            paced = info.busy_time - before.busy_time - (info.rwnd_limited - before.rwnd_limited)  # by the network
+            seconds = max(seconds, paced / 1e6)
             has_backlog = has_backlog or info.notsent_bytes > 0
             path.round_trip = min(path.round_trip, info.min_rtt / 1e6)
             if info.bytes_acked > before.bytes_acked or not info.is_waiting:

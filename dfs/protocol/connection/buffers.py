@@ -12,6 +12,8 @@ Memory is kept for one process as a whole, as an allocator's is: not for each co
 
 from __future__ import annotations
 
+from collections import deque
+
 from dfs.protocol.values import BLOCK
 
 KEPT = 16
@@ -46,7 +48,7 @@ class Buffers:
 
     def __init__(self, kept: int = KEPT) -> None:
         self._most = kept if can_tell() else 0
-        self._kept: list[bytearray] = []
+        self._kept: deque[bytearray] = deque()
 
     def __len__(self) -> int:
         """How many are kept, in use or not."""
@@ -56,9 +58,9 @@ class Buffers:
         """Room for ``length`` bytes (at most LONGEST), whatever is in it; free again when no view of it is left."""
         if length <= SMALL:
             return memoryview(bytearray(length))
-        for number, buffer in enumerate(self._kept):
-            if is_free(buffer):
-                self._kept.append(self._kept.pop(number))  # the next one is most likely free at the first look
+        for _ in range(len(self._kept)):
+            self._kept.rotate(-1)  # the one that was looked at longest ago is most likely free
+            if is_free(buffer := self._kept[-1]):
                 return memoryview(buffer)[:length]
         buffer = bytearray(LONGEST)
         if len(self._kept) < self._most:
@@ -67,7 +69,7 @@ class Buffers:
 
     def give_back(self) -> None:
         """Let go of those that nobody uses."""
-        self._kept = [buffer for buffer in self._kept if not is_free(buffer)]
+        self._kept = deque(buffer for buffer in self._kept if not is_free(buffer))
 
 
 BUFFERS = Buffers()

@@ -101,15 +101,11 @@ class Connection(Protocol):
         return StreamSlot(self._port, self._asked, self._served, bulk, self._dialer, lambda: self._decoder.missing)
 
     def dataReceived(self, data: bytes) -> None:
-        if not self._port.closing:
-            self._decoder.receive(data)
-        self._received()
-
-    def _received(self) -> None:
-        """There is something new in the decoder."""
         self._port.last_received = self._reactor.seconds()
         if not self._port.closing:
-            self._pump()
+            self._decoder.receive(data)
+            if not self._decoder.missing:
+                self._pump()
 
     def connectionLost(self, reason: Failure = connectionDone) -> None:
         self._over = True
@@ -153,6 +149,8 @@ class Connection(Protocol):
                     self._introduced(frame)
                 else:
                     _FRAMES[frame.type](self, frame)
+                if not self._decoder.unread:
+                    break
         except DFSError as error:
             self._fail(error)
         finally:
@@ -186,7 +184,7 @@ class Connection(Protocol):
         self._asked.limit = MAX_BODY if established.trusted or not self._dialer else MAX_STRANGER_BODY
         self._port.configure(BULK_BUFFER if bulk else CONTROL_BUFFER, gathers=theirs.purpose is Purpose.CONTROL)
         if bulk:
-            self._port.take_over(self._decoder, self._received)
+            self._port.take_over(self._decoder, self._pump)
         self._keep_alive.start(closes_idle=bulk and not self._dialer)
         if self._service is not None:
             self._service.connected(self)

@@ -29,7 +29,8 @@ class Deadlines:
         """``expired`` is called in ``seconds``, unless it is ended before."""
         due = self._reactor.seconds() + seconds
         self._due[request_id] = (due, seconds)
-        self._wake(due, seconds)
+        if self._timer is None or due < self._set_for:
+            self._wake(due, seconds)
 
     def _wake(self, due: float, seconds: float) -> None:
         """Look at ``due``, which is in ``seconds``, at the latest."""

@@ -70,7 +70,8 @@ _END = struct.Struct(">Q")
 _PREFIX = 4  # the length before a sealed frame
 _COPY_BELOW = 64 << 10  # a shorter frame is sealed and opened faster with a copy
 _MERGE_BELOW = 16 << 10
-_BEHIND = 4 << 10  # room behind a block: for the next one's head
+_BEHIND = 8 << 10  # room behind a block: for the next one's head, or for all frames of a file of 4 KiB
+_WRONG_SUM = "a frame whose checksum does not match its bytes"
 
 
 class FrameType(enum.IntEnum):
@@ -169,6 +170,8 @@ class FrameDecoder:
     :ivar blocks: whether BLOCK frames may come at all.
     :ivar wanted: whether anyone still wants a BLOCK of this stream; asked once its head is there.  May raise DFSError.
     :ivar cipher: once it is set, all further frames are sealed.
+    :ivar missing: bytes that the block or sealed frame that is being filled still waits for, 0 without one.
+    :ivar unread: bytes that wait to be looked at.  After a frame, 0 means that no other one follows yet.
     """
 
     def __init__(self) -> None:
@@ -178,7 +181,7 @@ class FrameDecoder:
         self.wanted: Callable[[int], bool] = lambda stream_id: True
         self._chunks: deque[bytes] = deque()
         self._at = 0  # offset in the first chunk
-        self._size = 0  # bytes not yet taken
+        self.unread = self.missing = 0
         self._header: tuple[int, int, int, int, int, int] | None = None
         self._dead: DFSError | None = None
         self._filling: _Filling | None = None
@@ -189,12 +192,7 @@ class FrameDecoder:
         """Bytes received and not yet handed out as frames."""
         filling = self._filling
         held = 0 if filling is None else HEADER_LENGTH + len(filling.data) - len(filling.room)
-        return self._size + held + (HEADER_LENGTH if self._header is not None else 0)
-
-    @property
-    def missing(self) -> int:
-        """Bytes that the block that is being filled still waits for, 0 without one."""
-        return 0 if self._filling is None else len(self._filling.room)
+        return self.unread + held + (HEADER_LENGTH if self._header is not None else 0)
 
     def room(self) -> list[memoryview]:
         """Where the next bytes may be received, in order: what is missing of a block, and a little behind it."""
@@ -205,25 +203,25 @@ class FrameDecoder:
     def filled(self, count: int) -> None:
         """So many bytes were received into :meth:`room`."""
         if self._filling is not None:
-            within = min(count, len(self._filling.room))
+            within = min(count, self.missing)
             self._filling.room = self._filling.room[within:]
+            self.missing -= within
             count -= within
         if count:
-            self._keep(bytes(self._behind[:count]))
+            self.receive(bytes(self._behind[:count]))
 
     def receive(self, data: bytes) -> None:
         """Take what arrived; a block's data are copied to where they belong, all else is kept as it is."""
-        if self._filling is not None and data:
+        if self._filling is not None:
             room = self._filling.room
-            within = min(len(data), len(room))
+            within = min(len(data), self.missing)
             room[:within] = data[:within]
             self._filling.room = room[within:]
+            self.missing -= within
             data = data[within:]
-        if data:
-            self._keep(data)
-
-    def _keep(self, data: bytes) -> None:
-        self._size += len(data)
+        if not data:
+            return
+        self.unread += len(data)
         chunks = self._chunks
         while len(chunks) > 1 and len(chunks[-1]) <= len(data) and len(chunks[-1]) + len(data) <= _MERGE_BELOW:
             data = chunks.pop() + data
@@ -233,18 +231,19 @@ class FrameDecoder:
         """The next whole frame, None if more bytes are needed.  Raises DFSError (BadRequest, VersionMismatch) when the
         bytes are no frame; then and ever after, since nothing tells where the next one would begin."""
         if self._header is None and self._filling is None and self._dead is None:
-            if self._size < (HEADER_LENGTH if self.cipher is None else _PREFIX):
+            if self.unread < (HEADER_LENGTH if self.cipher is None else _PREFIX):
                 return None
-            if self.cipher is None and (frame := self._whole_frame()) is not None:
-                return frame
         if self._dead is not None:
             raise self._dead
         try:
-            return self._next_frame() if self.cipher is None else self._next_sealed(self.cipher)
+            if self.cipher is not None:
+                return self._next_sealed(self.cipher)
+            is_between = self._header is None and self._filling is None
+            return (self._whole_frame() if is_between else None) or self._next_frame()
         except DFSError as error:
             self._dead = error
             self._chunks.clear()
-            self._size = 0
+            self.unread = self.missing = 0
             self._filling = None
             raise
 
@@ -262,7 +261,7 @@ class FrameDecoder:
         body = data[start:end]
         if crc32c(body, crc32c(data[at + COVERED_FROM : start])) != checksum:
             return None
-        self._size -= end - at
+        self.unread -= end - at
         if end == len(data):
             self._chunks.popleft()
             end = 0
@@ -273,7 +272,7 @@ class FrameDecoder:
         if self._filling is not None:
             return self._filled_block(self._filling)
         if self._header is None:
-            if self._size < HEADER_LENGTH:
+            if self.unread < HEADER_LENGTH:
                 return None
             self._header = _HEADER.unpack(self._take(HEADER_LENGTH))
             self._check_header(self._header)
@@ -281,48 +280,55 @@ class FrameDecoder:
         covered = crc32c(_COVERED.pack(version, type, code, request))
         if type == FrameType.BLOCK:
             return self._begin_block(length, checksum, covered, request)
-        if self._size < length:
+        if self.unread < length:
             return None
         self._header = None
         body = self._take(length)
-        _check_sum(crc32c(body, covered), checksum)
+        if crc32c(body, covered) != checksum:
+            raise BadRequest(_WRONG_SUM)
         return Frame(_TYPES[type], code, request, body)
 
     def _next_sealed(self, cipher: CipherState) -> Frame | None:
-        try:
-            data = self._decrypt(cipher)
-        except NotAuthentic:
-            raise BadRequest("a frame was changed, dropped or repeated on its way") from None
-        if data is None:
-            return None
-        length, checksum, _, type, code, request = header = _HEADER.unpack_from(data)
-        self._check_header(header)
-        if len(data) != HEADER_LENGTH + length:
-            raise BadRequest(f"a body of {length} bytes in a sealed frame of {len(data)}")
-        if type != BLOCK_TYPE:
-            _check_sum(crc32c(data[COVERED_FROM:]), checksum)
-            return Frame(_TYPES[type], code, request, bytes(data[HEADER_LENGTH:]))
-        start = HEADER_LENGTH + _head_length(length)
-        offset, length, crcs = _decode_head(data[HEADER_LENGTH:start], length)
-        _check_sum(crc32c(data[COVERED_FROM:start]), checksum)
-        block = Block(offset, length, crcs, (data[start:],)) if self.wanted(request) else None
-        return Frame(FrameType.BLOCK, 0, request, b"", block)
-
-    def _decrypt(self, cipher: CipherState) -> memoryview | None:
-        """The bytes of the next sealed frame, once all have come."""
-        filling = self._filling
-        if filling is None:
-            length = int.from_bytes(self._take(_PREFIX))
+        message: bytes | memoryview
+        if self._filling is None:
+            if len(self._chunks[0]) < self._at + _PREFIX:  # the length came in pieces
+                self.receive(self._take(self.unread))
+            length = int.from_bytes(self._chunks[0][self._at : self._at + _PREFIX])
             if not 0 <= length - HEADER_LENGTH - TAG_LENGTH <= (MAX_BLOCK_BODY if self.blocks else self.limit):
                 raise BadRequest(f"a sealed frame of {length} bytes")
-            if length <= min(self._size, _COPY_BELOW):
-                return memoryview(cipher.decrypt(self._take(length)))
-            data = BUFFERS.take(length)
-            filling = self._fill(_Filling(data, data))
-        if filling.room:
+            if length <= min(self.unread - _PREFIX, _COPY_BELOW):
+                message = self._take(_PREFIX + length)[_PREFIX:]
+            else:
+                room = BUFFERS.take(_PREFIX + length)
+                self._fill(_Filling(room, room))
+        if self.missing:
             return None
-        self._filling = None
-        return cipher.decrypt_into(filling.data, BUFFERS.take(len(filling.data)))
+        if self._filling is not None:
+            message, self._filling = self._filling.data[_PREFIX:], None
+        try:
+            if len(message) <= _COPY_BELOW:
+                data = memoryview(cipher.decrypt(bytes(message)))
+            else:
+                data = cipher.decrypt_into(memoryview(message), BUFFERS.take(len(message)))
+        except NotAuthentic:
+            raise BadRequest("a frame was changed, dropped or repeated on its way") from None
+        return self._opened_frame(data)
+
+    def _opened_frame(self, data: memoryview) -> Frame:
+        """The frame that a seal held."""
+        length, checksum, version, type, code, request = header = _HEADER.unpack_from(data)
+        if version != VERSION or type not in _TYPES or type == BLOCK_TYPE or length > self.limit:
+            self._check_header(header)
+        if len(data) != HEADER_LENGTH + length:
+            raise BadRequest(f"a body of {length} bytes in a sealed frame of {len(data)}")
+        end = HEADER_LENGTH + (_head_length(length) if type == BLOCK_TYPE else length)
+        if crc32c(data[COVERED_FROM:end]) != checksum:
+            raise BadRequest(_WRONG_SUM)
+        if type != BLOCK_TYPE:
+            return Frame(_TYPES[type], code, request, bytes(data[HEADER_LENGTH:]))
+        offset, length, crcs = _decode_head(data[HEADER_LENGTH:end], length)
+        block = Block(offset, length, crcs, (data[end:],)) if self.wanted(request) else None
+        return Frame(FrameType.BLOCK, 0, request, b"", block)
 
     def _check_header(self, header: tuple[int, ...]) -> None:
         length, _, version, type, _, _ = header
@@ -344,12 +350,13 @@ class FrameDecoder:
     def _begin_block(self, frame_length: int, checksum: int, covered: int, request: int) -> Frame | None:
         """The head, once it is there; the data may follow later."""
         head_length = _head_length(frame_length)
-        if self._size < head_length:
+        if self.unread < head_length:
             return None
         self._header = None
         head = self._take(head_length)
         offset, length, crcs = _decode_head(head, frame_length)
-        _check_sum(crc32c(head, covered), checksum)
+        if crc32c(head, covered) != checksum:
+            raise BadRequest(_WRONG_SUM)
         wanted = self.wanted(request)
         data = BUFFERS.take(length) if wanted else WASTE[:length]
         return self._filled_block(self._fill(_Filling(data, data, request, offset, crcs, wanted)))
@@ -357,10 +364,11 @@ class FrameDecoder:
     def _fill(self, filling: _Filling) -> _Filling:
         """Begin it with what has come already."""
         self._filling = filling
-        while filling.room and self._size:
+        while filling.room and self.unread:
             view = self._view(len(filling.room))
             filling.room[: len(view)] = view
             filling.room = filling.room[len(view) :]
+        self.missing = len(filling.room)
         return filling
 
     def _filled_block(self, filling: _Filling) -> Frame | None:
@@ -379,7 +387,7 @@ class FrameDecoder:
         left = len(first) - at - length
         if left < 0:
             return b"".join(self._views(length))
-        self._size -= length
+        self.unread -= length
         if left:
             self._at += length
             return first[at : at + length]
@@ -399,7 +407,7 @@ class FrameDecoder:
         """At most ``length`` bytes of the next piece, uncopied."""
         first = self._chunks[0]
         view = memoryview(first)[self._at : self._at + length]
-        self._size -= len(view)
+        self.unread -= len(view)
         self._at += len(view)
         if self._at == len(first):
             self._chunks.popleft()
@@ -420,8 +428,3 @@ def _decode_head(head: bytes | memoryview, frame_length: int) -> tuple[int, int,
     if not 0 < length <= BLOCK or frame_length != BLOCK_HEAD_LENGTH + 4 * count + length or offset % PIECE:
         raise BadRequest(f"a BLOCK of {length} bytes from {offset} in a frame of {frame_length}")
     return offset, length, struct.unpack_from(f">{count}I", head, BLOCK_HEAD_LENGTH)
-
-
-def _check_sum(found: int, named: int) -> None:
-    if found != named:
-        raise BadRequest("a frame whose checksum does not match its bytes")

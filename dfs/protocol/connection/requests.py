@@ -43,7 +43,7 @@ def decode_request(code: int, body: bytes) -> tuple[float, Any]:
     if len(body) < _DEADLINE.size:
         raise BadRequest("a REQUEST without a deadline")
     message = wire.decode(code, body[_DEADLINE.size :])
-    if not wire.is_request(code):
+    if not wire.TABLE[code].senders:
         raise BadRequest(f"{type(message).__name__} is an answer, not a request")
     return _DEADLINE.unpack_from(body)[0] / 1000, message
 
@@ -68,19 +68,11 @@ def to_error(failure: Failure) -> DFSError:
 class _Waiting:
     deferred: Deferred[Any]
     answers: tuple[type[Any], ...]
-    opened: Callable[[object], object]
-
-
-def _itself(answer: object) -> object:
-    return answer
+    opened: Callable[[object], object] | None
 
 
 def _nothing(error: DFSError) -> None:
     """No one else is to be told."""
-
-
-def _no_more() -> None:
-    """Nothing follows an answer."""
 
 
 def _not_sent(failure: Failure) -> None:
@@ -104,10 +96,7 @@ class Asked:
     def close_when_empty(self) -> None:
         """Close the connection as soon as none waits."""
         self._closes = True
-        self._close_if_empty()
-
-    def _close_if_empty(self) -> None:
-        if self._closes and not self._waiting:
+        if not self._waiting:
             self._port.close()
 
     def knows(self, request_id: int) -> bool:
@@ -128,7 +117,7 @@ class Asked:
         request_id: int,
         request: object,
         timeout: float,
-        opened: Callable[[object], object] = _itself,
+        opened: Callable[[object], object] | None = None,
         limited: bool = True,
     ) -> Deferred[Any]:
         """Send a request.  ``opened`` makes the result of the answer, before any later frame is looked at;
@@ -157,7 +146,8 @@ class Asked:
     def _take(self, request_id: int) -> _Waiting | None:
         self._deadlines.end(request_id)
         waiting = self._waiting.pop(request_id, None)
-        self._close_if_empty()
+        if self._closes:
+            self.close_when_empty()
         return waiting
 
     def answered(self, request_id: int, code: int, body: bytes) -> None:
@@ -172,7 +162,7 @@ class Asked:
         except DFSError as error:
             waiting.deferred.errback(error)
             raise
-        waiting.deferred.callback(waiting.opened(answer))
+        waiting.deferred.callback(answer if waiting.opened is None else waiting.opened(answer))
 
     def failed(self, request_id: int, error: DFSError) -> None:
         """A FAILURE came, or something of ours failed."""
@@ -212,7 +202,7 @@ class Served:
         deferred: Deferred[Any],
         timeout: float | None,
         failed: Callable[[DFSError], None] = _nothing,
-        answered: Callable[[], None] = _no_more,
+        answered: Callable[[], None] | None = None,
     ) -> None:
         """Answer with what ``deferred`` gives, or say within ``timeout`` that there is no answer, cancelling it;
         None: it is never cancelled.  ``failed`` is called before a failure is sent, ``answered`` after an answer."""
@@ -222,7 +212,8 @@ class Served:
         def succeed(answer: object) -> None:
             if self._over(request_id, serving):
                 self.respond(request_id, answer)
-                answered()
+                if answered is not None:
+                    answered()
 
         def fail(failure: Failure) -> None:
             error = to_error(failure)
@@ -250,7 +241,7 @@ class Served:
         """It ended by itself; returns whether the peer still wants to know."""
         self._serving.pop(request_id, None)
         self._deadlines.end(request_id)
-        if len(self._serving) < MAX_INCOMING:
+        if not self._port.reading and len(self._serving) < MAX_INCOMING:
             self._port.resume("requests")
         return not serving.mute
 

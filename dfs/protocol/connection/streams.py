@@ -203,7 +203,7 @@ class OutgoingStream:
         """Nothing more is written."""
         if not self._done:
             self._done = True
-            self._last = self._port.taken + self._port.unsent
+            self._last = self._port.written
             self.unregister_producer()
             self._over(self)
 
@@ -259,7 +259,7 @@ class Put(OutgoingStream):
 
     def _ended(self) -> None:
         self._sent_all = True
-        self._end = self._port.taken + self._port.unsent
+        self._end = self._port.written
         self.unregister_producer()
         if self._watch is not None:
             self._watch.stop()

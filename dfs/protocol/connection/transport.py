@@ -71,6 +71,7 @@ class Port:
     """The transport of one connection.
 
     :ivar last_sent: when something was last written, ``last_received`` when something last came.
+    :ivar written: bytes since the connection began.
     :ivar reading: nobody has a reason not to read.
     :ivar reading_since: when reading last began; of meaning only while ``reading``.
     :ivar cipher: once it is set, each write is one frame and is sealed.
@@ -86,7 +87,8 @@ class Port:
         self._transport = transport
         self._resumed = resumed
         self._reasons: set[str] = set()
-        self._written = 0
+        self.written = 0
+        self._has_queued = False  # the transport's own buffer may hold bytes
         self._full = False
         self._producer: IPushProducer | None = None
         self._close_timer: Any = None
@@ -111,10 +113,9 @@ class Port:
         ``received`` is called when there is something new in it."""
 
         def filled() -> bool:
-            if decoder.missing:  # a part of a block is nobody's business yet
-                self.last_received = self.reactor.seconds()
-                return True
-            received()
+            self.last_received = self.reactor.seconds()
+            if not decoder.missing:  # a part of a block is nobody's business yet
+                received()
             return self.reading and not self.closing
 
         if isinstance(self._transport, Connection) and not self._transport.TLS:
@@ -149,12 +150,13 @@ class Port:
         """Bytes written that the kernel has not taken; 0 once the transport is gone."""
         if self._lost:
             return 0
-        return unsent(self._transport) + self._gathered_length + (0 if self._bulk is None else self._bulk.unsent)
+        queued = unsent(self._transport) if self._has_queued else 0
+        return queued + self._gathered_length + (0 if self._bulk is None else self._bulk.unsent)
 
     @property
     def taken(self) -> int:
         """Bytes that the kernel has taken since the connection began; it grows while the peer makes progress."""
-        return self._written - self.unsent
+        return self.written - self.unsent
 
     def write(self, data: bytes | memoryview) -> None:
         """Send bytes; dropped once the connection is closing.  A peer that lets too much pile up is cut off."""
@@ -162,7 +164,7 @@ class Port:
             return
         if self.cipher is not None:
             data = seal(self.cipher, [data])
-        self._written += len(data)
+        self.written += len(data)
         if not self._gathers:
             self._send([data])
         else:
@@ -178,7 +180,7 @@ class Port:
         if not self.closing:
             if self.cipher is not None:
                 pieces = [seal(self.cipher, pieces)]
-            self._written += sum(map(len, pieces))
+            self.written += sum(map(len, pieces))
             self._send(pieces)
 
     def _turn_ended(self) -> None:
@@ -195,26 +197,25 @@ class Port:
         """What the kernel has room for goes at once and uncopied, without a turn of the reactor; only the rest is
         joined and queued."""
         self.last_sent = self.reactor.seconds()
-        if self._bulk is not None and not unsent(self._transport):
+        transport = self._transport
+        is_queued = self._has_queued = self._has_queued and unsent(transport) > 0
+        if self._bulk is not None and not is_queued:
             self._bulk.write(pieces)
+            if not self._bulk.unsent:
+                return
         else:
-            sent = self._send_now(pieces)
+            sent = 0
+            if not is_queued and isinstance(transport, Connection) and transport.connected and not transport.TLS:
+                try:
+                    sent = transport.socket.sendmsg(pieces)
+                except OSError:
+                    """It is left to the transport, which waits for room, or meets the error again and closes."""
             if sent == sum(map(len, pieces)):
                 return
-            self._transport.write(b"".join(rest_of(pieces, sent) if sent else pieces))
+            self._has_queued = True
+            transport.write(b"".join(rest_of(pieces, sent) if sent else pieces))
         if self.unsent > MAX_UNSENT:
             self.abort()
-
-    def _send_now(self, pieces: list[bytes | memoryview]) -> int:
-        """How many bytes the kernel took.  None unless the transport is a plain TCP connection with nothing queued; an
-        error is left to the transport, which meets it again and closes."""
-        transport = self._transport
-        if not isinstance(transport, Connection) or transport.TLS or not transport.connected or unsent(transport):
-            return 0
-        try:
-            return transport.getHandle().sendmsg(pieces)
-        except OSError:
-            return 0
 
     def produce(self, producer: IPushProducer | None) -> None:
         """Who is to be paused at the high-water mark from now on; None: reading is paused instead, so that answers

@@ -242,11 +242,6 @@ def decode(code: int, body: bytes) -> Any:
         raise BadRequest(f"malformed {TABLE[code].cls.__name__}: {error}") from None
 
 
-def is_request(code: int) -> bool:
-    """Whether a code of the table is something that one asks."""
-    return bool(TABLE[code].senders)
-
-
 def may_ask(role: Role, purpose: Purpose, code: int) -> bool:
     """Whether a peer of this role (proven, or CLIENT for a stranger) may send the request on such a connection."""
     return role in TABLE[code].senders and TABLE[code].purpose in (purpose, None)

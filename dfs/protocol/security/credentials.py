@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 import hmac
+from functools import lru_cache
 
 from attrs import field, frozen
 
@@ -25,6 +26,7 @@ class Credential:
         return cls(Claim(ClaimKind.USER, user, key), secret)
 
 
+@lru_cache(1024)  # for each answer of metadata
 def session_of(user: str, incarnation: bytes) -> bytes:
     """One client of one user, over all its connections and tickets.  The client chooses the incarnation, but cannot
     reach another user's session by that."""

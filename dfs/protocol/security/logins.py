@@ -12,6 +12,7 @@ import hashlib
 import hmac
 import re
 import struct
+from functools import lru_cache
 
 from attrs import field, frozen
 
@@ -73,6 +74,7 @@ def signing_key(secret_access_key: str, day: str, region: str, service: str) -> 
     return key
 
 
+@lru_cache(1024)  # for each line of the audit log
 def access_key_id(key: int) -> str:
     """A key's number as people and S3 clients see it."""
     return f"DFS{key:017X}"

@@ -17,6 +17,7 @@ from __future__ import annotations
 
 import hashlib
 import hmac
+import struct
 from collections.abc import Iterable
 
 from cryptography.exceptions import InvalidTag
@@ -27,7 +28,7 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 NAME = b"Noise_NNpsk0_25519_AESGCM_SHA256"
 DH_LENGTH = 32
 TAG_LENGTH = 16
-NONCE_LENGTH = 12
+_NONCE = struct.Struct(">4xQ")
 LAST_NONCE = 2**64 - 1  # reserved for REKEY
 
 REKEY_AFTER = 1 << 16
@@ -39,28 +40,28 @@ class NotAuthentic(Exception):
 
 
 class CipherState:
-    """One direction (section 5.1).  Every message takes its nonce from ``_next_nonce``, and nothing else counts."""
+    """One direction (section 5.1).  Every message takes its nonce from ``_nonces``, which gives none twice."""
 
     def __init__(self, key: bytes) -> None:
-        self._key, self._aead = key, AESGCM(key)
-        self._count = 0
+        self._begin(key, 0)
 
-    def _next_nonce(self) -> bytes:
-        number = self._count
-        assert number < LAST_NONCE
-        self._count += 1
-        if number and not number % REKEY_AFTER:
-            self._key = self._aead.encrypt(LAST_NONCE.to_bytes(NONCE_LENGTH), bytes(32), b"")[:32]
-            self._aead = AESGCM(self._key)
-        return number.to_bytes(NONCE_LENGTH)
+    def _begin(self, key: bytes, first: int) -> None:
+        self._key, self._aead, self._end = key, AESGCM(key), first + REKEY_AFTER
+        assert self._end <= LAST_NONCE
+        self._nonces = map(_NONCE.pack, range(first, self._end))
+
+    def _rekey(self) -> bytes:
+        """The first nonce under the next key."""
+        self._begin(self._aead.encrypt(_NONCE.pack(LAST_NONCE), bytes(32), b"")[:32], self._end)
+        return next(self._nonces)
 
     def encrypt(self, plaintext: bytes, associated: bytes = b"") -> bytes:
-        nonce = self._next_nonce()
+        nonce = next(self._nonces, None) or self._rekey()
         return self._aead.encrypt(nonce, plaintext, associated)
 
     def decrypt(self, message: bytes, associated: bytes = b"") -> bytes:
         """Raises NotAuthentic; the state is of no use after that."""
-        nonce = self._next_nonce()
+        nonce = next(self._nonces, None) or self._rekey()
         try:
             return self._aead.decrypt(nonce, message, associated)
         except InvalidTag:
@@ -68,7 +69,7 @@ class CipherState:
 
     def encrypt_into(self, pieces: Iterable[bytes | memoryview], message: memoryview) -> None:
         """:meth:`encrypt` without copies; ``message`` is TAG_LENGTH longer than the pieces together."""
-        nonce = self._next_nonce()
+        nonce = next(self._nonces, None) or self._rekey()
         encryptor = Cipher(algorithms.AES(self._key), modes.GCM(nonce)).encryptor()
         for piece in pieces:
             message = message[encryptor.update_into(piece, message) :]
@@ -77,7 +78,7 @@ class CipherState:
 
     def decrypt_into(self, message: memoryview, room: memoryview) -> memoryview:
         """:meth:`decrypt` without copies; ``room`` is as long as the message."""
-        nonce = self._next_nonce()
+        nonce = next(self._nonces, None) or self._rekey()
         text, tag = message[:-TAG_LENGTH], bytes(message[-TAG_LENGTH:])
         decryptor = Cipher(algorithms.AES(self._key), modes.GCM(nonce, tag)).decryptor()
         decryptor.update_into(text, room)

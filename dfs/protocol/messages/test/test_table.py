@@ -95,7 +95,7 @@ class TableTests(SynchronousTestCase):
     def test_requests_and_answers(self) -> None:
         """Requests lie below 0x80 and name answers that are in the table; answers lie above and nobody may ask them."""
         for code, entry in TABLE.items():
-            self.assertEqual(wire.is_request(code), code < 0x80)
+            self.assertEqual(bool(wire.TABLE[code].senders), code < 0x80)
             self.assertEqual(bool(entry.answers), code < 0x80)
             for answer in entry.answers:
                 self.assertGreaterEqual(wire.code_of(answer), 0x80)
