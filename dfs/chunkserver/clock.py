@@ -14,25 +14,22 @@ class ClusterClock:
     """
 
     def __init__(self) -> None:
-        self._told_ms: int | None = None
-        self._at = 0.0
-
-    @property
-    def known(self) -> bool:
+        self.known = False
         """Whether metadata has told a time at all."""
-        return self._told_ms is not None
+        self._told_ms = 0
+        self._at = 0.0
 
     def observe(self, told_ms: int, now: float, leads: bool) -> None:
         """Metadata said ``told_ms`` just now, 0 says nothing; ``leads``: it was the leader's word."""
-        if told_ms and (self._told_ms is None or leads or told_ms > self.now_ms(now)):
-            self._told_ms, self._at = told_ms, now
+        if told_ms and (not self.known or leads or told_ms > self.now_ms(now)):
+            self.known, self._told_ms, self._at = True, told_ms, now
 
     def now_ms(self, now: float) -> int:
         """The estimate, 0 while nothing is known."""
-        if self._told_ms is None:
+        if not self.known:
             return 0
         return self._told_ms + min(int((now - self._at) * 1000), MAX_FREE_RUN_MS)
 
     def latest_ms(self, now: float) -> int:
         """What it is if a leader went on without us: tickets end by this, also on a server that hears no revocation."""
-        return 0 if self._told_ms is None else self._told_ms + int((now - self._at) * 1000)
+        return self._told_ms + int((now - self._at) * 1000) if self.known else 0

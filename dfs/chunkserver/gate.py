@@ -101,10 +101,11 @@ class Gate:
         self._keys.check_read(grant, ticket.session, file_id, self._read_clock.now_ms(self._seconds()))
 
     def _check_ticket(self, ticket: Claim) -> None:
-        self._check_heard(self._read_clock.known)
+        clock = self._read_clock
+        self._check_heard(clock.known)
         if ticket.key in self._revoked:
             raise Forbidden("the key of this ticket was revoked")
-        if self._read_clock.latest_ms(self._seconds()) >= ticket.expires_ms:
+        if clock.latest_ms(self._seconds()) >= ticket.expires_ms:
             raise Forbidden("the ticket has expired", hint="ask metadata for a new one")
 
     def _check_heard(self, has_heard: bool) -> None:

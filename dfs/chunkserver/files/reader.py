@@ -18,15 +18,13 @@ from dfs.chunkserver.files.segment_format import Place
 from dfs.chunkserver.files.segment_reader import open_record
 from dfs.disk.errors import MEDIA_ERRORS, DiskError
 from dfs.disk.interfaces import IDisk, IDiskFile
-from dfs.protocol.blocks import piece_crc
+from dfs.protocol.blocks import first_unsound
 from dfs.protocol.errors import ReplicaCorrupt
 from dfs.protocol.interfaces import Block
 from dfs.protocol.values import BLOCK, PIECE, ChunkRef
 
 READ = 1 << 20
 """Bytes read by one call of a thread."""
-
-PIECES_A_BLOCK = BLOCK // PIECE
 
 
 def read_footer(file: IDiskFile) -> Footer:
@@ -86,34 +84,30 @@ class ChunkReader:
         """
         assert offset % PIECE == 0, offset
         length = min(length, self.footer.length - offset)
-        content = self._pread(length, offset)
-        if self._first_bad(content, offset, length) is not None:
-            self._file.forget(length, offset)
-            content = self._pread(length, offset)
-            bad = self._first_bad(content, offset, length)
-            if bad is not None:
-                raise CorruptPiece(f"the bytes from {bad} on do not match their CRC-32C", bad)
-        if digest is not None:
-            digest.update(content)
-        crcs = self.footer.crcs
-        return [
-            Block(
-                offset + at,
-                min(BLOCK, length - at),
-                crcs[(offset + at) // PIECE : (offset + at) // PIECE + footer.piece_count(min(BLOCK, length - at))],
-                (content[at : at + BLOCK],),
-            )
-            for at in range(0, length, BLOCK)
-        ]
+        blocks = []
+        for start in range(offset, offset + length, BLOCK):
+            block = self._block(start, min(BLOCK, offset + length - start))
+            if first_unsound(block) is not None:
+                self._file.forget(block.length, start)
+                block = self._block(start, block.length)
+                if (piece := first_unsound(block)) is not None:
+                    bad = start + piece * PIECE
+                    raise CorruptPiece(f"the bytes from {bad} on do not match their CRC-32C", bad)
+            blocks.append(block)
+        if digest is not None:  # only now, since a read that failed may be tried again
+            for block in blocks:
+                digest.update(*block.pieces)
+        return blocks
 
     def forget(self) -> None:
         """Read from the disk from now on, not from the system's cache."""
         self._file.forget(self.footer.length, 0)
 
-    def _pread(self, length: int, offset: int) -> memoryview:
-        """Raises Unreadable with the piece that the disk does not read, DiskError."""
+    def _block(self, offset: int, length: int) -> Block:
+        """Not verified yet.  Raises Unreadable with the piece that the disk does not read, DiskError."""
+        crcs = self.footer.crcs[offset // PIECE : -(-(offset + length) // PIECE)]
         try:
-            return memoryview(self._file.pread(length, offset))
+            return Block(offset, length, crcs, (memoryview(self._file.pread(length, offset)),))
         except DiskError as error:
             raise_media_error(error, self._first_unreadable(length, offset))
             raise
@@ -124,15 +118,6 @@ class ChunkReader:
                 self._file.pread(PIECE, at)
             except DiskError:
                 return at
-        return None
-
-    def _first_bad(self, content: memoryview, offset: int, length: int) -> int | None:
-        """The offset of the first piece that is not what its checksum says."""
-        crcs = self.footer.crcs
-        for at in range(0, length, PIECE):
-            piece = content[at : min(at + PIECE, length)]
-            if len(piece) != min(PIECE, length - at) or piece_crc(piece) != crcs[(offset + at) // PIECE]:
-                return offset + at
         return None
 
     def close(self) -> None:

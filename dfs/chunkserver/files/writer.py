@@ -28,12 +28,13 @@ from dfs.chunkserver.files.segment_format import SMALL
 from dfs.disk.errors import DiskFull, NotFound, SyncFailed
 from dfs.disk.interfaces import IDisk, IDiskFile
 from dfs.disk.sparse import write_sparse
-from dfs.protocol.blocks import first_unsound
+from dfs.protocol.blocks import first_unsound, piece_crc
 from dfs.protocol.errors import BadRequest, NoSpace, ReplicaCorrupt
 from dfs.protocol.interfaces import Block
 from dfs.protocol.values import PIECE, ChunkRef, Description
 
 RESERVE = 64 << 20
+CRC_OF_ZEROS = piece_crc(memoryview(bytes(PIECE)))
 
 
 @frozen
@@ -115,7 +116,10 @@ class ChunkWriter:
             self._crcs += block.crcs
             self._length += block.length
         if pieces:
-            write_sparse(file, pieces, start)  # the footer comes behind a hole at the end
+            if CRC_OF_ZEROS in self._crcs[start // PIECE :]:
+                write_sparse(file, pieces, start)  # the footer comes behind a hole at the end
+            else:
+                file.pwrite(pieces, start)
             if self._rules.durable:
                 file.begin_writeback(self._length - start, start)
 

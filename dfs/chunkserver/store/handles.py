@@ -9,7 +9,6 @@ from twisted.logger import Logger
 
 from dfs.chunkserver.errors import Unreadable
 from dfs.chunkserver.files import footer as footers
-from dfs.chunkserver.files.footer import Footer
 from dfs.chunkserver.files.reader import ChunkReader, Digest, FirstRead
 from dfs.chunkserver.files.segment_format import SMALL
 from dfs.chunkserver.files.segment_writer import SmallPut
@@ -182,13 +181,10 @@ class ReadHandle:
         self, disk: StoreDisk, damage: DamageCheck, ref: ChunkRef, reader: ChunkReader, first: FirstRead | None = None
     ) -> None:
         self._disk, self._damage, self._ref, self._reader, self._first = disk, damage, ref, reader, first
+        self.footer = reader.footer
         self._open = first is None or not first.last
         self._busy = self._closed = False
         self._closing: Deferred[None] | None = None
-
-    @property
-    def footer(self) -> Footer:
-        return self._reader.footer
 
     async def read(self, offset: int, length: int, digest: Digest | None = None) -> list[Block]:
         """Verified blocks from a piece's start, hashed into ``digest``.  Raises ReplicaCorrupt and Unreadable after
