@@ -250,18 +250,18 @@ class Client:
         await self._recipes.add(name)
         return result
 
-    async def _upload(self, source: Uploadable, options: UploadOptions, progress: Observer | None) -> UploadResult:
+    def _upload(self, source: Uploadable, options: UploadOptions, progress: Observer | None) -> Awaitable[UploadResult]:
         if isinstance(source, bytes):
             source = io.BytesIO(source)
         if isinstance(source, io.BytesIO) and source.getbuffer().nbytes - source.tell() <= MAX_SMALL:
             content = source.read()
             if options.final_properties is not None:
                 options = evolve(options, properties=options.final_properties(), final_properties=None)
-            return await options.unsharing(lambda: upload_small(self._requests, content, options, progress))
+            return options.unsharing(lambda: upload_small(self._requests, content, options, progress))
         if isinstance(source, str | os.PathLike) and self._context.caller.is_far and not options.final_properties:
             small = partial(write_granted, self._requests)
-            return await upload_path(self._context, os.path.abspath(source), options, progress, small)
-        return await upload_any(self._context, source, options, progress)
+            return upload_path(self._context, os.path.abspath(source), options, progress, small)
+        return upload_any(self._context, source, options, progress)
 
     @property
     def multipart(self) -> Multipart:

@@ -148,17 +148,17 @@ class Context:
             return latest.reason
         return (self.search.probe or self.caller).obstacle(after)
 
-    async def read(self, request: object, answer: type[A]) -> A:
+    def read(self, request: object, answer: type[A]) -> Coroutine[Deferred[Any], Any, A]:
         """As :meth:`ask`, for GetFile, ListChunks and ListFiles: of any member where the client was made so."""
         if isinstance(request, ListChunks) and request.shown_by and self.search.login is None:
             request = evolve(request, shown_by=None)  # only rights need it, and older servers do not know it
-        return await self._ask(request, answer, self.any_member)
+        return self._ask(request, answer, self.any_member)
 
-    async def ask(self, request: object, answer: type[A]) -> A:
+    def ask(self, request: object, answer: type[A]) -> Coroutine[Deferred[Any], Any, A]:
         """Metadata's answer, which is of this class.  Raises what metadata says, Unavailable after ``patience``.
 
         Properties are left out where the servers are older than them: files matter more."""
-        return await self._ask(request, answer, None)
+        return self._ask(request, answer, None)
 
     async def _ask(self, request: object, answer: type[A], any_member: AnyMember | None) -> A:
         if not self.search.is_over:  # a client need not be entered

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from itertools import count
+
 from twisted.internet.defer import Deferred
 
 from dfs.client.concurrency import pause
 from dfs.client.context import Context
-from dfs.runtime.backoff import Backoff, full_jitter
+from dfs.runtime.backoff import full_jitter
 
 LONGEST_PAUSE = 2.0
 
@@ -23,7 +25,7 @@ class Patience:
     def __init__(self, context: Context, first_pause: float = 0.05) -> None:
         self._context = context
         self._seconds = context.runtime.reactor.seconds
-        self._backoff = Backoff(full_jitter(context.runtime.random, first_pause, LONGEST_PAUSE))
+        self._first_pause, self._pauses = first_pause, count()
         self.start_anew()
 
     def start_anew(self) -> None:
@@ -54,4 +56,5 @@ class Patience:
 
     def pause(self) -> Deferred[None]:
         """Fires when it is time for the next try."""
-        return pause(self._context.runtime.reactor, self._backoff.next_delay())
+        runtime = self._context.runtime
+        return pause(runtime.reactor, full_jitter(runtime.random, self._first_pause, LONGEST_PAUSE)(next(self._pauses)))

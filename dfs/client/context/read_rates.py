@@ -28,7 +28,9 @@ class ReadRates:
         try:
             yield
         finally:
-            self.reads -= Counter([node])
+            self.reads[node] -= 1
+            if not self.reads[node]:
+                del self.reads[node]
 
     def note(self, node: str, rate: float, now: float) -> None:
         if len(self._rates) > MAX_CHUNK_SERVERS:
@@ -40,7 +42,8 @@ class ReadRates:
         found = self._rates.get(node)
         return found[0] if found is not None and now - found[1] < MEMORY else None
 
-    def is_slow(self, node: str, others: Iterable[str], now: float) -> bool:
-        """Whether one of the others is far faster."""
-        own = self.get(node, now)
-        return own is not None and any((self.get(other, now) or 0) > RATIO * own for other in others)
+    def slow(self, nodes: Iterable[str], now: float) -> set[str]:
+        """Those beside which another of them is far faster."""
+        known = {node: last[0] for node in nodes if (last := self._rates.get(node)) and now - last[1] < MEMORY}
+        best = max(known.values(), default=0.0)
+        return {node for node, rate in known.items() if best > RATIO * rate}

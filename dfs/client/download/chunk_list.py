@@ -113,9 +113,9 @@ class ChunkList:
         self._extents: deque[Extent] = deque()
         self._digest = NO_DIGEST
 
-    async def take(self) -> tuple[int, ChunkRange] | None:
+    def take(self) -> Awaitable[tuple[int, ChunkRange] | None]:
         """The next chunk, None at the end."""
-        return await locked(self._lock, self._take)
+        return locked(self._lock, self._take)
 
     async def _take(self) -> tuple[int, ChunkRange] | None:
         if not self._ready:

@@ -21,7 +21,7 @@ from dfs.client.context.context import LARGE
 from dfs.client.context.patience import Patience
 from dfs.client.destination import Destination
 from dfs.client.download.chunk_list import file_gone
-from dfs.client.download.replicas import ChunkRange, Opened, open_first, rank
+from dfs.client.download.replicas import ChunkRange, Opened, open_first, ranks
 from dfs.client.errors import ChunkUnreachable, ChunkUnreadable, LocalFileError
 from dfs.protocol.errors import (
     Cancelled,
@@ -93,7 +93,8 @@ class Fetch:
                 with self._context.read_rates.reading(remaining[0].node):
                     if await self._attempt(remaining):
                         return False
-                remaining.sort(key=partial(rank, self._context, among=replicas))
+                rank = ranks(self._context, replicas)
+                remaining.sort(key=lambda each: rank[each.node])
             rounds += 1
             self._judge(rounds)
             await self._patience.pause()
@@ -117,8 +118,8 @@ class Fetch:
 
     def _ordered(self, replicas: tuple[Replica, ...]) -> list[Replica]:
         context = self._context
-        reads, draw = context.read_rates.reads, context.runtime.random.random
-        return sorted(replicas, key=lambda each: (rank(context, each, replicas), reads[each.node], draw()))
+        rank, reads, draw = ranks(context, replicas), context.read_rates.reads, context.runtime.random.random
+        return sorted(replicas, key=lambda each: (rank[each.node], reads[each.node], draw()))
 
     async def _attempt(self, remaining: list[Replica]) -> bool:
         """Ask the first of ``remaining`` (whoever answers or fails is taken off it); True when the bytes are there."""

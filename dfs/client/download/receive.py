@@ -163,7 +163,7 @@ class ChunkSink:
                 for piece in block.pieces:
                     self._digest.update(piece)
             self._destination.write(block.offset, block.pieces)
-        return sum(block.length for block in blocks)
+        return blocks[-1].offset + blocks[-1].length - blocks[0].offset
 
     def _written(self, count: int) -> None:
         self._busy = False

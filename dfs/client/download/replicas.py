@@ -29,15 +29,19 @@ RANK = {NodeState.ALIVE: 0, NodeState.DRAINING: 1, NodeState.MAINTENANCE: 2, Nod
 LAST = 4
 
 
-def rank(context: Context, replica: Replica, among: Sequence[Replica]) -> tuple[int, ...]:
-    """The lower, the better to read from."""
-    paths, now = context.pool.paths, context.runtime.reactor.seconds()
-    return (
-        paths.is_silent(replica.address),
-        RANK.get(replica.state, LAST),
-        context.read_rates.is_slow(replica.node, (each.node for each in among), now),
-        paths.is_far(replica.address, (each.address for each in among)),
-    )
+def ranks(context: Context, replicas: Sequence[Replica]) -> dict[str, tuple[int, ...]]:
+    """By node: the lower, the better to read from."""
+    paths, addresses = context.pool.paths, {each.node: each.address for each in replicas}
+    slow = context.read_rates.slow(addresses, context.runtime.reactor.seconds())
+    return {
+        each.node: (
+            paths.is_silent(each.address),
+            RANK.get(each.state, LAST),
+            each.node in slow,
+            paths.is_far(each.address, addresses.values()),
+        )
+        for each in replicas
+    }
 
 
 @frozen

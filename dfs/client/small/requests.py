@@ -18,7 +18,7 @@ from dfs.client.concurrency import cancellable
 from dfs.client.context import Context
 from dfs.client.context.context import UPGRADING
 from dfs.client.context.patience import Patience
-from dfs.client.download.replicas import rank
+from dfs.client.download.replicas import ranks
 from dfs.client.errors import Unavailable
 from dfs.client.small.coalesce import Coalescer
 from dfs.codec.record import record
@@ -235,8 +235,8 @@ class SharedRequests:
         """Those that are best to read from.  Files that follow one another mostly have the same replicas."""
         now = self.context.runtime.reactor.seconds()
         if replicas != self._ranked[0] or now > self._ranked[1]:
-            ranks = [rank(self.context, each, replicas) for each in replicas]
-            best = [each for each, own in zip(replicas, ranks, strict=True) if own == min(ranks)]
+            rank = ranks(self.context, replicas)
+            best = [each for each in replicas if rank[each.node] == min(rank.values())]
             self._ranked = (replicas, now + RANKED_FOR, best)
         return self._ranked[2]
 

@@ -67,6 +67,7 @@ class Upload:
         self._storing = ChunkUploader(context, name, granted, count, durable, meter, senders)
         self._hashes: dict[int, bytes] = {}
         self._taking = DeferredLock()
+        self._first: ChunkBody | None = None  # read before the workers began
         self.size = 0
         self.sent = 0
         self.resumed = 0
@@ -74,9 +75,8 @@ class Upload:
 
     async def run(self) -> bytes:
         """Store every chunk; the file's digest.  Then :meth:`commit`."""
-        reactor, workers = self._context.runtime.reactor, self._workers
-        work = self._work() if workers == 1 else gather(reactor, (self._work() for _ in range(workers)))
-        storing: Deferred[Any] = Deferred.fromCoroutine(work)
+        reactor = self._context.runtime.reactor
+        storing = Deferred.fromCoroutine(self._work() if self._workers == 1 else self._work_together())
         lost: list[BaseException] = []
 
         def lease_lost(failure: Failure) -> None:
@@ -114,6 +114,13 @@ class Upload:
         """How many are durable."""
         return len(self._hashes)
 
+    async def _work_together(self) -> None:
+        """Most streams end within their first chunk, and need one worker."""
+        self._first = await self._source.next_body()
+        if self._first is not None:
+            workers = 1 if self._first.last else self._workers
+            await gather(self._context.runtime.reactor, [self._work() for _ in range(workers)])
+
     async def _work(self) -> None:
         memory = self._memory
         while (body := await locked(self._taking, self._take)) is not None:
@@ -133,7 +140,8 @@ class Upload:
     async def _take(self) -> ChunkBody | None:
         """The next body, with its memory.  One worker at a time, so an upload holds no more than one without: and a
         stream that is quiet for hours keeps nothing from others."""
-        body: ChunkBody | None = await self._source.next_body()
+        body: ChunkBody | None = self._first or await self._source.next_body()
+        self._first = None
         if body is not None:
             await self._memory.acquire(body.memory)
         return body
@@ -178,17 +186,22 @@ class LeaseRenewal:
             self._timer.cancel()
 
 
-async def upload_any(
+def upload_any(
     context: Context, source: Uploadable, options: UploadOptions, progress: Observer | None
-) -> UploadResult:
+) -> Awaitable[UploadResult]:
     """Store a path, bytes, a file object, an async iterator of bytes, or a source of chunks of the options' size."""
     if isinstance(source, str | os.PathLike):
-        return await upload_path(context, os.path.abspath(os.fspath(source)), options, progress)
+        return upload_path(context, os.path.abspath(os.fspath(source)), options, progress)
     if isinstance(source, AsyncIterator):
-        return await upload_stream(context, from_iterator(source, options.chunk_size_for(None)), options, progress)
+        return upload_stream(context, from_iterator(source, options.chunk_size_for(None)), options, progress)
     if ISource.providedBy(source):
-        return await upload_stream(context, source, options, progress)
-    file: Any = io.BytesIO(source) if isinstance(source, bytes) else source
+        return upload_stream(context, source, options, progress)
+    return _upload_file_object(context, io.BytesIO(source) if isinstance(source, bytes) else source, options, progress)
+
+
+async def _upload_file_object(
+    context: Context, file: Any, options: UploadOptions, progress: Observer | None
+) -> UploadResult:
     lane = context.runtime.threads.lane(f"upload {options.name}")  # a pipe may be quiet for hours
     stream = from_file_object(file, lane, options.chunk_size_for(None))
     try:
