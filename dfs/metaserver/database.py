@@ -85,8 +85,12 @@ class Database:
             raise Busy(f"{MAX_WAITING} reads are waiting; nothing was done")
         self._waiting += 1
         try:
-            await self._confirmed()
-            return await self.look(question, *arguments)
+            # One wait for both steps: each wait resumes every coroutine of the request.
+            found: Result = await self._confirmed().addCallback(self._query, question, arguments)
+            return found
+        except StoreError:
+            self._failed(Failure())
+            raise
         except raft.RaftError as error:
             raise translate(error, self._addresses) from error
         finally:
@@ -106,6 +110,9 @@ class Database:
             self._failed(Failure())
             raise
         return found
+
+    def _query(self, _: None, question: Callable[..., Any], arguments: tuple[Any, ...]) -> Deferred[Any]:
+        return self._raft.query(self._ask, question, arguments)
 
     def _ask(self, question: Callable[..., Any], arguments: tuple[Any, ...]) -> Any:
         store: IKeyValueStore = self._machine.store  # another one after a snapshot was installed

@@ -103,11 +103,11 @@ def describe(row: Row, request: Any, outcome: object) -> Line:
     """What a request was about, and how it ended: ``outcome`` is the answer or the error.  Never a secret."""
     subjects = [subject[0] if isinstance(subject, tuple) else subject for _, subject in row.needs(request)]
     parts = getattr(outcome, "outcomes", ())
-    files = [outcome, *(getattr(part, "info", None) for part in parts)]
+    files = [outcome, *[getattr(part, "info", None) for part in parts]]
     subjects += [file.name for file in files if isinstance(file, FileInfo)]
     line: Line = {
-        "names": list(dict.fromkeys(subject for subject in subjects if isinstance(subject, str))),
-        "file_ids": list(dict.fromkeys(subject for subject in subjects if isinstance(subject, int))),
+        "names": list({subject: None for subject in subjects if isinstance(subject, str)}),
+        "file_ids": list({subject: None for subject in subjects if isinstance(subject, int)}),
         "outcome": type(outcome).__name__ if isinstance(outcome, Exception) else "ok",
         "failed": [part.refusal.message for part in parts if getattr(part, "refusal", None)],
         "new_key": isinstance(outcome, NewKey) and access_key_id(outcome.number),

@@ -103,7 +103,8 @@ class Guard:
         if row.changes:
             return await handler(request, user)
         try:
-            return _visible(await handler(request, user), user)
+            answer = await handler(request, user)
+            return answer if user.admin else _visible(answer, user)
         finally:  # an error tells something too
             if machine.accounts is not accounts and self._user(caller) != user:
                 raise Unavailable("the user's rights changed during the request", hint="ask again")
@@ -189,8 +190,6 @@ def _refusal(user: User, need: Need, is_named: bool) -> DFSError:
 
 def _visible(answer: object, user: User) -> object:
     """Without the names that the user may not see.  Listings by name never read them (tables.visible.within)."""
-    if user.admin:
-        return answer
     match answer:
         case m.TrashPage(files=files):
             return evolve(answer, files=tuple(file for file in files if user.may(Right.LIST, file.info.name)))

@@ -31,7 +31,7 @@ class SessionGrants:
 
     async def add(self, peer: PeerInfo, user: m.User, request: Any, answer: object) -> Any:
         """:param user: whose rights count; the peer may be a gateway."""
-        if not peer.user:
+        if not peer.user or isinstance(answer, m.FileInfo):  # the commonest answer has no chunks
             return answer
         session = session_of(peer.user, peer.incarnation)
         if isinstance(answer, m.ChunkPageAt):

@@ -12,6 +12,7 @@ rules.  Both ways leave the same records, to the byte: a test holds them equal.
 from __future__ import annotations
 
 from collections.abc import Callable, Container
+from functools import partial
 from typing import TypeVar
 
 from dfs.metaserver.apply import chunks, commands, files, ranges, uploads
@@ -72,7 +73,7 @@ def create(state: Transaction, command: CreateUploads) -> UploadsGranted:
 
     outcomes = []
     for part in command.uploads:
-        granted, refusal = _alone(state, lambda part=part: one(part))  # type: ignore[misc]
+        granted, refusal = _alone(state, partial(one, part))
         outcomes.append(UploadOutcome(granted, refusal))
     return UploadsGranted(LEASE_MS, _targets(state, command), command.quorum, 0, tuple(outcomes))
 
@@ -94,7 +95,7 @@ def commit(state: Transaction, command: CommitFiles) -> FilesCommitted:
 
     outcomes = []
     for part in command.files:
-        _, refusal = _alone(state, lambda part=part: one(part))  # type: ignore[misc]
+        _, refusal = _alone(state, partial(one, part))
         outcomes.append(CommitRefusal(refusal))
     return FilesCommitted(tuple(outcomes))
 
@@ -119,7 +120,7 @@ def delete(state: Transaction, command: DeleteFiles) -> FilesDeleted:
     """End them."""
     outcomes = []
     for part in command.files:
-        info, refusal = _alone(state, lambda part=part: files.remove(state, part.name, part.file_id))  # type: ignore[misc]
+        info, refusal = _alone(state, partial(files.remove, state, part.name, part.file_id))
         outcomes.append(DeletedFile(info, refusal))
     return FilesDeleted(tuple(outcomes))
 

@@ -8,7 +8,7 @@ holds; a client that sends back the highest one it has seen never sees the state
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from typing import Any, TypeVar
 
 from dfs.kv.interfaces import IKeyValueStore
@@ -38,44 +38,44 @@ class FileRequests:
         self._services, self._database = services, services.database
         self._leading, self._leader = leading, leader
 
-    async def get_file(self, request: m.GetFile) -> FileInfo:
+    def get_file(self, request: m.GetFile) -> Awaitable[FileInfo]:
         """See GetFile."""
         self._leading()
-        return await self._database.read(queries.get_file, request.name, request.file_id, request.properties)
+        return self._database.read(queries.get_file, request.name, request.file_id, request.properties)
 
-    async def list_files(self, request: m.ListFiles, user: m.User) -> FilePage:
+    def list_files(self, request: m.ListFiles, user: m.User) -> Awaitable[FilePage]:
         """See ListFiles."""
         self._leading()
-        return await self._database.read(within, user, queries.list_files, *_names(request))
+        return self._database.read(within, user, queries.list_files, *_names(request))
 
-    async def list_extents(self, request: m.ListExtents) -> m.ExtentPage:
+    def list_extents(self, request: m.ListExtents) -> Awaitable[m.ExtentPage]:
         """See ListExtents."""
         self._leading()
-        return await self._database.read(queries.list_extents, request.file_id, request.offset, request.limit)
+        return self._database.read(queries.list_extents, request.file_id, request.offset, request.limit)
 
-    async def list_trash(self, request: m.ListTrash) -> m.TrashPage:
+    def list_trash(self, request: m.ListTrash) -> Awaitable[m.TrashPage]:
         """See ListTrash."""
         self._leading()
-        return await self._database.read(queries.deleted_files, request.token, request.limit)
+        return self._database.read(queries.deleted_files, request.token, request.limit)
 
-    async def list_chunks(self, request: m.ListChunks) -> ChunkPage:
+    def list_chunks(self, request: m.ListChunks) -> Awaitable[ChunkPage]:
         """See ListChunks.  The states of nodes are this leader's opinion."""
-        return await self._database.read(queries.list_chunks, *self._chunks(request, self._leading().states()))
+        return self._database.read(queries.list_chunks, *self._chunks(request, self._leading().states()))
 
-    async def open(self, request: m.OpenFiles) -> FilesOpened:
+    def open(self, request: m.OpenFiles) -> Awaitable[FilesOpened]:
         """See OpenFiles.  The states of nodes are this leader's opinion."""
         states = self._leading().states()
-        return await self._database.read(open_files, self._services.config.cluster_id, request.files, states)
+        return self._database.read(open_files, self._services.config.cluster_id, request.files, states)
 
-    async def open_range(self, request: m.OpenRange) -> m.RangeOpened:
+    def open_range(self, request: m.OpenRange) -> Awaitable[m.RangeOpened]:
         """See OpenRange.  The states of nodes are this leader's opinion."""
         states = self._leading().states()
-        return await self._database.read(open_range, self._services.config.cluster_id, request, states)
+        return self._database.read(open_range, self._services.config.cluster_id, request, states)
 
-    async def survey(self, request: m.Survey) -> SurveyPage:
+    def survey(self, request: m.Survey) -> Awaitable[SurveyPage]:
         """See Survey.  The states of nodes are this leader's opinion."""
         states = self._leading().states()
-        return await self._database.read(survey, request.after, request.limit, states)
+        return self._database.read(survey, request.after, request.limit, states)
 
     # ---- answered by any member
 

@@ -51,6 +51,7 @@ letter  key after it                    value
 from __future__ import annotations
 
 import struct
+from functools import lru_cache
 
 _U32 = struct.Struct(">I")
 _U64 = struct.Struct(">Q")
@@ -176,6 +177,7 @@ def short_key(file_id: int, index: int) -> bytes:
     return _CHUNK.pack(b"H", file_id, index)
 
 
+@lru_cache(1024)  # each chunk of each command asks for the same few
 def node_key(node: int) -> bytes:
     return b"D" + _U32.pack(node)
 

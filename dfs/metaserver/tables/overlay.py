@@ -70,13 +70,24 @@ class _Walk:
                 return None
 
 
+class _Originals(dict[bytes, bytes | None]):
+    """What the store holds, read once."""
+
+    def __init__(self, store: IKeyValueStore) -> None:
+        self._store = store
+
+    def __missing__(self, key: bytes) -> bytes | None:
+        value = self[key] = self._store.get(key)
+        return value
+
+
 class Overlay:
     """Reads through to ``store``; writes stay here.  ``originals`` has what the store holds for each key that was
     changed.  A key has a record or plain bytes, by its table."""
 
     def __init__(self, store: IKeyValueStore) -> None:
         self._store = store
-        self.originals: dict[bytes, bytes | None] = {}
+        self.originals = _Originals(store)
         self.changes: dict[bytes, object] = {}  # records, bytes, None for what is deleted
         self._codecs: dict[int, Codec[Any]] = {}  # of the records among them, by the letter of their table
         self._decoded: dict[bytes, Any] = {}  # of the originals
@@ -85,20 +96,15 @@ class Overlay:
         self._lengths: dict[int, None] = {}  # of those prefixes
         self._near: dict[bytes, dict[bytes, None]] | None = None  # once wanted: changed keys by their first bytes
 
-    def _original(self, key: bytes) -> bytes | None:
-        if key not in self.originals:
-            self.originals[key] = self._store.get(key)
-        return self.originals[key]
-
     def has(self, key: bytes) -> bool:
         """Whether there is anything under a key."""
-        return (self.changes[key] if key in self.changes else self._original(key)) is not None
+        return (self.changes[key] if key in self.changes else self.originals[key]) is not None
 
     def get(self, key: bytes) -> bytes | None:
         """Plain bytes."""
         value = self.changes.get(key, _ABSENT)
         if value is _ABSENT:
-            return self._original(key)
+            return self.originals[key]
         assert value is None or isinstance(value, bytes)
         return value
 
@@ -108,7 +114,7 @@ class Overlay:
         if found is _ABSENT:
             found = self._decoded.get(key, _ABSENT)
         if found is _ABSENT:
-            raw = self._original(key)
+            raw = self.originals[key]
             found = self._decoded[key] = None if raw is None else codec.decode(raw)
         record: Record | None = found
         return record

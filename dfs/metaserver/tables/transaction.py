@@ -156,7 +156,8 @@ class Transaction:
     # ---- names, files, uploads, garbage
 
     def name(self, name: str) -> int | None:
-        return self._number(tables.name_key(name))
+        record = self._overlay.read(tables.name_key(name), number_codec)
+        return None if record is None else record.number
 
     def names(self, prefix: str, after: str, limit: int) -> list[str]:
         """The first names with a prefix; behind ``after``, which has it too, unless that is ""."""
@@ -220,7 +221,8 @@ class Transaction:
 
     def references(self, file_id: int) -> int:
         """How many rows refer to this content."""
-        return self._number(tables.references_key(file_id)) or 0
+        record = self._overlay.read(tables.references_key(file_id), number_codec)
+        return 0 if record is None else record.number
 
     def put_references(self, file_id: int, count: int) -> None:
         self._overlay.write(tables.references_key(file_id), number_codec, NumberRecord(count) if count else None)
