@@ -126,6 +126,8 @@ def prove(plant: Plant, tree: Path, imported: Imported) -> Outcome:
     if execute(patch, log, TIMEOUT, tree) != 0:
         return verdict("failed", f"{plant.path.name} does not apply: {log.read_text(encoding='utf-8').strip()}")
     outcomes = run_tests(f"planted-{plant.name}", [plant.red], TIMEOUT, tree, partial(imported.forget, plant.files))
+    if any("NameError: " in line.detail for line in outcomes):
+        return verdict("failed", f"{plant.path.name} uses a name that is gone, so any test would go red")
     if any(line.outcome == "failed" and covers(plant.red, line.test) for line in outcomes):
         return verdict("passed", f"{plant.red} goes red")
     told = "; ".join(f"{line.test} {line.outcome}" for line in outcomes)
