@@ -164,7 +164,8 @@ async def measured(cluster: SimulatedCluster, meter: Meter) -> Counts:
     await cluster.sleep(SETTLE)
     client = cluster.client()
     content = bytes(range(256)) * (CHUNK // 256)
-    await client.upload(content, "first")  # connections are open, sessions too
+    await client.upload(content * 2, "first")  # connections are open, sessions too
+    await client.download("first")  # and the codecs are compiled
     found = {
         "chunk up": await meter.of(client.upload(content * CHUNKS, "large"), CHUNKS),
         "chunk down": await meter.of(client.download("large"), CHUNKS),
