@@ -13,7 +13,7 @@ import sys
 from pathlib import Path
 from xml.etree import ElementTree
 
-from bench.s3.setup import Served, programs, served
+from bench.s3.setup import Served, installed, served
 
 MODULE = "s3tests/functional/test_s3.py"
 USERS = ("s3 main", "s3 alt", "s3 tenant", "iam", "iam root", "iam alt root")
@@ -51,7 +51,7 @@ def main() -> int:
     if not (options.folder / MODULE).exists():
         parser.error(f"{options.folder} is no clone of github.com/ceph/s3-tests")
     names = options.tests or Path(__file__).with_suffix(".txt").read_text().split()
-    pytest = [str(programs("commands") / "python"), "-m", "pytest", "-q", "--tb=no", "-rN", "--disable-warnings"]
+    pytest = [str(installed("commands") / "python"), "-m", "pytest", "-q", "--tb=no", "-rN", "--disable-warnings"]
     with served() as gateway:
         settings, report = (Path(gateway.cluster.folder, name) for name in ("s3tests.conf", "report.xml"))
         settings.write_text(configuration(gateway))

@@ -11,7 +11,7 @@ import argparse
 import shutil
 import sys
 
-from bench.s3.setup import programs, served
+from bench.s3.setup import installed, programs, served
 from dfs.gateway.test.clients import SCRIPTS, run_script
 
 FRAMES = ("s3fs", "pandas", "pyarrow", "duckdb")
@@ -26,7 +26,8 @@ def main() -> int:
     outcomes = []
     with served() as gateway:
         for name in names:
-            folder = programs("frames" if name in FRAMES else "commands")
+            packages = "frames" if name in FRAMES else "commands"
+            folder = programs(name) if name in ("rclone", "s5cmd") else installed(packages)
             for url in (gateway.http, gateway.https):
                 is_missing = name == "restic" and not shutil.which(name)
                 problem = "" if is_missing else run_script(name, folder, gateway.environment(url))

@@ -47,7 +47,7 @@ class Target:
         else:
             remote = f"dfs:{BUCKET}/{key}"
             command = [
-                str(programs("commands") / "rclone"),
+                str(programs("rclone") / "rclone"),
                 "-q",
                 "copyto",
                 *((path, remote) if up else (remote, path)),
