@@ -26,6 +26,8 @@ STAMP = VENV / "setup.stamp"
 LOG = ROOT / ".build" / "setup.log"
 APT_TIMEOUT = 300  # seconds
 PIP_TIMEOUT = 1200  # seconds
+PROGRAMS = "dfs.cli.main, dfs.metaserver.tap, dfs.chunkserver.tap, dfs.gateway.tap, twisted.scripts.twistd"
+"""Imported once, so that they have byte code also where PYTHONDONTWRITEBYTECODE is set."""
 
 
 def say(sentence: str) -> None:
@@ -40,7 +42,7 @@ def run(arguments: list[str], timeout: float, **environ: str) -> bool:
         try:
             done = subprocess.run(
                 arguments, stdin=subprocess.DEVNULL, stdout=log, stderr=log, timeout=timeout, check=False,
-                cwd=ROOT, env={**os.environ, **environ},
+                cwd=ROOT, env={**os.environ, "PYTHONDONTWRITEBYTECODE": "", **environ},
             )  # fmt: skip
         except (OSError, subprocess.TimeoutExpired) as error:
             log.write(f"{error}\n")
@@ -94,9 +96,10 @@ def make_pip() -> None:
             raise give_up("pip was fetched but does not install.")
 
 
-def pip_install(target: str) -> bool:
+def pip_install(*targets: str) -> bool:
+    """Without byte code: to compile all takes longer than to install it, and most of it is never imported."""
     return run([str(PYTHON), "-m", "pip", "install", "--quiet", "--no-input", "--disable-pip-version-check",
-                "--editable", target], PIP_TIMEOUT)  # fmt: skip
+                "--no-compile", *targets], PIP_TIMEOUT)  # fmt: skip
 
 
 def apt_install(*packages: str) -> bool:
@@ -127,7 +130,10 @@ def make_berkeleydb() -> None:
         if not apt_install("libdb5.3-dev", *tools) and not apt_install("libdb-dev", *tools):
             say("Berkeley DB's headers cannot be installed without asking; semidbm serves as the store")
             return
-    if pip_install(".[test,berkeleydb]"):
+    import tomllib  # not before the version of Python is checked
+
+    project = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["project"]
+    if pip_install(*project["optional-dependencies"]["berkeleydb"]):
         say("Berkeley DB is there")
     else:
         say(f"Berkeley DB does not build here ({LOG.relative_to(ROOT)} tells why); semidbm serves as the store")
@@ -141,12 +147,13 @@ def main() -> None:
     make_environment()
     make_pip()
     say("installing the project and the tools of its tests")
-    if not pip_install(".[test]"):
+    if not pip_install("--editable", ".[test]"):
         raise give_up(
             "the packages could not be installed. Check the network, or name an index with PIP_INDEX_URL, "
             "then run it again."
         )
     make_berkeleydb()
+    run([str(PYTHON), "-c", f"import {PROGRAMS}"], 120)
     STAMP.write_text(fingerprint(), encoding="utf-8")
     say("done")
 
