@@ -16,6 +16,8 @@ import sysconfig
 import tempfile
 from pathlib import Path
 
+import pipconf
+
 if sys.version_info < (3, 11):  # noqa: UP036 - an older one may well be what runs this
     raise SystemExit("setup: Python 3.11 or newer is needed; name it with: make PYTHON=python3.11 setup")
 
@@ -102,6 +104,16 @@ def pip_install(*targets: str) -> bool:
                 "--no-compile", *targets], PIP_TIMEOUT)  # fmt: skip
 
 
+def install(*targets: str) -> bool:
+    """By uv from pip's index, which takes a fifth of the time; by pip, with all of its settings, where that fails."""
+    settings = pipconf.settings(dict(os.environ))
+    if "no-index" not in settings and ((VENV / "bin" / "uv").exists() or pip_install("--only-binary=uv", "uv")):
+        command = [str(VENV / "bin" / "uv"), "pip", "install", "--quiet", "--python", str(PYTHON), *targets]
+        if run(command, PIP_TIMEOUT, UV_DEFAULT_INDEX=settings.get("index-url") or pipconf.DEFAULT_INDEX):
+            return True
+    return pip_install(*targets)
+
+
 def apt_install(*packages: str) -> bool:
     """Install system packages as root, or with a sudo that needs no password; False where that cannot be done."""
     if shutil.which("apt-get") is None or os.environ.get("DFS_SETUP_APT") == "no":
@@ -133,7 +145,7 @@ def make_berkeleydb() -> None:
     import tomllib  # not before the version of Python is checked
 
     project = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["project"]
-    if pip_install(*project["optional-dependencies"]["berkeleydb"]):
+    if install(*project["optional-dependencies"]["berkeleydb"]):
         say("Berkeley DB is there")
     else:
         say(f"Berkeley DB does not build here ({LOG.relative_to(ROOT)} tells why); semidbm serves as the store")
@@ -147,7 +159,7 @@ def main() -> None:
     make_environment()
     make_pip()
     say("installing the project and the tools of its tests")
-    if not pip_install("--editable", ".[test]"):
+    if not install("--editable", ".[test]"):
         raise give_up(
             "the packages could not be installed. Check the network, or name an index with PIP_INDEX_URL, "
             "then run it again."
