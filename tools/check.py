@@ -32,7 +32,7 @@ HEAVY = ("test", "simulation", "raft")
 UNITS_TIMEOUT = 400.0  # seconds, one module of a batch
 FUNCTIONAL_TIMEOUT = 400.0  # one test
 LINT_TIMEOUT = 300.0
-LONGEST = ("test_drain_kill_trim", "test_grow_shrink_replace", "test_leaders", "test_packed")
+LONGEST = ("test_drain_kill_trim", "test_grow_shrink_replace", "test_leaders", "test_packed", "_clients")
 """The tests on real processes that take longest."""
 TYPED = ("dfs", "twisted/plugins", "bench", "tools")
 STAGES = ("lint", "documents", "units", "planted", "functional")

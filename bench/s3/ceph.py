@@ -13,9 +13,10 @@ import sys
 from pathlib import Path
 from xml.etree import ElementTree
 
-from bench.s3.setup import Served, installed, served
+from bench.s3.setup import Served, served
 
 MODULE = "s3tests/functional/test_s3.py"
+PACKAGES = "boto3 pytest PyYAML munch gevent isodate requests pytz httplib2 lxml"  # what the suite imports
 USERS = ("s3 main", "s3 alt", "s3 tenant", "iam", "iam root", "iam alt root")
 KNOWN = {
     "put_current_object_if_match": "needs versioning",
@@ -28,6 +29,15 @@ KNOWN = {
     "object_delete_key_bucket_gone": "wants an unsigned request told whether a bucket exists",
     "bucket_head_extended": "wants the x-rgw- headers of Ceph",
 }
+
+
+def suite_python() -> str:
+    """That of an environment with PACKAGES, made at its first use."""
+    folder = Path(__file__).parents[2] / ".build" / "s3-tests"
+    python = str(folder / "bin" / "python")
+    subprocess.run([sys.executable, "-m", "venv", "--without-pip", folder], check=True)
+    subprocess.run([sys.executable, "-m", "pip", "--python", python, "install", "-q", *PACKAGES.split()], check=True)
+    return python
 
 
 def configuration(gateway: Served) -> str:
@@ -51,7 +61,7 @@ def main() -> int:
     if not (options.folder / MODULE).exists():
         parser.error(f"{options.folder} is no clone of github.com/ceph/s3-tests")
     names = options.tests or Path(__file__).with_suffix(".txt").read_text().split()
-    pytest = [str(installed("commands") / "python"), "-m", "pytest", "-q", "--tb=no", "-rN", "--disable-warnings"]
+    pytest = [suite_python(), "-m", "pytest", "-q", "--tb=no", "-rN", "--disable-warnings"]
     with served() as gateway:
         settings, report = (Path(gateway.cluster.folder, name) for name in ("s3tests.conf", "report.xml"))
         settings.write_text(configuration(gateway))

@@ -1,10 +1,9 @@
-"""The clients' installation in .build/doors, and a cluster with a gateway for HTTP and HTTPS."""
+"""Where the clients are, and a cluster with a gateway for HTTP and HTTPS."""
 
 from __future__ import annotations
 
 import os
 import signal
-import subprocess
 import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -17,24 +16,6 @@ from bench.peers.processes import Processes, free_ports, listens, wait
 from dfs.cli.cluster.processes import TWISTD
 from dfs.gateway.test.clients import client_environment
 from dfs.gateway.test.clients.installed import programs as programs
-
-ROOT = Path(__file__).parents[2]
-PACKAGES = {  # apart, since awscli and s3fs want different versions of botocore
-    "commands": "awscli boto3 s3cmd pytest PyYAML munch gevent isodate requests pytz httplib2 lxml",
-    "frames": "s3fs pandas pyarrow duckdb==1.5.5 duckdb-extension-httpfs==1.5.5",
-}
-
-
-def installed(name: str) -> Path:
-    """The bin folder of one of PACKAGES, installed at its first use."""
-    folder = ROOT / ".build" / "doors" / name
-    if not (folder / "installed").exists():
-        print(f"installing {PACKAGES[name]}", flush=True)
-        subprocess.run([sys.executable, "-m", "venv", "--without-pip", folder], check=True)
-        pip = [sys.executable, "-m", "pip", "--python", str(folder / "bin" / "python")]
-        subprocess.run([*pip, "install", "-q", *PACKAGES[name].split()], check=True)
-        (folder / "installed").touch()
-    return folder / "bin"
 
 
 @frozen

@@ -239,9 +239,7 @@ class S3Tests(RealClusterCase):
         hosted = self.send("GET", "/kept", b"", {"Host": "box.s3.test"}, f"http://127.0.0.1:{http}").getresponse()
         self.assertEqual((hosted.read(), hosted.getheader("Content-Security-Policy")), (b"by S3", "sandbox"))
         certificate = os.path.join(self.folder, "tls", "certificate.pem")
-        for name, url in (("boto3", f"https://127.0.0.1:{https}"), ("pyarrow", self.url)):
-            environment = client_environment(url, self.keys, self.folder, certificate)
-            self.assertEqual(run_script(name, os.path.dirname(sys.executable), environment), "")
+        run_script("boto3", client_environment(f"https://127.0.0.1:{https}", self.keys, self.folder, certificate))
 
     def rules_go_with_their_bucket(self):
         rules = [{"ID": "old", "Status": "Enabled", "Filter": {"Prefix": "logs/"}, "Expiration": {"Days": 30}}]

@@ -6,9 +6,12 @@ region and keys, and has an empty home, so that none looks anywhere else.
 
 import os
 import subprocess
+import sys
 import tempfile
 from pathlib import Path
 from typing import Any
+
+from dfs.gateway.test.clients.installed import programs
 
 REGION = "us-east-1"
 SCRIPTS = {path.stem.removeprefix("with_"): path for path in sorted(Path(__file__).parent.glob("with_*"))}
@@ -48,13 +51,14 @@ def client_environment(url: str, keys: tuple[str, str], home: str, certificate: 
     }
 
 
-def run_script(name: str, programs: Path | str, environment: dict[str, str]) -> str:
-    """The end of its output if it fails, else "".  ``programs`` is the folder of python and of the client."""
+def run_script(name: str, environment: dict[str, str]) -> None:
+    """Raises AssertionError with the end of its output if it fails, SkipTest if the client is missing."""
     script = SCRIPTS[name]
-    shell = ["bash", "-euxo", "pipefail"] if script.suffix == ".sh" else ["python"]
+    shell = ["bash", "-euxo", "pipefail"] if script.suffix == ".sh" else [sys.executable]
     environment = {
         **environment,
-        "PATH": f"{programs}:{environment['PATH']}",
+        "PATH": f"{programs(name)}:{environment['PATH']}",
+        "PYTHON": sys.executable,
         "BUCKET": f"{name}-{os.urandom(4).hex()}",
     }
     with tempfile.TemporaryDirectory() as folder:
@@ -64,4 +68,4 @@ def run_script(name: str, programs: Path | str, environment: dict[str, str]) -> 
         done = subprocess.run(
             [*shell, script], cwd=folder, env=environment, capture_output=True, text=True, timeout=300
         )
-    return f"exit code {done.returncode}\n{done.stdout[-500:]}{done.stderr[-2000:]}" if done.returncode else ""
+    assert not done.returncode, f"{name}, {environment['AWS_ENDPOINT_URL']}\n{done.stdout[-500:]}{done.stderr[-2000:]}"

@@ -14,7 +14,10 @@ CONDA_FORGE = {  # the packages of a program, and arguments that show whether it
     "rclone": (["rclone"], ["version"]),
     "restic": (["restic"], ["version"]),
     "s5cmd": (["s5cmd"], ["version"]),
-    "duckdb": (["duckdb-cli", "duckdb-extension-httpfs"], ["-c", "SET autoinstall_known_extensions=0; LOAD httpfs"]),
+    "duckdb": (
+        ["duckdb-cli", "duckdb-extension-httpfs"],
+        ["-unsigned", "-c", "SET autoinstall_known_extensions = false; LOAD httpfs"],  # as with_duckdb.sh does
+    ),
 }
 
 
