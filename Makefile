@@ -4,6 +4,8 @@
 PYTHON ?= $(shell for python in python3 python3.14 python3.13 python3.12 python3.11; do \
 	$$python -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null && echo $$python && break; done)
 RUN := .venv/bin/python
+# Setup leaves byte code to the first import.
+unexport PYTHONDONTWRITEBYTECODE
 N ?= 1
 HOURS ?= 20
 SEED ?= 0
