@@ -1,7 +1,8 @@
 # Two commands matter: `make demo` shows the system at work, `make test` proves it.
 # Everything runs in .venv, which `make setup` makes; nothing else on the machine is needed but Python 3.11.
 
-PYTHON ?= $(shell for python in python3 python3.14 python3.13 python3.12 python3.11; do \
+# The system's Python first: distributions optimise theirs, and it runs the tests quicker than one that pyenv built.
+PYTHON ?= $(shell for python in /usr/bin/python3 python3 python3.14 python3.13 python3.12 python3.11; do \
 	$$python -c 'import sys; sys.exit(sys.version_info < (3, 11))' 2>/dev/null && echo $$python && break; done)
 RUN := .venv/bin/python
 # Setup leaves byte code to the first import.
