@@ -41,12 +41,24 @@ Level = dict[str, Entry]
 
 @frozen
 class Change:
-    """``path`` is relative to both folders.  "clear" deletes what stands in the way of the copy that follows."""
+    """``path`` is relative to both folders."""
 
-    action: Literal["copy", "delete", "clear", "same"]
+    action: Literal["copy", "delete", "same"]
     path: str
     entry: Entry
     former: Entry | None = None
+
+
+@frozen
+class Swap:
+    """What the target has at ``path`` is of another kind.  It goes by ``removals`` once all ``copies`` are made."""
+
+    path: str
+    removals: AsyncIterator[Change]
+    copies: AsyncIterator[Step]
+
+
+Step = Change | Swap | Skipped
 
 
 def local_level(folder: str) -> Level:
@@ -121,7 +133,7 @@ class Comparison:
     checksum: bool
     exclude: Sequence[str]
 
-    async def changes(self, folder: str = "", is_new: bool = False) -> AsyncIterator[Change | Skipped]:
+    async def changes(self, folder: str = "", is_new: bool = False) -> AsyncIterator[Step]:
         """What makes the target like the source, in an order in which it can be done."""
         source, target = await self.source(folder), {} if is_new else await self.target(folder)
         is_made = "" in target or "/" in target  # the second may be a file with bytes, named like the marker
@@ -147,17 +159,21 @@ class Comparison:
                     hint = "remove one" if self.delete else "remove one, or add --delete"
                     yield Skipped(path, "is a folder on one side only", True, hint)
                     continue
-                async for removal in self._removals(folder + twin, target[twin]):
-                    yield evolve(removal, action="clear")
-            if name.endswith("/"):
-                async for change in self.changes(path, former is None):
-                    yield change
-            else:
-                yield Change("same" if former and self._is_same(entry, former) else "copy", path, entry, former)
+                yield Swap(path, self._removals(folder + twin, target[twin]), self._copies(path, entry, former))
+                continue
+            async for change in self._copies(path, entry, former):
+                yield change
         for name, entry in sorted(target.items()) if self.delete else ():
             if name not in source and _twin(name) not in source:
                 async for removal in self._removals(folder + name, entry):
                     yield removal
+
+    async def _copies(self, path: str, entry: Entry, former: Entry | None) -> AsyncIterator[Step]:
+        if path.endswith("/"):
+            async for change in self.changes(path, former is None):
+                yield change
+        else:
+            yield Change("same" if former and self._is_same(entry, former) else "copy", path, entry, former)
 
     async def _removals(self, path: str, entry: Entry) -> AsyncIterator[Change]:
         """A folder comes after what is in it."""

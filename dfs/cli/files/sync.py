@@ -4,6 +4,7 @@ The folders are compared up to three times, so that no list of all files is kept
 delete.  Files whose size, time or permissions differ go the way of ``--recursive --skip-same --force``, which compares
 their bytes.  What the source lacks is deleted last, and only if nothing failed.  It must have been lacking from the
 start: a file that was moved during the run may not have been copied, and a disk may have been unmounted.
+A file in a folder's place, or the reverse, goes when all of its replacement is there.
 """
 
 from __future__ import annotations
@@ -11,12 +12,14 @@ from __future__ import annotations
 import argparse
 import errno
 import os
+import shutil
 from collections.abc import AsyncIterator, Awaitable
+from typing import TypeVar
 
 from attrs import evolve, frozen
 
 from dfs.cli.errors import CommandFailed, UsageError
-from dfs.cli.files.compare import Change, Comparison, Level, local_level, stored_level
+from dfs.cli.files.compare import Change, Comparison, Level, Step, Swap, local_level, stored_level
 from dfs.cli.files.find import is_file, nothing_below
 from dfs.cli.files.names import line, local_kind
 from dfs.cli.files.tally import DELETED, Tally, at_once
@@ -39,6 +42,8 @@ from dfs.runtime.settings import Settings
 
 SCHEME = "dfs:"
 AT_ONCE = 16  # deletions, and changes of times
+
+T = TypeVar("T")
 
 
 @frozen
@@ -111,21 +116,31 @@ class FromCluster(Sides):
 
     async def touch(self, change: Change) -> None:
         properties = Properties(change.entry.modified_ns, change.entry.mode)
-        await self.runtime.threads.run(lambda: restore_properties(RealDisk(), self._path(change), properties))
+        await self.runtime.threads.run(lambda: restore_properties(RealDisk(), self._path(change.path), properties))
 
     async def remove(self, change: Change) -> bool:
         """False for a folder that still holds something that is left alone."""
         remove = os.rmdir if change.path.endswith("/") else os.unlink
         try:
-            await self.runtime.threads.run(lambda: remove(self._path(change)))
+            await self.runtime.threads.run(lambda: remove(self._path(change.path)))
         except OSError as error:
             if error.errno != errno.ENOTEMPTY:
                 raise
             return False
         return True
 
+    def hidden_beside(self, path: str) -> FromCluster:
+        """The same, with a hidden folder as its target.  Blocks."""
+        folder = partial_path(self._path(path), int.from_bytes(self.runtime.entropy(8)))
+        os.makedirs(os.path.join(folder, os.path.dirname(path.removesuffix("/"))))
+        return evolve(self, folder=folder)
+
+    def take(self, hidden: FromCluster, path: str) -> None:
+        """Move it from there to its place.  Blocks."""
+        os.replace(hidden._path(path), self._path(path))
+
     def _make(self, change: Change) -> None:
-        path = self._path(change)
+        path = self._path(change.path)
         if not change.entry.link:
             os.mkdir(path, (change.entry.mode or 0o777) & 0o777 | 0o700)
             return
@@ -137,8 +152,8 @@ class FromCluster(Sides):
             os.unlink(partial)
             raise
 
-    def _path(self, change: Change) -> str:
-        path = os.path.join(self.folder, change.path.removesuffix("/"))
+    def _path(self, relative: str) -> str:
+        path = os.path.join(self.folder, relative.removesuffix("/"))
         if os.path.realpath(folder := os.path.dirname(path)) != folder:
             raise LocalFileError(f"a link is on the way to {path}", "remove it")
         return path
@@ -153,30 +168,33 @@ class Sync:
         self._under_way: dict[str, Change] = {}
         self._touched: list[Change] = []
         self._lacking: set[int] = set()  # hashes of the paths that the survey found to delete
+        self._skipped: set[Skipped] = set()  # the failures among them, which are told once
         self._total = 0
 
     async def run(self, is_new: bool) -> int:
         """The exit code."""
         options, tally = self._sides.options, self._tally
         tally.counts[DELETED] = 0
-        actions = await self._survey(is_new)
+        actions = await self._survey(self._comparison.changes(is_new=is_new))
         if options.dry_run:
             return tally.code()
         if "copy" in actions:
-            await self._sides.transfer(self._files(), self._ended, self._show)
-            await self._touch()
+            await self._copy(self._sides, self._comparison.changes())
         if "delete" in actions and tally.code():
             self._bar.end()
             print_error(0, "what the source lacks was not deleted, because of the failures above", "", options.json)
         elif "delete" in actions:
-            await self._delete()
+            await self._delete(self._comparison.changes())
         return tally.finish(f"{printable(options.source)} to {printable(options.target)}")
 
-    async def _survey(self, is_new: bool) -> set[str]:
+    async def _survey(self, steps: AsyncIterator[Step]) -> set[str]:
         options, actions = self._sides.options, set[str]()
-        async for change in self._comparison.changes(is_new=is_new):
+        async for change in steps:
             if isinstance(change, Skipped):
-                self._tally.skipped(change)
+                self._skip(change)
+            elif isinstance(change, Swap):
+                await self._survey(change.removals)
+                actions |= {"copy", *await self._survey(change.copies)}
             elif change.action == "same":
                 self._tally.ended(Ended(change.path, "", change.entry.size, True, None))
             else:
@@ -191,27 +209,59 @@ class Sync:
                     print(f"would {action} {printable(change.path)}")
         return actions
 
-    async def _files(self) -> AsyncIterator[Change]:
-        """The files to copy; folders and links are made on the way."""
-        is_told = bool(self._tally.code())
-        async for change in self._comparison.changes():
+    def _skip(self, skipped: Skipped) -> None:
+        if skipped not in self._skipped:
+            self._tally.skipped(skipped)
+        if skipped.failed:
+            self._skipped.add(skipped)
+
+    async def _copy(self, sides: ToCluster | FromCluster, steps: AsyncIterator[Step]) -> bool:
+        """Whether all of it was copied."""
+        failed, left = self._tally.counts["failed"], list[Swap | Skipped]()
+        await sides.transfer(self._files(sides, steps, left), self._ended, self._show)
+        await self._touch()
+        done = [isinstance(each, Swap) and await self._try(each, self._swap(each)) for each in left]
+        return all(done) and failed == self._tally.counts["failed"]
+
+    async def _files(
+        self, sides: ToCluster | FromCluster, steps: AsyncIterator[Step], left: list[Swap | Skipped]
+    ) -> AsyncIterator[Change]:
+        """The files to copy; folders and links are made on the way.  Swaps and failures are added to ``left``."""
+        async for change in steps:
             if len(self._touched) >= AT_ONCE:
                 await self._touch()
             if isinstance(change, Skipped):
-                if change.failed and not is_told:  # it was sound during the survey
-                    self._tally.skipped(change)
-            elif change.action == "clear":
-                await self._remove(change)
+                if change.failed:
+                    self._skip(change)
+                    left.append(change)
+            elif isinstance(change, Swap):
+                left.append(change)
             elif change.action != "copy":
                 continue
             elif change.entry.link or change.path.endswith("/"):
-                if await self._try(change, self._sides.make(change)) and change.entry.link:
+                if await self._try(change, sides.make(change)) and change.entry.link:
                     self._tally.ended(Ended(change.path, "", 0, False, None))
+            elif isinstance(sides, FromCluster) and change.former and change.former.link:  # a download would follow it
+                left.append(Swap(change.path, _each(), _each(evolve(change, former=None))))
             else:
-                over_link = isinstance(self._sides, FromCluster) and change.former and change.former.link
-                if not over_link or await self._try(change, self._sides.remove(change)):
-                    self._under_way[self._sides.prefix + change.path] = change
-                    yield change
+                self._under_way[sides.prefix + change.path] = change
+                yield change
+
+    async def _swap(self, swap: Swap) -> bool:
+        """Whether its copies were made.  The cluster can hold a file and a folder of one name; a disk cannot."""
+        sides, threads = self._sides, self._sides.runtime.threads
+        if isinstance(sides, ToCluster):
+            if is_copied := await self._copy(sides, swap.copies):
+                await self._delete(swap.removals)
+            return is_copied
+        hidden = await threads.run(sides.hidden_beside, swap.path)
+        try:
+            if is_copied := await self._copy(hidden, swap.copies):
+                await self._delete(swap.removals)
+                await threads.run(sides.take, hidden, swap.path)
+            return is_copied
+        finally:
+            await threads.run(shutil.rmtree, hidden.folder)
 
     def _ended(self, end: Ended) -> None:
         change = self._under_way.pop(end.name)
@@ -229,9 +279,9 @@ class Sync:
         changes, self._touched = self._touched, []
         await gather(self._sides.runtime.reactor, (self._try(each, self._sides.touch(each)) for each in changes))
 
-    async def _delete(self) -> None:
+    async def _delete(self, steps: AsyncIterator[Step]) -> None:
         reactor, batch = self._sides.runtime.reactor, list[Change]()
-        async for change in self._comparison.changes():
+        async for change in steps:
             if isinstance(change, Change) and change.action == "delete" and hash(change.path) in self._lacking:
                 if len(batch) == AT_ONCE or change.path.endswith("/"):  # a folder waits for its files
                     await gather(reactor, map(self._remove, batch))
@@ -243,7 +293,7 @@ class Sync:
         if await self._try(change, self._sides.remove(change)):
             self._tally.counts[DELETED] += 1
 
-    async def _try(self, change: Change, work: Awaitable[bool | None]) -> bool:
+    async def _try(self, change: Change | Swap, work: Awaitable[bool | None]) -> bool:
         """Whether it was done.  A failure is told, and ends the run only if the cluster is away."""
         try:
             return await work is not False
@@ -254,6 +304,11 @@ class Sync:
         except OSError as error:
             self._tally.failed(change.path, LocalFileError(f"cannot change it: {error.strerror}"))
         return False
+
+
+async def _each(*items: T) -> AsyncIterator[T]:
+    for item in items:
+        yield item
 
 
 def meant(source: str, target: str) -> tuple[str, str]:

@@ -5,6 +5,8 @@ import shutil
 from pathlib import Path
 
 from dfs.cli.files.sync import ToCluster
+from dfs.client.errors import LocalFileError
+from dfs.client.small.many import DownloadMany
 from dfs.test.functional.cluster import RealClusterCase
 
 STORE = """
@@ -29,7 +31,7 @@ class SyncTests(RealClusterCase):
         """Folders come back as they were, nothing outside them changes, and head and tail show the ends of files."""
         self.up(meta=1, chunks=1, DFS_REPLICATION="1")
         self.a, self.b, self.outside = (Path(self.folder, name) for name in ("a", "b", "outside"))
-        for step in (self.there_and_back, self.changes, self.refusals, self.spared, self.ends_of_files):
+        for step in (self.there_and_back, self.changes, self.refusals, self.obstacles, self.spared, self.ends_of_files):
             step()
 
     def both_ways(self, *flags):
@@ -100,6 +102,32 @@ class SyncTests(RealClusterCase):
         self.assertTrue((source / "not copied").exists())
         self.assertEqual(self.dfs("ls", "c/").split(), ["c/full/", "c/moved"])
         self.assertEqual(self.document("stat", "--name", "c/full/")["size"], 4)
+
+    def obstacles(self):
+        """What is in the way stays while its replacement cannot be copied."""
+        self.a, self.b = Path(self.folder, "d"), Path(self.folder, "e")
+        for path in (self.a / "in/x", self.a / "in/y/z", self.a / "link", self.b / "in/x/z", self.b / "in/y"):
+            path.parent.mkdir(parents=True, exist_ok=True)
+            path.write_text("text")
+        (self.b / "link").symlink_to("nowhere")
+        self.dfs("sync", "e", "dfs:t2")
+        stored, local = self.dfs("ls", "--recursive", "t2/"), contents(self.b)
+        self.dfs("quota", "set", "t2", "1")
+        self.assertIn("quota", self.dfs("sync", "d", "dfs:t2", "--delete", code=1))
+        self.assertEqual(self.dfs("ls", "--recursive", "t2/"), stored)
+
+        async def fail(*arguments, **options):
+            raise LocalFileError("the disk is full")
+
+        self.dfs("sync", "d", "dfs:t3")
+        patch = self.patch(DownloadMany, "_download", fail)
+        self.dfs("sync", "dfs:t3", "e", "--delete", code=1)
+        self.assertEqual(contents(self.b), local)
+        patch.restore()
+        self.dfs("put", "d/link", "--name", "t3/in/x/z")  # as an interrupted run leaves it
+        self.dfs("sync", "d", "dfs:t3", "--delete")
+        self.dfs("sync", "dfs:t3", "e", "--delete")
+        self.assertEqual(contents(self.b), contents(self.a))
 
     def ends_of_files(self):
         lines = [f"{number}\n" for number in range(40000)]
