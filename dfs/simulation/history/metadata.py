@@ -335,9 +335,10 @@ class MetadataHistory:
             step = self._step(asked)
             if name is not None and step is not None:
                 steps[name].append(step)
+        steps = {name: found for name, found in steps.items() if not name.startswith(CHANGING)}
         for name, found in steps.items():
             found += [step for page in pages if (step := seen_on(page, name)) is not None]
-        return {name: found for name, found in steps.items() if not name.startswith(CHANGING)}
+        return steps
 
     def _name(self, asked: RequestRecord) -> str | None:
         request = asked.request

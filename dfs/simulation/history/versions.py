@@ -9,13 +9,14 @@ from __future__ import annotations
 from collections import defaultdict
 from collections.abc import Callable, Iterator
 from itertools import count
+from typing import Generic
 
 from attrs import define, frozen
 
-from dfs.simulation.history.linearizability import Verdict, explain
+from dfs.simulation.history.linearizability import S, Verdict, explain
 
-CHANGING = "changing/"
-"""The names that are judged here, and by no other history."""
+CHANGING = "changing"
+"""Names that begin so are judged here, and by no other history."""
 
 
 @frozen
@@ -37,13 +38,13 @@ Effect = Callable[[State], State]
 
 
 @define(eq=False)
-class Change:
+class Change(Generic[S]):
     """An Interval: where ``condition`` holds it has its ``effect``.  A read and a refusal have none."""
 
     text: str
     began: int
-    condition: Condition
-    effect: Effect | None
+    condition: Callable[[S], bool]
+    effect: Callable[[S], S] | None
     ended: int | None = None
 
     @property
@@ -51,29 +52,32 @@ class Change:
         """See Interval."""
         return self.effect is None
 
-    def after(self, state: State) -> tuple[bool, State]:
+    def after(self, state: S) -> tuple[bool, S]:
         """See Interval."""
         fits = self.condition(state)
         return fits, self.effect(state) if fits and self.effect else state
 
 
-class VersionHistory:
-    """Changes and reads by name."""
+class VersionHistory(Generic[S]):
+    """Changes and reads of registers by name, each of which begins as ``initial``."""
 
-    def __init__(self) -> None:
-        self._changes: dict[str, list[Change]] = defaultdict(list)
+    def __init__(self, initial: S) -> None:
+        self._initial = initial
+        self._changes: dict[str, list[Change[S]]] = defaultdict(list)
         self._positions = count(1)
 
-    def begin(self, name: str, text: str, condition: Condition, effect: Effect | None = None) -> Change:
+    def begin(
+        self, name: str, text: str, condition: Callable[[S], bool], effect: Callable[[S], S] | None = None
+    ) -> Change[S]:
         """Until it ends, it may have taken effect or not."""
         self._changes[name].append(Change(text, next(self._positions), condition, effect))
         return self._changes[name][-1]
 
-    def done(self, change: Change) -> None:
+    def done(self, change: Change[S]) -> None:
         """It took effect."""
         change.ended = next(self._positions)
 
-    def saw(self, change: Change, text: str, condition: Condition) -> None:
+    def saw(self, change: Change[S], text: str, condition: Callable[[S], bool]) -> None:
         """It had no effect, and found the name in such a state."""
         change.text, change.condition, change.effect = f"{change.text} {text}", condition, None
         self.done(change)
@@ -81,6 +85,6 @@ class VersionHistory:
     def violations(self) -> Iterator[str]:
         """One sentence for each name whose outcomes no order is found for."""
         for name, changes in self._changes.items():
-            if (verdict := explain(changes, None)) is not Verdict.RIGHT:
+            if (verdict := explain(changes, self._initial)) is not Verdict.RIGHT:
                 listing = "; ".join(f"{each.text} [{each.began}, {each.ended or ''}]" for each in changes)
                 yield f"the order of the changes of {name!r} is {verdict.value}: {listing}"

@@ -6,4 +6,5 @@
     draw.py       the plan that a seed draws: many faults in half a minute, or a few in hours
     workload.py   the clients, the run and its checks
     changes.py    clients that append, copy, compose, send parts and restore
+    folders.py    clients that make, list, rename and remove folders, and set quotas and expiry
 """

@@ -6,24 +6,42 @@ from __future__ import annotations
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from itertools import count
-from typing import Any
+from typing import Any, Protocol
 
 from attrs import evolve
 
 from dfs.client import Client, Properties, Source
-from dfs.client.errors import BadRequest, DFSError, FileExists, FileNotFound, PreconditionFailed, UploadGone
+from dfs.client.concurrency import pause
+from dfs.client.errors import DFSError, FileExists, FileGone, FileNotFound, PreconditionFailed, UploadGone
 from dfs.protocol.limits import MAX_SMALL
-from dfs.simulation.cluster.cluster import ClusterClient, HostDown
+from dfs.simulation.faults.context import FaultContext
 from dfs.simulation.history.versions import CHANGING, Condition, Effect, State, Version, VersionHistory
 from dfs.simulation.world.dice import Dice
 
-NAMES = [f"{CHANGING}{number}" for number in range(3)]
+NAMES = [f"{CHANGING}/{number}" for number in range(3)]
 LONGEST_SOURCE = 100_000
 REMEMBERED = 200  # versions
 REFUSALS = (FileExists, FileNotFound, PreconditionFailed)
 
+Act = Callable[[Client, Dice, str], Coroutine[Any, Any, None]]
 
-def always(state: State) -> bool:
+
+class Work(Protocol):
+    """What several clients do at the same moment, every ``period`` seconds, so that they race."""
+
+    period: float
+
+    def draw(self, dice: Dice) -> tuple[Act, str]:
+        """The next act, and the name that it is given."""
+
+    async def read(self, files: Client, name: str) -> None:
+        """Look at the name after an act."""
+
+    async def finish(self, files: Client) -> None:
+        """Look at everything when all is well again, and judge."""
+
+
+def always(state: object) -> bool:
     return True
 
 
@@ -32,38 +50,24 @@ def is_absent(state: State) -> bool:
 
 
 class Changes:
-    """:param counted: is told of each act, and of its error.
-    :param violated: is told of what must not be.
-    """
+    """A :class:`Work`.  ``violated`` is told of what must not be."""
 
-    def __init__(self, counted: Callable[[str, Exception | None], None], violated: Callable[[str], None]) -> None:
-        self.history = VersionHistory()
-        self._counted, self._violated = counted, violated
+    period = 1.0
+
+    def __init__(self, faults: FaultContext, violated: Callable[[str], None]) -> None:
+        self.history = VersionHistory[State](None)
+        self._faults, self._violated = faults, violated
         self._stamps = count(1)
         self._versions: dict[int, Version] = {}  # that were read, by file id
         self._latest: dict[str, tuple[int, Version]] = {}  # that was read, by name
 
-    async def act(self, client: ClusterClient, dice: Dice) -> None:
-        """One change and a read; sometimes the client dies in the middle."""
+    def draw(self, dice: Dice) -> tuple[Act, str]:
+        """See Work."""
         acts = [self.replace, self.append, self.append, self.compose, self.parts, self.set, self.remove, self.restore]
-        act, name = dice.pick(acts), dice.pick(NAMES)
-        clock = client.cluster.world.clock
-        death = clock.callLater(dice.between(0.0, 0.05), client.host.kill) if dice.chance(0.05) else None
-        try:
-            await client.run(act(client.files, dice, name))
-            self._counted(act.__name__, None)
-            await client.run(self.read(client.files, name))
-        except BadRequest as error:
-            self._violated(f"a client made no sense to a server: {error} in {act.__name__} of {name!r}")
-        except (DFSError, HostDown) as error:
-            self._counted(act.__name__, error)
-        if death is not None and death.active():
-            death.cancel()
-        if not client.host.up:
-            client.open()
+        return dice.pick([*acts, self.read_on]), dice.pick(NAMES)
 
     async def finish(self, files: Client) -> None:
-        """Read each name when all is well again, and judge."""
+        """See Work."""
         for name in NAMES:
             try:
                 await self.read(files, name)
@@ -73,6 +77,7 @@ class Changes:
             self._violated(sentence)
 
     async def read(self, files: Client, name: str) -> None:
+        """See Work."""
         look = self.history.begin(name, "read", always)
         try:
             file = await files.open(name, length=MAX_SMALL if look.began % 2 else None)
@@ -152,6 +157,24 @@ class Changes:
                 await self.remove(files, dice, name)
             restoring, back = files.restore(file_id, name), evolve(seen, mode=None)
             await self._change(name, f"restore {back.stamp}", restoring, is_absent, lambda _: back, FileExists)
+
+    async def read_on(self, files: Client, dice: Dice, name: str) -> None:
+        """Open a file, replace or delete it, and read a range.  Only a full disk may cut its time of grace short."""
+        clock, grace = self._faults.world.clock, self._faults.cluster.settings.keep_deleted / 2  # clocks drift
+        await self.read(files, name)
+        began, file = clock.now, await files.open(name)
+        if (seen := self._versions.get(file.info.file_id)) is None:
+            return
+        await dice.pick([self.replace, self.remove])(files, dice, name)
+        await pause(files._context.runtime.reactor, dice.between(0.0, grace))
+        offset, length = dice.below(file.size + 1), 1 + dice.below(file.size + 1)
+        try:
+            if await file.read_range(offset, length) != seen.content[offset : offset + length]:
+                self._violated(f"a reader of {name!r} got other bytes than those that it opened")
+        except (FileGone, FileNotFound):
+            if clock.now - began < grace and not self._faults.counts["full disk"]:
+                self._violated(f"a reader lost {name!r} {clock.now - began:.1f} s after it opened it")
+            raise
 
     # ---- parts of these
 

@@ -41,6 +41,7 @@ class Plan:
     :ivar any_member: the share of clients that read names from any metadata member, not from the leader alone.
     :ivar keep: numbers of the faults that are carried out (:mod:`dfs.simulation.faults.context`); None is all.
     :ivar changers: further clients, those of :mod:`dfs.simulation.workload.changes`.
+    :ivar folder_changers: and those of :mod:`dfs.simulation.workload.folders`.
     :ivar latency: of every link, in seconds at least; up to as much again is drawn for each packet.
     """
 
@@ -58,6 +59,7 @@ class Plan:
     any_member: float = 0.3
     keep: frozenset[int] | None = None
     changers: int = 0
+    folder_changers: int = 0
 
 
 @frozen

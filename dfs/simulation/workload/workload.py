@@ -18,6 +18,7 @@ from twisted.internet.defer import Deferred, gatherResults
 from twisted.internet.task import deferLater
 
 from dfs.client.errors import BadRequest, DFSError, FileExists, FileNotFound
+from dfs.disk.sparse import BLOCK
 from dfs.protocol.limits import MAX_SMALL
 from dfs.protocol.messages import FilePage, ListFiles
 from dfs.protocol.values import file_digest
@@ -28,8 +29,9 @@ from dfs.simulation.cluster.cluster import LOCAL, ClusterClient, HostDown, Simul
 from dfs.simulation.cluster.disk_view import peek, remove_file
 from dfs.simulation.faults import Faults
 from dfs.simulation.history.files import ANY, FileHistory, Kind, Operation, Outcome
-from dfs.simulation.workload.changes import Changes
+from dfs.simulation.workload.changes import Changes, Work
 from dfs.simulation.workload.draw import plan_of
+from dfs.simulation.workload.folders import FolderChanges
 from dfs.simulation.workload.plan import REQUESTS, Plan, Result, result_of
 from dfs.simulation.world.dice import Dice
 from dfs.simulation.world.host import TimedOut, World
@@ -55,7 +57,8 @@ class Workload:
         self.durability = DurabilityCheck(self.cluster)
         self.faults = Faults(self.cluster, plan.mix, plan.keep, plan.pace)
         self.acknowledged = AcknowledgedCheck(self.durability, self.faults)
-        self.changes = Changes(self._count, self.durability.violated)
+        self.changes = Changes(self.faults.context, self.durability.violated)
+        self.folders = FolderChanges(self.durability.violated)
         self.counts: Counter[str] = Counter()
         self._active = True
         self._contents: dict[bytes, str] = {}  # what metadata says of a content, and its SHA-256
@@ -68,10 +71,13 @@ class Workload:
         cluster.start()
         self.durability.watch()
         await cluster.wait_ready()
+        if self.plan.folder_changers:
+            await self.folders.prepare(await cluster.client().enter())
+        works: list[Work] = [*[self.changes] * self.plan.changers, *[self.folders] * self.plan.folder_changers]
         dice = Dice(self.world.random("clients"))
         made = [cluster.client(dice.chance(self.plan.any_member)) for _ in range(self.plan.clients)]
         clients = [Deferred.fromCoroutine(self._live(client)) for client in made]
-        clients += [Deferred.fromCoroutine(self._change(cluster.client())) for _ in range(self.plan.changers)]
+        clients += [Deferred.fromCoroutine(self._change(cluster.client(), work)) for work in works]
         await self.faults.run(self.plan.seconds)
         self.faults.heal()
         self._active = False
@@ -82,8 +88,8 @@ class Workload:
         await self.durability.settled(SETTLE)
         await self._write_soon(reader)
         await self._read_back(reader)
-        if self.plan.changers:
-            await self.changes.finish(reader.files)
+        for work in dict.fromkeys(works):
+            await work.finish(reader.files)
         await self.durability.settled(SETTLE)
         self.durability.stop()
         self._judge_ends()
@@ -108,13 +114,30 @@ class Workload:
             if await self._enter(client):
                 await act(client, dice)
 
-    async def _change(self, client: ClusterClient) -> None:
-        """One client that changes files until the faults end."""
+    async def _change(self, client: ClusterClient, work: Work) -> None:
+        """One client that changes shared files or folders until the faults end."""
         dice = Dice(self.world.random(client.host.name))
         while self._active:
-            await self.cluster.sleep(1.0 - self.world.clock.now % 1.0 + dice.between(0.0, 0.005))  # so that they race
+            await self.cluster.sleep(work.period - self.world.clock.now % work.period + dice.between(0.0, 0.005))
             if await self._enter(client):
-                await self.changes.act(client, dice)
+                await self._act(client, dice, work)
+
+    async def _act(self, client: ClusterClient, dice: Dice, work: Work) -> None:
+        """One change and a read; sometimes the client dies in the middle."""
+        act, name = work.draw(dice)
+        death = self.world.clock.callLater(dice.between(0.0, 0.05), client.host.kill) if dice.chance(0.05) else None
+        try:
+            await client.run(act(client.files, dice, name))
+            self._count(act.__name__, None)
+            await client.run(work.read(client.files, name))
+        except BadRequest as error:
+            self.durability.violated(f"a client made no sense to a server: {error} in {act.__name__} of {name!r}")
+        except (DFSError, HostDown) as error:
+            self._count(act.__name__, error)
+        if death is not None and death.active():
+            death.cancel()
+        if not client.host.up:
+            client.open()
 
     async def _enter(self, client: ClusterClient) -> bool:
         """Connect a client; whether that worked."""
@@ -130,12 +153,14 @@ class Workload:
         return f"{owner}/{dice.below(self.plan.names)}"
 
     def _content(self, dice: Dice) -> bytes:
-        """Random bytes; many lengths are close to the size of a chunk (S45)."""
+        """Random bytes, in which every fourth block is a hole; many lengths are close to the size of a chunk (S45)."""
         if self.plan.small:
             return dice.content(dice.below(2))
         chunk = self.plan.settings.chunk_size
         length = dice.pick([0, 1, chunk - 1, chunk, chunk + 1, 2 * chunk, dice.below(6 * chunk)])
-        return dice.content(length)
+        content = dice.content(length)
+        blocks = (content[start : start + BLOCK] for start in range(0, length, BLOCK))
+        return b"".join(block if block[0] % 4 else bytes(len(block)) for block in blocks)
 
     async def _upload(self, client: ClusterClient, dice: Dice) -> None:
         name, content = self._name(client, dice), self._content(dice)

@@ -1,0 +1,76 @@
+"""A model of a few small folders, which :mod:`dfs.simulation.history.versions` judges as one register.
+
+A quota, a listing and the rename of a folder concern many names at one instant, so this history cannot be cut by name.
+Each method gives the answer that a client must get, and the folders afterwards.  Sizes tell files apart.
+"""
+
+from __future__ import annotations
+
+from attrs import evolve, frozen
+
+from dfs.protocol.errors import FileExists, FileNotFound, FolderNotEmpty, QuotaExceeded
+from dfs.simulation.history.versions import CHANGING
+
+LIMITED, FREE = f"{CHANGING}-limited/", f"{CHANGING}-free/"
+EXPIRING = f"{FREE}old/"
+
+
+@frozen
+class Tree:
+    """Names with their sizes, the quota of LIMITED, and whether a rule covers EXPIRING."""
+
+    files: frozenset[tuple[str, int]] = frozenset()
+    quota: int | None = None
+    expires: bool = False
+
+    def put(self, name: str, size: int) -> Outcome:
+        after = self._with(name, size)
+        is_over = name.startswith(LIMITED) and self.quota is not None and after._bytes(LIMITED) > self.quota
+        return (QuotaExceeded, self) if size and is_over else (None, after)
+
+    def delete(self, name: str) -> Outcome:
+        return (None, self._without(name)) if name in dict(self.files) else (FileNotFound, self)
+
+    def make(self, folder: str) -> Outcome:
+        return (FileExists, self) if folder in dict(self.files) else self.put(folder, 0)
+
+    def remove(self, folder: str) -> Outcome:
+        return (FolderNotEmpty, self) if self._below(folder).keys() - {""} else self.delete(folder)
+
+    def rename(self, folder: str, target: str, replace: bool) -> Outcome:
+        """Answers how many names were moved, and how many left."""
+        tree, moved, names = self, 0, self._below(folder)
+        for name, size in names.items():
+            is_taken = size and not replace and name in tree._below(target)
+            is_over = not folder.startswith(LIMITED) and tree.put(target + name, size)[0]
+            if not is_taken and not is_over:
+                tree, moved = tree._without(folder + name)._with(target + name, size), moved + 1
+        return (moved, len(names) - moved) if names else FileNotFound, tree
+
+    def level(self, folder: str) -> Outcome:
+        """Answers the sizes of its files, and None for each folder in it."""
+        parts = [(*name.partition("/")[:2], size) for name, size in self._below(folder).items()]
+        return {folder + first + slash: None if slash else size for first, slash, size in parts}, self
+
+    def usage(self, top: str) -> Outcome:
+        return (len(self._below(top)), self._bytes(top), self.quota if top == LIMITED else None), self
+
+    def expired(self, size: int) -> Tree:
+        """Without the file of this size, if the rule covers it."""
+        old = {each for each in self.files if self.expires and each[0].startswith(EXPIRING) and each[1] == size}
+        return evolve(self, files=self.files - old) if old else self
+
+    def _below(self, folder: str) -> dict[str, int]:
+        return {name.removeprefix(folder): size for name, size in sorted(self.files) if name.startswith(folder)}
+
+    def _bytes(self, folder: str) -> int:
+        return sum(self._below(folder).values())
+
+    def _with(self, name: str, size: int) -> Tree:
+        return evolve(self, files=self._without(name).files | {(name, size)})
+
+    def _without(self, name: str) -> Tree:
+        return evolve(self, files=frozenset(each for each in self.files if each[0] != name))
+
+
+Outcome = tuple[object, Tree]
