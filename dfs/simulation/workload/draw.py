@@ -41,7 +41,7 @@ def plan_of(seed: int) -> Plan:
     settings, changers = evolve(settings, segments=dice.chance(0.5)), dice.pick([0, 0, 0, 3])
     if changers:
         settings = evolve(settings, keep_deleted=dice.pick([0.0, 3.0, 3.0]))
-    return evolve(plan, settings=settings, changers=changers, folder_changers=dice.pick([0, 0, 0, 2]))
+    return evolve(plan, settings=settings, changers=changers, folder_changers=dice.pick([0, 0, 2, 0]))
 
 
 def draw_settings(dice: Dice) -> ClusterSettings:
