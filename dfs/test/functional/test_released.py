@@ -53,7 +53,8 @@ class ReleasedTests(RealClusterCase):
     def opens(self, engine: str) -> None:
         """Start the cluster of an archive, and compare names and digests of all files."""
         with tarfile.open(ARCHIVES / f"{engine}.tar.xz") as archive:
-            archive.extractall(self.folder, filter="data")
+            archive.extraction_filter = getattr(tarfile, "data_filter", None)  # Debian 12 has none
+            archive.extractall(self.folder)
             self.dir = os.path.join(self.folder, archive.getnames()[0])
         self.reserve_addresses(engine)
         self.dfs("cluster", "up")
