@@ -15,7 +15,7 @@ class Destination(Protocol):
     """Where a chunk's bytes go.  ``write`` blocks: it is called on a thread."""
 
     def write(self, offset: int, pieces: Sequence[memoryview]) -> None:
-        """Keep these bytes, which lie at ``offset`` within the chunk."""
+        """Keep these bytes, which lie at ``offset`` within the chunk.  They come in order, and never change."""
 
 
 def within(offset: int, length: int, at: int, pieces: Sequence[memoryview]) -> tuple[int, list[memoryview]]:
@@ -65,3 +65,16 @@ class MemoryDestination:
         for piece in found:
             memoryview(self.data)[at : at + len(piece)] = piece  # a bytearray would copy the piece first
             at += len(piece)
+
+
+class PieceDestination:
+    """As MemoryDestination, but it keeps the pieces that it is given and copies nothing."""
+
+    def __init__(self, offset: int, length: int) -> None:
+        self.pieces: list[memoryview] = []
+        self._offset, self._length = offset, length
+
+    def write(self, offset: int, pieces: Sequence[memoryview]) -> None:
+        if offset <= self._offset:  # each replica begins anew, and nothing of one that failed may stay
+            self.pieces = []
+        self.pieces += within(self._offset, self._length, offset, pieces)[1]

@@ -18,9 +18,9 @@ from attrs import evolve
 from twisted.internet.defer import CancelledError, Deferred, DeferredLock
 
 from dfs.client.concurrency import gather, locked
-from dfs.client.destination import MemoryDestination
+from dfs.client.destination import MemoryDestination, PieceDestination
 from dfs.client.download.chunk_list import chunk_page, extent_page, is_composed
-from dfs.client.download.download import stream_chunks
+from dfs.client.download.download import InMemory, stream_chunks
 from dfs.client.download.fetch import Fetch
 from dfs.client.download.replicas import ChunkRange
 from dfs.client.progress import Meter
@@ -212,13 +212,26 @@ class RemoteFile:
         self, write: Callable[[bytearray], Awaitable[None]], offset: int = 0, length: int | None = None
     ) -> None:
         """As :meth:`read_range`, but the bytes go to ``write`` in order, and only a few chunks are held in memory."""
+        await self._stream(MemoryDestination, lambda got: write(got.data), offset, length)
+
+    async def stream_pieces(
+        self, write: Callable[..., Awaitable[None]], offset: int = 0, length: int | None = None
+    ) -> None:
+        """As :meth:`stream` with one copy less: ``write(*pieces)`` gets each chunk as memoryviews."""
+        await self._stream(PieceDestination, lambda got: write(*got.pieces), offset, length)
+
+    async def _stream(
+        self, kind: type[InMemory], write: Callable[[InMemory], Awaitable[None]], offset: int, length: int | None
+    ) -> None:
         self._check_open()
         end = _end_of(offset, length, self.size)
         if 0 < end - offset <= PIECE:
-            await write(bytearray(await self._fetch(offset, end)))
+            small = kind(0, end - offset)
+            small.write(0, [memoryview(await self._fetch(offset, end))])
+            await write(small)
         else:
             meter = Meter(self._context.runtime.reactor.seconds, None, None)
-            await stream_chunks(self._context, self.info, self._ranges(offset, end), write, self._parallel, meter)
+            await stream_chunks(self._context, self.info, self._ranges(offset, end), kind, write, self._parallel, meter)
 
     async def read_some(self, size: int) -> bytes:
         """As :meth:`read`, but what has been fetched is enough: at least one byte before the end of the file."""

@@ -25,6 +25,8 @@ from twisted.internet.defer import Deferred
 from twisted.logger import Logger
 
 from dfs.client.concurrency import pause
+from dfs.protocol.connection.bulk_transport import PIECES
+from dfs.protocol.connection.transport import rest_of
 from dfs.protocol.errors import DFSError
 from dfs.runtime.interfaces import Runtime
 
@@ -36,7 +38,7 @@ HIGH_WATER = 1 << 20  # bytes received and not yet taken at which the sender is 
 IDLE = 60.0  # seconds that a client may take for its headers, or send and take nothing
 LINGER = 10.0  # seconds that a refused client may go on sending: closing at once would hide the answer from it
 
-Write = Callable[[bytes | bytearray | memoryview], Awaitable[None]]
+Write = Callable[..., Awaitable[None]]  # of some pieces of bytes
 _log = Logger()
 
 
@@ -332,11 +334,12 @@ class HttpConnection(protocol.Protocol):
             exchange.status, exchange.first_byte = response.status, self._reactor.seconds() - began
             return parser.send(self._head(response))
 
-        async def write(data: Any) -> None:
-            pieces = [unsent_head(), *((parser.send_with_data_passthrough(h11.Data(data)) or ()) if data else ())]
-            for piece in [b"".join(pieces)] if len(data) <= PIECE else pieces:
-                await self._write(piece)
-            exchange.sent += len(data)
+        async def write(*data: Any) -> None:
+            pieces = [unsent_head()]
+            for piece in filter(None, data):
+                pieces += parser.send_with_data_passthrough(h11.Data(piece)) or ()
+            await self._write(*pieces)
+            exchange.sent += sum(map(len, data))
 
         try:
             if not head_only:
@@ -357,28 +360,29 @@ class HttpConnection(protocol.Protocol):
         fields = [(name.encode(), value.encode("latin-1")) for name, value in headers.items()]
         return h11.Response(status_code=response.status, headers=fields, reason=HTTPStatus(response.status).phrase)
 
-    async def _write(self, data: bytes) -> None:
+    async def _write(self, *pieces: bytes) -> None:
         if self._tls is None:
-            return await self._transmit(data)
-        for start in range(0, len(data), PIECE):
-            self._tls.write(memoryview(data)[start : start + PIECE])
-            await self._transmit(self._outgoing.read())
+            return await self._transmit(*pieces)
+        for piece in [b"".join(pieces)] if sum(map(len, pieces)) <= PIECE else pieces:
+            for start in range(0, len(piece), PIECE):
+                self._tls.write(memoryview(piece)[start : start + PIECE])
+                await self._transmit(self._outgoing.read())
 
-    async def _transmit(self, data: bytes) -> None:
+    async def _transmit(self, *pieces: bytes) -> None:
         """Return when the kernel has all of it.
 
         The bytes go straight to the socket, which saves the transport's two copies.  When the socket is full the
         transport gets one byte, and so tells us when there is room again, or that the connection is lost."""
-        view = memoryview(data)
-        while view:
+        rest = rest_of(list(pieces), 0)
+        while rest:
             if self._gone:
                 raise ClientGone
             try:
-                sent = self.transport.getHandle().send(view)
+                sent = self.transport.getHandle().sendmsg(rest[:PIECES])
             except OSError:
                 sent, self._writable = 1, False
-                self.transport.write(bytes(view[:sent]))
-            view = view[sent:]
+                self.transport.write(bytes(rest[0][:sent]))
+            rest = rest_of(rest, sent)
             end = self._reactor.seconds() + IDLE
             while not self._writable:
                 await self._wait(end)

@@ -17,7 +17,7 @@ from dfs.gateway.server import Gateway
 from dfs.gateway.services import GatewayConfig, key_login
 from dfs.protocol.errors import DFSError
 from dfs.runtime.clock import install_monotonic
-from dfs.runtime.daemon import DaemonOptions, setting_flags, spare_garbage_collector
+from dfs.runtime.daemon import DaemonOptions, keep_freed_memory, setting_flags, spare_garbage_collector
 from dfs.runtime.errors import SettingError
 from dfs.runtime.listening import check_port_free
 from dfs.runtime.options import LOG_FORMAT, META, PATIENCE, REPLICATION
@@ -105,4 +105,5 @@ def makeService(options: Options) -> IService:
 
     install_monotonic(reactor)
     spare_garbage_collector(reactor)
+    keep_freed_memory()
     return Gateway(options.config, serving_runtime(reactor), options.tls)

@@ -193,8 +193,8 @@ class MultipartTests(SynchronousTestCase):
         asked, pieces, call = [], [], fs._context.caller.call
         fs._context.caller.call = lambda request, **options: asked.append(type(request)) or call(request, **options)
 
-        async def write(data):
-            pieces.append(data)
+        async def write(*data):
+            pieces.extend(data)
 
         for name, data in (("plain", LARGE), ("composed", LARGE[5:] + LARGE)):
             for offset, length in ((0, 1), (65_530, 70_000), (199_990, 70_000), (131_072, None), (1 << 40, 5), (9, 0)):
@@ -202,6 +202,9 @@ class MultipartTests(SynchronousTestCase):
                 file = await fs.open(name, offset=offset, length=length)
                 await file.stream(write, offset, length)
                 self.assertEqual({b"".join(pieces), await file.read(offset, length)}, {data[offset:][:length]})
+                del pieces[:]
+                await file.stream_pieces(write, offset, length)
+                self.assertEqual(b"".join(pieces), data[offset:][:length])
                 self.assertEqual((asked, file.info.properties.mode), ([OpenRange], 1))
                 self.assertEqual(await file.read(), data)
             self.assertEqual((await fs.open(name)).info.properties.mode, 1)

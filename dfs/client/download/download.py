@@ -19,13 +19,14 @@ import posixpath
 import re
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
+from typing import TypeVar
 
 from twisted.internet.defer import Deferred, DeferredList
 from zope.interface import implementer
 
 from dfs.client.concurrency import gather
 from dfs.client.context import Context
-from dfs.client.destination import Destination, FileDestination, MemoryDestination
+from dfs.client.destination import Destination, FileDestination, MemoryDestination, PieceDestination
 from dfs.client.download.chunk_list import ChunkList
 from dfs.client.download.fetch import Fetch
 from dfs.client.download.replicas import ChunkRange
@@ -36,6 +37,8 @@ from dfs.disk.interfaces import IDisk, IDiskFile, IDiskLock
 from dfs.protocol.messages import ChunkInfo, FileInfo
 from dfs.protocol.values import CHUNK_SIZE, Properties
 from dfs.runtime.interfaces import IThreads
+
+InMemory = TypeVar("InMemory", MemoryDestination, PieceDestination)
 
 DOWNLOAD_PARALLEL = 4  # chunks in flight where nobody said how many
 READ = 1 << 20
@@ -211,7 +214,7 @@ async def download_to_stream(
 ) -> None:  # fmt: skip
     """A whole file; see :func:`stream_chunks`."""
     chunks = ChunkList(context, info, only)
-    await stream_chunks(context, info, chunks.take, write, parallel, meter)
+    await stream_chunks(context, info, chunks.take, MemoryDestination, lambda got: write(got.data), parallel, meter)
     chunks.check()
 
 
@@ -219,7 +222,8 @@ async def stream_chunks(
     context: Context,
     info: FileInfo,
     take: Callable[[], Awaitable[tuple[int, ChunkRange] | None]],
-    write: Callable[[bytearray], Awaitable[None]],
+    kind: type[InMemory],
+    write: Callable[[InMemory], Awaitable[None]],
     parallel: int,
     meter: Meter,
 ) -> None:
@@ -228,12 +232,12 @@ async def stream_chunks(
     ahead, but two always."""
     most = min(parallel, max(2, parallel * CHUNK_SIZE // info.chunk_size))
 
-    async def load(wanted: ChunkRange) -> bytearray:
-        destination = MemoryDestination(wanted.offset, wanted.length)
+    async def load(wanted: ChunkRange) -> InMemory:
+        destination = kind(wanted.offset, wanted.length)
         await fetch(context, wanted, destination, meter)
-        return destination.data
+        return destination
 
-    ahead: list[Deferred[bytearray]] = []
+    ahead: list[Deferred[InMemory]] = []
     try:
         while True:
             while len(ahead) < most and (part := await take()) is not None:

@@ -122,7 +122,7 @@ def _send(request: Request, file: RemoteFile) -> Response:
     }
     if wanted:
         headers["Content-Range"] = f"bytes {offset}-{offset + length - 1}/{info.size}"
-    return Response(206 if wanted else 200, headers, lambda write: file.stream(write, offset, length), length)
+    return Response(206 if wanted else 200, headers, lambda write: file.stream_pieces(write, offset, length), length)
 
 
 async def share(call: Call) -> Document:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from contextlib import suppress
+from functools import partial
 from typing import Any
 from urllib.parse import unquote
 from xml.etree.ElementTree import Element
@@ -75,7 +76,8 @@ async def get_object(call: Call) -> Response:
     if call.headers.get("x-amz-checksum-mode", "").upper() == "ENABLED":
         headers |= checksum
     offset, length = wanted or (0, info.size)
-    response = Response(200, headers, (lambda write: file.stream(write, offset, length)) if file else b"", length)
+    body = partial(file.stream_pieces, offset=offset, length=length) if file else None
+    response = Response(200, headers, body or b"", length)
     if wanted and length:
         response.status, headers["Content-Range"] = 206, f"bytes {offset}-{offset + length - 1}/{info.size}"
     return response

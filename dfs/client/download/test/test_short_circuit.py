@@ -123,6 +123,18 @@ class ShortCircuitTests(SynchronousTestCase):
         self.neighbours.served = lambda data: None if data == DATA[:SIZE] else data
         self.assertEqual(self.download().short_circuit, len(DATA) - SIZE)
 
+    def test_pieces_of_a_bad_replica(self) -> None:
+        """Where pieces are passed on without a copy, none of a replica that failed its SHA-256 is among them (S11)."""
+        self.neighbours.served = lambda data: data[:-1] + bytes([data[-1] ^ 1])
+        pieces = []
+
+        async def write(*data):
+            pieces.extend(data)
+
+        self.cluster.run(self.cluster.run(self.cluster.client.open("name")).stream_pieces(write))
+        self.assertTrue(self.neighbours.files)
+        self.assertEqual(b"".join(pieces), DATA)
+
     def test_bad_bytes(self) -> None:
         """Bytes other than were committed are never kept: they are reported, the chunk comes from elsewhere, and the
         server's files are left alone for a while (S11)."""
