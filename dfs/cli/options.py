@@ -249,6 +249,25 @@ def _upload(parser: Parser) -> None:
     )
 
 
+def _append(parser: Parser) -> None:
+    parser.take_names(
+        "[flags] FILE NAME",
+        """examples:
+  dfs append today.log logs/year.log  the same as `dfs put --append`; a NAME that is not there is made
+  date | dfs append - logs/runs       what comes through a pipe""",
+    )
+    parser.add_argument("--replication", type=at_least_one, metavar="N", help="copies of each chunk (DFS_REPLICATION)")
+
+
+def _as_upload(options: argparse.Namespace) -> None:
+    """Turn the options of `dfs append` into those of `dfs put --append`."""
+    if len(options.names) != 2:
+        raise UsageError("name one file of this machine and one of the cluster", "as in `dfs append FILE NAME`")
+    parser, (path, name), options.command = Parser(), options.names, "upload"
+    _upload(parser)
+    parser.parse_args(["--append", f"--file={path}", f"--name={name}"], options)
+
+
 def _download(parser: Parser) -> None:
     parser.take_names(
         "[flags] NAME... [FOLDER/]",
@@ -671,6 +690,7 @@ def _completion(parser: Parser) -> None:
 GROUPS: dict[str, tuple[Command, ...]] = {
     "store and fetch files": (
         Command("upload", "Store files.", _upload, "put"),
+        Command("append", "Add to the end of a stored file; its bytes are not sent again.", _append),
         Command("download", "Fetch files, verified.", _download, "get"),
         Command("list", "List files and folders.", _list, "ls"),
         Command("cat", "Write files to stdout.", _cat),
@@ -935,6 +955,8 @@ def parse(arguments: Sequence[str]) -> argparse.Namespace:
     if command.name in ("head", "tail") and words[1:] and words[1][:1] == "-" and words[1][1:].isdigit():
         words[1] = f"-n{words[1][1:]}"  # as in `head -5`
     parser_of(prog, command).parse_args(words[1:], options)
+    if options.command == "append":
+        _as_upload(options)
     check(prog, options)
     return options
 

@@ -142,8 +142,8 @@ class LifeTests(RealClusterCase):
         path, more = self.local("begin", 3 * CHUNK + 5), self.local("more", CHUNK + 7)
         self.upload(path, "log", "--chunk-size", "64KiB")
         self.dfs("cp", "log", "copies/first")
-        for _ in range(2):
-            self.assertEqual(self.document("put", "--append", more, "log", "--chunk-size", "64KiB")["sent"], CHUNK + 7)
+        for command in (("put", "--append", "--chunk-size", "64KiB"), ("append",)):
+            self.assertEqual(self.document(*command, more, "log")["sent"], CHUNK + 7)
         self.dfs("cp", "log", "copies/second")
         self.dfs("rm", "log")
         with open(path, "rb") as first, open(more, "rb") as second:

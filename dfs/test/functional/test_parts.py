@@ -105,7 +105,7 @@ class PartsTests(RealClusterCase):
 
         self.sync_and_kill(self.leader())
 
-        self.dfs("put", "--append", "-", "log", data=b"more\n")
+        self.dfs("append", "-", "log", data=b"more\n")
         self.assertEqual(tail.stdout.readline(), b"more\n")
         self.assertTrue(self.ends(head) == "\0" * 999_999 + "\n==> digits <==\n0123456789")
         self.assertTrue(self.ends(cat).encode() == half[1:])
