@@ -25,8 +25,8 @@ class Socket(StringTransportWithDisconnection):
     def getHandle(self):
         return self
 
-    def send(self, data):
-        if not (taken := bytes(data[: self.room])):
+    def sendmsg(self, pieces):
+        if not (taken := b"".join(pieces)[: self.room]):
             raise BlockingIOError
         self.room -= len(taken)
         self.write(taken)
