@@ -65,7 +65,7 @@ complete -c dfs -f -a '(__dfs_complete)'
 """,
 }
 
-REMOTE = ("download", "list", "cat", "rename", "copy", "delete", "stat")
+REMOTE = ("download", "list", "cat", "rename", "copy", "delete", "stat", "head", "tail", "compose")
 """Commands whose plain names are those of the cluster."""
 
 REMOTE_FLAGS = ("--name", "--prefix", "--to")
