@@ -10,13 +10,12 @@ from dfs.client import Properties, Source, multipart
 from dfs.kv.interfaces import prefix_end
 from dfs.metaserver.apply import extents
 from dfs.metaserver.tables.multipart import next_recipe
-from dfs.protocol.errors import BadRequest, FileExists, FileNotFound, PreconditionFailed, QuotaExceeded, UploadGone
+from dfs.protocol.errors import BadRequest, FileExists, FileNotFound, PreconditionFailed, UploadGone
 from dfs.protocol.messages import Done, ExpiryRule, OpenRange, PartRange
 from dfs.protocol.values import ETAG, LINK, SPECIAL
 from dfs.simulation.cluster.cluster import ClusterSettings, SimulatedCluster
 from dfs.simulation.cluster.inspection import store_of
 from dfs.simulation.scenarios.scenario import refused
-from dfs.simulation.workload.workload import pieces_of
 from dfs.simulation.world.host import World
 
 LARGE = random.Random(1).randbytes(200_000)
@@ -218,21 +217,6 @@ class MultipartTests(SynchronousTestCase):
         await fs.upload(b"c", "a", append=True)
         info = await fs.stat("a")
         self.assertEqual(info.properties, Properties(info.created_ms * 1_000_000, 0o600))
-
-    @on_cluster
-    async def test_quota(self, fs):
-        """Parts of all open uploads count against a quota; a part or a file that they replace does not."""
-        m, path = fs.multipart, self.client.put_local(bytes(40))
-        await fs.folders.set_quota("q", 100)
-        await fs.upload(path, "q/a")
-        one, other = await m.begin("q/a"), await m.begin("q/b")
-        await m.upload_part(await m.begin("elsewhere"), 1, LARGE)
-        first, *_ = [await m.upload_part(upload, 1, path) for upload in (one, other, other)]
-        await refused(m.upload_part(one, 2, path), QuotaExceeded)
-        await m.upload_part(other, 2, pieces_of(bytes(40), 10))  # the size of a stream is known too late
-        await refused(m.upload_part(other, 3, pieces_of(b"x", 1)), QuotaExceeded)
-        await m.abort(other)
-        await m.complete(one, [first, await m.upload_part(one, 2, path)], replace=True)
 
     @on_cluster
     async def test_recipes(self, fs):

@@ -23,7 +23,6 @@ from dfs.metaserver.apply.uploads import check_new, check_shape
 from dfs.metaserver.cluster.feature_level import KEEPING, PARTS, RANGES, REPLACING
 from dfs.metaserver.leader.allocation import Nodes, Reservation
 from dfs.metaserver.leader.leader import Leader
-from dfs.metaserver.requests.multipart import PartQuota
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables import multipart, queries
 from dfs.metaserver.tables.records import UploadRecord
@@ -67,7 +66,6 @@ class UploadRequests:
     def __init__(self, services: Services, leading: Callable[[], Leader]) -> None:
         self._services, self._database = services, services.database
         self._leading = leading
-        self._part_quota = PartQuota(services.database)
         self._reserving = DeferredLock()  # requests that need a new range at the same time share one
 
     async def create(self, request: m.CreateUpload) -> UploadGranted:
@@ -79,8 +77,6 @@ class UploadRequests:
             await leader.feature_level.require(PARTS if request.part else REPLACING)
             if request.part is not None and not request.part.number:
                 await self._database.read(multipart.check_recipe, request.name, request.part)
-            elif request.part is not None:
-                await self._part_quota.check(request.name, request.part, request.size)
             leader.check()
         quorum = self._services.config.write_quorum.of(request.replication)
         count = _wanted(request.count, request.size, request.chunk_size)
