@@ -133,8 +133,9 @@ class Comparison:
     checksum: bool
     exclude: Sequence[str]
 
-    async def changes(self, folder: str = "", is_new: bool = False) -> AsyncIterator[Step]:
-        """What makes the target like the source, in an order in which it can be done."""
+    async def changes(self, folder: str = "", is_new: bool = False, replaces: bool = False) -> AsyncIterator[Step]:
+        """What makes the target like the source, in an order in which it can be done.  A folder that ``replaces`` a
+        file is made even if all in it is left out."""
         source, target = await self.source(folder), {} if is_new else await self.target(folder)
         is_made = "" in target or "/" in target  # the second may be a file with bytes, named like the marker
         itself = source.pop("", Entry())
@@ -142,7 +143,7 @@ class Comparison:
             yield skipped
             return
         is_private = not itself.mode & modes.S_IXOTH  # only a marker can say so
-        if folder and not is_made and (self.makes_folders or is_private or not source):
+        if folder and not is_made and (self.makes_folders or replaces or is_private or not source):
             yield Change("copy", folder, Entry(mode=itself.mode))
         for name, entry in sorted(source.items()):
             path, former, twin = folder + name, target.get(name), _twin(name)
@@ -155,11 +156,15 @@ class Comparison:
                 yield Skipped(path, "is the name of a file and of a folder", True, "rename the file")
                 continue
             if twin in target:
-                if not self.delete or target[twin].skipped or self._is_excluded(folder + twin):
+                if not self.delete or await self._is_spared(folder + twin, target[twin]):
                     hint = "remove one" if self.delete else "remove one, or add --delete"
                     yield Skipped(path, "is a folder on one side only", True, hint)
                     continue
-                yield Swap(path, self._removals(folder + twin, target[twin]), self._copies(path, entry, former))
+                if name.endswith("/") and (skipped := (await self.source(path)).get("", Entry()).skipped):
+                    yield skipped
+                    continue
+                copies = self._copies(path, entry, former, replaces=True)
+                yield Swap(path, self._removals(folder + twin, target[twin]), copies)
                 continue
             async for change in self._copies(path, entry, former):
                 yield change
@@ -168,12 +173,23 @@ class Comparison:
                 async for removal in self._removals(folder + name, entry):
                     yield removal
 
-    async def _copies(self, path: str, entry: Entry, former: Entry | None) -> AsyncIterator[Step]:
+    async def _copies(
+        self, path: str, entry: Entry, former: Entry | None, replaces: bool = False
+    ) -> AsyncIterator[Step]:
         if path.endswith("/"):
-            async for change in self.changes(path, former is None):
+            async for change in self.changes(path, former is None, replaces):
                 yield change
         else:
             yield Change("same" if former and self._is_same(entry, former) else "copy", path, entry, former)
+
+    async def _is_spared(self, path: str, entry: Entry) -> bool:
+        """Whether it, or something in it, is never deleted."""
+        if entry.skipped or self._is_excluded(path):
+            return True
+        for name, each in (await self.target(path)).items() if path.endswith("/") else ():
+            if each.skipped or (name and await self._is_spared(path + name, each)):
+                return True
+        return False
 
     async def _removals(self, path: str, entry: Entry) -> AsyncIterator[Change]:
         """A folder comes after what is in it."""

@@ -27,7 +27,7 @@ from dfs.cli.files.walk import Skipped
 from dfs.cli.output import Bar, print_error, print_json, printable
 from dfs.client.api import Client
 from dfs.client.concurrency import gather
-from dfs.client.download.download import partial_path, restore_properties
+from dfs.client.download.download import is_partial, partial_path, restore_properties
 from dfs.client.errors import DFSError, LocalFileError, Unavailable
 from dfs.client.folders import under
 from dfs.client.names import check_name
@@ -120,7 +120,7 @@ class FromCluster(Sides):
 
     async def remove(self, change: Change) -> bool:
         """False for a folder that still holds something that is left alone."""
-        remove = os.rmdir if change.path.endswith("/") else os.unlink
+        remove = _remove_folder if change.path.endswith("/") else os.unlink
         try:
             await self.runtime.threads.run(lambda: remove(self._path(change.path)))
         except OSError as error:
@@ -131,7 +131,9 @@ class FromCluster(Sides):
 
     def hidden_beside(self, path: str) -> FromCluster:
         """The same, with a hidden folder as its target.  Blocks."""
-        folder = partial_path(self._path(path), int.from_bytes(self.runtime.entropy(8)))
+        folder = partial_path(self._path(path), 0)
+        if os.path.lexists(folder):  # of a run that was killed
+            shutil.rmtree(folder)
         os.makedirs(os.path.join(folder, os.path.dirname(path.removesuffix("/"))))
         return evolve(self, folder=folder)
 
@@ -304,6 +306,17 @@ class Sync:
         except OSError as error:
             self._tally.failed(change.path, LocalFileError(f"cannot change it: {error.strerror}"))
         return False
+
+
+def _remove_folder(path: str) -> None:
+    """One that is empty but for unfinished downloads.  Blocks."""
+    for name in () if os.path.islink(path) else filter(is_partial, os.listdir(path)):
+        partial = os.path.join(path, name)
+        if os.path.isdir(partial) and not os.path.islink(partial):
+            shutil.rmtree(partial)
+        else:
+            os.unlink(partial)
+    os.rmdir(path)
 
 
 async def _each(*items: T) -> AsyncIterator[T]:

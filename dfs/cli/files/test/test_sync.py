@@ -114,7 +114,7 @@ class SyncTests(RealClusterCase):
         stored, local = self.dfs("ls", "--recursive", "t2/"), contents(self.b)
         self.dfs("quota", "set", "t2", "1")
         self.assertIn("quota", self.dfs("sync", "d", "dfs:t2", "--delete", code=1))
-        self.assertEqual(self.dfs("ls", "--recursive", "t2/"), stored)
+        self.assertEqual(set(self.dfs("ls", "--recursive", "t2/").split()), {*stored.split(), "t2/in/y/"})
 
         async def fail(*arguments, **options):
             raise LocalFileError("the disk is full")
@@ -126,8 +126,16 @@ class SyncTests(RealClusterCase):
         patch.restore()
         self.dfs("put", "d/link", "--name", "t3/in/x/z")  # as an interrupted run leaves it
         self.dfs("sync", "d", "dfs:t3", "--delete")
+        (self.b / "in/x/k.tmp").touch()
+        self.assertIn("one side only", self.dfs("sync", "dfs:t3", "e", "--delete", "--exclude", "*.tmp", code=1))
+        self.assertTrue((self.b / "in/x/z").exists())
+        for left in ("in/.x", "in/x/.z"):  # by runs that were killed
+            (self.b / f"{left}.{0:016x}.dfs-part/old").mkdir(parents=True)
         self.dfs("sync", "dfs:t3", "e", "--delete")
         self.assertEqual(contents(self.b), contents(self.a))
+        self.dfs("put", "d/link", "--name", "t4/y")
+        self.dfs("sync", "d/in", "dfs:t4", "--delete", "--exclude", "z")
+        self.assertEqual(sorted(self.dfs("ls", "t4/").split()), ["t4/x", "t4/y/"])
 
     def ends_of_files(self):
         lines = [f"{number}\n" for number in range(40000)]
