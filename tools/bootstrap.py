@@ -28,6 +28,8 @@ STAMP = VENV / "setup.stamp"
 LOG = ROOT / ".build" / "setup.log"
 APT_TIMEOUT = 300  # seconds
 PIP_TIMEOUT = 1200  # seconds
+PASSED_TO_UV = ("constraint", "find-links")  # settings of pip that decide which packages come
+PIP_ONLY = ("no-index", "extra-index-url", "only-binary", "no-binary", "require-hashes")
 PROGRAMS = "dfs.cli.main, dfs.metaserver.tap, dfs.chunkserver.tap, dfs.gateway.tap, twisted.scripts.twistd"
 """Imported once, so that they have byte code also where PYTHONDONTWRITEBYTECODE is set."""
 
@@ -107,8 +109,10 @@ def pip_install(*targets: str) -> bool:
 def install(*targets: str) -> bool:
     """By uv from pip's index, which takes a fifth of the time; by pip, with all of its settings, where that fails."""
     settings = pipconf.settings(dict(os.environ))
-    if "no-index" not in settings and ((VENV / "bin" / "uv").exists() or pip_install("--only-binary=uv", "uv")):
+    is_plain = settings.keys().isdisjoint(PIP_ONLY)
+    if is_plain and ((VENV / "bin" / "uv").exists() or pip_install("--only-binary=uv", "uv")):
         command = [str(VENV / "bin" / "uv"), "pip", "install", "--quiet", "--python", str(PYTHON), *targets]
+        command += [f"--{name}={value}" for name in PASSED_TO_UV for value in settings.get(name, "").split()]
         if run(command, PIP_TIMEOUT, UV_DEFAULT_INDEX=settings.get("index-url") or pipconf.DEFAULT_INDEX):
             return True
     return pip_install(*targets)
