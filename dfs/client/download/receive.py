@@ -19,7 +19,7 @@ from twisted.internet.defer import CancelledError, Deferred, execute
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
-from dfs.client.destination import Destination, MemoryDestination
+from dfs.client.destination import Destination, MemoryDestination, PieceDestination
 from dfs.protocol.blocks import block_is_sound
 from dfs.protocol.errors import Cancelled, DFSError, ReplicaCorrupt
 from dfs.protocol.interfaces import Block, IBlockSink, IIncomingStream
@@ -148,7 +148,7 @@ class ChunkSink:
         if self._waiting:
             blocks, self._waiting = self._waiting, []
             self._busy = True
-            is_quick = self.received <= INLINE and isinstance(self._destination, MemoryDestination)
+            is_quick = self.received <= INLINE and isinstance(self._destination, MemoryDestination | PieceDestination)
             writing = execute(self._write, blocks) if is_quick else self._threads.run(self._write, blocks)
             writing.addCallbacks(self._written, self._write_failed)  # type: ignore[unused-awaitable]
         elif self._complete:
