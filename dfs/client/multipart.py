@@ -65,12 +65,14 @@ class Multipart:
         properties: GivenProperties = None,
         *,
         progress: Observer | None = None,
+        chunk_size: int | None = None,
     ) -> Part:
         """Store a part of any size, in place of the one that has this number (1 to 10,000).  The other arguments are as
         for :meth:`dfs.client.api.Client.upload`."""
         answers: list[FileInfo] = []
+        key = _part(upload, number)
         options = UploadOptions(
-            upload.name, None, upload.replication, None, False, part=_part(upload, number), committed=answers.append
+            upload.name, chunk_size, upload.replication, None, False, part=key, committed=answers.append
         )
         result = await upload_any(self._context, source, options.with_properties(properties), progress)
         return Part(number, result.file_id, result.size, answers[0].created_ms, answers[0].properties)

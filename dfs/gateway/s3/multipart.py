@@ -28,6 +28,8 @@ MIN_PART = 5 << 20  # bytes of each part but the last
 LAST_ID = (1 << 64) - 1
 WANTED_CHECKSUM = f"{metadata.S3}checksum"  # of an open upload: the algorithm, ":" and the type
 OWNERS = {"Initiator": OWNER, "Owner": OWNER, "StorageClass": "STANDARD"}
+PART_CHUNK = 8 << 20  # the size of the parts and ranges of aws and boto3, so each is one chunk
+FEW_REQUESTS = 16  # beyond them parts get the usual, smaller chunks: each request holds one in memory
 
 
 def _show_id(upload: MultipartUpload) -> str:
@@ -80,7 +82,10 @@ async def create(call: Call) -> Response:
 async def upload_part(call: Call) -> Response:
     place, upload = number(call.query.get("partNumber"), "partNumber", 1, MAX_PARTS), await _upload(call)
     payload = call.payload(_wanted_checksum(upload)[0])
-    await call.fs.multipart.upload_part(upload, place, payload.pieces(), lambda: payload.describe(Properties()))
+    chunk_size = PART_CHUNK if call.services.in_flight <= FEW_REQUESTS else None
+    await call.fs.multipart.upload_part(
+        upload, place, payload.pieces(), lambda: payload.describe(Properties()), chunk_size=chunk_size
+    )
     return Response(headers={"ETag": f'"{payload.etag}"', **checksums.as_headers(payload.checksum)})
 
 
