@@ -219,6 +219,16 @@ class MultipartTests(SynchronousTestCase):
         self.assertEqual(info.properties, Properties(info.created_ms * 1_000_000, 0o600))
 
     @on_cluster
+    async def test_chunk_sizes(self, fs):
+        """The parts of one upload may have chunks of different sizes."""
+        upload, sizes = await fs.multipart.begin("a"), {1: 64 << 10, 2: 128 << 10}
+        parts = [await fs.multipart.upload_part(upload, n, LARGE, chunk_size=size) for n, size in sizes.items()]
+        await fs.multipart.complete(upload, parts)
+        file = await fs.open("a")
+        self.assertEqual(await file.read(70_000, 300_000), (LARGE * 2)[70_000:370_000])
+        self.assertEqual([each.content.count for each in file._extents], [4, 2])
+
+    @on_cluster
     async def test_recipes(self, fs):
         """A client stores all its recipes before it closes; a repair stores those of a client that died."""
         await fs.upload(b"a", "a")

@@ -22,7 +22,7 @@ from dfs.protocol.messages import FileInfo, Source
 from dfs.protocol.messages.multipart import MAX_PARTS
 from dfs.protocol.values import ANYTHING
 
-CHUNKS_AHEAD = 32  # that all downloads together fetch ahead, but one each
+CHUNKS_AHEAD = 16  # that all downloads together fetch ahead, but one each
 DELETES_AT_ONCE = 128
 NOT_MODIFIED = ("ETag", "Last-Modified", "Cache-Control", "Expires")
 
