@@ -21,7 +21,7 @@ help:
 	@echo 'make lint             ruff, mypy and the arrows between packages'
 	@echo 'make docs             print what the code declares (messages, settings, ...), check the documents'
 	@echo 'make functional N=10  the tests on real processes, N times, up to the first failure'
-	@echo 'make doors            the console in Chromium; with S3_TESTS=FOLDER, a clone of ceph/s3-tests, that suite too'
+	@echo 'make doors            the console in Chromium, all S3 clients; with S3_TESTS=FOLDER, a clone of ceph/s3-tests, that suite too'
 	@echo '                      real programs on a mount; with XFSTESTS=FOLDER and PJDFSTEST=FOLDER fsx and pjdfstest too'
 	@echo 'make planted          prove that each planted bug turns its test red'
 	@echo 'make soak HOURS=20    so many virtual hours of a simulated cluster under faults, from SEED on'
@@ -57,7 +57,7 @@ functional: setup
 
 doors: setup
 	@$(RUN) -m pip install -q playwright
-	@$(RUN) -m twisted.trial dfs.gateway.console.test.browser
+	@$(RUN) -m twisted.trial dfs.gateway.console.test.browser dfs.test.functional.test_s3_clients
 	$(if $(S3_TESTS),@$(RUN) -m bench.s3.ceph $(S3_TESTS))
 	@$(RUN) -m bench.mount.programs
 	$(if $(XFSTESTS),@$(RUN) -m bench.mount.suites --xfstests $(XFSTESTS))

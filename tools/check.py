@@ -34,6 +34,8 @@ FUNCTIONAL_TIMEOUT = 400.0  # one test
 LINT_TIMEOUT = 300.0
 LONGEST = ("test_drain_kill_trim", "test_grow_shrink_replace", "test_leaders", "test_packed", "_clients")
 """The tests on real processes that take longest."""
+BESIDES = ("ClientTests.test_other_clients", "ChaosTests.test_run")
+"""Left to `make functional`, for time: S3 clients that do not come by pip, and a short `make chaos`."""
 TYPED = ("dfs", "twisted/plugins", "bench", "tools")
 STAGES = ("lint", "documents", "units", "planted", "functional")
 
@@ -81,9 +83,10 @@ def functional_tests() -> Iterator[str]:
                     yield f"{dotted(path)}.{case}.{name}"
 
 
-def functional_jobs() -> list[Job]:
+def functional_jobs(without: tuple[str, ...] = ()) -> list[Job]:
     """A job for each test, since each has a cluster of its own; the longest begin."""
     names = sorted(functional_tests(), key=lambda name: not name.endswith(LONGEST))
+    names = [name for name in names if not name.endswith(without)]
     return [Job("functional", partial(run_tests, name, [name], FUNCTIONAL_TIMEOUT), "waiting") for name in names]
 
 
@@ -173,7 +176,10 @@ def main() -> int:
     if unknown:
         parser.error(f"unknown stage {', '.join(sorted(unknown))}")
     chosen = options.stages or [stage for stage in STAGES if stage != "documents"]  # units hold the documents' tests
-    jobs = [job for stage in STAGES if stage in chosen and stage in QUEUES for job in QUEUES[stage]()]
+    queues = dict(QUEUES)
+    if not options.stages:
+        queues["functional"] = partial(functional_jobs, BESIDES)
+    jobs = [job for stage in STAGES if stage in chosen and stage in queues for job in queues[stage]()]
     outcomes: list[Outcome] = []
     with tempfile.TemporaryDirectory(prefix="planted-") as folder:
         plants = [plant for plant in read_plants() if not plant.slow] if "planted" in chosen else []

@@ -112,7 +112,7 @@ def settle(log: Path, timeout: float, cwd: Path) -> None:
     sys.modules["__main__"] = ModuleType("__main__")  # what processes started by multiprocessing would import
     sys.dont_write_bytecode = False
     gc.freeze()  # what was there before is no garbage, and need not be looked at
-    gc.set_threshold(10_000)  # simulations make many objects and few cycles
+    gc.set_threshold(50_000)  # simulations make many objects and few cycles
 
 
 def execute_tests(
