@@ -28,8 +28,8 @@ STAMP = VENV / "setup.stamp"
 LOG = ROOT / ".build" / "setup.log"
 APT_TIMEOUT = 300  # seconds
 PIP_TIMEOUT = 1200  # seconds
-PASSED_TO_UV = ("constraint", "find-links")  # settings of pip that decide which packages come
-PIP_ONLY = ("no-index", "extra-index-url", "only-binary", "no-binary", "require-hashes")
+PASSED_TO_UV = ("constraint", "find-links", "extra-index-url")  # settings of pip that decide which packages come
+PIP_ONLY = ("no-index", "only-binary", "no-binary", "require-hashes")
 PROGRAMS = "dfs.cli.main, dfs.metaserver.tap, dfs.chunkserver.tap, dfs.gateway.tap, twisted.scripts.twistd"
 """Imported once, so that they have byte code also where PYTHONDONTWRITEBYTECODE is set."""
 
@@ -113,6 +113,7 @@ def install(*targets: str) -> bool:
     if is_plain and ((VENV / "bin" / "uv").exists() or pip_install("--only-binary=uv", "uv")):
         command = [str(VENV / "bin" / "uv"), "pip", "install", "--quiet", "--python", str(PYTHON), *targets]
         command += [f"--{name}={value}" for name in PASSED_TO_UV for value in settings.get(name, "").split()]
+        command.append("--index-strategy=unsafe-best-match")  # the best version of all indexes, as pip takes it
         if run(command, PIP_TIMEOUT, UV_DEFAULT_INDEX=settings.get("index-url") or pipconf.DEFAULT_INDEX):
             return True
     return pip_install(*targets)
