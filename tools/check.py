@@ -34,8 +34,10 @@ FUNCTIONAL_TIMEOUT = 400.0  # one test
 LINT_TIMEOUT = 300.0
 LONGEST = ("test_drain_kill_trim", "test_grow_shrink_replace", "test_leaders", "test_packed", "_clients")
 """The tests on real processes that take longest."""
-BESIDES = ("ClientTests.test_other_clients", "ChaosTests.test_run")
-"""Left to `make functional`, for time: S3 clients that do not come by pip, and a short `make chaos`."""
+BESIDES = (
+    "test_other_clients", "ChaosTests.test_run", "test_scripts", "test_drain_kill_trim", "test_grow_shrink_replace",
+)  # fmt: skip
+"""Long tests that `make test` leaves to `make functional`, to stay under ten minutes on a slow machine."""
 TYPED = ("dfs", "twisted/plugins", "bench", "tools")
 STAGES = ("lint", "documents", "units", "planted", "functional")
 
