@@ -24,7 +24,7 @@ from dfs.runtime.tcp import TcpInfo
 SPOKEN = (1, 1)
 """The lowest and the highest version of the protocol that this program speaks."""
 
-LEVEL = 4
+LEVEL = 5
 """The highest ``Since`` in this program's messages."""
 
 

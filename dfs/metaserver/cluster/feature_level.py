@@ -43,7 +43,7 @@ USERS = 4
 RANGES = 4
 """Reserved ids for small files."""
 
-LEVEL = 4
+LEVEL = 5
 """What this version understands: raised with each release that adds commands."""
 
 UNDERSTOOD = b"understood".ljust(16, b"\0")
