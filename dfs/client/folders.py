@@ -113,18 +113,25 @@ class Folders:
         await self._change(m.RemoveFolder, under(folder))
 
     async def rename(
-        self, folder: str, target: str, replace: bool = False, progress: Callable[[FolderRename], None] | None = None
+        self,
+        folder: str,
+        target: str,
+        replace: bool = False,
+        progress: Callable[[FolderRename], None] | None = None,
+        *,
+        exclusive: bool = False,
     ) -> FolderRename:
         """Move all its names, 256 in one step.  Once this has begun the cluster finishes it, even without this client.
 
         A file is ``left`` where its new name is taken (unless ``replace``) or too long, or a quota forbids it.
-        Raises FileNotFound.
+        With ``exclusive`` the target must be missing or empty, so only one of several renames to it succeeds.
+        Raises FileNotFound, FolderNotEmpty.
         """
         check_name(folder)
         check_name(target)
         context, old, new = self._context, under(folder), under(target)
         state = await context.mutate(
-            lambda operation: m.RenameFolder(operation, old, new, replace), FolderRename, repeatable=False
+            lambda operation: m.RenameFolder(operation, old, new, replace, exclusive), FolderRename, repeatable=False
         )
         while state.number:
             if progress is not None:

@@ -34,14 +34,17 @@ def _check_top(folder: str) -> None:
         raise BadRequest(f"{quoted(folder)} is not a top folder", hint=f"name {quoted(top_folder(folder + '/'))}")
 
 
+def _has_content(state: Transaction, folder: str) -> bool:
+    """Whether it holds more than its marker.  A file that has the marker's name and holds bytes counts as content."""
+    return any(name != folder or named_file(state, name)[1].size for name in state.names(folder, "", 2))
+
+
 def remove(state: Transaction, command: RemoveFolder) -> Done:
-    """A file that has the marker's name and holds bytes counts as content."""
     folder = command.folder
     _check_folder(folder)
-    names = state.names(folder, "", 2)
-    if not names:
+    if not state.names(folder, "", 1):
         raise FileNotFound(f"there is no folder named {quoted(folder)}")
-    if names != [folder] or named_file(state, folder)[1].size:
+    if _has_content(state, folder):
         raise FolderNotEmpty(f"{quoted(folder)} is not empty", hint="`dfs rm --recursive` deletes it with its files")
     files.remove(state, folder, None)
     return Done()
@@ -65,6 +68,8 @@ def rename(state: Transaction, command: RenameFolder) -> FolderRename:
         )
     renames = state.renames(MAX_RENAMES)
     running = [each for each in renames.values() if each.progress.number]
+    if command.exclusive and (_has_content(state, target) or any(each.target.startswith(target) for each in running)):
+        raise FolderNotEmpty(f"{quoted(target)} is not empty", hint="choose another name")
     for each in running:
         if (each.folder, each.target, each.replace) == (folder, target, command.replace):
             return each.progress  # the command was typed again

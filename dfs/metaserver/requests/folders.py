@@ -32,6 +32,8 @@ class FolderRequests:
     async def rename(self, request: m.RenameFolder) -> m.FolderRename:
         """See RenameFolder."""
         leader = await self._leader()
+        if request.exclusive:
+            await leader.feature_level.require(5)
         progress = await self._database.propose(request, m.FolderRename)
         leader.wake("folder renames")
         return progress

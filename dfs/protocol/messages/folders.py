@@ -7,7 +7,7 @@ from __future__ import annotations
 
 from typing import Annotated
 
-from dfs.codec.fields import U64, AtMost, Text
+from dfs.codec.fields import U64, AtMost, Since, Text
 from dfs.codec.record import record
 from dfs.protocol.limits import MAX_PAGE, Token
 from dfs.protocol.messages.files import Operation
@@ -31,12 +31,16 @@ class RemoveFolder:
 
 @record
 class RenameFolder:
-    """Move every name below ``folder`` to below ``target``.  ``replace``: also where a file has the new name."""
+    """Move every name below ``folder`` to below ``target``.  ``replace``: also where a file has the new name.
+
+    ``exclusive``: as rename(2), refuse with FolderNotEmpty unless the target is missing or empty.  Of several such
+    renames to one target only one succeeds."""
 
     operation: Operation
     folder: Name
     target: Name
     replace: bool
+    exclusive: Annotated[bool, Since(5)] = False
 
 
 @record

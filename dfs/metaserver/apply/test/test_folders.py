@@ -78,6 +78,17 @@ class RenameTests(FolderCase):
         self.assertEqual(folders.rename_progress(self.tables, "a/", begun.number), m.FolderRename(0, 4, 3 * CHUNK, 1))
         self.assertEqual(folders.running_renames(self.tables), [])
 
+    def test_exclusive(self):
+        """Of two exclusive renames to one empty folder the second is refused, even before the first moved a file."""
+        self.store("a/1", "a/2", "a/3", "b/1", "c/", "d/")
+        self.do(m.RenameFolder, "b/", "c/", False, True)
+        self.assertRaises(errors.FolderNotEmpty, self.do, m.RenameFolder, "a/", "c/", False, True)
+        self.count()
+        self.do(m.SetQuota, "e/", 0)
+        self.assertEqual(self.do(m.RenameFolder, "a/", "e/", False, True).left, 2)
+        self.assertRaises(errors.FolderNotEmpty, self.do, m.RenameFolder, "d/", "e/", False, True)
+        self.assertEqual(self.names(), ["a/1", "a/2", "a/3", "c/", "c/1", "d/"])
+
     def test_refusal_replaces_nothing(self):
         """Where the quota refuses a file, the one that it would have replaced stays."""
         stored = self.store("a/1", "b/1")
