@@ -2,7 +2,7 @@
 
 ::
 
-    guard           the one place where rights are checked, by the table in dfs.protocol.messages.rights
+    guard           the one place where rights are checked, by the table in dfs.protocol.messages.table
     session_grants  what an answer allows at chunk servers
     user_keys       whose key a number is, and its secret, which the tables hold sealed
     audit           the log of who did what

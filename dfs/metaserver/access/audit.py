@@ -20,7 +20,7 @@ from twisted.logger import Logger
 from dfs.disk.errors import DiskError
 from dfs.disk.interfaces import IDisk
 from dfs.protocol.messages import FileInfo, NewKey, Operation, RevokeKeys
-from dfs.protocol.messages.rights import Rank, Row
+from dfs.protocol.messages.rights import Rank, Rights
 from dfs.protocol.security.logins import access_key_id
 from dfs.runtime.interfaces import Runtime
 
@@ -99,7 +99,7 @@ def _encode(time: float, line: Line) -> str:
     return json.dumps({"time": when} | {key: value for key, value in line.items() if value}) + "\n"
 
 
-def describe(row: Row, request: Any, outcome: object) -> Line:
+def describe(row: Rights, request: Any, outcome: object) -> Line:
     """What a request was about, and how it ended: ``outcome`` is the answer or the error.  Never a secret."""
     subjects = [subject[0] if isinstance(subject, tuple) else subject for _, subject in row.needs(request)]
     parts = getattr(outcome, "outcomes", ())

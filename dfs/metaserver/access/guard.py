@@ -26,7 +26,7 @@ from dfs.protocol.errors import DFSError, FileNotFound, Forbidden, NotLeader, Pe
 from dfs.protocol.interfaces import PeerInfo
 from dfs.protocol.messages import Right, User, table
 from dfs.protocol.messages.keys import Claim
-from dfs.protocol.messages.rights import ADMIN_CHANGE, RIGHTS, Below, Chunks, Need, Rank, Row
+from dfs.protocol.messages.rights import Below, Chunks, Need, Rank, Rights
 from dfs.protocol.messages.users import GUEST
 from dfs.protocol.security.logins import access_key_id
 
@@ -75,7 +75,7 @@ class Guard:
         caller = Caller(peer.key if peer.user else None)
         if isinstance(request, m.AsUser):
             caller, request = Caller(request.key, caller), table.unwrap(request)
-        row = RIGHTS.get(type(request), ADMIN_CHANGE)
+        row = table.rights_of(type(request))
         if caller.key is None and row.rank is not Rank.GUEST:
             self.guests.came(peer.address.rpartition(":")[0], type(request).__name__, self._services.seconds())
         try:
@@ -90,7 +90,7 @@ class Guard:
             self._note(peer, caller, row, request, answer)
         return answer
 
-    async def _serve(self, caller: Caller, row: Row, request: object, handler: Handler) -> object:
+    async def _serve(self, caller: Caller, row: Rights, request: object, handler: Handler) -> object:
         machine = self._services.machine
         if row.changes:
             self._leading()
@@ -116,7 +116,7 @@ class Guard:
             if caller.key is not None:  # a guest is refused at once, also while nobody leads
                 raise
 
-    async def _check(self, caller: Caller, row: Row, request: object) -> tuple[User, object]:
+    async def _check(self, caller: Caller, row: Rights, request: object) -> tuple[User, object]:
         """Who asks, and the request as the handler is to get it.  Raises PermissionDenied."""
         user = self._user(caller)
         if row.login and None in (caller.key, (caller.gateway or caller).key):
@@ -141,12 +141,12 @@ class Guard:
             user = GUEST if self._services.machine.accounts.protected else OPEN_GUEST
         if caller.gateway is not None:
             gateway = self._user(caller.gateway)
-            _check_rank(gateway, RIGHTS[m.AsUser].rank)
+            _check_rank(gateway, table.rights_of(m.AsUser).rank)
             if user.admin and not gateway.admin:
                 return User(user.name, (m.Rule("", Right.ALL),))
         return user
 
-    def _note(self, peer: PeerInfo, caller: Caller, row: Row, request: object, outcome: object) -> None:
+    def _note(self, peer: PeerInfo, caller: Caller, row: Rights, request: object, outcome: object) -> None:
         name, owner = peer.user or GUEST.name, self._keys.find(caller.key)
         line: Line = {
             "user": (owner or GUEST).name if caller.gateway else name,

@@ -2,7 +2,8 @@
 
 ::
 
-    service.py          the table from request to method
+    service.py          passes each request to its method
+    handlers.py         finds that method by its signature
     uploads.py          writers: create, resume, place, commit, delete, rename; single files and batches
     files.py            readers: find, list, open
     folders.py          folders: remove, rename, usage, quota, expiry

@@ -1,14 +1,14 @@
-"""All requests that a metadata server answers: one literal table from request to handler.
+"""The door of a metadata server: it passes each request to its handler (see dfs.metaserver.requests.handlers).
 
-Who may ask what is in the protocol's table; a peer that proved the cluster's key is a server, anybody else a client.
+The protocol's table says who may ask what.  A peer that proved the cluster's key is a server, anybody else a client.
 Each request of a client passes the guard first, which checks its user's rights.
 """
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable
 from functools import partial
-from typing import Any, NoReturn
+from typing import NoReturn
 
 from twisted.internet.defer import Deferred
 from zope.interface import implementer
@@ -26,6 +26,7 @@ from dfs.metaserver.requests.damage import DamageRequests
 from dfs.metaserver.requests.explain import ExplainRequests
 from dfs.metaserver.requests.files import FileRequests
 from dfs.metaserver.requests.folders import FolderRequests
+from dfs.metaserver.requests.handlers import handlers_of
 from dfs.metaserver.requests.inventories import InventoryRequests
 from dfs.metaserver.requests.keys import KeyRequests
 from dfs.metaserver.requests.members import MemberRequests
@@ -57,114 +58,27 @@ class MetaService:
         self.leader: Leader | None = None
         self._transport, self._raft = transport, raft
         self.status = status = StatusRequests(services, raft.status, self._leader)
-        uploads, explain = UploadRequests(services, self.leading), ExplainRequests(services, self.leading)
-        files = FileRequests(services, self.leading, self._leader)
-        members, nodes = MemberRequests(services, raft), NodeRequests(services, self.leading)
-        damage = DamageRequests(services, self.leading, self._leader)
-        folders = FolderRequests(services, self.leading)
-        multipart = MultipartRequests(services, self.leading)
         self.guard = Guard(services, audit, self.leading)
-        users = UserRequests(services, self.leading, self.guard.guests)
-        self.keys = keys = KeyRequests(services, rings, self.leading)
+        self.keys = KeyRequests(services, rings, self.leading)
+        self.metrics = MetricsRequests(services, self.leading)
         self._grants = SessionGrants(services, lambda: status.cluster_time_ms)
-        inventories = InventoryRequests(services, self.leading)
-        self.metrics = metrics = MetricsRequests(services, self.leading)
-        chunk_servers = ChunkServerRequests(
-            services, self.leading, self._leader, lambda: status.cluster_time_ms
-        )  # fmt: skip
-        self._handlers: dict[type[Any], Callable[[Any], Awaitable[object]]] = {
-            m.CreateUpload: uploads.create,
-            m.ResumeUpload: uploads.resume,
-            m.AllocateChunks: uploads.allocate,
-            m.ReplaceChunk: uploads.replace,
-            m.RenewLease: uploads.renew,
-            m.CommitFile: uploads.commit,
-            m.AbortUpload: uploads.abort,
-            m.DeleteFile: uploads.delete,
-            m.RenameFile: uploads.rename,
-            m.RestoreFile: uploads.restore,
-            m.SetProperties: uploads.set_properties,
-            m.ListTrash: files.list_trash,
-            m.ComposeFile: uploads.compose,
-            m.ListExtents: files.list_extents,
-            m.BeginMultipart: multipart.begin,
-            m.CopyPart: multipart.copy_part,
-            m.CompleteMultipart: multipart.complete,
-            m.ListParts: multipart.list_parts,
-            m.LocatePart: multipart.locate_part,
-            m.AbortMultipart: multipart.abort,
-            m.GetRecipe: multipart.get_recipe,
-            m.RecoverRecipe: multipart.recover_recipe,
-            m.CreateUploads: uploads.create_batch,
-            m.ReserveUploads: uploads.reserve_batch,
-            m.AbortReserved: uploads.abort_reserved,
-            m.CommitFiles: uploads.commit_batch,
-            m.FinishUploads: uploads.finish_batch,
-            m.DeleteFiles: uploads.delete_batch,
-            m.GetFile: files.get_file,
-            m.ListChunks: files.list_chunks,
-            m.OpenFiles: files.open,
-            m.OpenRange: files.open_range,
-            m.GetFileAt: files.get_file_at,
-            m.ListChunksAt: files.list_chunks_at,
-            m.Survey: files.survey,
-            m.RemoveFolder: folders.remove,
-            m.RenameFolder: folders.rename,
-            m.GetFolderRename: folders.rename_progress,
-            m.SetQuota: folders.set_quota,
-            m.GetExpiry: folders.expiry,
-            m.SetExpiry: folders.set_expiry,
-            m.Explain: explain.explain,
-            m.ReportCorrupt: damage.report_corrupt,
-            m.ListUsers: users.list_users,
-            m.AddKey: users.add_key,
-            m.ChangeUser: users.change,
-            m.RevokeKeys: users.change,
-            m.Protect: users.change,
-            m.ListGuests: users.guests,
-            m.GetStatus: status.status,
-            m.GetCheckpoints: status.checkpoints,
-            m.GetMetrics: metrics.metrics,
-            m.ReportGateway: metrics.report_gateway,
-            m.GetOverview: metrics.overview,
-            m.GetMembers: members.members,
-            m.ChangeMember: members.change,
-            m.TransferLeadership: members.transfer,
-            m.ListNodes: nodes.list_nodes,
-            m.ChangeNode: nodes.change_node,
-            m.Rebalance: nodes.rebalance,
-            m.GetRedundancy: nodes.redundancy,
-            m.ListEvents: nodes.list_events,
-            m.CommitChunks: self._commit_chunks,
-            m.AddReplicas: self._add_replicas,
-            m.BeginRebuild: self._begin_rebuild,
-            m.RecoverFile: self._recover_file,
-            m.GetUnderstood: self._understood,
-            m.GetProtection: chunk_servers.protection,
-            m.GetRoom: self._room,
-        }
-        self._handlers_of_users: dict[type[Any], Callable[[Any, m.User], Awaitable[object]]] = {
-            m.ListMultiparts: multipart.list_uploads,
-            m.ListFiles: files.list_files,
-            m.ListFilesAt: files.list_files_at,
-            m.ListUsage: folders.usage,
-            m.GetAccess: users.access,
-            m.GetSigningKey: users.signing_key,
-        }
-        """Those whose answer depends on the user."""
-        self._handlers_of_peers: dict[type[Any], Callable[[PeerInfo, Any], Awaitable[object]]] = {
-            m.GetTicket: keys.ticket,
-            m.GetRing: keys.ring,
-            m.SpreadRing: keys.spread,
-            m.Register: chunk_servers.register,
-            m.Heartbeat: chunk_servers.heartbeat,
-            m.Inventory: inventories.take,
-            m.CompareInventory: inventories.compare,
-            m.ReportDamage: damage.report_damage,
-            m.ReportHealth: damage.report_health,
-            m.JudgeQuarantined: damage.judge_quarantined,
-        }
-        """Those that speak for their own folder: it matters who asks."""
+        self._handlers = handlers_of(
+            self,
+            self.status,
+            self.keys,
+            self.metrics,
+            ChunkServerRequests(services, self.leading, self._leader, lambda: status.cluster_time_ms),
+            DamageRequests(services, self.leading, self._leader),
+            ExplainRequests(services, self.leading),
+            FileRequests(services, self.leading, self._leader),
+            FolderRequests(services, self.leading),
+            InventoryRequests(services, self.leading),
+            MemberRequests(services, raft),
+            MultipartRequests(services, self.leading),
+            NodeRequests(services, self.leading),
+            UploadRequests(services, self.leading),
+            UserRequests(services, self.leading, self.guard.guests),
+        )
 
     def _leader(self) -> Leader | None:
         return self.leader
@@ -180,21 +94,21 @@ class MetaService:
 
     # ---- requests that are little more than a command
 
-    async def _commit_chunks(self, request: m.CommitChunks) -> CommitOutcomes:
+    async def commit_chunks(self, request: m.CommitChunks) -> CommitOutcomes:
         self.leading()
         return await self.services.database.propose(request, CommitOutcomes)
 
-    async def _add_replicas(self, request: m.AddReplicas) -> Done:
+    async def add_replicas(self, request: m.AddReplicas) -> Done:
         self.leading()
         await self.services.database.propose(request, Changed)
         return Done()
 
-    async def _begin_rebuild(self, request: m.BeginRebuild) -> Done:
+    async def begin_rebuild(self, request: m.BeginRebuild) -> Done:
         self.leading()
         await self.services.database.propose(request, Changed)
         return Done()
 
-    async def _recover_file(self, request: m.RecoverFile) -> m.Recovered:
+    async def recover_file(self, request: m.RecoverFile) -> m.Recovered:
         leader = self.leading()
         changed: Changed | None = None
         try:
@@ -206,26 +120,23 @@ class MetaService:
 
     # ---- what the leader asks the other members
 
-    async def _understood(self, request: m.GetUnderstood) -> m.Understood:
+    async def understood(self, request: m.GetUnderstood) -> m.Understood:
         return m.Understood(feature_level.LEVEL)
 
-    async def _room(self, request: m.GetRoom) -> m.RoomFound:
+    async def room(self, request: m.GetRoom) -> m.RoomFound:
         return m.RoomFound(self.services.disk_space.is_short)
 
     # ---- IService
 
     def connected(self, connection: IConnection) -> None:
-        """See IService."""
         peer = connection.peer
         if peer.user:
             self.guard.note_login(peer.user, peer.key, peer.address)
 
     def disconnected(self, connection: IConnection) -> None:
-        """See IService."""
         self._transport.disconnected(connection)
 
     def handle(self, connection: IConnection, request: object) -> Deferred[object]:
-        """See IService."""
         peer = connection.peer
         if peer.trusted:
             return Deferred.fromCoroutine(self._answer(peer, request, ADMIN))
@@ -238,14 +149,10 @@ class MetaService:
             raise translate(error, self.services.members) from error
 
     def _dispatch(self, peer: PeerInfo, request: object, user: m.User) -> Awaitable[object]:
-        kind = type(request)
-        if kind in self._handlers:
-            return self._handlers[kind](request)
-        if kind in self._handlers_of_users:
-            return self._handlers_of_users[kind](request, user)
-        if kind in self._handlers_of_peers:
-            return self._handlers_of_peers[kind](peer, request)
-        raise UnknownRequest(f"a metadata server does not serve {kind.__name__}")
+        handler = self._handlers.get(type(request))
+        if handler is None:
+            raise UnknownRequest(f"a metadata server does not serve {type(request).__name__}")
+        return handler(peer, request, user)
 
     def put_opened(
         self, connection: IConnection, request: object, stream: IIncomingStream
@@ -261,5 +168,4 @@ class MetaService:
         raise BadRequest("a metadata server holds no chunks")
 
     def message_received(self, connection: IConnection, payload: bytes) -> None:
-        """See IService."""
         self._transport.message_received(connection, payload)

@@ -1,24 +1,46 @@
-"""The literal table of messages: code, class, who may ask, on what connection, what may be answered.
+"""The table of messages.  One row declares a request: its code, its answers, who may send it and with which rights.
 
-Codes are never reused.  Requests have codes below 0x80 (0x40 to 0x4f to a chunk
-server, the others to a metadata server), answers from 0x80.  A message's bytes are its fields in the
-order of its class; `python tools/reference.py messages` prints them.
+Codes are never reused.  A request has a code below 0x100, because AsUser carries it in one byte; new answers take
+codes from 0x100 on.  A message's bytes are its fields in the order of its class, and
+`python tools/reference.py messages` prints them.
 
 The fields of a code never change.  A message grows by fields annotated ``Since`` (dfs.codec.fields): an older node
-reads it as long as they have their defaults, and refuses it else.  What means something else gets a new code, to which
-an older node says UnknownRequest (S39).
+reads it as long as they have their defaults, and refuses it otherwise.  A message with another meaning gets a new code,
+to which an older node answers UnknownRequest.
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from typing import Any
 
-from attrs import frozen
+from attrs import field, frozen
 
 from dfs.codec.compile import Codec, Malformed
 from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, UnknownRequest
 from dfs.protocol.limits import MAX_BODY
+from dfs.protocol.messages.rights import (
+    ADMIN_CHANGE,
+    ADMIN_READ,
+    ANY,
+    ANY_USER,
+    DELETE,
+    KEY_CHANGE,
+    LIST,
+    READ,
+    WRITE,
+    Below,
+    Chunks,
+    Need,
+    Rank,
+    Rights,
+    changes,
+    needs,
+    on_files,
+    on_upload,
+    to_move,
+)
 from dfs.protocol.messages.users import PIECE_LENGTH
 from dfs.protocol.values import Purpose, Role
 
@@ -31,182 +53,234 @@ CONTROL, BULK = Purpose.CONTROL, Purpose.BULK
 
 MAX_MESSAGE = MAX_BODY - 64
 
+Answers = type[Any] | tuple[type[Any], ...]
+
+
+def _as_tuple(answers: Answers) -> tuple[type[Any], ...]:
+    return answers if isinstance(answers, tuple) else (answers,)
+
 
 @frozen
 class Entry:
-    """One row.  ``senders``, ``answers`` and ``purpose`` are empty for what is itself an answer."""
+    """One row.  An answer has only its class.
+
+    :ivar purpose: the kind of connection that carries the request; None for any.
+    :ivar rights: what a user needs to ask a metadata server for it.
+    """
 
     cls: type[Any]
     senders: frozenset[Role] = frozenset()
     purpose: Purpose | None = None
-    answers: tuple[type[Any], ...] = ()
+    answers: tuple[type[Any], ...] = field(default=(), converter=_as_tuple)
+    rights: Rights = ADMIN_CHANGE
 
 
-TABLE: dict[int, Entry] = {
-    0x01: Entry(m.CreateUpload, ANYONE, CONTROL, (m.UploadGranted,)),
-    0x02: Entry(m.ResumeUpload, ANYONE, CONTROL, (m.UploadGranted,)),
-    0x03: Entry(m.AllocateChunks, ANYONE, CONTROL, (m.Placements,)),
-    0x04: Entry(m.ReplaceChunk, ANYONE, CONTROL, (m.Placements,)),
-    0x05: Entry(m.RenewLease, ANYONE, CONTROL, (m.Lease,)),
-    0x06: Entry(m.CommitFile, ANYONE, CONTROL, (m.FileInfo, m.Done)),
-    0x07: Entry(m.AbortUpload, ANYONE, CONTROL, (m.Done,)),
-    0x08: Entry(m.GetFile, ANYONE, CONTROL, (m.FileInfo,)),
-    0x09: Entry(m.ListChunks, ANYONE, CONTROL, (m.ChunkPage,)),
-    0x0A: Entry(m.ListFiles, ANYONE, CONTROL, (m.FilePage,)),
-    0x0B: Entry(m.DeleteFile, ANYONE, CONTROL, (m.FileInfo, m.Done)),
-    0x0C: Entry(m.ReportCorrupt, ANYONE, CONTROL, (m.Done,)),
-    0x0D: Entry(m.GetStatus, ANYONE, CONTROL, (m.Status,)),
-    0x0E: Entry(m.CreateUploads, ANYONE, CONTROL, (m.UploadsGranted,)),
-    0x0F: Entry(m.CommitFiles, ANYONE, CONTROL, (m.FilesCommitted,)),
-    0x14: Entry(m.OpenFiles, ANYONE, CONTROL, (m.FilesOpened,)),
-    0x15: Entry(m.DeleteFiles, ANYONE, CONTROL, (m.FilesDeleted,)),
-    0x16: Entry(m.RenameFile, ANYONE, CONTROL, (m.FileInfo,)),
-    0x17: Entry(m.ListTrash, ANYONE, CONTROL, (m.TrashPage,)),
-    0x1C: Entry(m.SetProperties, ANYONE, CONTROL, (m.FileInfo,)),
-    0x1D: Entry(m.ComposeFile, ANYONE, CONTROL, (m.FileInfo,)),
-    0x1E: Entry(m.ListExtents, ANYONE, CONTROL, (m.ExtentPage,)),
-    0x1F: Entry(m.GetRecipe, ANYONE, CONTROL, (m.Recipe, m.Done)),
-    0x1B: Entry(m.RestoreFile, ANYONE, CONTROL, (m.FileInfo,)),
-    0x10: Entry(m.ListNodes, ANYONE, CONTROL, (m.NodePage,)),
-    0x11: Entry(m.ChangeNode, ANYONE, CONTROL, (m.NodeAnswer,)),
-    0x12: Entry(m.Rebalance, ANYONE, CONTROL, (m.Rebalanced,)),
-    0x13: Entry(m.ListEvents, ANYONE, CONTROL, (m.EventPage,)),
-    0x1A: Entry(m.GetRedundancy, ANYONE, CONTROL, (m.Redundancy,)),
-    0x18: Entry(m.Survey, ANYONE, CONTROL, (m.SurveyPage,)),
-    0x19: Entry(m.Explain, ANYONE, CONTROL, (m.Explanation,)),
-    0x20: Entry(m.Register, CHUNK_SERVERS, CONTROL, (m.Registered,)),
-    0x22: Entry(m.Inventory, CHUNK_SERVERS, CONTROL, (m.InventoryTaken,)),
-    0x23: Entry(m.CommitChunks, CHUNK_SERVERS, CONTROL, (m.CommitOutcomes,)),
-    0x24: Entry(m.AddReplicas, CHUNK_SERVERS, CONTROL, (m.CommitOutcomes, m.Done)),
-    0x25: Entry(m.Heartbeat, CHUNK_SERVERS, CONTROL, (m.HeartbeatAnswer,)),  # 0x21 and 0xa1 before it
-    0x30: Entry(m.GetCheckpoints, META_SERVERS, CONTROL, (m.Checkpoints,)),
-    0x31: Entry(m.GetMembers, ANYONE, CONTROL, (m.Members,)),
-    0x32: Entry(m.ChangeMember, ANYONE, CONTROL, (m.Members,)),
-    0x33: Entry(m.TransferLeadership, ANYONE, CONTROL, (m.Done,)),
-    0x34: Entry(m.GetUnderstood, META_SERVERS, CONTROL, (m.Understood,)),
-    0x35: Entry(m.GetRoom, META_SERVERS, CONTROL, (m.RoomFound,)),
-    0x38: Entry(m.GetFileAt, ANYONE, CONTROL, (m.FileAt,)),
-    0x39: Entry(m.ListChunksAt, ANYONE, CONTROL, (m.ChunkPageAt,)),
-    0x3A: Entry(m.ListFilesAt, ANYONE, CONTROL, (m.FilePageAt,)),
-    0x3C: Entry(m.BeginRebuild, META_SERVERS, CONTROL, (m.Done,)),
-    0x3D: Entry(m.RecoverFile, META_SERVERS, CONTROL, (m.Recovered,)),
-    0x3E: Entry(m.RecoverRecipe, META_SERVERS, CONTROL, (m.Recovered,)),
-    0x26: Entry(m.ReportDamage, CHUNK_SERVERS, CONTROL, (m.Done,)),
-    0x27: Entry(m.ReportHealth, CHUNK_SERVERS, CONTROL, (m.Done,)),
-    0x28: Entry(m.JudgeQuarantined, CHUNK_SERVERS, CONTROL, (m.QuarantineJudged,)),
-    0x29: Entry(m.CompareInventory, CHUNK_SERVERS, CONTROL, (m.InventoryDiffers,)),
-    0x2A: Entry(m.FinishUploads, CHUNK_SERVERS, CONTROL, (m.UploadsFinished,)),
-    0x40: Entry(m.PutChunk, ANYONE, BULK, (m.ChunkWritten,)),
-    0x41: Entry(m.GetChunk, ANYONE, BULK, (m.ChunkHead,)),
-    0x43: Entry(m.PutLabelled, ANYONE, BULK, (m.ChunkWritten,)),
-    0x42: Entry(m.VerifyChunk, NODES, CONTROL, (m.Verified,)),
-    0x48: Entry(m.PutChunks, ANYONE, BULK, (m.ChunksWritten,)),
-    0x49: Entry(m.GetChunks, ANYONE, BULK, (m.ChunksHead,)),
-    0x4A: Entry(m.ListReplicas, META_SERVERS, CONTROL, (m.ReplicaPage,)),
-    0x4B: Entry(m.AdoptCluster, META_SERVERS, CONTROL, (m.Done,)),
-    0x4C: Entry(m.GetChunkMetrics, ANYONE, BULK, (m.Metrics,)),
-    0x50: Entry(m.RemoveFolder, ANYONE, CONTROL, (m.Done,)),
-    0x51: Entry(m.RenameFolder, ANYONE, CONTROL, (m.FolderRename,)),
-    0x52: Entry(m.GetFolderRename, ANYONE, CONTROL, (m.FolderRename,)),
-    0x53: Entry(m.ListUsage, ANYONE, CONTROL, (m.UsagePage,)),
-    0x54: Entry(m.SetQuota, ANYONE, CONTROL, (m.Done,)),
-    0x55: Entry(m.GetExpiry, ANYONE, CONTROL, (m.Expiry,)),
-    0x56: Entry(m.SetExpiry, ANYONE, CONTROL, (m.Done,)),
-    0x58: Entry(m.BeginMultipart, ANYONE, CONTROL, (m.MultipartUpload,)),
-    0x59: Entry(m.CopyPart, ANYONE, CONTROL, (m.Part,)),
-    0x5A: Entry(m.CompleteMultipart, ANYONE, CONTROL, (m.Completion,)),
-    0x5B: Entry(m.ListParts, ANYONE, CONTROL, (m.PartPage,)),
-    0x5C: Entry(m.ListMultiparts, ANYONE, CONTROL, (m.MultipartPage,)),
-    0x5D: Entry(m.LocatePart, ANYONE, CONTROL, (m.PartRange,)),
-    0x5E: Entry(m.AbortMultipart, ANYONE, CONTROL, (m.Done,)),
-    0x5F: Entry(m.OpenRange, ANYONE, CONTROL, (m.RangeOpened,)),
-    0x76: Entry(m.Echo, ANYONE, None, (m.Echoed,)),  # on any connection
-    0x78: Entry(m.GetMetrics, ANYONE, CONTROL, (m.MetaMetrics,)),
-    0x79: Entry(m.ReportGateway, ANYONE, CONTROL, (m.Done,)),
-    0x7A: Entry(m.GetOverview, ANYONE, CONTROL, (m.Overview,)),
-    0x60: Entry(m.GetTicket, ANYONE, CONTROL, (m.Ticket,)),
-    0x61: Entry(m.GetRing, NODES, CONTROL, (m.NewerRing,)),
-    0x62: Entry(m.SpreadRing, META_SERVERS, CONTROL, (m.RingHolders,)),
-    0x63: Entry(m.GetProtection, CHUNK_SERVERS, CONTROL, (m.Protection,)),
-    0x66: Entry(m.GetAccess, ANYONE, CONTROL, (m.Access,)),
-    0x67: Entry(m.ListUsers, ANYONE, CONTROL, (m.AccountPage,)),
-    0x68: Entry(m.AddKey, ANYONE, CONTROL, (m.NewKey,)),
-    0x69: Entry(m.ChangeUser, ANYONE, CONTROL, (m.Done,)),
-    0x6A: Entry(m.RevokeKeys, ANYONE, CONTROL, (m.Done,)),
-    0x6B: Entry(m.Protect, ANYONE, CONTROL, (m.Done,)),
-    0x6C: Entry(m.ListGuests, ANYONE, CONTROL, (m.Guests,)),
-    0x6D: Entry(m.GetSigningKey, ANYONE, CONTROL, (m.SigningKey,)),
-    0x6E: Entry(m.AsUser, ANYONE, CONTROL, (m.Done,)),  # and whatever answers the request within
-    0x7B: Entry(m.ReserveUploads, ANYONE, CONTROL, (m.UploadsGranted,)),
-    0x7C: Entry(m.AbortReserved, ANYONE, CONTROL, (m.ReservedAborted,)),
-    0x80: Entry(m.Done),
-    0x81: Entry(m.UploadGranted),
-    0x82: Entry(m.Placements),
-    0x83: Entry(m.Lease),
-    0x84: Entry(m.FileInfo),
-    0x85: Entry(m.ChunkPage),
-    0x86: Entry(m.FilePage),
-    0x88: Entry(m.Status),  # 0x87 before it
-    0x89: Entry(m.UploadsGranted),
-    0x8A: Entry(m.FilesCommitted),
-    0x8B: Entry(m.FilesOpened),
-    0x8C: Entry(m.UploadsFinished),
-    0x8D: Entry(m.FilesDeleted),
-    0x8E: Entry(m.TrashPage),
-    0x8F: Entry(m.ExtentPage),
-    0x90: Entry(m.NodePage),
-    0x91: Entry(m.NodeAnswer),
-    0x92: Entry(m.Rebalanced),
-    0x93: Entry(m.EventPage),
-    0x9A: Entry(m.Redundancy),
-    0x98: Entry(m.SurveyPage),
-    0x99: Entry(m.Explanation),
-    0xA0: Entry(m.Registered),
-    0xA2: Entry(m.InventoryTaken),
-    0xA3: Entry(m.CommitOutcomes),
-    0xA4: Entry(m.HeartbeatAnswer),
-    0xB0: Entry(m.Checkpoints),
-    0xB1: Entry(m.Members),
-    0xB4: Entry(m.Understood),
-    0xB5: Entry(m.RoomFound),
-    0xA5: Entry(m.QuarantineJudged),
-    0xA6: Entry(m.InventoryDiffers),
-    0xB8: Entry(m.FileAt),
-    0xB9: Entry(m.ChunkPageAt),
-    0xBA: Entry(m.FilePageAt),
-    0xBD: Entry(m.Recovered),
-    0xC0: Entry(m.ChunkWritten),
-    0xC1: Entry(m.ChunkHead),
-    0xC2: Entry(m.Verified),
-    0xC8: Entry(m.ChunksWritten),
-    0xC9: Entry(m.ChunksHead),
-    0xCA: Entry(m.ReplicaPage),
-    0xD0: Entry(m.FolderRename),
-    0xD1: Entry(m.UsagePage),
-    0xD2: Entry(m.Expiry),
-    0xD8: Entry(m.MultipartUpload),
-    0xD9: Entry(m.Part),
-    0xDA: Entry(m.Completion),
-    0xDB: Entry(m.PartPage),
-    0xDC: Entry(m.MultipartPage),
-    0xDD: Entry(m.PartRange),
-    0xDE: Entry(m.Recipe),
-    0xDF: Entry(m.RangeOpened),
-    0xF6: Entry(m.Echoed),
-    0xF8: Entry(m.Metrics),
-    0xF9: Entry(m.MetaMetrics),
-    0xFA: Entry(m.Overview),
-    0xE0: Entry(m.Ticket),
-    0xE1: Entry(m.NewerRing),
-    0xE2: Entry(m.RingHolders),
-    0xE3: Entry(m.Protection),
-    0xE6: Entry(m.Access),
-    0xE7: Entry(m.AccountPage),
-    0xE8: Entry(m.NewKey),
-    0xE9: Entry(m.Guests),
-    0xEA: Entry(m.SigningKey),
-    0xFC: Entry(m.ReservedAborted),
+def _client(cls: type[Any], answers: Answers, rights: Rights, purpose: Purpose | None = CONTROL) -> Entry:
+    """A request that anyone may send to a metadata server, which checks the user's rights."""
+    return Entry(cls, ANYONE, purpose, answers, rights)
+
+
+def _bulk(cls: type[Any], answers: Answers) -> Entry:
+    """A request that anyone may send to a chunk server."""
+    return Entry(cls, ANYONE, BULK, answers)
+
+
+def _server(cls: type[Any], answers: Answers, senders: frozenset[Role]) -> Entry:
+    """A request that only servers may send, having proven the cluster's key."""
+    return Entry(cls, senders, CONTROL, answers)
+
+
+def _inner(request: Any) -> Iterable[Need]:
+    return rights_of(type(request.request)).needs(request.request)
+
+
+REQUESTS: dict[int, Entry] = {
+    # uploads
+    0x01: _client(m.CreateUpload, m.UploadGranted, changes(lambda r: [(WRITE, r.name)])),
+    0x0E: _client(m.CreateUploads, m.UploadsGranted, changes(lambda r: [(WRITE, upload.name) for upload in r.uploads])),
+    0x7B: _client(
+        m.ReserveUploads, m.UploadsGranted, changes(lambda r: [(WRITE, upload.name) for upload in r.uploads])
+    ),
+    0x7C: _client(m.AbortReserved, m.ReservedAborted, changes(lambda r: [(WRITE, r.name)])),
+    0x02: _client(m.ResumeUpload, m.UploadGranted, changes(on_upload)),
+    0x03: _client(m.AllocateChunks, m.Placements, needs(on_upload)),
+    0x04: _client(m.ReplaceChunk, m.Placements, needs(on_upload)),
+    0x05: _client(m.RenewLease, m.Lease, needs(on_upload)),
+    0x06: _client(m.CommitFile, (m.FileInfo, m.Done), changes(on_upload)),
+    0x0F: _client(m.CommitFiles, m.FilesCommitted, changes(lambda r: [(WRITE, file.file_id) for file in r.files])),
+    0x07: _client(m.AbortUpload, m.Done, changes(on_upload)),
+    0x58: _client(m.BeginMultipart, m.MultipartUpload, changes(lambda r: [(WRITE, r.name)])),
+    0x59: _client(m.CopyPart, m.Part, changes(lambda r: [(READ, r.source.name), (WRITE, r.name)])),
+    0x5A: _client(m.CompleteMultipart, m.Completion, changes(lambda r: [(WRITE, r.name)])),
+    0x5E: _client(m.AbortMultipart, m.Done, changes(lambda r: [(WRITE, r.name)])),
+    0x1F: _client(m.GetRecipe, (m.Recipe, m.Done), needs(lambda r: [(WRITE, r.name)])),
+    0x5B: _client(m.ListParts, m.PartPage, needs(lambda r: [(WRITE | LIST, r.name)])),
+    0x5C: _client(m.ListMultiparts, m.MultipartPage, needs(lambda r: [(LIST, Below(r.prefix))])),
+    0x60: _client(m.GetTicket, m.Ticket, Rights(login=True)),
+    # reads
+    0x5F: _client(m.OpenRange, m.RangeOpened, needs(lambda r: [(READ, r.name)])),
+    0x5D: _client(m.LocatePart, m.PartRange, needs(lambda r: [(READ, r.file_id)])),
+    0x08: _client(m.GetFile, m.FileInfo, needs(lambda r: on_files(ANY, r))),
+    0x14: _client(m.OpenFiles, m.FilesOpened, needs(lambda r: on_files(READ, *r.files))),
+    0x09: _client(m.ListChunks, m.ChunkPage, needs(lambda r: [(READ, Chunks(r.file_id, r.shown_by))])),
+    0x1E: _client(m.ListExtents, m.ExtentPage, needs(lambda r: [(READ, r.file_id)])),
+    0x19: _client(m.Explain, m.Explanation, needs(lambda r: [(READ, r.file_id)])),
+    0x0A: _client(m.ListFiles, m.FilePage, needs(lambda r: [(LIST, Below(r.prefix))])),
+    0x17: _client(m.ListTrash, m.TrashPage, needs(lambda r: [(LIST, Below(""))])),
+    0x38: _client(m.GetFileAt, m.FileAt, needs(_inner)),
+    0x39: _client(m.ListChunksAt, m.ChunkPageAt, needs(_inner)),
+    0x3A: _client(m.ListFilesAt, m.FilePageAt, needs(_inner)),
+    # a hint: the chunk server reads the replica again before anybody believes it
+    0x0C: _client(m.ReportCorrupt, m.Done, ANY_USER),
+    # names
+    0x0B: _client(m.DeleteFile, (m.FileInfo, m.Done), changes(lambda r: on_files(DELETE, r))),
+    0x15: _client(m.DeleteFiles, m.FilesDeleted, changes(lambda r: on_files(DELETE, *r.files))),
+    0x16: _client(m.RenameFile, m.FileInfo, changes(lambda r: to_move(r.name, r.target, r.replace))),
+    0x1B: _client(
+        m.RestoreFile,
+        m.FileInfo,
+        changes(lambda r: to_move(r.file_id, r.name, False) if r.name else [(WRITE, r.file_id)]),
+    ),
+    0x1C: _client(m.SetProperties, m.FileInfo, changes(lambda r: [(WRITE, r.name)])),
+    0x1D: _client(
+        m.ComposeFile, m.FileInfo, changes(lambda r: [*((READ, each.name) for each in r.sources), (WRITE, r.target)])
+    ),
+    # folders
+    0x50: _client(m.RemoveFolder, m.Done, changes(lambda r: [(DELETE, r.folder)])),
+    0x51: _client(m.RenameFolder, m.FolderRename, changes(lambda r: to_move(r.folder, r.target, r.replace))),
+    0x52: _client(m.GetFolderRename, m.FolderRename, needs(lambda r: [(DELETE, r.folder)])),
+    0x53: _client(m.ListUsage, m.UsagePage, needs(lambda r: [(LIST, Below(r.prefix))])),
+    0x54: _client(m.SetQuota, m.Done, ADMIN_CHANGE),
+    0x55: _client(m.GetExpiry, m.Expiry, needs(lambda r: [(LIST | DELETE, r.folder)])),
+    0x56: _client(m.SetExpiry, m.Done, changes(lambda r: [(DELETE, r.folder)])),
+    # the cluster
+    0x76: _client(m.Echo, m.Echoed, Rights(rank=Rank.GUEST), purpose=None),  # on any connection
+    0x0D: _client(m.GetStatus, m.Status, ANY_USER),
+    0x31: _client(m.GetMembers, m.Members, ANY_USER),
+    0x10: _client(m.ListNodes, m.NodePage, ANY_USER),
+    0x1A: _client(m.GetRedundancy, m.Redundancy, ANY_USER),
+    0x78: _client(m.GetMetrics, m.MetaMetrics, ANY_USER),
+    0x7A: _client(m.GetOverview, m.Overview, ANY_USER),
+    0x79: _client(m.ReportGateway, m.Done, Rights(rank=Rank.GATEWAY)),
+    0x13: _client(m.ListEvents, m.EventPage, ADMIN_READ),
+    0x18: _client(m.Survey, m.SurveyPage, ADMIN_READ),
+    0x11: _client(m.ChangeNode, m.NodeAnswer, ADMIN_CHANGE),
+    0x12: _client(m.Rebalance, m.Rebalanced, ADMIN_CHANGE),
+    0x32: _client(m.ChangeMember, m.Members, ADMIN_CHANGE),
+    0x33: _client(m.TransferLeadership, m.Done, ADMIN_CHANGE),
+    # users
+    0x66: _client(m.GetAccess, m.Access, Rights(rank=Rank.GUEST)),
+    0x67: _client(m.ListUsers, m.AccountPage, ADMIN_READ),
+    0x6C: _client(m.ListGuests, m.Guests, ADMIN_READ),
+    0x68: _client(m.AddKey, m.NewKey, KEY_CHANGE),
+    0x69: _client(m.ChangeUser, m.Done, KEY_CHANGE),
+    0x6A: _client(m.RevokeKeys, m.Done, KEY_CHANGE),
+    0x6B: _client(m.Protect, m.Done, KEY_CHANGE),
+    0x6D: _client(m.GetSigningKey, m.SigningKey, Rights(rank=Rank.GATEWAY, login=True)),
+    0x6E: _client(m.AsUser, m.Done, Rights(rank=Rank.GATEWAY)),  # and whatever answers the request within
+    # chunk streams: a grant in the request is the permission
+    0x40: _bulk(m.PutChunk, m.ChunkWritten),
+    0x41: _bulk(m.GetChunk, m.ChunkHead),
+    0x43: _bulk(m.PutLabelled, m.ChunkWritten),
+    0x48: _bulk(m.PutChunks, m.ChunksWritten),
+    0x49: _bulk(m.GetChunks, m.ChunksHead),
+    0x4C: _bulk(m.GetChunkMetrics, m.Metrics),
+    # between servers
+    0x20: _server(m.Register, m.Registered, CHUNK_SERVERS),
+    0x22: _server(m.Inventory, m.InventoryTaken, CHUNK_SERVERS),
+    0x23: _server(m.CommitChunks, m.CommitOutcomes, CHUNK_SERVERS),
+    0x24: _server(m.AddReplicas, (m.CommitOutcomes, m.Done), CHUNK_SERVERS),
+    0x25: _server(m.Heartbeat, m.HeartbeatAnswer, CHUNK_SERVERS),  # 0x21 and 0xa1 before it
+    0x26: _server(m.ReportDamage, m.Done, CHUNK_SERVERS),
+    0x27: _server(m.ReportHealth, m.Done, CHUNK_SERVERS),
+    0x28: _server(m.JudgeQuarantined, m.QuarantineJudged, CHUNK_SERVERS),
+    0x29: _server(m.CompareInventory, m.InventoryDiffers, CHUNK_SERVERS),
+    0x2A: _server(m.FinishUploads, m.UploadsFinished, CHUNK_SERVERS),
+    0x30: _server(m.GetCheckpoints, m.Checkpoints, META_SERVERS),
+    0x34: _server(m.GetUnderstood, m.Understood, META_SERVERS),
+    0x35: _server(m.GetRoom, m.RoomFound, META_SERVERS),
+    0x3C: _server(m.BeginRebuild, m.Done, META_SERVERS),
+    0x3D: _server(m.RecoverFile, m.Recovered, META_SERVERS),
+    0x3E: _server(m.RecoverRecipe, m.Recovered, META_SERVERS),
+    0x42: _server(m.VerifyChunk, m.Verified, NODES),
+    0x4A: _server(m.ListReplicas, m.ReplicaPage, META_SERVERS),
+    0x4B: _server(m.AdoptCluster, m.Done, META_SERVERS),
+    0x61: _server(m.GetRing, m.NewerRing, NODES),
+    0x62: _server(m.SpreadRing, m.RingHolders, META_SERVERS),
+    0x63: _server(m.GetProtection, m.Protection, CHUNK_SERVERS),
 }
+
+ANSWERS: dict[int, type[Any]] = {
+    0x80: m.Done,
+    0x81: m.UploadGranted,
+    0x82: m.Placements,
+    0x83: m.Lease,
+    0x84: m.FileInfo,
+    0x85: m.ChunkPage,
+    0x86: m.FilePage,
+    0x88: m.Status,  # 0x87 before it
+    0x89: m.UploadsGranted,
+    0x8A: m.FilesCommitted,
+    0x8B: m.FilesOpened,
+    0x8C: m.UploadsFinished,
+    0x8D: m.FilesDeleted,
+    0x8E: m.TrashPage,
+    0x8F: m.ExtentPage,
+    0x90: m.NodePage,
+    0x91: m.NodeAnswer,
+    0x92: m.Rebalanced,
+    0x93: m.EventPage,
+    0x98: m.SurveyPage,
+    0x99: m.Explanation,
+    0x9A: m.Redundancy,
+    0xA0: m.Registered,
+    0xA2: m.InventoryTaken,
+    0xA3: m.CommitOutcomes,
+    0xA4: m.HeartbeatAnswer,
+    0xA5: m.QuarantineJudged,
+    0xA6: m.InventoryDiffers,
+    0xB0: m.Checkpoints,
+    0xB1: m.Members,
+    0xB4: m.Understood,
+    0xB5: m.RoomFound,
+    0xB8: m.FileAt,
+    0xB9: m.ChunkPageAt,
+    0xBA: m.FilePageAt,
+    0xBD: m.Recovered,
+    0xC0: m.ChunkWritten,
+    0xC1: m.ChunkHead,
+    0xC2: m.Verified,
+    0xC8: m.ChunksWritten,
+    0xC9: m.ChunksHead,
+    0xCA: m.ReplicaPage,
+    0xD0: m.FolderRename,
+    0xD1: m.UsagePage,
+    0xD2: m.Expiry,
+    0xD8: m.MultipartUpload,
+    0xD9: m.Part,
+    0xDA: m.Completion,
+    0xDB: m.PartPage,
+    0xDC: m.MultipartPage,
+    0xDD: m.PartRange,
+    0xDE: m.Recipe,
+    0xDF: m.RangeOpened,
+    0xE0: m.Ticket,
+    0xE1: m.NewerRing,
+    0xE2: m.RingHolders,
+    0xE3: m.Protection,
+    0xE6: m.Access,
+    0xE7: m.AccountPage,
+    0xE8: m.NewKey,
+    0xE9: m.Guests,
+    0xEA: m.SigningKey,
+    0xF6: m.Echoed,
+    0xF8: m.Metrics,
+    0xF9: m.MetaMetrics,
+    0xFA: m.Overview,
+    0xFC: m.ReservedAborted,
+}
+
+TABLE = REQUESTS | {code: Entry(cls) for code, cls in ANSWERS.items()}
 
 _CODES: dict[type[Any], int] = {entry.cls: code for code, entry in TABLE.items()}
 _CODECS: dict[int, Codec[Any]] = {code: Codec(entry.cls) for code, entry in TABLE.items()}
@@ -215,6 +289,11 @@ _CODECS: dict[int, Codec[Any]] = {code: Codec(entry.cls) for code, entry in TABL
 def code_of(cls: type[Any]) -> int:
     """The code of a message class; KeyError for what is no message."""
     return _CODES[cls]
+
+
+def rights_of(cls: type[Any]) -> Rights:
+    """What a user needs for a request of this class."""
+    return TABLE[_CODES[cls]].rights
 
 
 def encode(message: object) -> bytes:

@@ -56,3 +56,13 @@ def golden() -> dict[tuple[int, str], bytes]:
         code, _, variant, *data = line.split()
         found[int(code, 16), variant] = bytes.fromhex("".join(data))
     return found
+
+
+if __name__ == "__main__":  # adds the golden bytes of new messages, and never changes a line that is there
+    from dfs.protocol.messages.table import encode
+
+    known = golden()
+    with GOLDEN.open("a", encoding="ascii") as file:
+        for code, variant, message in samples():
+            if (code, variant) not in known:
+                file.write(f"{code:02x} {type(message).__name__} {variant} {encode(message).hex()}".rstrip() + "\n")

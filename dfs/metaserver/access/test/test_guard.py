@@ -15,7 +15,6 @@ from dfs.client.errors import BadRequest, DFSError, FileExists, FileNotFound, Pe
 from dfs.protocol import messages as m
 from dfs.protocol.interfaces import PeerInfo
 from dfs.protocol.messages import table
-from dfs.protocol.messages.rights import RIGHTS
 from dfs.protocol.test.samples import samples
 from dfs.protocol.values import Purpose, Role
 from dfs.simulation.cluster.cluster import SimulatedCluster
@@ -34,14 +33,11 @@ async def collect(items):
 
 
 class TableTests(SynchronousTestCase):
-    def test_each_request_has_a_row(self):
-        """Whoever adds a request for clients says what it needs."""
-        self.assertEqual({type(request) for request in CLIENT_REQUESTS} ^ set(RIGHTS), set())
-
     def test_operations_are_changes(self):
         """So they stand in the audit log, except the steps within an upload."""
-        unmarked = [each for each in CLIENT_REQUESTS if hasattr(each, "operation") and not RIGHTS[type(each)].changes]
-        self.assertEqual(list(map(type, unmarked)), [m.AllocateChunks, m.ReplaceChunk])
+        operations = [type(each) for each in CLIENT_REQUESTS if hasattr(each, "operation")]
+        unmarked = {each for each in operations if not table.rights_of(each).changes}
+        self.assertEqual(unmarked, {m.AllocateChunks, m.ReplaceChunk})
 
 
 class GuardTests(SynchronousTestCase):

@@ -88,17 +88,19 @@ class TableTests(SynchronousTestCase):
         for entry in TABLE.values():
             walk(layout_of(entry.cls))
         said = {
-            found for found in vars(messages).values() if isinstance(found, type) and attrs.has(found)
+            found
+            for found in vars(messages).values()
+            if isinstance(found, type) and attrs.has(found) and found.__module__.startswith(messages.__name__)
         }
         self.assertEqual(said - reached, set())
 
     def test_requests_and_answers(self) -> None:
-        """Requests lie below 0x80 and name answers that are in the table; answers lie above and nobody may ask them."""
-        for code, entry in TABLE.items():
-            self.assertEqual(bool(wire.TABLE[code].senders), code < 0x80)
-            self.assertEqual(bool(entry.answers), code < 0x80)
-            for answer in entry.answers:
-                self.assertGreaterEqual(wire.code_of(answer), 0x80)
+        """No code is used twice, a request fits into AsUser, and each of its answers is in the table."""
+        self.assertEqual(set(wire.REQUESTS) & set(wire.ANSWERS), set())
+        for code, entry in wire.REQUESTS.items():
+            self.assertLess(code, 0x100)
+            self.assertTrue(entry.answers)
+            self.assertLessEqual(set(entry.answers), set(wire.ANSWERS.values()))
 
     def test_strangers(self) -> None:
         """A client may ask for nothing that only nodes may say."""
