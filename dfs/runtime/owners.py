@@ -49,13 +49,13 @@ def name_of(user: int) -> str:
         return f"user {user}"
 
 
-def open_key(path: str) -> str:
+def open_key(path: str, what: str = "the cluster key") -> str:
     """What to say of a key file that everybody may read, "" for another one."""
     try:
         is_open = bool(os.stat(path).st_mode & 0o004)
     except OSError:
         return ""
-    danger = "everybody on this machine can read the cluster key, and with it all files"
+    danger = f"everybody on this machine can read {what}, and with it all files"
     return f"{danger}: chmod 600 {shlex.quote(path)}" if is_open else ""
 
 

@@ -8,9 +8,9 @@ import signal
 import sys
 
 from dfs.cli.cluster import config as layouts
-from dfs.cli.cluster.lifecycle import Say, alone, down, start_nodes, up
-from dfs.cli.cluster.processes import last_words, running_pid
-from dfs.cli.connect import cluster_folder
+from dfs.cli.cluster.lifecycle import STOP_TIMEOUT, Say, alone, down, start_nodes, up
+from dfs.cli.cluster.processes import last_words, running_pid, stop
+from dfs.cli.connect import cluster_folder, is_starting
 from dfs.cli.errors import CommandFailed
 from dfs.client.concurrency import pause
 from dfs.runtime.interfaces import Runtime
@@ -20,12 +20,20 @@ INTERVAL = 1.0  # seconds between two looks at the processes
 
 async def run(options: argparse.Namespace, runtime: Runtime, say: Say) -> int:
     """As `up`; then start again what crashes, and on SIGTERM or Ctrl-C do as `down`."""
+    folder = cluster_folder(options)
+    found = layouts.read(folder)
+    ran_before = found is not None and any(running_pid(node) for node in found.processes)
     signals: list[int] = []
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, lambda number, _: signals.append(number))
-    await up(options, runtime, say)
+    try:
+        await up(options, runtime, say, must_be_whole=False)
+    except CommandFailed:
+        if not ran_before and (layout := layouts.read(folder)) is not None and not is_starting(folder):
+            await runtime.threads.run(stop, list(layout.processes), STOP_TIMEOUT)  # nobody would supervise them
+        raise
     stopped: set[str] = set()
-    while not signals and await runtime.threads.run(_supervise, cluster_folder(options), stopped):
+    while not signals and await runtime.threads.run(_supervise, folder, stopped):
         await pause(runtime.reactor, INTERVAL)
     return await down(options, runtime, say)
 

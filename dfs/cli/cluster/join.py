@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Container
+
 from dfs.cli.cluster.config import Layout, Node
 from dfs.cli.errors import CommandFailed
 from dfs.client.api import Client, connect
@@ -22,9 +24,9 @@ async def let_in(client: Client, node: Node) -> Members:
     return await client.membership.promote(node.name)
 
 
-async def let_in_the_rest(layout: Layout, runtime: Runtime) -> None:
-    """Whoever was added to the layout and does not vote yet.  Raises CommandFailed for one that was removed."""
-    added = [node for node in layout.of_kind("meta") if node.joined]
+async def let_in_the_rest(layout: Layout, runtime: Runtime, stopped: Container[str]) -> None:
+    """Promote the running members that were added and do not vote yet. Raises CommandFailed for a removed one."""
+    added = [node for node in layout.of_kind("meta") if node.joined and node.name not in stopped]
     if not added:
         return
     async with client_of(layout, runtime) as client:

@@ -94,8 +94,9 @@ def lay_out(options: argparse.Namespace, folder: str, runtime: Runtime) -> Layou
 def alone(folder: str) -> Iterator[None]:
     """One `up` or `restart` at a time in a folder, by its owner.  Raises CommandFailed, SettingError."""
     check_owner(folder, KEY_FILE)
-    if warning := open_key(os.path.join(folder, KEY_FILE)):
-        print(f"dfs: {warning}", file=sys.stderr)
+    for name, what in ((KEY_FILE, "the cluster key"), (logins.ADMIN_FILE, "admin's login")):
+        if warning := open_key(os.path.join(folder, name), what):
+            print(f"dfs: {warning}", file=sys.stderr)
     disk = RealDisk()
     try:
         disk.make_folders(folder)
@@ -111,22 +112,26 @@ def alone(folder: str) -> Iterator[None]:
 
 
 def start_nodes(layout: Layout, nodes: list[Node]) -> None:
-    """Start these, all at once.  Raises CommandFailed naming the first that did not start; the others stay, so that
-    the same command goes on with what is missing."""
+    """Start these nodes. Raises CommandFailed for the first that did not start; the others keep running."""
+    for failure in try_nodes(layout, nodes).values():
+        raise failure
+
+
+def try_nodes(layout: Layout, nodes: list[Node]) -> dict[str, CommandFailed]:
+    """Start these nodes, all at once. Returns why some did not start, by name."""
     processes = []
-    failures = []
+    failures = {}
     for node in nodes:
         try:
             processes.append((node, start(layout, node)))
         except CommandFailed as failure:
-            failures.append(failure)
+            failures[node.name] = failure
     for node, process in processes:
         try:
             started(node, process, START_TIMEOUT)
         except CommandFailed as failure:
-            failures.append(failure)
-    if failures:
-        raise failures[0]
+            failures[node.name] = failure
+    return failures
 
 
 def start_gateway(layout: Layout, address: str | None, runtime: Runtime) -> Layout:
@@ -148,8 +153,11 @@ def save_logins(layout: Layout) -> None:
     save_admin(login)
 
 
-async def up(options: argparse.Namespace, runtime: Runtime, say: Say) -> int:
-    """Start what does not run and wait until the whole serves."""
+async def up(options: argparse.Namespace, runtime: Runtime, say: Say, must_be_whole: bool = True) -> int:
+    """Start what does not run and wait until it serves. A server that cannot start keeps no other from starting.
+
+    :param must_be_whole: whether such a server makes the command fail in the end, or is only reported.
+    """
     folder = cluster_folder(options)
     with alone(folder):
         layout = lay_out(options, folder, runtime)
@@ -162,21 +170,22 @@ async def up(options: argparse.Namespace, runtime: Runtime, say: Say) -> int:
             print(f"dfs: {given} changes nothing while servers run: first `dfs cluster down`", file=sys.stderr)
         if len(missing) == len(layout.nodes) or layout.login() is not None:  # servers that run may know no users
             save_logins(layout)
-        if missing:
-            await runtime.threads.run(start_nodes, layout, missing)
-        await let_in_the_rest(layout, runtime)
-        document = await wait_serving(runtime, layout, {node.name for node in layout.nodes})
+        failures: dict[str, CommandFailed] = await runtime.threads.run(try_nodes, layout, missing)
+        check_majority(layout, failures)
+        await let_in_the_rest(layout, runtime, failures)
+        document = await wait_serving(runtime, layout, {node.name for node in layout.nodes}, failures)
         layouts.write(layout)  # with settings that are known to work
         with_gateway = document.get("protected") and not options.no_gateway
         if with_gateway:
             layout = await runtime.threads.run(start_gateway, layout, options.gateway, runtime)
+    report_failures(list(failures.values()), must_be_whole)
     if options.open and document["protected"]:
         print("dfs: --open counts for a new cluster; `dfs protect off` opens this one", file=sys.stderr)
     url = layout.url if with_gateway else None
     if options.json:
         print_json({"dir": layout.folder, "started": [node.name for node in missing], "gateway": url, **document})
         return 0
-    meta, chunks = (len(layout.of_kind(kind)) for kind in ("meta", "chunk"))
+    meta, chunks = (sum(node.name not in failures for node in layout.of_kind(kind)) for kind in ("meta", "chunk"))
     what = f"{count(meta, 'metadata server')} and {count(chunks, 'chunk server')} run"
     say(what if missing else f"{what} already")
     say(f"leader {document['leader']}; folder {layout.folder}")
@@ -188,6 +197,21 @@ async def up(options: argparse.Namespace, runtime: Runtime, say: Say) -> int:
     elif not options.no_gateway:
         say(f"S3 and the web console need logins: `dfs {where} protect on`, then this command again")
     return 0
+
+
+def check_majority(layout: Layout, failures: Mapping[str, CommandFailed]) -> None:
+    """Raise the failure of a metadata server if too few of them have started to elect a leader."""
+    failed = [node.name for node in layout.of_kind("meta") if node.name in failures]
+    if failed and 2 * len(failed) >= len(layout.of_kind("meta")):
+        raise failures[failed[0]]
+
+
+def report_failures(failures: list[CommandFailed], is_fatal: bool) -> None:
+    """Print why servers did not start. If that is fatal, the first reason is raised instead."""
+    for failure in failures[1:] if is_fatal else failures:
+        print(f"dfs: {failure.message}; {failure.hint}", file=sys.stderr)
+    if failures and is_fatal:
+        raise CommandFailed(failures[0].message, f"{failures[0].hint}. The other servers run", failures[0].exit_code)
 
 
 def changed_settings(layout: Layout, environment: Mapping[str, str]) -> dict[str, str]:
@@ -202,8 +226,13 @@ def changed_settings(layout: Layout, environment: Mapping[str, str]) -> dict[str
     return {name: changed[name] for name in changed if name in {setting.name for setting in (*TABLE, *SETTINGS)}}
 
 
-async def wait_serving(runtime: Runtime, layout: Layout, names: set[str]) -> dict[str, Any]:
-    """Until there is a leader and each node of ``names`` serves; the status then.  Raises CommandFailed."""
+async def wait_serving(
+    runtime: Runtime, layout: Layout, names: set[str], failures: dict[str, CommandFailed] | None = None
+) -> dict[str, Any]:
+    """Wait until there is a leader and each node of ``names`` serves, and return the status. Raises CommandFailed.
+
+    :param failures: if given, the nodes in it are not waited for, and a node that stops meanwhile is added to it.
+    """
     end = runtime.reactor.seconds() + SERVE_TIMEOUT
     missing, addresses = sorted(names), [node.address for node in layout.of_kind("meta")]
     while runtime.reactor.seconds() < end:
@@ -213,12 +242,15 @@ async def wait_serving(runtime: Runtime, layout: Layout, names: set[str]) -> dic
             document = {"leader": None, "meta": [], "chunk_servers": []}
         alive = {server["name"] for server in document["chunk_servers"] if server["state"] in SERVING}
         alive |= {member["name"] for member in document["meta"] if member["follows"] is not None}
-        missing = sorted(names - alive)
+        missing = sorted(names - alive - set(failures or ()))
         if document["leader"] is not None and not missing:
             return document
         dead = [node.name for node in layout.nodes if node.name in missing and running_pid(node) is None]
-        if dead:
-            raise died(layout.named(dead[0]))
+        for name in dead:
+            if failures is None:
+                raise died(layout.named(name))
+            failures[name] = died(layout.named(name))
+            check_majority(layout, failures)
         await pause(runtime.reactor, POLL)
     raise CommandFailed(
         f"the cluster does not serve after {SERVE_TIMEOUT:.0f} s: waiting for {', '.join(missing) or 'a leader'}",

@@ -10,7 +10,6 @@ from __future__ import annotations
 import contextlib
 import json
 import os
-import select
 import signal
 import subprocess
 import sys
@@ -21,6 +20,7 @@ from dfs.cli.errors import CommandFailed
 from dfs.runtime.local_cluster import is_free
 
 LOG_TAIL = 64 << 10
+POLL = 0.01
 REMOVED = ("it was removed from the cluster", "belongs to a node that was removed")
 """In the last words of a metadata server after `dfs meta remove`, and of a chunk server after `dfs node remove`."""
 TWISTD = "from twisted.scripts.twistd import run; run()"
@@ -97,6 +97,11 @@ def start(layout: Layout, node: Node) -> subprocess.Popen[bytes]:
             f"the port of {node.name}, {node.port}, is in use by another program",
             "stop that program, or "
             + ("give another --gateway PORT" if node.kind == "gateway" else "start a new cluster in another --dir"),
+        )
+    if os.path.islink(node.folder) and not os.path.exists(node.folder):
+        raise CommandFailed(
+            f"{node.name} did not start: {node.folder} links to {os.readlink(node.folder)}, which is missing",
+            "mount its disk",
         )
     try:
         os.makedirs(node.folder, exist_ok=True)
@@ -176,32 +181,30 @@ def kill(node: Node) -> int:
 
 
 def signal_and_wait(nodes: list[Node], number: signal.Signals, timeout: float) -> list[Node]:
-    """Signal the processes of those that run and wait for their end; the nodes whose processes outlast ``timeout``.
-
-    A pid file descriptor names one process for good, so neither the signal nor the wait can hit another.
-    """
+    """Signal the running nodes and wait for their end. Returns those whose processes outlast ``timeout``."""
     end = time.monotonic() + timeout
-    waiting: dict[int, Node] = {}
-    try:
-        for node in nodes:
-            pid = running_pid(node)
+    waiting: list[tuple[Node, int, int]] = []
+    for node in nodes:
+        pid = running_pid(node)
+        if pid is not None and (born := start_time(pid)) is not None and is_of(node, pid):
             with contextlib.suppress(ProcessLookupError):
-                if pid is not None:
-                    descriptor = os.pidfd_open(pid)
-                    if running_pid(node) != pid:  # it ended before we had hold of it: the number may be another's now
-                        os.close(descriptor)
-                        continue
-                    waiting[descriptor] = node
-                    signal.pidfd_send_signal(descriptor, number)
-        poll = select.poll()
-        for descriptor in waiting:
-            poll.register(descriptor, select.POLLIN)
-        left = dict(waiting)
-        while left and (remaining := end - time.monotonic()) > 0:
-            for descriptor, _ in poll.poll(remaining * 1000):
-                poll.unregister(descriptor)
-                del left[descriptor]
-        return list(left.values())
-    finally:
-        for descriptor in waiting:
-            os.close(descriptor)
+                os.kill(pid, number)
+            waiting.append((node, pid, born))
+    while (waiting := [each for each in waiting if start_time(each[1]) == each[2]]) and time.monotonic() < end:
+        time.sleep(POLL)
+    return [node for node, _, _ in waiting]
+
+
+def start_time(pid: int) -> int | None:
+    """When a process started, in clock ticks since boot, or None once all its threads have ended.
+
+    The pid and this time name one process for good. A pid file descriptor would too, but some builds of Python, such
+    as conda-forge's, lack ``os.pidfd_open``.
+    """
+    try:
+        with open(f"/proc/{pid}/stat", "rb") as file:
+            fields = file.read().rpartition(b")")[2].split()
+    except OSError:
+        return None
+    state, threads, started_at = fields[0], int(fields[17]), int(fields[19])
+    return None if state in (b"Z", b"X") and threads <= 1 else started_at

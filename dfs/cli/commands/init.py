@@ -40,6 +40,11 @@ Keep a copy of {key} offline, then delete {folder}: who has the key has the clus
 COPY = "  scp -r {place} root@{address}: && ssh root@{host} sh {host}/install.sh"
 """To a folder with the machine's name: the one that is copied may lie in root's home there."""
 
+FEW_COPIES = {
+    1: "One machine keeps one copy of each file.",
+    2: "Two machines keep two copies of each file, and uploads need both machines.",
+}
+
 
 def make_key(path: str, meta: tuple[str, ...] = ()) -> bytes:
     """Write a new key and save admin's login; the cluster's id.
@@ -100,6 +105,6 @@ def prepare(options: argparse.Namespace, say: Callable[[str], None]) -> int:
         for host in hosts
     )
     say(INSTALL.format(folder=folder, program=sys.prefix, copies=copies, meta=",".join(meta), key=path))
-    if len(hosts) == 1:
-        say("One machine keeps one copy of each file: its gateway is set so, and commands need DFS_REPLICATION=1.")
+    if len(hosts) < 3:
+        say(f"{FEW_COPIES[len(hosts)]} The gateways are set so; commands need DFS_REPLICATION={len(hosts)}.")
     return 0

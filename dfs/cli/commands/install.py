@@ -69,7 +69,7 @@ def units_of(hosts: list[str], twistd: str) -> dict[str, dict[str, str]]:
     members = hosts[: member_count(len(hosts))]
     addresses = ",".join(address(host, META_PORT) for host in members)
     peers = ",".join(f"meta-{number}={address(host, META_PORT)}" for number, host in enumerate(members, 1))
-    copies = " --replication 1" if len(hosts) == 1 else ""  # one chunk server is no quorum of three
+    copies = f" --replication {len(hosts)}" if len(hosts) < 3 else ""  # each machine has one chunk server
     files: dict[str, dict[str, str]] = {}
     for number, host in enumerate(hosts, 1):
         files[host] = {"dfs-chunk.service": _unit(twistd, "chunk", number, host, f"--meta {addresses}")}

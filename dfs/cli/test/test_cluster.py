@@ -227,6 +227,26 @@ class ProcessTests(ClusterCase):
         self.assertEqual(signal_and_wait([node], signal.SIGKILL, 60.0), [])
         self.assertIsNone(running_pid(node))
 
+    def test_without_pidfd(self) -> None:
+        """A node is stopped on a Python that was built without pid file descriptors, as conda-forge's is."""
+        for module, name in ((os, "pidfd_open"), (signal, "pidfd_send_signal")):
+            if hasattr(module, name):
+                self.patch(module, name, None)
+        node = self.plan().nodes[0]
+        process = self.running(node, "--data", node.data)
+        while b"--data" not in Path(f"/proc/{process.pid}/cmdline").read_bytes():
+            continue
+        self.assertEqual(signal_and_wait([node], signal.SIGCONT, 0.0), [node])
+        self.assertEqual(signal_and_wait([node], signal.SIGTERM, 60.0), [])
+        self.assertEqual(process.poll(), -signal.SIGTERM)
+
+    def test_missing_disk(self) -> None:
+        """A node whose folder links to a disk that is not mounted says so."""
+        layout = self.written()
+        os.symlink(f"{self.folder}/unmounted/chunk", layout.named("chunk-1").folder)
+        error = self.assertRaises(CommandFailed, start_nodes, layout, [layout.named("chunk-1")])
+        self.assertIn("unmounted/chunk, which is missing", error.message)
+
     def test_foreign_pids(self) -> None:
         """A pid file that outlived its process names nobody, nor does another's process that has the number now."""
         node = self.plan().nodes[0]
@@ -352,6 +372,18 @@ class CommandTests(ClusterCase):
         os.makedirs(self.folder)
         with alone(self.folder):
             self.assertIn("another command", self.failure("up").message)
+
+    def test_open_key(self) -> None:
+        """Whatever starts servers warns on stderr of a key or an admin's login that everybody may read."""
+        os.makedirs(self.folder)
+        for name in ("cluster.key", "admin.login"):
+            path = Path(self.folder, name)
+            path.touch()
+            for mode, warns in ((0o644, True), (0o600, False)):
+                path.chmod(mode)
+                self.patch(sys, "stderr", errors := io.StringIO())
+                with alone(self.folder):
+                    self.assertEqual(f"chmod 600 {path}" in errors.getvalue(), warns)
 
     def test_unwritable_folder(self) -> None:
         """A folder that cannot be made is a sentence."""

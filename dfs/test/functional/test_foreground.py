@@ -23,3 +23,19 @@ class ForegroundTests(RealClusterCase):
         process.terminate()
         self.ends(process)
         self.assertEqual(set(self.pids().values()), {None})
+
+    def test_one_cannot_start(self) -> None:
+        """A chunk server that cannot start keeps no other server down: `up` starts them and fails, `run` serves."""
+        self.dfs("cluster", "up", "-m", "1", "-s", "3", "--no-gateway")
+        self.dfs("cluster", "down")
+        Path(self.dir, "chunk-2", "data", "identity").write_bytes(b"")
+        self.assertIn("chunk-2 did not start", self.dfs("cluster", "up", code=1))
+        self.assertIsNotNone(self.document("cluster", "status")["gateway"]["pid"])
+        self.dfs("cluster", "down")
+        process = self.begin("cluster", "run")
+        self.assertIn(b"2 chunk servers run", process.stdout.readline())
+        self.assertIsNotNone(self.document("cluster", "status")["gateway"]["pid"])
+        self.dfs("put", self.local("a", 10))
+        process.terminate()
+        self.assertIn(b"chunk-2 did not start", process.communicate()[1])
+        self.assertEqual(process.returncode, 0)

@@ -58,6 +58,13 @@ class UnitTests(SynchronousTestCase):
             self.assertEqual(options["meta"], "10.0.0.1:7001,10.0.0.2:7001,storage3:7001")
         self.assertIn("--listen tcp6:7002 --advertise [fd00::4]:7002", units["fd00::4"]["dfs-chunk.service"])
 
+    def test_copies(self):
+        """Gateways ask for no more copies than there are machines."""
+        for count, expected in ((1, ["1"]), (2, ["2"]), (3, [])):
+            for units in self.units(HOSTS[:count]).values():
+                words = started(units["dfs-s3.service"], self.key)
+                self.assertEqual([words[n + 1] for n, word in enumerate(words) if word == "--replication"], expected)
+
 
 class FolderTests(SynchronousTestCase):
     """What lies in the folder that is copied to each machine."""
@@ -76,6 +83,7 @@ class FolderTests(SynchronousTestCase):
         self.assertEqual(stat.S_IMODE(os.stat(os.path.join(place, "cluster.key")).st_mode), 0o600)
         subprocess.run(["sh", "-n", os.path.join(place, "install.sh")], check=True)
         self.assertIn("DFS_META=10.0.0.1:7001\n", self.said[0])
+        self.assertIn("DFS_REPLICATION=2", self.said[1])
 
     def test_commands(self) -> None:
         """There is one to type for each machine.  On the machine where `init` ran it copies no file onto itself."""
