@@ -1,4 +1,4 @@
-# A whole cluster in one container, with S3 and the web console on port 9000. See doc/operations.md.
+# A whole cluster in one container, with S3 and the web console on port 9000. See doc/install.md.
 FROM python:3.11-slim-bookworm AS build
 RUN apt-get update && apt-get install -y --no-install-recommends gcc libc6-dev libdb5.3-dev
 COPY . /src

@@ -38,16 +38,16 @@ class OtherFolder(Exception):
 #: First match wins: the class, and what to do about it.
 ADVICE: tuple[tuple[type[BaseException], str], ...] = (
     (Removed, "its folder is of no more use; to have a member here again, give it a new name and an empty folder"),
-    (OtherFolder, "if its disk is not mounted, mount it and start again; if the folder is lost, see doc/operations.md"),
+    (OtherFolder, "mount its disk and start it again; if the folder is lost, see doc/troubleshooting.md"),
     (CannotListenError, "stop what uses the port, or choose another --listen"),
     (Locked, "stop it, or choose another --data"),
     (ReadOnly, "make the folder writable for this user, or choose another --data"),
     (WrongCluster, "check --key-file, --node-id, --peers and --data"),
-    (StorageCorrupt, "the other members go on without it; see doc/operations.md for replacing a member"),
+    (StorageCorrupt, "the other members go on without it; see doc/machines.md for how to replace it"),
     (StorageFailed, "check the disk, then start the server again: what it acknowledged is at a majority"),
-    (StoreCorrupt, "the other members go on without it; see doc/operations.md for replacing a member"),
+    (StoreCorrupt, "the other members go on without it; see doc/machines.md for how to replace it"),
     (StoreFailed, "check the disk, then start the server again: what it acknowledged is at a majority"),
-    (StoreError, "see doc/operations.md"),
+    (StoreError, "see doc/troubleshooting.md"),
     (DiskError, "check the disk and the folder's permissions, then start the server again"),
     (NotUnderstood, "upgrade this server to the version of the others"),
 )

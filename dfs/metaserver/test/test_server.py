@@ -189,7 +189,7 @@ class LifeTests(SynchronousTestCase):
         self.assertEqual(cluster.status(victim).applied, 0)
         cluster.world.run(20.0)
         (sentence,) = victim.fatal
-        self.assertIn("if its disk is not mounted, mount it", sentence)
+        self.assertIn("mount its disk and start it again", sentence)
         leader = cluster.leader(others=(victim,))
         (alarm,) = cluster.status(leader).alarms
         self.assertIn(f"{victim.name} was started with another folder", alarm)

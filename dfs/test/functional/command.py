@@ -3,7 +3,7 @@
 To start an interpreter and import Twisted and the client takes half a second of CPU time, a command itself a few
 hundredths, and the tests on real processes run hundreds of commands.  A fork is a process as any other, with its own
 environment, folder, streams, signals, reactor and exit code.  That the installed command starts is shown where the
-tests carry out the scripts of doc/operations.md.
+tests carry out the scripts of doc/machines.md.
 """
 
 from __future__ import annotations

@@ -27,7 +27,7 @@ class AccidentTests(RealClusterCase):
         data, away = os.path.join(self.dir, victim, "data"), os.path.join(self.folder, "away")
         self.dfs("cluster", "kill", victim)
         os.rename(data, away)
-        self.assertIn("if its disk is not mounted, mount it", self.dfs("cluster", "restart", victim, code=1))
+        self.assertIn("mount its disk and start it again", self.dfs("cluster", "restart", victim, code=1))
         self.assertIn(f"ALARM   {victim} was started with another folder", self.dfs("status"))
         shutil.rmtree(data)
         os.rename(away, data)

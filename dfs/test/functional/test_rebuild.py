@@ -1,4 +1,4 @@
-"""All metadata of real processes is killed and its folders deleted; the script of doc/operations.md restores it."""
+"""All metadata of real processes is killed and its folders deleted; the script of doc/recovery.md restores it."""
 
 from __future__ import annotations
 
@@ -12,13 +12,13 @@ from pathlib import Path
 from dfs.test.functional.cluster import TIMEOUT, RealClusterCase
 
 MIB = 1 << 20
-OPERATIONS = Path(__file__).parents[3] / "doc" / "operations.md"
+GUIDE = Path(__file__).parents[3] / "doc" / "recovery.md"
 MARK = "<!-- script: restore from chunks -->\n```\n"
 
 
 def script() -> list[str]:
     """The lines of the script as the page has them."""
-    return OPERATIONS.read_text("utf-8").partition(MARK)[2].partition("```")[0].splitlines()
+    return GUIDE.read_text("utf-8").partition(MARK)[2].partition("```")[0].splitlines()
 
 
 class RebuildTests(RealClusterCase):

@@ -1,4 +1,4 @@
-"""The scripts of doc/operations.md are carried out as they are written."""
+"""The scripts of doc/machines.md are carried out as they are written."""
 
 from __future__ import annotations
 
@@ -10,13 +10,13 @@ from pathlib import Path
 from dfs.test.functional.cluster import TIMEOUT, RealClusterCase
 
 MIB = 1 << 20
-OPERATIONS = Path(__file__).parents[3] / "doc" / "operations.md"
+GUIDE = Path(__file__).parents[3] / "doc" / "machines.md"
 
 
 def script(name: str) -> str:
     """As the page has it."""
     mark = f"<!-- script: {name} -->\n```\n"
-    return OPERATIONS.read_text("utf-8").partition(mark)[2].partition("```")[0]
+    return GUIDE.read_text("utf-8").partition(mark)[2].partition("```")[0]
 
 
 class ScriptTests(RealClusterCase):
