@@ -1,7 +1,8 @@
 """The `dfs` command; nothing imports this room.
 
 - :mod:`~dfs.cli.entry`, :mod:`~dfs.cli.main`: from the start of the process to an exit code;
-- :mod:`~dfs.cli.options`: every command and its flags;
+- :mod:`~dfs.cli.table`: which commands there are; :mod:`~dfs.cli.command`: how one is declared;
+  :mod:`~dfs.cli.flags`: flags that they share; :mod:`~dfs.cli.parse`: from words to options;
 - :mod:`~dfs.cli.connect`: which cluster is meant; :mod:`~dfs.cli.run`: a command on the reactor;
 - :mod:`~dfs.cli.output`, :mod:`~dfs.cli.waiting`, :mod:`~dfs.cli.errors`: what people and scripts are told;
 - :mod:`~dfs.cli.files`: the commands on files; :mod:`~dfs.cli.commands`: those on a cluster;

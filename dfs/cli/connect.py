@@ -10,7 +10,6 @@ import sys
 from typing import TYPE_CHECKING, Any
 
 from dfs.cli.errors import CommandFailed
-from dfs.cli.options import flag
 from dfs.runtime import local_cluster
 from dfs.runtime.errors import SettingError
 from dfs.runtime.options import SHARED
@@ -23,6 +22,12 @@ if TYPE_CHECKING:
 
 KEY_FILE = "cluster.key"
 LOCK_FILE = "starting.lock"
+
+
+def flag(options: argparse.Namespace, setting: Setting[Any]) -> str | None:
+    """The text of a setting's flag, if it was given."""
+    value = getattr(options, setting.key, None)
+    return None if value is None else str(value)
 
 
 def settings_of(options: argparse.Namespace) -> Settings:
@@ -145,9 +150,7 @@ def meta_addresses(
             2,
         )
     addresses = local_cluster.meta_addresses(folder, document)
-    if options.command in ("metrics", "console"):  # they also tell of a cluster that is stopped
-        return addresses
-    if options.command == "logout":
+    if not options.needs_cluster:
         return addresses
     if all(local_cluster.is_free(int(each.rpartition(":")[2])) for each in addresses) and not is_starting(folder):
         where = [] if folder == os.path.abspath(local_cluster.DEFAULT_FOLDER) else ["--dir", folder]

@@ -10,9 +10,11 @@ from typing import Any
 
 from attrs import asdict
 
+from dfs.cli import flags
 from dfs.cli.bench import history
 from dfs.cli.bench.cluster import MIB, SLACK, Figure, Run, Wanted, missing_room
 from dfs.cli.bench.machine import Machine, measure
+from dfs.cli.command import Command, Parser
 from dfs.cli.errors import CommandFailed
 from dfs.cli.output import print_json, show_time, table
 from dfs.client.api import Client, default_state_folder
@@ -30,9 +32,7 @@ BYTES = ("upload", "download")
 
 async def bench(client: Client, options: argparse.Namespace, settings: Settings, runtime: Runtime) -> int:
     """Measure, show, remember."""
-    wanted = Wanted(
-        options.size, settings[PARALLEL], settings[REPLICATION], options.files, options.seconds
-    )
+    wanted = Wanted(options.size, settings[PARALLEL], settings[REPLICATION], options.files, options.seconds)
     missing = await missing_room(client, wanted)
     if missing > 0:
         fits = int(wanted.size - missing / (SLACK * wanted.copies)) // MIB
@@ -133,3 +133,20 @@ def show(document: dict[str, Any], earlier: list[dict[str, Any]]) -> str:
         ]
         lines.append(table(past[-SHOWN:], "  "))
     return "\n".join(lines)
+
+
+def _bench_flags(parser: Parser) -> None:
+    parser.add_argument(
+        "--size", type=flags.size, default=256 << 20, metavar="SIZE", help="of the large file (default 256MiB)"
+    )
+    parser.add_argument(
+        "--files", type=flags.at_least_one, default=400, metavar="N", help="small files and operations (default 400)"
+    )
+    parser.add_argument(
+        "--seconds", type=flags.positive, default=15.0, help="for each kind of operation at most (default 15)"
+    )
+    parser.add_argument("--parallel", type=flags.at_least_one, metavar="N", help="chunks in flight (DFS_PARALLEL)")
+    flags.replication(parser)
+
+
+BENCH = Command(bench, _bench_flags)

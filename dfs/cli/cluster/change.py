@@ -4,18 +4,14 @@ from __future__ import annotations
 
 import argparse
 import os
-from collections.abc import Callable
 
 from attrs import evolve
 
 from dfs.cli.cluster import config as layouts
 from dfs.cli.cluster.config import Node, free_ports
-from dfs.cli.cluster.foreground import run
 from dfs.cli.cluster.join import client_of, let_in
 from dfs.cli.cluster.lifecycle import (
-    STEADY,
     STOP_TIMEOUT,
-    Action,
     Say,
     alone,
     start_nodes,
@@ -104,11 +100,3 @@ async def _ended(node: Node, runtime: Runtime) -> None:
     while running_pid(node) is not None and runtime.reactor.seconds() < end:
         await pause(runtime.reactor, POLL)
     await runtime.threads.run(stop, [node], STOP_TIMEOUT)
-
-
-ACTIONS: dict[str, Callable[[argparse.Namespace, Runtime, Say], Action]] = {
-    **STEADY,
-    "run": run,
-    "add": add_node,
-    "remove": remove_node,
-}

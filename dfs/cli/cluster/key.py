@@ -9,6 +9,8 @@ from functools import partial
 
 from attrs import evolve
 
+from dfs.cli import flags
+from dfs.cli.command import Action, Command, Parser
 from dfs.cli.connect import cluster_key, key_login, meta_addresses
 from dfs.cli.output import print_json
 from dfs.client import logins
@@ -71,3 +73,15 @@ def lines(state: KeyState, path: str) -> list[str]:
     else:
         found.append("no older key is valid")
     return found
+
+
+def _retire_flags(parser: Parser) -> None:
+    flags.key_file(parser)
+    parser.add_argument("--force", action="store_true", help="also if that shuts out servers that do not answer")
+
+
+KEY = (
+    Action("rotate", "Give all servers a new key, and write it to the key file.", Command(key, flags.key_file)),
+    Action("retire", "End the older keys, and the logins of admin that follow from them.", Command(key, _retire_flags)),
+    Action("update", "Bring a key file up to date, and show which keys are valid.", Command(key, flags.key_file)),
+)

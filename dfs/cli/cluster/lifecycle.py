@@ -7,12 +7,11 @@ import os
 import shlex
 import subprocess
 import sys
-from collections.abc import Callable, Coroutine, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any
 
 from attrs import evolve
-from twisted.internet.defer import Deferred
 
 from dfs.cli.cluster import config as layouts
 from dfs.cli.cluster.config import Layout, Node
@@ -50,7 +49,6 @@ S3 and the web console are at {url}.  For S3 clients:
   python -c 'import boto3; print(boto3.client("s3", endpoint_url="{url}").list_buckets()["Buckets"])'\
 """
 Say = Callable[[str], None]
-Action = Coroutine[Deferred[Any], Any, int]
 
 
 def make_folder(folder: str) -> bytes:
@@ -370,13 +368,3 @@ async def logs(options: argparse.Namespace, runtime: Runtime, say: Say) -> int:
     finally:
         if process.poll() is None:
             process.terminate()
-
-
-STEADY: dict[str, Callable[[argparse.Namespace, Runtime, Say], Action]] = {
-    "up": up,
-    "down": down,
-    "status": status,
-    "kill": kill_node,
-    "restart": restart_node,
-    "logs": logs,
-}

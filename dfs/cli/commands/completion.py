@@ -11,7 +11,9 @@ import sys
 from collections.abc import Sequence
 from typing import TYPE_CHECKING, Any, NamedTuple
 
-from dfs.cli.options import COMMANDS, Command, Parser, common, parser_of
+from dfs.cli.command import Action, Command, Parser
+from dfs.cli.parse import common, parser_of
+from dfs.cli.table import ROWS, Row, load
 
 if TYPE_CHECKING:
     from dfs.client.api import Client
@@ -86,7 +88,7 @@ def completion(options: argparse.Namespace) -> int:
 
 def question(before: Sequence[str], typed: str) -> Question:
     """What may follow ``before``, where ``typed`` is the beginning of it.  Pure."""
-    commands: Sequence[Command] = COMMANDS
+    commands: Sequence[Row | Action] = ROWS
     parser, command, value_of = Parser(add_help=True, parents=[common()]), "", None
     for word in before:
         if value_of is not None:
@@ -98,9 +100,11 @@ def question(before: Sequence[str], typed: str) -> Question:
             chosen = next((each for each in commands if word in (each.name, each.short)), None)
             if chosen is None:
                 return Question([])
-            command, commands = command or chosen.name, chosen.actions
-            if chosen.flags is not None:
-                parser = parser_of("dfs", chosen)
+            command, found = command or chosen.name, load(chosen)
+            if isinstance(found, Command):
+                commands, parser = (), parser_of("dfs", chosen.text, found)
+            else:
+                commands = found
     if value_of is not None:
         return Question([*(value_of.choices or ())], command in REMOTE and value_of.option_strings[-1] in REMOTE_FLAGS)
     if typed.startswith("-"):
@@ -133,7 +137,7 @@ def remote_names(before: Sequence[str], typed: str) -> list[str]:
     from dfs.runtime.real import real_runtime
 
     options, _ = argparse.ArgumentParser.parse_known_args(common(None), [*before])
-    options.patience = PATIENCE
+    options.patience, options.needs_cluster = PATIENCE, True
     found: list[str] = []
 
     async def ask(reactor: Any) -> int:
@@ -155,3 +159,10 @@ async def collect(client: Client, typed: str, found: list[str]) -> None:
         found.append(entry.name)
         if len(found) == MOST:
             return
+
+
+def _completion_flags(parser: Parser) -> None:
+    parser.add_argument("shell", choices=("bash", "zsh", "fish"))
+
+
+COMPLETION = Command(completion, _completion_flags)

@@ -8,6 +8,7 @@ import re
 import subprocess
 import sys
 
+from dfs.cli.command import Command, Parser
 from dfs.cli.connect import cluster_folder, read_cluster_file
 from dfs.cli.errors import CommandFailed
 from dfs.cli.output import print_json, printable
@@ -60,3 +61,11 @@ async def console(client: Client, addresses: list[str], runtime: Runtime, option
         opener = [sys.executable, "-Im", "webbrowser", url]
         subprocess.Popen(opener, stdin=quiet, stdout=quiet, stderr=quiet, start_new_session=True)
     return 0
+
+
+def _console_flags(parser: Parser) -> None:
+    parser.add_argument("--url", help="of a gateway, as in https://nas:9443 (default: the cluster is asked)")
+    parser.add_argument("--no-browser", action="store_true", help="only print the address")
+
+
+CONSOLE = Command(console, _console_flags, needs_cluster=False)

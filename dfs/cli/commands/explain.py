@@ -6,6 +6,8 @@ import argparse
 from collections.abc import AsyncIterator
 from typing import Any
 
+from dfs.cli import flags
+from dfs.cli.command import Command, Parser
 from dfs.cli.errors import CommandFailed, UsageError
 from dfs.cli.files.find import named
 from dfs.cli.output import print_json, printable, table
@@ -99,3 +101,17 @@ def show(each: Explanation, all_nodes: bool) -> str:
     if each.others:
         lines.append(f"    and {each.others} nodes more")
     return "\n".join(lines)
+
+
+def _explain_flags(parser: Parser) -> None:
+    parser.take_names("[flags] NAME...")
+    which = parser.add_mutually_exclusive_group()
+    which.add_argument("--name", action="append", help="every chunk of a file")
+    which.add_argument("--chunk", metavar="ID", help="one chunk: FILE_ID/INDEX, or its id, which is looked for")
+    parser.add_argument("--index", type=flags.not_negative, metavar="N", help="with --name: one chunk only")
+    parser.add_argument(
+        "--all-nodes", action="store_true", help="a verdict on each node, also where nothing is missing"
+    )
+
+
+EXPLAIN = Command(explain, _explain_flags, check=flags.needs_names(instead="chunk"))

@@ -8,6 +8,8 @@ from __future__ import annotations
 import argparse
 import sys
 
+from dfs.cli import flags
+from dfs.cli.command import Command, Parser
 from dfs.cli.output import Bar, count, print_json, printable
 from dfs.client.admin.check import Damage, Finding
 from dfs.client.admin.fsck import CORRUPT, Report
@@ -103,3 +105,13 @@ def advice(report: Report, prefix: str, repaired: bool) -> str:
     if CORRUPT.intersection(damages):
         return "next: keep the metadata servers' folders as they are, and report this: the record contradicts itself"
     return "next: `dfs status` shows whether repairs go on; start the servers that are dead"
+
+
+def _fsck_flags(parser: Parser) -> None:
+    parser.add_argument("--prefix", default="", metavar="P", type=flags.prefix, help="only files whose name begins so")
+    parser.add_argument("--deep", action="store_true", help="read and verify every replica")
+    parser.add_argument("--repair", action="store_true", help="as --deep; have bad replicas quarantined and replaced")
+    parser.add_argument("--parallel", type=flags.at_least_one, metavar="N", help="replicas read at once (default 4)")
+
+
+FSCK = Command(fsck, _fsck_flags)

@@ -10,9 +10,10 @@ from collections.abc import Callable
 
 from attrs import evolve
 
+from dfs.cli.command import Command, Parser
 from dfs.cli.commands.install import META_PORT, address, check_hosts, member_count, write_folders
 from dfs.cli.connect import save_admin
-from dfs.cli.errors import CommandFailed
+from dfs.cli.errors import CommandFailed, UsageError
 from dfs.cli.output import print_json
 from dfs.disk.errors import DiskError, Exists, NotFound
 from dfs.disk.real import RealDisk
@@ -108,3 +109,19 @@ def prepare(options: argparse.Namespace, say: Callable[[str], None]) -> int:
     if len(hosts) < 3:
         say(f"{FEW_COPIES[len(hosts)]} The gateways are set so; commands need DFS_REPLICATION={len(hosts)}.")
     return 0
+
+
+def _init_flags(parser: Parser) -> None:
+    parser.add_argument("--key-file", metavar="PATH", help="where to write the key, readable by its owner only")
+    parser.add_argument(
+        "--hosts", metavar="HOST,...", help="the machines of the cluster: write systemd units and a script for each"
+    )
+    parser.add_argument("--out", metavar="FOLDER", help="with --hosts, where to write them; default: dfs-setup")
+
+
+def _check(options: argparse.Namespace) -> None:
+    if options.key_file is None and options.hosts is None:
+        raise UsageError("say where to write the key, or name the machines", "")
+
+
+INIT = Command(init, _init_flags, check=_check)

@@ -9,6 +9,7 @@ import sys
 
 from attrs import evolve
 
+from dfs.cli.command import Command, Parser
 from dfs.cli.commands.user import describe, rights, secrets
 from dfs.cli.connect import folder_login, key_login, meta_addresses, open_client
 from dfs.cli.errors import CommandFailed, UsageError
@@ -65,3 +66,17 @@ async def logout(options: argparse.Namespace, settings: Settings, runtime: Runti
     else:
         print(f"forgot the login of {', '.join(users)}" if users else "no login is saved for these addresses")
     return 0
+
+
+def _login_flags(parser: Parser) -> None:
+    parser.add_argument("--key-file", metavar="PATH", help="log in as admin, by the cluster's key")
+    parser.add_argument("--show", action="store_true", help="say who you are and what you may do")
+    parser.add_argument("--s3", action="store_true", help="print your access key and its secret for S3 clients")
+
+
+def _read_login(options: argparse.Namespace) -> None:
+    options.login = new_login(options)
+
+
+LOGIN = Command(login, _login_flags, before=_read_login)
+LOGOUT = Command(logout, needs_cluster=False)

@@ -7,6 +7,7 @@ import sys
 from collections.abc import Awaitable, Callable
 from typing import Any
 
+from dfs.cli.command import Action, Command, Parser
 from dfs.cli.output import print_json, table
 from dfs.client.admin.members import Membership
 from dfs.client.api import Client
@@ -131,3 +132,34 @@ def strength(found: Members) -> str:
     if answer < voters:
         return f"{answer} of {voters} voters answer: {spare} more may fail{even}"
     return f"{voters} voter{'s' if voters > 1 else ''}: {spare} of them may fail{even}"
+
+
+def _add_member_flags(parser: Parser) -> None:
+    parser.add_argument("--name", required=True, help="its --node-id; a name is used once")
+    parser.add_argument("--address", required=True, metavar="HOST:PORT", help="where the others reach it")
+    parser.add_argument("--learner", action="store_true", help="stop there: it follows and does not vote")
+
+
+def _member_flags(parser: Parser) -> None:
+    parser.add_argument("--name", required=True)
+
+
+def _transfer_leader_flags(parser: Parser) -> None:
+    parser.add_argument("--to", metavar="NAME", help="to whom (default: who has caught up furthest)")
+
+
+META = (
+    Action("list", "The members, and how far each has come.", Command(meta)),
+    Action(
+        "add",
+        "Add a server that was started with --join: it catches up first, then it votes.",
+        Command(meta, _add_member_flags),
+    ),
+    Action("promote", "Let a learner vote, once it has caught up.", Command(meta, _member_flags)),
+    Action("remove", "Take a member out for ever; it stops by itself.", Command(meta, _member_flags)),
+    Action(
+        "transfer-leader",
+        "Hand leadership over, without the pause of an election.",
+        Command(meta, _transfer_leader_flags),
+    ),
+)

@@ -16,6 +16,7 @@ from twisted.python.failure import Failure
 from twisted.web.resource import Resource
 from twisted.web.server import NOT_DONE_YET, Request, Site
 
+from dfs.cli.command import Command, Parser
 from dfs.cli.errors import CommandFailed
 from dfs.cli.output import print_json
 from dfs.client.admin.monitor import Monitor, Snapshot
@@ -79,7 +80,23 @@ async def metrics(monitor: Monitor, reactor: Any, options: argparse.Namespace) -
     return 0
 
 
-def print_template(name: str) -> int:
-    """`dfs metrics --dashboard` and `--alerts`."""
-    print(files("dfs.cli").joinpath("monitoring").joinpath(name).read_text(), end="")
+def _metrics_flags(parser: Parser) -> None:
+    parser.add_argument(
+        "--listen", metavar="ENDPOINT", help="serve them to scrapers, as in tcp:9464:interface=127.0.0.1"
+    )
+    for option, name, text in (
+        ("--dashboard", "dashboard.json", "print a dashboard for Grafana"),
+        ("--alerts", "alerts.yml", "print alert rules for Prometheus"),
+    ):
+        parser.add_argument(option, dest="template", action="store_const", const=name, help=text)
+
+
+def print_template(options: argparse.Namespace) -> int | None:
+    """`dfs metrics --dashboard` and `--alerts` print a file, and need no cluster."""
+    if not options.template:
+        return None
+    print(files("dfs.cli").joinpath("monitoring").joinpath(options.template).read_text(), end="")
     return 0
+
+
+METRICS = Command(metrics, _metrics_flags, before=print_template, needs_cluster=False)

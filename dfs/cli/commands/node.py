@@ -9,6 +9,8 @@ from typing import Any
 from twisted.internet.interfaces import IReactorTime
 from twisted.internet.task import deferLater
 
+from dfs.cli import flags
+from dfs.cli.command import Action, Command, Parser
 from dfs.cli.output import count, print_json, table
 from dfs.client.admin.nodes import Operator
 from dfs.client.admin.status import in_order
@@ -27,7 +29,7 @@ CHANGES = {
 }
 
 
-async def node(client: Client, options: argparse.Namespace, clock: IReactorTime) -> int:
+async def node(client: Client, options: argparse.Namespace, reactor: IReactorTime) -> int:
     """One action; its exit code."""
     operator = client.operator
     if options.action == "list":
@@ -40,7 +42,7 @@ async def node(client: Client, options: argparse.Namespace, clock: IReactorTime)
     answer = await _change(operator, options)
     _print(answer, options)
     if getattr(options, "wait", False) and not options.dry_run:
-        await _wait(client, answer.node.node, options, clock)
+        await _wait(client, answer.node.node, options, reactor)
     return 0
 
 
@@ -137,3 +139,45 @@ def document(info: NodeInfo) -> dict[str, Any]:
         "rate": info.rate,
         "eta_seconds": eta(info),
     }
+
+
+def _node_flags(parser: Parser) -> None:
+    parser.add_argument("node", help="its name, as `dfs node list` shows it")
+
+
+def _dry_node_flags(parser: Parser) -> None:
+    _node_flags(parser)
+    parser.add_argument("--dry-run", action="store_true", help="say what would follow, change nothing")
+
+
+def _drain_flags(parser: Parser) -> None:
+    _dry_node_flags(parser)
+    parser.add_argument("--wait", action="store_true", help="show the progress until it is drained")
+
+
+def _maintenance_flags(parser: Parser) -> None:
+    _node_flags(parser)
+    how_long = parser.add_mutually_exclusive_group(required=True)
+    how_long.add_argument(
+        "--for", dest="seconds", type=flags.duration, metavar="TIME", help="such as 10m, at most 7 days"
+    )
+    how_long.add_argument("--end", action="store_true", help="it is back")
+
+
+NODE = (
+    Action("list", "Every chunk server: state, rack, space, what is left of a drain.", Command(node)),
+    Action(
+        "drain", "Copy all chunks of a server elsewhere; its own stay until it is removed.", Command(node, _drain_flags)
+    ),
+    Action("undrain", "Let a server stay after all.", Command(node, _node_flags)),
+    Action(
+        "maintenance",
+        "Announce that a server will be away: nothing is copied anew until then.",
+        Command(node, _maintenance_flags),
+    ),
+    Action(
+        "remove",
+        "Forget a server that is drained or dead, once its chunks are whole elsewhere.",
+        Command(node, _dry_node_flags),
+    ),
+)

@@ -7,6 +7,8 @@ from typing import Any
 
 from twisted.internet.task import deferLater
 
+from dfs.cli import flags
+from dfs.cli.command import Command, Parser
 from dfs.cli.output import count, print_json, printable, show_time, table
 from dfs.client.api import Client
 from dfs.protocol.messages import Event, RebalanceAction, Rebalanced
@@ -112,3 +114,40 @@ def line(event: Event, began_ms: int) -> str:
     if event.detail:
         parts.append(printable(event.detail))
     return "  ".join(parts)
+
+
+def _percent(text: str) -> float:
+    """A share of a node's space."""
+    try:
+        number = float(text.removesuffix("%"))
+    except ValueError:
+        number = -1.0
+    if not 0.1 <= number <= 50:
+        raise argparse.ArgumentTypeError(f"{text!r} must be a percentage from 0.1 to 50")
+    return number
+
+
+def _rebalance_flags(parser: Parser) -> None:
+    parser.add_argument("--dry-run", action="store_true", help="say what would be moved, change nothing")
+    parser.add_argument(
+        "--threshold", type=_percent, default=10.0, metavar="PERCENT", help="how far from the mean is fine (default 10)"
+    )
+    what = parser.add_mutually_exclusive_group()
+    for name, text in (
+        ("pause", "move nothing for now"),
+        ("resume", "go on"),
+        ("stop", "end it"),
+        ("status", "how far it is"),
+    ):
+        what.add_argument(f"--{name}", dest="what", action="store_const", const=name, help=text)
+
+
+def _events_flags(parser: Parser) -> None:
+    parser.add_argument("--follow", action="store_true", help="go on as they come")
+    parser.add_argument(
+        "--limit", type=flags.at_least_one, default=50, metavar="N", help="the last so many (default 50)"
+    )
+
+
+REBALANCE = Command(rebalance, _rebalance_flags)
+EVENTS = Command(events, _events_flags)

@@ -9,6 +9,8 @@ from __future__ import annotations
 import argparse
 from typing import Any
 
+from dfs.cli import flags
+from dfs.cli.command import Command, Parser
 from dfs.cli.connect import cluster_folder, cluster_key, meta_addresses, read_cluster_file
 from dfs.cli.errors import CommandFailed
 from dfs.cli.output import print_json, printable
@@ -117,3 +119,13 @@ def closing(report: Report, dry_run: bool) -> str:
     if report.absent or verdicts[Verdict.INCOMPLETE]:
         text.append("when more chunk servers are back: the same command again, with all of them; what is there stays")
     return "\n".join(text)
+
+
+def _rebuild_flags(parser: Parser) -> None:
+    parser.add_argument("--chunk-servers", metavar="HOST:PORT[,...]", help="all of them (default: the local cluster's)")
+    flags.key_file(parser)
+    parser.add_argument("--dry-run", action="store_true", help="say what would be recovered; nothing is changed")
+    parser.add_argument("--allow-missing", action="store_true", help="go on without chunk servers that do not answer")
+
+
+REBUILD = Command(rebuild, _rebuild_flags)

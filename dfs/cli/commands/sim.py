@@ -18,6 +18,8 @@ from typing import Any
 
 from attrs import frozen
 
+from dfs.cli import flags
+from dfs.cli.command import Command, Parser
 from dfs.cli.errors import UsageError
 from dfs.simulation.runs.report import Totals, lines
 from dfs.simulation.runs.run import Run, Say, check_scenario, parse_keep, parse_seeds, prepare, writer
@@ -133,3 +135,26 @@ def _interrupted(number: int, frame: Any) -> None:
     end_all()
     os.write(2, b"dfs: interrupted\n")
     os._exit(INTERRUPTED)
+
+
+def _sim_flags(parser: Parser) -> None:
+    which = parser.add_mutually_exclusive_group()
+    which.add_argument("--seed", dest="seeds", metavar="N", default="0", help="one run (default 0)")
+    which.add_argument("--seeds", dest="seeds", metavar="A..B", help="many, shown in their order")
+    parser.add_argument("--scenario", metavar="S24", help="a scripted scenario instead of random faults")
+    parser.add_argument(
+        "--jobs", type=flags.at_least_one, default=1, metavar="N", help="processes that run seeds (default 1)"
+    )
+    parser.add_argument(
+        "--hours", type=flags.positive, metavar="H", help="seeds from the first on, for so much virtual time"
+    )
+    parser.add_argument("--calm", action="store_true", help="hours with few faults, not half a minute with many")
+    parser.add_argument("--trace", metavar="FILE", help="write every event, so that two runs can be compared")
+    parser.add_argument("--shrink", action="store_true", help="make the first run that fails as small as can be")
+    cut = parser.add_argument_group("a smaller run, as --shrink prints it")
+    cut.add_argument("--keep", metavar="N,N,...", help="only these of the seed's faults, by number, or none")
+    cut.add_argument("--clients", type=flags.not_negative, metavar="N", help="so many clients")
+    cut.add_argument("--phase", type=flags.positive, metavar="SECONDS", help="how long faults come")
+
+
+SIM = Command(sim, _sim_flags)

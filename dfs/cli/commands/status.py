@@ -2,8 +2,11 @@
 
 from __future__ import annotations
 
+import argparse
 from typing import Any
 
+from dfs.cli.command import Command
+from dfs.cli.connect import folder_login
 from dfs.cli.output import count, print_json, table
 from dfs.client.admin.status import status as status
 from dfs.client.logins import Login
@@ -101,3 +104,10 @@ async def show_status(runtime: Runtime, addresses: list[str], as_json: bool, log
     else:
         print(show(document))
     return 0
+
+
+async def _status(runtime: Runtime, addresses: list[str], options: argparse.Namespace) -> int:
+    return await show_status(runtime, addresses, options.json, folder_login(options, addresses))
+
+
+STATUS = Command(_status)

@@ -4,12 +4,13 @@ from __future__ import annotations
 
 import argparse
 import os
-from collections.abc import Awaitable, Callable, Iterator
+from collections.abc import Callable, Iterator
 from itertools import islice
 from typing import Any
 
 from dfs.chunkserver.errors import RefusedStart
 from dfs.chunkserver.files.inspect import FoundReplica, inspect_folder, layout_of
+from dfs.cli.command import Action, Command, Parser
 from dfs.cli.errors import CommandFailed
 from dfs.cli.output import print_json
 from dfs.disk.errors import DiskError
@@ -88,7 +89,18 @@ def sentence_of(found: FoundReplica) -> str:
     return f"{found.chunk or '-'}{of} {found.length} bytes at {found.offset} of {found.path}{problem}"
 
 
-STORE_ACTIONS: dict[str, Callable[[argparse.Namespace, Runtime, Callable[[str], None]], Awaitable[int]]] = {
-    "convert": convert,
-    "replicas": replicas,
-}
+def _convert_flags(parser: Parser) -> None:
+    parser.add_argument("--data", required=True, metavar="DIR", help="the stopped metadata server's folder")
+    parser.add_argument("--to", required=True, choices=("berkeleydb", "semidbm"))
+
+
+def _replicas_flags(parser: Parser) -> None:
+    parser.add_argument("--data", required=True, metavar="DIR", help="the chunk server's folder; nothing is changed")
+    parser.add_argument("--chunk", default="", metavar="ID", help="only chunks whose id begins so (see dfs stat)")
+    parser.add_argument("--verify", action="store_true", help="read every byte, and compare it with the checksums")
+
+
+STORE = (
+    Action("convert", "Change the engine of a metadata server's tables.", Command(convert, _convert_flags)),
+    Action("replicas", "What lies where in a chunk server's folder.", Command(replicas, _replicas_flags)),
+)

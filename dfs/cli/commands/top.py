@@ -11,6 +11,8 @@ from typing import Any
 
 from attrs import asdict, frozen
 
+from dfs.cli import flags
+from dfs.cli.command import Command, Parser
 from dfs.cli.commands.status import leader_line, repair
 from dfs.cli.output import print_json, printable, table
 from dfs.client.admin.monitor import Monitor, Snapshot
@@ -156,3 +158,15 @@ async def top(monitor: Monitor, reactor: Any, options: argparse.Namespace) -> in
         sys.stdout.flush()
         before = after
     return 0
+
+
+def _top_flags(parser: Parser) -> None:
+    parser.add_argument(
+        "--interval", type=flags.positive, default=2.0, metavar="SECONDS", help="between screens (default 2)"
+    )
+    parser.add_argument(
+        "-n", "--count", type=flags.at_least_one, metavar="N", help="end after N screens (in a pipe: 1)"
+    )
+
+
+TOP = Command(top, _top_flags, needs_cluster=False)

@@ -7,6 +7,8 @@ import sys
 import time
 from typing import Any
 
+from dfs.cli import flags
+from dfs.cli.command import Action, Command, Parser
 from dfs.cli.commands.status import OPEN
 from dfs.cli.errors import UsageError
 from dfs.cli.output import print_json, printable, table
@@ -132,3 +134,56 @@ async def protect(client: Client, options: argparse.Namespace) -> int:
     text = table(rows) if guests else "nobody came without a login since the metadata servers started"
     _say(options, {"protected": protected, "guests": found}, f"{PROTECTION[protected]}\n{text}")
     return 0
+
+
+def _user_flags(parser: Parser) -> None:
+    parser.add_argument("user", help="the user's name")
+
+
+def _lifetime_flags(parser: Parser) -> None:
+    parser.add_argument(
+        "--for", dest="seconds", type=flags.duration, metavar="TIME", help="the key ends then, as in 30d"
+    )
+
+
+def _rights_flags(parser: Parser) -> None:
+    _user_flags(parser)
+    parser.add_argument(
+        "--allow",
+        action="append",
+        metavar="PREFIX:RIGHTS",
+        help="read, write, list, delete or all, for names that begin so, as in reports/:read,list; can be repeated",
+    )
+    parser.add_argument("--admin", action=argparse.BooleanOptionalAction, help="may do everything")
+    parser.add_argument("--gateway", action=argparse.BooleanOptionalAction, help="may act as any user on files")
+
+
+def _add_user_flags(parser: Parser) -> None:
+    _rights_flags(parser)
+    _lifetime_flags(parser)
+
+
+def _user_key_flags(parser: Parser) -> None:
+    _user_flags(parser)
+    _lifetime_flags(parser)
+
+
+def _revoke_flags(parser: Parser) -> None:
+    _user_flags(parser)
+    parser.add_argument("--key", metavar="ID", help="only this one (see dfs user list)")
+
+
+def _protect_flags(parser: Parser) -> None:
+    parser.add_argument("state", nargs="?", choices=("on", "off"))
+    parser.add_argument("--dry-run", action="store_true", help="name who comes without a login, change nothing")
+
+
+PROTECT = Command(protect, _protect_flags)
+USER = (
+    Action("list", "Every user, with rights and keys.", Command(user)),
+    Action("add", "Make a user, and print the login.", Command(user, _add_user_flags)),
+    Action("change", "Give a user other rights; --allow replaces all rules.", Command(user, _rights_flags)),
+    Action("key", "Print a new login for a user; the others go on working.", Command(user, _user_key_flags)),
+    Action("revoke", "End a user's keys at once; the user and the rights stay.", Command(user, _revoke_flags)),
+    Action("remove", "End a user with all keys.", Command(user, _user_flags)),
+)

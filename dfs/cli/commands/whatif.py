@@ -11,6 +11,8 @@ from typing import Any
 
 from attrs import asdict
 
+from dfs.cli import flags
+from dfs.cli.command import Command, Parser
 from dfs.cli.errors import CommandFailed
 from dfs.cli.output import count, print_json, printable, table
 from dfs.client.admin.whatif import AllLosses, Pair, WhatIf
@@ -169,3 +171,29 @@ def survey_document(fold: AllLosses) -> dict[str, Any]:
         for pair in sorted(fold.pairs_lost, key=weight)
     ]
     return {"nodes": nodes, "pairs": pairs, "already_lost": fold.already_lost}
+
+
+def _nodes(text: str) -> list[str]:
+    """Names separated by commas, at least one."""
+    found = [name for name in text.split(",") if name]
+    if not found:
+        raise argparse.ArgumentTypeError("name at least one node")
+    return found
+
+
+def _whatif_flags(parser: Parser) -> None:
+    what = parser.add_mutually_exclusive_group(required=True)
+    what.add_argument(
+        "--lose", action="extend", metavar="NODE[,NODE...]", type=_nodes, help="their disks never come back"
+    )
+    what.add_argument("--lose-rack", metavar="RACK", help="a rack and all below it")
+    what.add_argument(
+        "--drain", action="extend", metavar="NODE[,NODE...]", type=_nodes, help="what emptying them would move"
+    )
+    what.add_argument("--survey", action="store_true", help="each single node and each pair")
+    parser.add_argument(
+        "--rate", type=flags.size, metavar="SIZE", help="bytes a second that repair copies, for the time"
+    )
+
+
+WHATIF = Command(whatif, _whatif_flags)

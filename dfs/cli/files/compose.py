@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import argparse
 
+from dfs.cli import flags
+from dfs.cli.command import Command, Parser
 from dfs.cli.errors import UsageError
 from dfs.cli.files.find import is_file
 from dfs.cli.output import count, print_json, printable
@@ -35,3 +37,17 @@ async def compose(client: Client, options: argparse.Namespace) -> int:
     else:
         print(f"{printable(info.name)}: {format_size(info.size)} from {count(len(names), 'file')}")
     return 0
+
+
+def _compose_flags(parser: Parser) -> None:
+    examples = "  dfs compose 'day/*.csv' all.csv\n  dfs compose --offset 1GiB --length 10MiB disk.img sample"
+    parser.take_names("[flags] NAME... NEW-NAME", examples)
+    parser.add_argument("--offset", type=flags.size, default=0, metavar="SIZE", help="skip so many bytes of each file")
+    parser.add_argument("--length", type=flags.size, metavar="SIZE", help="take so many bytes of each file")
+    parser.add_argument("-f", "--force", action="store_true", help="replace a file that has the new name")
+    parser.add_argument(
+        "--if-match", type=flags.file_id, metavar="VERSION", help="replace it only while it is this version"
+    )
+
+
+COMPOSE = Command(compose, _compose_flags, check=flags.needs_names("`dfs compose NAME... NEW-NAME`"))

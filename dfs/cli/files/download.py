@@ -14,6 +14,8 @@ from typing import Any, BinaryIO
 
 from twisted.internet.defer import Deferred
 
+from dfs.cli import flags
+from dfs.cli.command import Command, Parser
 from dfs.cli.errors import UsageError
 from dfs.cli.files import names
 from dfs.cli.files.find import Groups, files, is_file, is_folder, missing, named, nothing_below, sole
@@ -221,3 +223,44 @@ def write_out(stream: BinaryIO, data: bytearray) -> None:
     """All of it.  Blocks: runs on a thread."""
     stream.write(data)
     stream.flush()
+
+
+def _download_flags(parser: Parser) -> None:
+    parser.take_names(
+        "[flags] NAME... [FOLDER/]",
+        """examples:
+  dfs get reports/may.csv            fetch a file into this folder
+  dfs get reports/may.csv here/      into another folder
+  dfs get 'reports/*.csv' here/      all that match; quote the pattern
+  dfs get --recursive photos         a whole folder
+  dfs get shop.sql - | psql shop     to stdout""",
+    )
+    parser.add_argument("--name", action="append", help="a file to fetch, taken as it stands: no pattern")
+    parser.add_argument("--out", metavar="PATH", help="the file or folder to write; - is stdout")
+    flags.transfer(parser)
+    flags.recursive(parser, "fetch folders with every file below them")
+    parser.add_argument("-f", "--force", action="store_true", help="overwrite existing files")
+    parser.add_argument(
+        "--sync",
+        action="store_true",
+        help="end only when the files are on disk; without it a power cut of this machine soon afterwards may leave "
+        "them short or with zeros in them, so use it before you delete them from the cluster",
+    )
+    flags.read_from(parser)
+
+
+def _cat_flags(parser: Parser) -> None:
+    parser.take_names("[flags] NAME...")
+    flags.exact_name(parser)
+    parser.add_argument("--parallel", type=flags.at_least_one, metavar="N", help="chunks in flight")
+    flags.read_from(parser)
+
+
+GET = Command(
+    download,
+    _download_flags,
+    check=flags.needs_names(),
+    progress="fetching",
+    if_interrupted="run the same command again to continue",
+)
+CAT = Command(cat, _cat_flags, check=flags.needs_names())

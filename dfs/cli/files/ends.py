@@ -6,6 +6,8 @@ import argparse
 import sys
 from collections.abc import Awaitable, Callable
 
+from dfs.cli import flags
+from dfs.cli.command import Command, Parser
 from dfs.cli.errors import UsageError
 from dfs.cli.files.download import to_stream
 from dfs.cli.files.find import files, named, sole
@@ -85,3 +87,23 @@ async def follow(client: Client, file: RemoteFile, write: Write, runtime: Runtim
         if not has_grown:
             print_error(0, f"{shown.name} was replaced; the new file follows", "", as_json)
         await file.stream(write, shown.size if has_grown else 0)
+
+
+def _head_flags(parser: Parser) -> None:
+    parser.take_names("[flags] NAME...")
+    flags.exact_name(parser)
+    amount = parser.add_mutually_exclusive_group()
+    amount.add_argument(
+        "-n", "--lines", type=flags.not_negative, default=10, metavar="N", help="so many lines (default 10)"
+    )
+    amount.add_argument("-c", "--bytes", type=flags.size, metavar="SIZE", help="so many bytes")
+    parser.set_defaults(follow=False)
+
+
+def _tail_flags(parser: Parser) -> None:
+    _head_flags(parser)
+    parser.add_argument("-f", "-F", "--follow", action="store_true", help="go on as the file grows or is replaced")
+
+
+HEAD = Command(show, _head_flags, check=flags.needs_names())
+TAIL = Command(show, _tail_flags, check=flags.needs_names())

@@ -10,6 +10,8 @@ from contextlib import suppress
 
 from attrs import asdict, evolve
 
+from dfs.cli import flags
+from dfs.cli.command import Action, Command, Parser
 from dfs.cli.errors import UsageError
 from dfs.cli.files.find import is_file, nothing_below
 from dfs.cli.output import count, print_json, printable, table
@@ -173,3 +175,58 @@ async def _try_expiry(client: Client, folder: str, options: argparse.Namespace) 
             files, size = files + 1, size + info.size
     _report(options, f"{count(files, 'file')} with {format_size(size)} would be deleted now", files=files, bytes=size)
     return 0
+
+
+def _age(text: str) -> float:
+    """A duration after which files are deleted: a bare 30 must not mean seconds where days were meant."""
+    if not text[-1:].isalpha() or text.endswith(("m", "M")):
+        raise argparse.ArgumentTypeError(f"write {text!r} with a clear unit, as in 30d, 12h or 90min")
+    return flags.duration(text)
+
+
+def _folders_flags(parser: Parser) -> None:
+    parser.add_argument("folders", nargs="+", metavar="FOLDER", type=flags.prefix)
+
+
+def _mkdir_flags(parser: Parser) -> None:
+    _folders_flags(parser)
+    parser.add_argument("-p", "--parents", action="store_true", help="changes nothing: folders above always appear")
+
+
+def _du_flags(parser: Parser) -> None:
+    parser.add_argument("folder", nargs="?", default="", type=flags.prefix, help="default: the top level")
+    parser.add_argument("-s", "-sh", "--summarize", action="store_true", help="only the sum")
+
+
+def _tree_flags(parser: Parser) -> None:
+    parser.add_argument("folder", nargs="?", default="", type=flags.prefix, help="default: the top level")
+    parser.add_argument("-L", "--depth", type=flags.at_least_one, metavar="N", help="so many levels (at most 100)")
+
+
+def _top_folder_flags(parser: Parser) -> None:
+    parser.add_argument("folder", type=flags.prefix, help="a top folder; / for the names that have no folder")
+
+
+def _set_quota_flags(parser: Parser) -> None:
+    _top_folder_flags(parser)
+    parser.add_argument("size", type=flags.size, help="the most that its files may add up to, such as 500GiB")
+
+
+def _expire_flags(parser: Parser) -> None:
+    parser.add_argument("folder", type=flags.prefix, help="without a flag its rules are shown")
+    change = parser.add_mutually_exclusive_group()
+    change.add_argument("--after", type=_age, metavar="AGE", help="counted from when a file was stored, such as 30d")
+    change.add_argument("--never", action="store_true", help="remove the folder's rule")
+    parser.add_argument("--dry-run", action="store_true", help="say how many files would go now, change nothing")
+
+
+MKDIR = Command(make, _mkdir_flags)
+RMDIR = Command(remove, _folders_flags)
+TREE = Command(tree, _tree_flags)
+DU = Command(disk_usage, _du_flags)
+EXPIRE = Command(expire, _expire_flags)
+QUOTA = (
+    Action("list", "The folders that have a quota, and their usage.", Command(quota)),
+    Action("set", "Refuse files beyond a size.", Command(quota, _set_quota_flags)),
+    Action("remove", "Lift the limit.", Command(quota, _top_folder_flags)),
+)

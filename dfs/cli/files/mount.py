@@ -12,6 +12,8 @@ from logging.handlers import RotatingFileHandler
 
 from twisted.internet.defer import Deferred
 
+from dfs.cli import flags
+from dfs.cli.command import Command, Parser
 from dfs.cli.output import count, print_error, print_json, printable
 from dfs.client.api import Client, default_state_folder
 from dfs.client.errors import LocalFileError
@@ -109,3 +111,20 @@ async def mount(client: Client, options: argparse.Namespace, settings: Settings,
         detach(options.parent)
     await Channel(descriptor, Operations(inodes, namespace, files), threads, warn).serve()
     return 0
+
+
+def _mount_flags(parser: Parser) -> None:
+    parser.add_argument("folder", metavar="FOLDER", help="an empty or new folder of this machine")
+    parser.add_argument("--prefix", default="", metavar="P", type=flags.prefix, help="only this folder of the cluster")
+    parser.add_argument("--read-only", action="store_true", help="refuse every change")
+    parser.add_argument("--allow-other", action="store_true", help="other users of this machine may use it, as you")
+    parser.add_argument("-f", "--foreground", action="store_true", help="stay until it is unmounted, as for systemd")
+    flags.replication(parser)
+
+
+def _go_to_background(options: argparse.Namespace) -> None:
+    if not options.foreground:
+        options.parent = fork()
+
+
+MOUNT = Command(mount, _mount_flags, before=_go_to_background)

@@ -8,6 +8,8 @@ from collections.abc import AsyncIterator
 from fnmatch import fnmatchcase
 from typing import Any
 
+from dfs.cli import flags
+from dfs.cli.command import Command, Parser
 from dfs.cli.errors import UsageError
 from dfs.cli.files import names
 from dfs.cli.files.find import Groups, files, is_file, is_folder, missing, named, nothing_below, sole
@@ -319,3 +321,60 @@ def where(replicas: Any) -> str:
     """The nodes, with their state where that is not the usual one."""
     names = [r["node"] if r["state"] == "alive" else f"{r['node']}({r['state']})" for r in replicas]
     return " ".join(names) or "none"
+
+
+def _list_flags(parser: Parser) -> None:
+    parser.take_names(
+        "[flags] [FOLDER/ or NAME...]",
+        """examples:
+  dfs ls                 every file
+  dfs ls /               the files and folders of the top level
+  dfs ls -l reports/     those of a folder, with sizes
+  dfs ls 'reports/*.csv' what matches; quote the pattern""",
+    )
+    flags.read_from(parser)
+    parser.add_argument("--prefix", default="", metavar="P", type=flags.prefix, help="all files whose name begins so")
+    parser.add_argument("-l", "-lh", "-la", "-al", dest="table", action="store_true", help="a table with sizes")
+    parser.add_argument("--long", action="store_true", help="for scripts: file id, size in bytes, copies, time, name")
+    parser.add_argument("-r", "-R", "--recursive", action="store_true", help="every file below the folders")
+    parser.add_argument("--limit", type=flags.not_negative, metavar="N", help="at most so many")
+
+
+def _delete_flags(parser: Parser) -> None:
+    parser.take_names("[flags] NAME...")
+    which = parser.add_mutually_exclusive_group()
+    which.add_argument("--name", action="append", help="a file, taken as it stands: no pattern")
+    which.add_argument("--id", action="append", metavar="FILE_ID", type=flags.file_id, help="a file by its number")
+    flags.recursive(parser, "remove folders with every file below them")
+
+
+def _rename_flags(parser: Parser) -> None:
+    parser.take_names("[flags] NAME... NEW-NAME or FOLDER/")
+    flags.exact_name(parser)
+    parser.add_argument("--to", metavar="NAME", help="the new name; a folder where it ends in /")
+    parser.add_argument("-f", "--force", action="store_true", help="replace a file that has that name already")
+    flags.recursive(parser, "every file below a folder")
+
+
+def _stat_flags(parser: Parser) -> None:
+    parser.take_names("[flags] NAME...")
+    flags.exact_name(parser)
+    flags.read_from(parser)
+
+
+def _check_list(options: argparse.Namespace) -> None:
+    if options.names and options.prefix:
+        raise UsageError("give either --prefix or plain names, not both", "")
+
+
+def _check_rename(options: argparse.Namespace) -> None:
+    example = "`dfs cp NAME NEW-NAME`" if options.command == "copy" else "`dfs mv NAME NEW-NAME`"
+    flags.needs_names(example)(options)
+    if options.to is None and len(options.names) + len(options.name or ()) == 1:
+        raise UsageError("give the new name too", f"as in `dfs {options.typed} NAME NEW-NAME`")
+
+
+LIST = Command(list_files, _list_flags, check=_check_list)
+DELETE = Command(delete, _delete_flags, check=flags.needs_names(instead="id"))
+RENAME = Command(rename, _rename_flags, check=_check_rename)
+STAT = Command(stat, _stat_flags, check=flags.needs_names())

@@ -6,6 +6,8 @@ import argparse
 
 from attrs import evolve
 
+from dfs.cli import flags
+from dfs.cli.command import Command, Parser
 from dfs.cli.errors import UsageError
 from dfs.cli.files.namespace import properties_of
 from dfs.cli.output import print_json, printable
@@ -42,3 +44,11 @@ async def set_properties(client: Client, options: argparse.Namespace) -> int:
     else:
         print(f"{printable(info.name)}: {', '.join(f'{k}={printable(v)}' for k, v in properties_of(info).items())}")
     return 0
+
+
+def _set_flags(parser: Parser) -> None:
+    parser.take_names("[flags] NAME [KEY=VALUE...]", "KEY= removes a property.")
+    parser.add_argument("--type", help="its content type, as in text/csv")
+
+
+SET = Command(set_properties, _set_flags, check=flags.needs_names())

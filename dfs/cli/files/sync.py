@@ -18,6 +18,8 @@ from typing import TypeVar
 
 from attrs import evolve, frozen
 
+from dfs.cli import flags
+from dfs.cli.command import Command, Parser
 from dfs.cli.errors import CommandFailed, UsageError
 from dfs.cli.files.compare import Change, Comparison, Level, Step, Swap, local_level, stored_level
 from dfs.cli.files.find import is_file, nothing_below
@@ -367,3 +369,22 @@ async def sync(client: Client, options: argparse.Namespace, settings: Settings, 
             raise LocalFileError(f"cannot make the folder {given}: {error.strerror}", "choose another one") from error
     comparison = Comparison(source, target, fetches, options.delete, options.checksum, options.exclude)
     return await Sync(sides, comparison, bar).run(is_new=not kind)
+
+
+def _sync_flags(parser: Parser) -> None:
+    parser.epilog = """examples:
+  dfs sync photos dfs:photos            store what is new or changed
+  dfs sync dfs:photos photos --delete   fetch it, and remove what the cluster lacks"""
+    parser.add_argument("source", metavar="FROM", help="a folder; that of the cluster is written dfs:FOLDER")
+    parser.add_argument("target", metavar="TO", help="the folder that gets the same contents")
+    parser.add_argument("--delete", action="store_true", help="remove from TO what FROM lacks")
+    parser.add_argument("-n", "--dry-run", action="store_true", help="show what differs; nothing is changed")
+    parser.add_argument("-c", "--checksum", action="store_true", help="compare bytes even where size and time agree")
+    parser.add_argument(
+        "--exclude", action="append", default=[], metavar="PATTERN", help="leave alone what matches, such as '*.tmp'"
+    )
+    flags.replication(parser)
+    parser.add_argument("--parallel", type=flags.at_least_one, metavar="N", help="chunks, or small files, in flight")
+
+
+SYNC = Command(sync, _sync_flags, progress="copying", if_interrupted="run the same command again to continue")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 
+from dfs.cli.command import Action, Command, Parser
 from dfs.cli.output import print_json, printable, table
 from dfs.client.api import Client
 from dfs.client.errors import FileNotFound
@@ -48,3 +49,14 @@ async def newest(client: Client, name: str) -> TrashedFile:
     if not found:
         raise FileNotFound(f"no deleted file is called {name!r}", "`dfs trash list` shows them")
     return max(found, key=lambda each: (each.ends_ms, each.info.file_id))
+
+
+def _restore_flags(parser: Parser) -> None:
+    parser.add_argument("name", help="its name: then the latest one; or a version from `dfs trash list`")
+    parser.add_argument("--to", metavar="NAME", help="restore it under another name")
+
+
+TRASH = (
+    Action("list", "What can be restored, and for how long.", Command(trash)),
+    Action("restore", "Give a deleted file its name again.", Command(trash, _restore_flags)),
+)

@@ -12,6 +12,8 @@ from typing import BinaryIO
 
 from attrs import asdict, evolve
 
+from dfs.cli import flags
+from dfs.cli.command import Command, Parser
 from dfs.cli.errors import UsageError
 from dfs.cli.files import names
 from dfs.cli.files.find import is_folder
@@ -223,3 +225,63 @@ async def below(folder: str, prefix: str, tally: Tally, empty: list[int], thread
         if not paths:
             empty.append(walk.empty)
             return
+
+
+def _upload_flags(parser: Parser) -> None:
+    parser.take_names(
+        "[flags] FILE... [FOLDER/]",
+        """examples:
+  dfs put a.csv                      store a file under its own name
+  dfs put a.csv reports/may.csv      under another name
+  dfs put a.csv b.csv reports/       several files into a folder of the cluster
+  dfs put --recursive photos         a whole folder
+  pg_dump shop | dfs put - shop.sql  what comes through a pipe""",
+    )
+    parser.add_argument(
+        "--file", action="append", metavar="PATH", help="a file to store, beside the plain names; - is stdin"
+    )
+    parser.add_argument("--name", action="append", help="its name in the cluster; a folder where it ends in /")
+    flags.replication(parser)
+    parser.add_argument("--chunk-size", type=flags.size, metavar="SIZE", help="such as 4MiB (DFS_CHUNK_SIZE)")
+    flags.transfer(parser)
+    flags.recursive(parser, "store folders with every file below them")
+    parser.add_argument(
+        "--resume", action=argparse.BooleanOptionalAction, default=True, help="go on where a former try stopped"
+    )
+    parser.add_argument("-f", "--force", action="store_true", help="replace files that are there, each in one step")
+    parser.add_argument("--append", action="store_true", help="add to the end of the file that has the name")
+    parser.add_argument(
+        "--if-match",
+        type=flags.file_id,
+        metavar="VERSION",
+        help="replace the file only while it is this version (its file id)",
+    )
+
+
+def _append_flags(parser: Parser) -> None:
+    parser.take_names(
+        "[flags] FILE NAME",
+        """examples:
+  dfs append today.log logs/year.log  the same as `dfs put --append`; a NAME that is not there is made
+  date | dfs append - logs/runs       what comes through a pipe""",
+    )
+    flags.replication(parser)
+
+
+def _as_upload(options: argparse.Namespace) -> None:
+    """Turn the options of `dfs append` into those of `dfs put --append`."""
+    if len(options.names) != 2:
+        raise UsageError("name one file of this machine and one of the cluster", "as in `dfs append FILE NAME`")
+    parser, (path, name), options.command = Parser(), options.names, "upload"
+    _upload_flags(parser)
+    parser.parse_args(["--append", f"--file={path}", f"--name={name}"], options)
+
+
+PUT = Command(
+    upload,
+    _upload_flags,
+    check=flags.needs_names("`dfs put FILE`, or `... | dfs put - NAME` for a pipe", "file"),
+    progress="sending",
+    if_interrupted="run the same command again to continue, unless it reads a pipe",
+)
+APPEND = PUT._replace(flags=_append_flags, check=_as_upload)

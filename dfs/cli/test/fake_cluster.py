@@ -14,9 +14,10 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.chunkserver.test.fakes import InlineThreads
-from dfs.cli.main import with_client
-from dfs.cli.options import flag, parse
+from dfs.cli.connect import flag
+from dfs.cli.main import call
 from dfs.cli.output import Bar
+from dfs.cli.parse import parse
 from dfs.cli.run import exit_code_of
 from dfs.client.errors import FileExists, FileNotFound
 from dfs.client.folders import Folder, matching, one_level
@@ -88,7 +89,6 @@ class FakeCluster(Trees):
             raise FileExists(f"{target!r} exists already")
         self.files[target] = self.files.pop(name)
         return self.info(target)
-
 
     async def copy(self, name: str, target: str, replace: bool = False) -> m.FileInfo:
         content = self.files.get(name, b"")
@@ -196,7 +196,8 @@ class CommandCase(SynchronousTestCase):
             options = parse(words)
             settings = resolve(SHARED, {setting.name: flag(options, setting) for setting in SHARED}, {}, "", "")
             client, runtime = cast(Any, FakeClient(self.cluster)), cast(Any, SimpleNamespace(threads=InlineThreads()))
-            work = with_client(client, options, settings, runtime, Bar("", err, False))
+            bar = Bar("", err, False)
+            work = call(options, client=client, settings=settings, runtime=runtime, threads=runtime.threads, bar=bar)
             code = self.successResultOf(Deferred.fromCoroutine(self.ended(work)))
         except SystemExit as end:
             code = int(end.code or 0)

@@ -21,14 +21,14 @@ from twisted.trial.unittest import SynchronousTestCase
 from dfs.chunkserver.test.fakes import fake_runtime
 from dfs.cli.cluster import change as changing
 from dfs.cli.cluster import config as layouts
-from dfs.cli.cluster.change import ACTIONS
 from dfs.cli.cluster.lifecycle import alone, changed_settings, lay_out, start_nodes, wait_serving
 from dfs.cli.cluster.processes import command_line, died, last_words, running_pid, signal_and_wait, started
 from dfs.cli.commands import status as cluster_status
 from dfs.cli.commands.init import init
 from dfs.cli.connect import meta_addresses, settings_of
 from dfs.cli.errors import CommandFailed
-from dfs.cli.options import parse
+from dfs.cli.main import call
+from dfs.cli.parse import parse
 from dfs.disk.real import RealDisk
 from dfs.protocol.security.keys import read_key_file
 from dfs.protocol.values import cluster_id_of
@@ -70,7 +70,7 @@ class ClusterCase(SynchronousTestCase):
 
     def act(self, *words: str) -> Deferred[int]:
         options = parse(["cluster", *words, "--dir", self.folder])
-        return Deferred.fromCoroutine(ACTIONS[options.action](options, fake_runtime(), self.said.append))
+        return Deferred.fromCoroutine(call(options, runtime=fake_runtime(), say=self.said.append))
 
     def failure(self, *words: str) -> CommandFailed:
         error = self.failureResultOf(self.act(*words), CommandFailed).value

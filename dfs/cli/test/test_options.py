@@ -7,14 +7,18 @@ import json
 import os
 import sys
 from collections.abc import Sequence
+from inspect import signature
 from typing import Any
 
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.cli import run
+from dfs.cli.command import Command
+from dfs.cli.connect import flag
 from dfs.cli.errors import UsageError
 from dfs.cli.main import main
-from dfs.cli.options import ALIASES, flag, parse
+from dfs.cli.parse import parse, parser_of
+from dfs.cli.table import ROWS, load
 from dfs.runtime.options import CHUNK_SIZE, REPLICATION
 
 
@@ -39,8 +43,17 @@ class ParseTests(SynchronousTestCase):
         name = ["--name", "n"]
         both = [*name, "--to", "m"]
         rest = {"put": ["--file", "f"], "get": name, "ls": [], "rm": name, "mv": both, "cp": both}
-        for alias, command in ALIASES.items():
+        for alias, command in [(row.short, row.name) for row in ROWS if row.short]:
             self.assertEqual(parse([alias, *rest[alias]]).command, command)
+
+    def test_declarations(self) -> None:
+        """Every row of the table leads to commands whose help can be shown, and which ask only for what is offered."""
+        offered = set("options settings client monitor addresses runtime reactor threads bar say".split())  # noqa: SIM905
+        for row in ROWS:
+            found = load(row)
+            for command in [found] if isinstance(found, Command) else [action.command for action in found]:
+                self.assertIn("--json", parser_of("dfs", row.text, command).format_help())
+                self.assertLessEqual(set(signature(command.run).parameters), offered, row.name)
 
     def test_dashes(self) -> None:
         """A name that begins with a dash is given as `--name=-dash` (S44)."""

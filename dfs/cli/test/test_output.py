@@ -18,10 +18,11 @@ from twisted.trial.unittest import SynchronousTestCase
 from dfs.chunkserver.test.fakes import InlineThreads
 from dfs.cli import output
 from dfs.cli.commands import status
+from dfs.cli.connect import flag
 from dfs.cli.errors import CommandFailed, UsageError
 from dfs.cli.files import download, namespace, upload
-from dfs.cli.options import flag, parse
 from dfs.cli.output import Bar, describe, print_error, printable, show_time, table
+from dfs.cli.parse import parse
 from dfs.cli.run import exit_code_of
 from dfs.client.admin.status import in_order, merge, with_redundancy
 from dfs.client.errors import ChunkUnreadable, FileExists, FileNotFound, LocalFileError, OutputExists, Unavailable

@@ -8,7 +8,7 @@ from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.cli.options import parse
+from dfs.cli.parse import parse
 
 LINES = Path(__file__).with_name("released_command_lines.jsonl")
 """Every flag of every command, and the lines of its manual, each with what that release understood."""

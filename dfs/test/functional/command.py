@@ -17,7 +17,7 @@ from importlib import import_module
 from pkgutil import iter_modules
 
 import dfs.cli.bench.command
-import dfs.cli.cluster.change
+import dfs.cli.cluster.command
 import dfs.cli.commands
 import dfs.cli.files
 import dfs.cli.run

@@ -12,7 +12,7 @@ from dfs.chunkserver.tap import Options as ChunkOptions
 from dfs.cli.commands.init import make_key, prepare
 from dfs.cli.commands.install import units_of
 from dfs.cli.errors import CommandFailed
-from dfs.cli.options import parse
+from dfs.cli.parse import parse
 from dfs.metaserver import options as meta_options
 from dfs.metaserver.options import Options as MetaOptions
 

@@ -14,7 +14,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from dfs.cli.commands import node
 from dfs.cli.commands import rebalance as moves
 from dfs.cli.errors import UsageError
-from dfs.cli.options import parse
+from dfs.cli.parse import parse
 from dfs.client.api import Client
 from dfs.protocol.messages import Event, EventKind, NodeAnswer, NodeFill, NodeInfo, Rebalanced
 from dfs.protocol.values import NodeNumber, NodeState

@@ -11,7 +11,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.cli.commands.sim import asked_for
 from dfs.cli.errors import UsageError
-from dfs.cli.options import parse
+from dfs.cli.parse import parse
 from dfs.simulation.runs.run import Run
 from dfs.test.pieces import ROOT
 

@@ -14,7 +14,7 @@ from dfs.chunkserver.test.packed import bytes_of, open_packed, ref
 from dfs.cli.commands import store
 from dfs.cli.commands.store import replicas
 from dfs.cli.errors import CommandFailed
-from dfs.cli.options import parse
+from dfs.cli.parse import parse
 from dfs.disk.real import RealDisk
 
 

@@ -9,7 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.cli.commands.whatif import whatif
 from dfs.cli.errors import CommandFailed
-from dfs.cli.options import parse
+from dfs.cli.parse import parse
 
 
 class FakeClient:

@@ -13,14 +13,15 @@ from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.chunkserver.test.fakes import InlineThreads
+from dfs.cli.connect import flag
 from dfs.cli.errors import UsageError
 from dfs.cli.files.download import download
 from dfs.cli.files.namespace import delete
 from dfs.cli.files.tally import Tally, at_once
 from dfs.cli.files.upload import upload
 from dfs.cli.files.walk import PAGE, Skipped, Walk
-from dfs.cli.options import flag, parse
 from dfs.cli.output import Bar
+from dfs.cli.parse import parse
 from dfs.client.api import Client
 from dfs.client.download.download import partial_path
 from dfs.client.errors import BadRequest, ChunkUnreadable, FileExists, Unavailable
@@ -122,9 +123,7 @@ class DownloadTests(SynchronousTestCase):
         """`dfs download --recursive` of one file, then the error."""
         options = parse(["download", "--recursive", "--name", "t", "--out", "folder"])
         client, bar = cast(Client, Interrupted(error)), Bar("", io.StringIO(), False)
-        return Deferred.fromCoroutine(
-            download(client, options, resolve(SHARED, {}, {}), bar, InlineThreads())
-        )
+        return Deferred.fromCoroutine(download(client, options, resolve(SHARED, {}, {}), bar, InlineThreads()))
 
     def test_cluster_is_gone(self) -> None:
         """Where the cluster does not answer any more the user is told how to go on, beside what else there is to do."""

@@ -1,0 +1,77 @@
+"""`dfs cluster`: its actions and their flags."""
+
+from __future__ import annotations
+
+import argparse
+from contextlib import suppress
+from ipaddress import IPv4Address
+
+from dfs.cli import flags
+from dfs.cli.cluster.change import add_node, remove_node
+from dfs.cli.cluster.foreground import run
+from dfs.cli.cluster.lifecycle import down, kill_node, logs, restart_node, status, up
+from dfs.cli.command import Action, Command, Parser
+
+
+def _listening(text: str) -> str:
+    """An IPv4 address and a port."""
+    host, _, port = text.rpartition(":")
+    with suppress(ValueError):
+        if 0 < int(port) < 65536:
+            return f"{IPv4Address(host or '127.0.0.1')}:{int(port)}"
+    raise argparse.ArgumentTypeError(f"write {text!r} as in 9000, or 0.0.0.0:9000 to serve other machines")
+
+
+def _up_flags(parser: Parser) -> None:
+    parser.add_argument("--open", action="store_true", help="a new cluster needs no login: anybody may do anything")
+    parser.add_argument(
+        "-m", "--meta-nodes", type=int, choices=(1, 3, 5), default=None, help="metadata servers (default 3)"
+    )
+    parser.add_argument(
+        "-s", "--chunk-servers", type=flags.at_least_one, default=None, help="chunk servers (default 5)"
+    )
+    parser.add_argument("--racks", type=flags.not_negative, default=0, help="they lie in so many racks (default none)")
+    parser.add_argument(
+        "--gateway", type=_listening, metavar="[IP:]PORT", help="where S3 and the web console listen; it is kept"
+    )
+    parser.add_argument("--no-gateway", action="store_true", help="do not start S3 and the web console")
+
+
+def _add_process_flags(parser: Parser) -> None:
+    parser.add_argument("kind", choices=("meta", "chunk"))
+
+
+def _process_flags(parser: Parser) -> None:
+    parser.add_argument("node")
+
+
+def _logs_flags(parser: Parser) -> None:
+    parser.add_argument("node", nargs="?", help="one node only")
+    parser.add_argument("-n", "--lines", type=flags.not_negative, default=20, help="last lines of each (default 20)")
+    parser.add_argument("-f", "--follow", action="store_true", help="go on as they grow")
+
+
+STILL_RUNNING = "servers that were started keep running: `dfs cluster status` shows them, `dfs cluster down` stops them"
+CLUSTER = (
+    Action(
+        "up",
+        "Start a local cluster, or what is not running of it.",
+        Command(up, _up_flags, if_interrupted=STILL_RUNNING),
+    ),
+    Action("run", "As up, but stay: restart what crashes, stop all on SIGTERM or Ctrl-C.", Command(run, _up_flags)),
+    Action("down", "Stop all its servers.", Command(down)),
+    Action("status", "Its processes, and the cluster's own status.", Command(status)),
+    Action(
+        "add",
+        "Start one server more; a metadata server votes once it has caught up.",
+        Command(add_node, _add_process_flags),
+    ),
+    Action(
+        "remove",
+        "Take a server out (a chunk server after `dfs node remove`); its folder stays.",
+        Command(remove_node, _process_flags),
+    ),
+    Action("logs", "Show the servers' logs.", Command(logs, _logs_flags)),
+    Action("kill", "SIGKILL one server.", Command(kill_node, _process_flags)),
+    Action("restart", "Stop one server if it runs, and start it again.", Command(restart_node, _process_flags)),
+)

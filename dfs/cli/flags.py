@@ -1,0 +1,121 @@
+"""Types of values, and flags that several commands share."""
+
+from __future__ import annotations
+
+import argparse
+from collections.abc import Callable
+
+from dfs.cli.command import Parser
+from dfs.cli.errors import UsageError
+from dfs.protocol.values import MAX_NAME
+from dfs.runtime.units import parse_duration, parse_size
+
+
+def size(text: str) -> int:
+    """A size for argparse, which shows only its own sentence on a ValueError."""
+    try:
+        return parse_size(text)
+    except ValueError as error:
+        raise argparse.ArgumentTypeError(str(error)) from error
+
+
+def duration(text: str) -> float:
+    """Seconds, more than none."""
+    try:
+        seconds = parse_duration(text)
+    except ValueError as error:
+        raise argparse.ArgumentTypeError(str(error)) from error
+    if seconds <= 0:
+        raise argparse.ArgumentTypeError(f"{text!r} must be longer than nothing")
+    return seconds
+
+
+def at_least_one(text: str) -> int:
+    """A whole number from 1 on."""
+    if not (text.isascii() and text.isdigit()) or int(text) < 1:
+        raise argparse.ArgumentTypeError(f"{text!r} must be a whole number from 1 on")
+    return int(text)
+
+
+def not_negative(text: str) -> int:
+    """A whole number from 0 on."""
+    if not (text.isascii() and text.isdigit()):
+        raise argparse.ArgumentTypeError(f"{text!r} must be a whole number from 0 on")
+    return int(text)
+
+
+def positive(text: str) -> float:
+    """A number above 0."""
+    try:
+        number = float(text)
+    except ValueError:
+        number = 0.0
+    if not 0.0 < number < 1e9:
+        raise argparse.ArgumentTypeError(f"{text!r} must be a number above 0")
+    return number
+
+
+def file_id(text: str) -> int:
+    """The number of a file: 64 bits."""
+    number = not_negative(text)
+    if number >= 1 << 64:
+        raise argparse.ArgumentTypeError(f"{text!r} is no file id: it has more than 64 bits")
+    return number
+
+
+def prefix(text: str) -> str:
+    """The beginning of a name: UTF-8, no longer than a name."""
+    try:
+        length = len(text.encode("utf-8"))
+    except UnicodeEncodeError:
+        raise argparse.ArgumentTypeError("a name is UTF-8, and so is its beginning") from None
+    if length > MAX_NAME:
+        raise argparse.ArgumentTypeError(f"names have at most {MAX_NAME} bytes, not {length}")
+    return text
+
+
+def recursive(parser: Parser, text: str) -> None:
+    """--recursive."""
+    parser.add_argument("-r", "--recursive", action="store_true", help=text)
+
+
+def transfer(parser: Parser) -> None:
+    """The flags of both put and get."""
+    parser.add_argument("--parallel", type=at_least_one, metavar="N", help="chunks, or small files, in flight")
+    parser.add_argument(
+        "--skip-same", action="store_true", help="with --recursive: pass over what is there with the same bytes"
+    )
+
+
+def read_from(parser: Parser) -> None:
+    """--read-from."""
+    parser.add_argument("--read-from", choices=("leader", "any"), help="metadata servers asked (DFS_READ_FROM)")
+
+
+def key_file(parser: Parser) -> None:
+    """--key-file."""
+    parser.add_argument("--key-file", metavar="PATH", help="the cluster's key (default: the local cluster's)")
+
+
+def replication(parser: Parser) -> None:
+    """--replication."""
+    parser.add_argument("--replication", type=at_least_one, metavar="N", help="copies of each chunk (DFS_REPLICATION)")
+
+
+def exact_name(parser: Parser) -> None:
+    """--name."""
+    parser.add_argument("--name", action="append", help="the exact name of a file; it is not read as a pattern")
+
+
+def needs_names(example: str = "", flag: str = "name", instead: str = "") -> Callable[[argparse.Namespace], None]:
+    """A check that a file is named: plainly, by ``flag``, or by the flag ``instead``, which excludes plain names."""
+
+    def check(options: argparse.Namespace) -> None:
+        other = getattr(options, instead, None)
+        if options.names and other:
+            raise UsageError(f"give either --{instead} or plain names, not both", "")
+        if not (options.names or other or getattr(options, flag, None)):
+            usual = f"`dfs {options.typed} NAME`; `dfs ls` shows all names"
+            raise UsageError("name a file", f"as in {example or usual}")
+
+    return check

@@ -1,0 +1,114 @@
+"""From the words of the command line to a command and its options."""
+
+from __future__ import annotations
+
+import argparse
+from collections.abc import Iterable, Sequence
+
+from dfs import __version__
+from dfs.cli.command import Action, Command, Parser
+from dfs.cli.errors import UsageError
+from dfs.cli.table import GROUPS, OTHER_COMMANDS, ROWS, Row, load
+
+EPILOGUE = """exit codes: 0 done, 1 failed, 2 usage, 3 not found, 4 already exists, 5 cluster unavailable, 6 corrupt,
+7 permission denied, 130 interrupted"""
+
+
+def common(default: object = argparse.SUPPRESS) -> Parser:
+    """Options that stand before or after the subcommand: the inner ones leave no default behind."""
+    parser = Parser(add_help=False)
+    parser.add_argument("--meta", metavar="HOST:PORT[,...]", default=default, help="metadata servers (DFS_META)")
+    parser.add_argument(
+        "--dir", metavar="DIR", default=default, help="folder of a local cluster (default ./dfs-cluster)"
+    )
+    parser.add_argument("--config", metavar="FILE", default=default, help="settings as TOML")
+    parser.add_argument(
+        "--json",
+        action="store_true",
+        default=default if default is argparse.SUPPRESS else False,
+        help="one JSON document on stdout, or one a line for lists",
+    )
+    return parser
+
+
+def overview(commands: Iterable[Row | Action]) -> str:
+    """A line for each."""
+    shown = [(f"{each.short}, {each.name}" if each.short else each.name, each.text) for each in commands]
+    return "\n".join(f"  {names:<17} {text}" for names, text in shown)
+
+
+def all_commands() -> str:
+    """What `dfs` alone prints."""
+    return "\n\n".join(f"{title}:\n{overview(group)}" for title, group in GROUPS.items())
+
+
+def _menu(prog: str, text: str, commands: str, default: object) -> Parser:
+    """A parser for the flags before the name of a command, and that name."""
+    parser = Parser(
+        prog=prog, description=f"{text}\n\n{commands}", parents=[common(default)], usage=f"{prog} [flags] COMMAND ..."
+    )
+    parser.add_argument("words", nargs=argparse.PARSER, help=argparse.SUPPRESS).required = False
+    return parser
+
+
+def _choose(prog: str, name: str, commands: Iterable[Row | Action]) -> Row | Action:
+    """The command of this name.  Raises UsageError with the one that was probably meant."""
+    known = {word: command for command in commands for word in (command.name, command.short) if word}
+    if name in known:
+        return known[name]
+    from difflib import get_close_matches
+
+    near = get_close_matches(name, known, 1)
+    there = [f"`{prog} {near[0]}`"] if near else []
+    if prog == "dfs" and name in OTHER_COMMANDS:
+        there = [OTHER_COMMANDS[name]]
+    elif prog == "dfs cluster" and name in ("start", "stop"):
+        there = [f"`{prog} {'up' if name == 'start' else 'down'}`"]
+    elif prog != "dfs" and name in ("ls", "ps"):
+        there = [f"`{prog} {'list' if 'list' in known else 'status'}`"]
+    hint = f"did you mean {there[0]}? " if there else ""
+    raise UsageError(f"there is no command `{prog} {name}`", f"{hint}{prog} --help shows all")
+
+
+def parser_of(prog: str, text: str, command: Command) -> Parser:
+    """The parser of one command's flags."""
+    parser = Parser(prog=prog, description=text, parents=[common()])
+    if command.flags is not None:
+        command.flags(parser)
+    return parser
+
+
+def parse(arguments: Sequence[str]) -> argparse.Namespace:
+    """The options; ``chosen`` is the Command.  Raises UsageError, or SystemExit(0) after --help and --version."""
+    top = _menu("dfs", "A fault-tolerant distributed file system.", all_commands(), None)
+    top.epilog = EPILOGUE
+    top.add_argument("-V", "--version", action="version", version=f"dfs {__version__}")
+    options = top.parse_args(arguments)
+    words = options.__dict__.pop("words") or []
+    if words[:1] == ["version"]:
+        top.parse_args(["--version"])
+    if words[:1] == ["help"]:
+        words = [*words[1:], "--help"]
+        if len(words) == 1:
+            top.parse_args(words)
+    if not words:
+        raise UsageError("name a command", "dfs --help shows all")
+    entry = _choose("dfs", words[0], ROWS)
+    options.typed, options.command, prog = words[0], entry.name, f"dfs {words[0]}"
+    while not isinstance(command := load(entry), Command):
+        _menu(prog, entry.text, overview(command), argparse.SUPPRESS).parse_args(words[1:], options)
+        words = options.__dict__.pop("words") or []
+        if not words:
+            raise UsageError(f"`{prog}` needs an action", f"{prog} --help shows all")
+        entry = _choose(prog, words[0], command)
+        options.action, prog = entry.name, f"{prog} {entry.name}"
+    if entry.name in ("head", "tail") and words[1:] and words[1][:1] == "-" and words[1][1:].isdigit():
+        words[1] = f"-n{words[1][1:]}"  # as in `head -5`
+    parser_of(prog, entry.text, command).parse_args(words[1:], options)
+    options.chosen, options.needs_cluster = command, command.needs_cluster
+    if command.check is not None:
+        try:
+            command.check(options)
+        except UsageError as error:
+            raise UsageError(str(error), "; ".join(filter(None, (error.hint, f"see {prog} --help")))) from None
+    return options
