@@ -26,7 +26,7 @@ from typing import Any, TypeVar
 
 from twisted.internet.defer import Deferred, gatherResults
 
-from dfs.client.small.many import Ended, Pair
+from dfs.client.many import Ended, Pair
 from dfs.simulation.cluster.cluster import LOCAL, ClusterClient, ClusterSettings, SimulatedCluster
 from dfs.simulation.runs.run import prepare
 from dfs.simulation.world.disk import SimulatedDisk, SimulatedFile

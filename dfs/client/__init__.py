@@ -8,14 +8,17 @@ What programs use:
 
 What these are made of:
 
+- :mod:`~dfs.client.upload_route`: which route an upload takes;
 - :mod:`~dfs.client.upload`, :mod:`~dfs.client.download`: files of any size, chunk by chunk;
 - :mod:`~dfs.client.small`: files of one small chunk, many in one request;
-- :mod:`~dfs.client.remote_file`: a stored file, open for reading; :mod:`~dfs.client.trees`: whole folders;
+- :mod:`~dfs.client.remote_file`: a stored file, open for reading;
+- :mod:`~dfs.client.trees`: whole folders; :mod:`~dfs.client.many` moves their files;
 - :mod:`~dfs.client.multipart`: files made of parts: multipart uploads, copies, compositions;
+  :mod:`~dfs.client.recipes` stores what a rebuild needs to know of them;
 - :mod:`~dfs.client.admin`: what operators ask for: nodes, members, checks, rebuilding;
 - :mod:`~dfs.client.context`: what the operations of one client share, and how they ask metadata.
 
-``checking``, ``fsck``, ``many``, ``membership``, ``operating``, ``reading`` and ``surveying`` are the former paths of
+``checking``, ``fsck``, ``membership``, ``operating``, ``reading`` and ``surveying`` are the former paths of
 classes.
 """
 

@@ -15,11 +15,10 @@ scripts and notebooks.  Errors are those of :mod:`dfs.client.errors`.
 
 from __future__ import annotations
 
-import io
 import os
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
 from contextlib import suppress
-from functools import lru_cache, partial
+from functools import lru_cache
 from types import TracebackType
 from typing import Any
 from weakref import WeakKeyDictionary
@@ -42,7 +41,7 @@ from dfs.client.context.as_user import as_user
 from dfs.client.context.corruption_reports import Reports
 from dfs.client.context.login import LoginSearch, with_login
 from dfs.client.context.session import Session
-from dfs.client.download.chunk_list import ChunkList, find_file, is_composed, retry_if_replaced
+from dfs.client.download.chunk_map import ChunkMap, find_file, is_composed, retry_if_replaced
 from dfs.client.download.download import DOWNLOAD_PARALLEL, FileDownload, download_to_stream
 from dfs.client.download.short_circuit import ShortCircuit
 from dfs.client.errors import BadRequest
@@ -50,22 +49,22 @@ from dfs.client.folders import Folder, Folders, matching, one_level
 from dfs.client.multipart import Multipart, condition
 from dfs.client.names import check_name, check_parallel
 from dfs.client.progress import Meter, Observer
+from dfs.client.recipes import RecipeQueue
 from dfs.client.remote_file import RemoteFile
 from dfs.client.results import DownloadResult, UploadResult
 from dfs.client.small.requests import SharedRequests
-from dfs.client.small.small import open_small, upload_small, write_granted
+from dfs.client.small.small import open_small
 from dfs.client.trees import Trees
 from dfs.client.upload.begin import PARALLEL, GivenProperties, UploadOptions
-from dfs.client.upload.recipes import RecipeQueue
 from dfs.client.upload.sources import ISource
-from dfs.client.upload.upload import Uploadable, show_digest, upload_any, upload_path
+from dfs.client.upload.upload import show_digest
+from dfs.client.upload_route import Uploadable, upload_any
 from dfs.disk.interfaces import IDisk, IFilePassing
 from dfs.disk.real import RealDisk
 from dfs.protocol.connecting.leader import LeaderCaller
 from dfs.protocol.connecting.tickets import TicketPool
 from dfs.protocol.errors import UnknownRequest
 from dfs.protocol.interfaces import Identity
-from dfs.protocol.limits import MAX_SMALL
 from dfs.protocol.messages import (
     ChunkInfo,
     DeleteFile,
@@ -139,7 +138,7 @@ class Client:
         self.users = Users(context)
         self._acting_as = lru_cache(MAX_ACTED_FOR)(lambda key: Client(as_user(context, key)))
         self._requests = SharedRequests(context)
-        self._recipes = RecipeQueue(context)
+        self._recipes = RecipeQueue(self._requests)
         self._seconds = context.runtime.reactor.seconds
 
     async def __aenter__(self) -> Client:
@@ -236,37 +235,21 @@ class Client:
         """
         check_name(name)
         check_parallel(PARALLEL if parallel is None else parallel)
-        is_usual = isinstance(source, str | os.PathLike | bytes | AsyncIterator) or hasattr(source, "read")
-        if not is_usual and not ISource.providedBy(source):
-            raise TypeError(f"a source is a path, bytes, a file or an async iterator, not {type(source).__name__}")
         if append and (replace or if_version is not None):
             raise BadRequest("a file is replaced, or gets more bytes, not both")
         replaces = APPEND if append else condition(replace, if_version)
-        resume = resume and not append  # said twice it is to be there twice
+        resume = resume and not append  # a repeated append must append again
         options = UploadOptions(name, chunk_size, replication, parallel, resume, replaces).with_properties(properties)
         if not append:
-            return await self._upload(source, options, progress)
-        result = await self._upload(source, evolve(options, unshare=self.multipart.unshare), progress)
+            return await upload_any(self._requests, source, options, progress)
+        result = await upload_any(self._requests, source, evolve(options, unshare=self.multipart.unshare), progress)
         await self._recipes.add(name)
         return result
-
-    def _upload(self, source: Uploadable, options: UploadOptions, progress: Observer | None) -> Awaitable[UploadResult]:
-        if isinstance(source, bytes):
-            source = io.BytesIO(source)
-        if isinstance(source, io.BytesIO) and source.getbuffer().nbytes - source.tell() <= MAX_SMALL:
-            content = source.read()
-            if options.final_properties is not None:
-                options = evolve(options, properties=options.final_properties(), final_properties=None)
-            return options.unsharing(lambda: upload_small(self._requests, content, options, progress))
-        if isinstance(source, str | os.PathLike) and self._context.caller.is_far and not options.final_properties:
-            small = partial(write_granted, self._requests)
-            return upload_path(self._context, os.path.abspath(source), options, progress, small)
-        return upload_any(self._context, source, options, progress)
 
     @property
     def multipart(self) -> Multipart:
         """Uploads whose parts come in any order, from any client."""
-        return Multipart(self._context, self._recipes)
+        return Multipart(self._requests, self._recipes)
 
     async def delete(
         self, name: str | None = None, *, file_id: int | None = None, if_version: int | None = None
@@ -449,7 +432,7 @@ class Client:
 
     async def chunks(self, info: FileInfo) -> AsyncIterator[ChunkInfo]:
         """A file's chunks in order, with where each replica is."""
-        chunks = ChunkList(self._context, info)
+        chunks = ChunkMap(self._context, info).walk()
         while (part := await chunks.take()) is not None:
             yield part[1].chunk
 
@@ -478,7 +461,7 @@ class Client:
         return await self._context.read(request, FilePage)
 
     async def explain(self, file_id: int, index: int) -> Explanation:
-        """Why a chunk lies where it lies, and what the mover is at with it.  Raises FileNotFound."""
+        """Why a chunk lies where it lies, and the state of its repair.  Raises FileNotFound."""
         return await self._context.ask(Explain(FileId(file_id), index), Explanation)
 
     async def status(self) -> Status:

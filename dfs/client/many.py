@@ -1,5 +1,331 @@
-"""The path of these classes in version 0.1, for programs that import them from here."""
+"""Many files in one go: small ones share their requests, a larger one goes by itself with its chunks in parallel.
 
-from dfs.client.small.many import Ended, Pair
+Files are taken as they are found and reported as they end; no list of them is kept.  A file that fails is reported and
+the others go on, unless the cluster itself does not answer any more.  At most ``parallel`` small files and READ_AHEAD
+read ahead, and the chunks of one larger file, are in flight at a time.
+"""
 
-__all__ = ["Ended", "Pair"]
+from __future__ import annotations
+
+import hashlib
+from collections import deque
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from functools import partial
+
+from attrs import evolve, frozen
+from twisted.internet.defer import DeferredLock
+
+from dfs.client.concurrency import gather, locked
+from dfs.client.download.chunk_map import is_composed, retry_if_replaced
+from dfs.client.download.download import FileDownload
+from dfs.client.errors import LocalFileChanged, LocalFileError
+from dfs.client.folders import is_marker
+from dfs.client.progress import Meter
+from dfs.client.small.coalesce import Coalescer
+from dfs.client.small.requests import SharedRequests
+from dfs.client.small.small import get_small, open_small
+from dfs.client.small.write_files import Write, sync_file, write_files
+from dfs.client.upload.begin import REPLACE, UploadOptions, has_copies, has_same_bytes, is_stored, verify_finished
+from dfs.client.upload.sources import BufferedBody, PathSource, properties_of
+from dfs.client.upload_route import upload_any
+from dfs.disk.errors import DiskError
+from dfs.disk.interfaces import IDisk
+from dfs.protocol.errors import DFSError, FileExists, FileNotFound, Unavailable
+from dfs.protocol.limits import MAX_BATCH, MAX_SMALL, MAX_TOGETHER
+from dfs.protocol.messages import FileInfo, GetFile
+from dfs.protocol.values import NOTHING, Properties, file_digest
+
+READ_AHEAD = 16
+"""Local files read by one call on a thread."""
+
+
+@frozen
+class Pair:
+    """A file of this machine and its name in the cluster."""
+
+    path: str
+    name: str
+
+
+@frozen
+class Ended:
+    """What became of one file: ``error`` is None where all went well, ``skipped`` where it was so before."""
+
+    name: str
+    path: str
+    size: int
+    skipped: bool
+    error: DFSError | None
+
+
+OnFileDone = Callable[[Ended], None]
+PathOf = Callable[[FileInfo], Awaitable[str]]
+"""Gives the path for a file of the cluster, its folder made.  Raises LocalFileError where it has none."""
+
+
+@frozen
+class LocalFile:
+    """A local file as it was read: its bytes, if it is small, or why it could not be."""
+
+    pair: Pair
+    content: bytes | None
+    error: DFSError | None
+    properties: Properties | None = None
+
+
+async def next_of(infos: AsyncIterator[FileInfo]) -> FileInfo | None:
+    """The next one, None at the end."""
+    async for info in infos:
+        return info
+    return None
+
+
+def read_files(disk: IDisk, pairs: Sequence[Pair]) -> list[LocalFile]:
+    """The small ones whole.  Blocks."""
+    return [_read(disk, pair) for pair in pairs]
+
+
+def _read(disk: IDisk, pair: Pair) -> LocalFile:
+    try:
+        before = disk.stat(pair.path)
+        if before.length > MAX_SMALL:
+            return LocalFile(pair, None, None)
+        file = disk.open(pair.path, writable=False)
+        try:
+            content = file.pread(MAX_SMALL + 1, 0)
+        finally:
+            file.close()
+        after = disk.stat(pair.path)
+    except DiskError as error:
+        return LocalFile(pair, None, LocalFileError(f"cannot read {error}", "check the path and its permissions"))
+    if (before.length, before.modified) != (after.length, after.modified) or len(content) != before.length:  # S40
+        return LocalFile(pair, None, LocalFileChanged(f"{pair.path} changed while it was read", "upload it again"))
+    return LocalFile(pair, bytes(content), None, properties_of(before))
+
+
+def _part(content: bytes, start: int, length: int) -> BufferedBody:
+    return BufferedBody(0, length, (content[start : start + length],), True)
+
+
+class UploadMany:
+    """:param options_for: those of the file with a name.
+    :param skip_same: a file that is there with the same bytes is as good as uploaded.
+    """
+
+    def __init__(
+        self, requests: SharedRequests, pairs: AsyncIterator[Pair], options_for: Callable[[str], UploadOptions],
+        skip_same: bool, told: OnFileDone, meter: Meter,
+    ) -> None:  # fmt: skip
+        self._requests, self._context = requests, requests.context
+        self._pairs, self._options_for, self._skip_same = pairs, options_for, skip_same
+        self._told, self._meter = told, meter
+        self._ready: deque[LocalFile] = deque()
+        self._feeding, self._large = DeferredLock(), DeferredLock()
+
+    async def run(self, parallel: int) -> None:
+        """Returns when all were told of."""
+        await gather(self._context.runtime.reactor, (self._work() for _ in range(parallel)))
+
+    async def _work(self) -> None:
+        while (found := await locked(self._feeding, self._next)) is not None:
+            try:
+                skipped, size = await self._upload(found)
+            except Unavailable:
+                raise
+            except DFSError as error:
+                self._told(Ended(found.pair.name, found.pair.path, 0, False, error))
+            else:
+                if skipped:
+                    self._meter.skip(size)
+                elif found.content is not None:
+                    self._meter.advance(size)
+                self._told(Ended(found.pair.name, found.pair.path, size, skipped, None))
+
+    async def _next(self) -> LocalFile | None:
+        if not self._ready:
+            pairs: list[Pair] = []
+            async for pair in self._pairs:
+                pairs.append(pair)
+                if len(pairs) == READ_AHEAD:
+                    break
+            self._ready.extend(await self._context.runtime.threads.run(read_files, self._context.disk, pairs))
+        return self._ready.popleft() if self._ready else None
+
+    async def _upload(self, found: LocalFile) -> tuple[bool, int]:
+        """(whether it was there, its bytes).  Raises DFSError."""
+        if found.error is not None:
+            raise found.error
+        options = self._options_for(found.pair.name)
+        if found.content is None:
+            return await locked(self._large, lambda: self._upload_large(found.pair, options))
+        options, size = evolve(options, properties=found.properties), len(found.content)
+        if self._skip_same and await self._is_there(options, found.content):
+            return True, size
+        try:
+            await upload_any(self._requests, found.content, options)
+        except FileExists:  # perhaps by another run, since we looked
+            if self._skip_same and await self._is_there(options, found.content):
+                return True, size
+            raise
+        return False, size
+
+    async def _is_there(self, options: UploadOptions, content: bytes) -> bool:
+        """Raises FileExists where it is there with other bytes."""
+        info = await self._find(options.name)
+        if info is None:
+            return False
+        if info.size == len(content) and is_composed(info):
+            same = await has_same_bytes(self._context, info, partial(_part, content), 1)
+        else:
+            digest = file_digest(hashlib.sha256(content).digest() if content else b"")
+            same = (info.size, info.digest) == (len(content), digest)
+        if not same:
+            if options.replaces != NOTHING:
+                return False
+            raise FileExists(f"{options.name!r} exists with other bytes", REPLACE)
+        return has_copies(info, options)
+
+    async def _find(self, name: str) -> FileInfo | None:
+        try:
+            return (await open_small(self._requests, GetFile(name, None))).info
+        except FileNotFound:
+            return None
+
+    async def _upload_large(self, pair: Pair, options: UploadOptions) -> tuple[bool, int]:
+        if self._skip_same and (size := await self._stored_size(pair, options)) is not None:
+            return True, size
+        counted = 0
+
+        def count(done: int) -> None:
+            nonlocal counted
+            self._meter.advance(done - counted)
+            counted = done
+
+        try:
+            result = await upload_any(self._requests, pair.path, options, lambda progress: count(progress.done))
+            count(result.size)
+            return False, result.size
+        except FileExists:  # as above
+            if self._skip_same and (size := await self._stored_size(pair, options)) is not None:
+                return True, size
+            raise
+
+    async def _stored_size(self, pair: Pair, options: UploadOptions) -> int | None:
+        """That of a file which is there with the same bytes, None where it is to be uploaded.  Raises DFSError where it
+        is there with others and must not be replaced."""
+        info = await self._find(options.name)
+        if info is None:
+            return None
+        source = PathSource(self._context.disk, self._context.runtime.threads, pair.path, info.chunk_size)
+        try:
+            await source.open()
+            return info.size if await is_stored(self._context, source, info, options) else None
+        finally:
+            source.close()
+
+
+class DownloadMany:
+    """:param skip_same: a file that is there with the same bytes is as good as downloaded.
+    :param sync: each file is durable before it is told of.
+    """
+
+    def __init__(
+        self, requests: SharedRequests, infos: AsyncIterator[FileInfo], path_of: PathOf, force: bool, skip_same: bool,
+        sync: bool, told: OnFileDone, meter: Meter,
+    ) -> None:  # fmt: skip
+        self._requests, self._context = requests, requests.context
+        self._infos, self._path_of = infos, path_of
+        self._force, self._skip_same, self._sync = force, skip_same, sync
+        self._told, self._meter = told, meter
+        self._feeding, self._large = DeferredLock(), DeferredLock()
+        self._ready: deque[tuple[FileInfo, str]] = deque()
+        self._writes: Coalescer[Write, bool | DFSError] = Coalescer(
+            requests.context.runtime.reactor, self._write_all, lambda write: None, lambda write: len(write.content),
+            MAX_TOGETHER, MAX_BATCH, 2,
+        )  # fmt: skip
+
+    async def run(self, parallel: int) -> None:
+        """Returns when all were told of."""
+        await gather(self._context.runtime.reactor, (self._work(parallel) for _ in range(parallel)))
+
+    async def _work(self, parallel: int) -> None:
+        while (found := await locked(self._feeding, self._next)) is not None:
+            info, path = found
+            try:
+                skipped = await retry_if_replaced(
+                    self._context, info, partial(self._download, path=path, parallel=parallel), lambda: True
+                )
+            except Unavailable:
+                raise
+            except DFSError as error:
+                self._told(Ended(info.name, path, info.size, False, error))
+            else:
+                self._told(Ended(info.name, path, info.size, skipped, None))
+
+    async def _next(self) -> tuple[FileInfo, str] | None:
+        """A file and its path.  Folders are made ahead, for many files at a time: workers that each waited for a folder
+        would fall out of step, and share fewer requests."""
+        if not self._ready:
+            while len(self._ready) < MAX_TOGETHER and (info := await next_of(self._infos)) is not None:
+                try:
+                    path = await self._path_of(info)
+                except DFSError as error:
+                    self._told(Ended(info.name, "", info.size, False, error))
+                else:
+                    if not is_marker(info):  # its folder is made now
+                        self._ready.append((info, path))
+        return self._ready.popleft() if self._ready else None
+
+    async def _download(self, info: FileInfo, path: str, parallel: int) -> bool:
+        """Whether it was there.  Raises DFSError."""
+        if info.size > MAX_SMALL:
+            return await locked(self._large, lambda: self._download_large(info, path, parallel))
+        content = await self._content(info)
+        if content is None:
+            return await self._download_large(info, path, 1)
+        write = Write(path, content, info.file_id, self._force, self._skip_same, info.properties)
+        outcome = await self._writes.add(write)
+        if isinstance(outcome, DFSError):
+            raise outcome
+        if outcome:
+            self._meter.skip(info.size)
+        else:
+            self._meter.advance(info.size)
+        return outcome
+
+    async def _content(self, info: FileInfo) -> bytes | None:
+        """A small file's bytes; None where they must be fetched alone."""
+        if not info.size:
+            return b""
+        opened = await open_small(self._requests, GetFile(None, info.file_id))
+        return None if opened.chunk is None else await get_small(self._requests, info, opened.chunk)
+
+    async def _write_all(self, writes: Sequence[Write]) -> Sequence[bool | DFSError]:
+        try:
+            done: list[bool | DFSError] = await self._context.runtime.threads.run(
+                write_files, self._context.disk, writes, self._sync
+            )
+        except DiskError as error:
+            raise LocalFileError(f"cannot write {error}", "check the disk") from error
+        return done
+
+    async def _download_large(self, info: FileInfo, path: str, parallel: int) -> bool:
+        if self._skip_same and await self._has_all(info, path):
+            if self._sync:
+                await self._context.runtime.threads.run(sync_file, self._context.disk, path)
+            self._meter.skip(info.size)
+            return True
+        await FileDownload(self._context, info, path, self._force, self._sync, self._meter).run(parallel)
+        return False
+
+    async def _has_all(self, info: FileInfo, path: str) -> bool:
+        """Whether the file is there with the committed bytes."""
+        source = PathSource(self._context.disk, self._context.runtime.threads, path, info.chunk_size)
+        try:
+            await source.open()
+            await verify_finished(self._context, source, info, 1)
+        except LocalFileError:
+            return False
+        finally:
+            source.close()
+        return True

@@ -16,13 +16,13 @@ import hashlib
 from collections.abc import AsyncIterator, Sequence
 from contextlib import suppress
 
-from dfs.client.context import Context
-from dfs.client.download.chunk_list import find_file
+from dfs.client.download.chunk_map import find_file
 from dfs.client.names import check_name
 from dfs.client.progress import Observer
+from dfs.client.recipes import RecipeQueue
+from dfs.client.small.requests import SharedRequests
 from dfs.client.upload.begin import GivenProperties, UploadOptions
-from dfs.client.upload.recipes import RecipeQueue
-from dfs.client.upload.upload import Uploadable, upload_any
+from dfs.client.upload_route import Uploadable, upload_any
 from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, DFSError, PreconditionFailed, UploadGone, has_too_many_rows
 from dfs.protocol.limits import MAX_PAGE
@@ -42,8 +42,8 @@ def condition(replace: bool, if_version: int | None) -> int:
 class Multipart:
     """``fs.multipart``.  Calls raise UploadGone for an upload that was aborted, has expired or is completed."""
 
-    def __init__(self, context: Context, recipes: RecipeQueue) -> None:
-        self._context, self._recipes = context, recipes
+    def __init__(self, requests: SharedRequests, recipes: RecipeQueue) -> None:
+        self._requests, self._context, self._recipes = requests, requests.context, recipes
 
     async def begin(self, name: str, properties: Properties | None = None, replication: int = 3) -> MultipartUpload:
         """Open an upload.  Nothing happens to the name before :meth:`complete`."""
@@ -74,7 +74,7 @@ class Multipart:
         options = UploadOptions(
             upload.name, chunk_size, upload.replication, None, False, part=key, committed=answers.append
         )
-        result = await upload_any(self._context, source, options.with_properties(properties), progress)
+        result = await upload_any(self._requests, source, options.with_properties(properties), progress)
         return Part(number, result.file_id, result.size, answers[0].created_ms, answers[0].properties)
 
     async def copy_part(

@@ -22,10 +22,9 @@ from twisted.internet.defer import Deferred
 from twisted.internet.pollreactor import PollReactor
 from twisted.python.failure import Failure
 
-from dfs.client import api
+from dfs.client import api, recipes
 from dfs.client.errors import Cancelled, DFSError
 from dfs.client.remote_file import RemoteFile
-from dfs.client.upload import recipes
 from dfs.runtime.clock import install_monotonic
 from dfs.runtime.errors import SettingError
 

@@ -8,33 +8,29 @@ LARGEST_WINDOW bytes are held.
 from __future__ import annotations
 
 import io
-from bisect import bisect_right
 from collections.abc import Awaitable, Callable, Coroutine
 from contextlib import suppress
 from types import TracebackType
 from typing import Any, overload
 
-from attrs import evolve
 from twisted.internet.defer import CancelledError, Deferred, DeferredLock
 
 from dfs.client.concurrency import gather, locked
 from dfs.client.destination import MemoryDestination, PieceDestination
-from dfs.client.download.chunk_list import chunk_page, extent_page, is_composed
+from dfs.client.download.chunk_map import ChunkMap
 from dfs.client.download.download import InMemory, stream_chunks
-from dfs.client.download.fetch import Fetch
+from dfs.client.download.read import read_chunk
 from dfs.client.download.replicas import ChunkRange
-from dfs.client.progress import Meter
 from dfs.client.small.requests import SharedRequests
 from dfs.client.small.small import get_small, open_small
 from dfs.protocol.errors import DFSError, UnknownRequest
-from dfs.protocol.messages import ChunkInfo, Extent, FileInfo, GetFile, OpenRange, RangeOpened, ShownBy
+from dfs.protocol.messages import ChunkInfo, FileInfo, GetFile, OpenRange, RangeOpened
 from dfs.protocol.values import PIECE
 
 LARGEST_WINDOW = 4 << 20
 NO_END = 1 << 63  # no file is as long
 
-LISTED = 64  # chunks whose places are asked for at once, and kept; contents of a composed file too
-FRESH = 10.0  # seconds for which these places are taken as known; a server is suspected after as many
+FRESH = 10.0  # seconds for which the locations of a chunk are trusted; a silent server is suspected after as many
 
 
 def _end_of(offset: int, length: int | None, size: int) -> int:
@@ -138,34 +134,24 @@ class RemoteFile:
         self._ahead = ReadAhead(self._fetch, info.size)
         self._lock = DeferredLock()  # each read goes on where the one before ended
         self._closed = False
-        self._chunks: dict[int, ChunkInfo] = {}
-        self._listed_at = 0.0
-        self._listing = DeferredLock()
-        self._extents: tuple[Extent, ...] = ()
-        self._shown_by: ShownBy | None = None
-        self._contents: dict[int, RemoteFile] = {}
+        self._chunks = ChunkMap(self._context, info, only, FRESH)
         self.info = info
 
     @classmethod
     async def open(
         cls, requests: SharedRequests, name: str, parallel: int, offset: int, length: int | None
     ) -> RemoteFile:
-        """See :meth:`dfs.client.api.Client.open`."""
+        """Look the file up.  If a range is named, the locations of its chunks come in the same answer."""
         start, end = min(offset, NO_END), _end_of(offset, length, NO_END)
         if (offset or length is not None) and requests.context.any_member is None:
             with suppress(UnknownRequest):  # older servers are asked step by step
                 found = await requests.context.ask(OpenRange(name, start, end - start), RangeOpened)
                 file = cls(requests, found.info, parallel)
-                file._extents = tuple(each.extent for each in found.extents)
-                for each in found.extents:
-                    (file._content(each.extent) if is_composed(found.info) else file)._learn(each.chunks)
+                file._chunks.learn(found.extents)
                 return file
         opened = await open_small(requests, GetFile(name, None, properties=True))
         assert opened.info is not None
-        file = cls(requests, opened.info, parallel, opened.chunk)
-        if opened.chunk is not None:
-            file._learn((opened.chunk,))
-        return file
+        return cls(requests, opened.info, parallel, opened.chunk)
 
     @property
     def size(self) -> int:
@@ -230,8 +216,7 @@ class RemoteFile:
             small.write(0, [memoryview(await self._fetch(offset, end))])
             await write(small)
         else:
-            meter = Meter(self._context.runtime.reactor.seconds, None, None)
-            await stream_chunks(self._context, self.info, self._ranges(offset, end), kind, write, self._parallel, meter)
+            await stream_chunks(self._context, self._chunks.walk(offset, end), kind, write, self._parallel)
 
     async def read_some(self, size: int) -> bytes:
         """As :meth:`read`, but what has been fetched is enough: at least one byte before the end of the file."""
@@ -328,16 +313,11 @@ class RemoteFile:
             if content is not None:
                 return content
         pieces: dict[int, bytearray] = {}
-        take = self._ranges(offset, end)
-
-        async def load(start: int, wanted: ChunkRange) -> None:
-            destination = MemoryDestination(wanted.offset, wanted.length)
-            await Fetch(self._context, wanted, destination, lambda _: None).run()
-            pieces[start] = destination.data
+        take = self._chunks.walk(offset, end).take
 
         async def work(part: tuple[int, ChunkRange] | None) -> None:
             while part is not None:
-                await load(*part)
+                pieces[part[0]] = await read_chunk(self._context, part[1])
                 part = await take()
 
         first: list[tuple[int, ChunkRange]] = []
@@ -345,59 +325,3 @@ class RemoteFile:
             first.append(part)
         await (work(first[0]) if len(first) == 1 else gather(self._context.runtime.reactor, map(work, first)))
         return b"".join(pieces[start] for start in sorted(pieces))
-
-    def _ranges(self, offset: int, end: int) -> Callable[[], Awaitable[tuple[int, ChunkRange] | None]]:
-        """A function that gives the chunks of a range one after the other, as ``ChunkList.take`` does."""
-
-        async def following() -> tuple[int, ChunkRange] | None:
-            nonlocal offset
-            if offset >= end:
-                return None
-            start, wanted = offset, await self._locate(offset, end - offset)
-            offset += wanted.length
-            return start, wanted
-
-        async def take() -> tuple[int, ChunkRange] | None:
-            return await locked(self._listing, following) if offset < end else None
-
-        return take
-
-    async def _locate(self, offset: int, length: int) -> ChunkRange:
-        """The beginning of a range, as far as one chunk has it.  Extents are kept: a file does not change."""
-        if not is_composed(self.info):
-            index, within = divmod(offset, self.info.chunk_size)
-            chunk = await self._look_up(index)
-            length = min(length, chunk.length - within)
-            return ChunkRange(self.info.name, self.info.file_id, chunk, within, length, self._shown_by)
-        known = self._extents
-        if not known or not known[0].start <= offset < known[-1].start + known[-1].length:
-            known = self._extents = await extent_page(self._context, self.info, offset)
-        extent = known[bisect_right(known, offset, key=lambda each: each.start) - 1]
-        within = offset - extent.start
-        return await self._content(extent)._locate(extent.offset + within, min(length, extent.length - within))
-
-    def _content(self, extent: Extent) -> RemoteFile:
-        """It keeps the places of its chunks."""
-        info = extent.content
-        if info.file_id not in self._contents:
-            if len(self._contents) >= LISTED:
-                del self._contents[next(iter(self._contents))]
-            named = evolve(info, name=self.info.name)
-            self._contents[info.file_id] = RemoteFile(self._requests, named, self._parallel)
-            self._contents[info.file_id]._shown_by = ShownBy(self.info.file_id, extent.start)
-        return self._contents[info.file_id]
-
-    async def _look_up(self, index: int) -> ChunkInfo:
-        """A chunk and its places.  Small reads here and there ask metadata now and then only."""
-        now = self._context.runtime.reactor.seconds()
-        if index not in self._chunks or now - self._listed_at > FRESH:
-            page = await chunk_page(self._context, self.info, index - index % LISTED, LISTED, self._shown_by)
-            if page[-1].index < index:  # metadata may give fewer than it was asked for
-                page = await chunk_page(self._context, self.info, index, LISTED, self._shown_by)
-            self._chunks, self._listed_at = {chunk.index: chunk for chunk in page}, now
-        return self._chunks[index]
-
-    def _learn(self, chunks: tuple[ChunkInfo, ...]) -> None:
-        """Places that came with the opening."""
-        self._chunks.update((chunk.index, chunk) for chunk in chunks)
-        self._listed_at = self._context.runtime.reactor.seconds()

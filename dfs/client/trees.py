@@ -12,9 +12,9 @@ from twisted.internet.defer import DeferredLock
 from dfs.client.concurrency import gather, locked
 from dfs.client.errors import BadName, LocalFileError
 from dfs.client.folders import is_marker, under
+from dfs.client.many import DownloadMany, Ended, OnFileDone, Pair, UploadMany, next_of
 from dfs.client.names import check_name, check_parallel
 from dfs.client.progress import Meter, Observer
-from dfs.client.small.many import DownloadMany, Ended, Pair, Told, UploadMany, next_of
 from dfs.client.small.requests import SharedRequests
 from dfs.client.upload.begin import UploadOptions
 from dfs.disk.errors import DiskError
@@ -51,7 +51,7 @@ class Trees:
     async def upload(
         self,
         pairs: AsyncIterator[Pair],
-        told: Told,
+        told: OnFileDone,
         *,
         replication: int = 3,
         chunk_size: int | None = None,
@@ -83,7 +83,7 @@ class Trees:
         self,
         prefix: str,
         out: str | os.PathLike[str],
-        told: Told,
+        told: OnFileDone,
         *,
         parallel: int = 16,
         force: bool = False,
@@ -111,7 +111,7 @@ class Trees:
         await DownloadMany(self._requests, infos, path_of, force, skip_same, sync, told, meter).run(parallel)
 
     async def delete(
-        self, prefix: str, told: Told, *, files: AsyncIterator[FileInfo] | None = None, parallel: int = 16
+        self, prefix: str, told: OnFileDone, *, files: AsyncIterator[FileInfo] | None = None, parallel: int = 16
     ) -> None:
         """Remove every file below a prefix; ``told`` hears what became of each.  One that is stored there meanwhile may
         go or stay, one that is renamed out of it stays, and one that somebody else removed first is as good as removed.
@@ -128,7 +128,7 @@ class Trees:
         self,
         prefix: str,
         target: str,
-        told: Told,
+        told: OnFileDone,
         *,
         replace: bool = False,
         files: AsyncIterator[FileInfo] | None = None,
@@ -155,7 +155,7 @@ class Trees:
         await self._each(self._listing(old) if files is None else files, rename, told, parallel)
 
     async def _each(
-        self, infos: AsyncIterator[FileInfo], act: Callable[[str], Awaitable[FileInfo]], told: Told, parallel: int
+        self, infos: AsyncIterator[FileInfo], act: Callable[[str], Awaitable[FileInfo]], told: OnFileDone, parallel: int
     ) -> None:
         """Do it with every file; what is there no more needs nothing."""
         check_parallel(parallel)
@@ -201,7 +201,7 @@ class LocalFolder:
         self._known: dict[str, None] = {}
 
     async def __call__(self, info: FileInfo) -> str:
-        """See dfs.client.small.many.PathOf."""
+        """See dfs.client.many.PathOf."""
         if is_marker(info) and info.name == under(self._prefix):
             path = folder = self._out
         elif is_marker(info):

@@ -8,7 +8,7 @@ from attrs import frozen
 from twisted.logger import Logger
 
 from dfs.client.api import Client, connect
-from dfs.client.upload.recipes import close_queues
+from dfs.client.recipes import close_queues
 from dfs.disk.errors import DiskError
 from dfs.disk.real import RealDisk
 from dfs.gateway.http import Exchange, HttpServer

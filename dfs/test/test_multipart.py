@@ -226,7 +226,7 @@ class MultipartTests(SynchronousTestCase):
         await fs.multipart.complete(upload, parts)
         file = await fs.open("a")
         self.assertEqual(await file.read(70_000, 300_000), (LARGE * 2)[70_000:370_000])
-        self.assertEqual([each.content.count for each in file._extents], [4, 2])
+        self.assertEqual([each.content.count for each in file._chunks._extents], [4, 2])
 
     @on_cluster
     async def test_recipes(self, fs):

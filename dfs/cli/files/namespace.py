@@ -17,7 +17,7 @@ from dfs.cli.files.names import Move, either, line, within
 from dfs.cli.files.tally import Tally
 from dfs.cli.output import Bar, print_error, print_json, printable, show_time, table
 from dfs.client.api import Client
-from dfs.client.download.chunk_list import is_composed
+from dfs.client.download.chunk_map import is_composed
 from dfs.client.errors import DFSError, FileNotFound, PermissionDenied
 from dfs.client.folders import Folder, is_pattern, under
 from dfs.client.upload.upload import show_digest

@@ -32,9 +32,9 @@ from dfs.client.concurrency import gather
 from dfs.client.download.download import is_partial, partial_path, restore_properties
 from dfs.client.errors import DFSError, LocalFileError, Unavailable
 from dfs.client.folders import under
+from dfs.client.many import Ended, OnFileDone, Pair
 from dfs.client.names import check_name
 from dfs.client.progress import Observer, Progress
-from dfs.client.small.many import Ended, Pair, Told
 from dfs.disk.real import RealDisk
 from dfs.protocol.messages import FileInfo
 from dfs.protocol.values import LINK, Properties
@@ -70,7 +70,7 @@ class Sides:
 class ToCluster(Sides):
     """Carries out changes in the cluster."""
 
-    async def transfer(self, changes: AsyncIterator[Change], told: Told, progress: Observer) -> None:
+    async def transfer(self, changes: AsyncIterator[Change], told: OnFileDone, progress: Observer) -> None:
         settings = self.settings
         await self.client.trees.upload(
             (Pair(os.path.join(self.folder, each.path), self.prefix + each.path) async for each in changes), told,
@@ -102,7 +102,7 @@ class ToCluster(Sides):
 class FromCluster(Sides):
     """Carries out changes on this machine, never by way of a link."""
 
-    async def transfer(self, changes: AsyncIterator[Change], told: Told, progress: Observer) -> None:
+    async def transfer(self, changes: AsyncIterator[Change], told: OnFileDone, progress: Observer) -> None:
         async def files() -> AsyncIterator[FileInfo]:
             async for change in changes:
                 assert change.entry.info is not None

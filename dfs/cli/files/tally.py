@@ -13,7 +13,7 @@ from collections.abc import Awaitable
 from dfs.cli.files.walk import Skipped
 from dfs.cli.output import Bar, count, print_error, print_json
 from dfs.client.errors import BadName, DFSError, FileExists, LocalFileError, Unavailable
-from dfs.client.small.many import Ended
+from dfs.client.many import Ended
 from dfs.runtime.options import PARALLEL
 from dfs.runtime.settings import Settings
 from dfs.runtime.units import format_size
@@ -47,7 +47,7 @@ class Tally:
         self._began = time.monotonic()
 
     def ended(self, end: Ended) -> None:
-        """See dfs.client.small.many.Told."""
+        """See dfs.client.many.OnFileDone."""
         if end.error is not None:
             self.failed(end.name, end.error)
             return

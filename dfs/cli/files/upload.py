@@ -24,7 +24,7 @@ from dfs.cli.output import Bar, count, print_json, printable, speed
 from dfs.client.api import Client
 from dfs.client.errors import FileExists, LocalFileError
 from dfs.client.folders import under
-from dfs.client.small.many import Pair
+from dfs.client.many import Pair
 from dfs.client.upload.begin import REPLACE
 from dfs.runtime.interfaces import IThreads
 from dfs.runtime.options import CHUNK_SIZE, PARALLEL, REPLICATION

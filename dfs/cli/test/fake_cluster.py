@@ -21,8 +21,8 @@ from dfs.cli.parse import parse
 from dfs.cli.run import exit_code_of
 from dfs.client.errors import FileExists, FileNotFound
 from dfs.client.folders import Folder, matching, one_level
+from dfs.client.many import Ended
 from dfs.client.results import DownloadResult, UploadResult
-from dfs.client.small.many import Ended
 from dfs.client.test.fake_listing import page_of
 from dfs.client.trees import Trees, relative_path
 from dfs.protocol import messages as m

@@ -1,7 +1,8 @@
 """Fetching files, verified, into a file or to a function.
 
 - :mod:`~dfs.client.download.download`: one download, chunk by chunk;
-- :mod:`~dfs.client.download.chunk_list`: a file's chunks in order, and what is read where the file was replaced;
+- :mod:`~dfs.client.download.chunk_map`: which chunk holds which bytes of a file;
+- :mod:`~dfs.client.download.read`: one chunk into its destination; every reader passes here;
 - :mod:`~dfs.client.download.fetch`: one chunk from whichever replica gives it soundly: from a file of this machine
   (:mod:`~dfs.client.download.short_circuit`), or from the server that answers first
   (:mod:`~dfs.client.download.replicas`, :mod:`~dfs.client.download.receive`).

@@ -26,9 +26,9 @@ from zope.interface import implementer
 
 from dfs.client.concurrency import gather
 from dfs.client.context import Context
-from dfs.client.destination import Destination, FileDestination, MemoryDestination, PieceDestination
-from dfs.client.download.chunk_list import ChunkList
-from dfs.client.download.fetch import Fetch
+from dfs.client.destination import FileDestination, MemoryDestination, PieceDestination
+from dfs.client.download.chunk_map import ChunkMap, ChunkWalk
+from dfs.client.download.read import read_into
 from dfs.client.download.replicas import ChunkRange
 from dfs.client.errors import ChunkUnreadable, FileGone, LocalFileError, OutputExists
 from dfs.client.progress import Meter
@@ -43,12 +43,6 @@ InMemory = TypeVar("InMemory", MemoryDestination, PieceDestination)
 DOWNLOAD_PARALLEL = 4  # chunks in flight where nobody said how many
 READ = 1 << 20
 LONGEST_BASE = 200  # bytes of the target's name in the temporary one's: file systems allow 255
-
-
-async def fetch(context: Context, wanted: ChunkRange, destination: Destination, meter: Meter) -> None:
-    """A chunk, or a part of one, into its destination."""
-    if await Fetch(context, wanted, destination, meter.advance).run():
-        meter.short_circuit += wanted.length
 
 
 def chunk_is_there(file: IDiskFile, start: int, chunk: ChunkInfo) -> bool:
@@ -168,7 +162,7 @@ class FileDownload:
         file = await self._threads.run(self._disk.open, self._partial, True)
         try:
             await self._threads.run(file.truncate, self._info.size)
-            chunks = ChunkList(self._context, self._info, self._only)
+            chunks = ChunkMap(self._context, self._info, self._only).walk()
             await gather(self._context.runtime.reactor, (self._work(file, chunks, known) for _ in range(parallel)))
             chunks.check()
             if self._sync:
@@ -198,49 +192,48 @@ class FileDownload:
         if not self._force:
             raise OutputExists(f"{self._path} exists already", "choose another --out, or overwrite it with --force")
 
-    async def _work(self, file: IDiskFile, chunks: ChunkList, known: bool) -> None:
+    async def _work(self, file: IDiskFile, chunks: ChunkWalk, known: bool) -> None:
         while (part := await chunks.take()) is not None:
             start, wanted = part
             if known and wanted.whole and await self._threads.run(chunk_is_there, file, start, wanted.chunk):
                 self._meter.skip(wanted.length)
             else:
                 destination = FileDestination(file, start, wanted.offset, wanted.length)
-                await fetch(self._context, wanted, destination, self._meter)
+                await read_into(self._context, wanted, destination, self._meter)
 
 
 async def download_to_stream(
     context: Context, info: FileInfo, write: Callable[[bytearray], Awaitable[None]], parallel: int, meter: Meter,
     only: ChunkInfo | None = None,
 ) -> None:  # fmt: skip
-    """A whole file; see :func:`stream_chunks`."""
-    chunks = ChunkList(context, info, only)
-    await stream_chunks(context, info, chunks.take, MemoryDestination, lambda got: write(got.data), parallel, meter)
+    """Stream a whole file to ``write``, and check its digest at the end."""
+    chunks = ChunkMap(context, info, only).walk()
+    await stream_chunks(context, chunks, MemoryDestination, lambda got: write(got.data), parallel, meter)
     chunks.check()
 
 
 async def stream_chunks(
     context: Context,
-    info: FileInfo,
-    take: Callable[[], Awaitable[tuple[int, ChunkRange] | None]],
+    chunks: ChunkWalk,
     kind: type[InMemory],
     write: Callable[[InMemory], Awaitable[None]],
     parallel: int,
-    meter: Meter,
+    meter: Meter | None = None,
 ) -> None:
     """Chunks in order to ``write``, ``parallel`` of them fetched ahead; each is verified before its first byte
     is written.  Holds as much memory as ``parallel`` + 1 chunks of CHUNK_SIZE: so of larger chunks fewer are fetched
     ahead, but two always."""
-    most = min(parallel, max(2, parallel * CHUNK_SIZE // info.chunk_size))
+    most = min(parallel, max(2, parallel * CHUNK_SIZE // chunks.info.chunk_size))
 
     async def load(wanted: ChunkRange) -> InMemory:
         destination = kind(wanted.offset, wanted.length)
-        await fetch(context, wanted, destination, meter)
+        await read_into(context, wanted, destination, meter)
         return destination
 
     ahead: list[Deferred[InMemory]] = []
     try:
         while True:
-            while len(ahead) < most and (part := await take()) is not None:
+            while len(ahead) < most and (part := await chunks.take()) is not None:
                 ahead.append(Deferred.fromCoroutine(load(part[1])))
             if not ahead:
                 break

@@ -10,7 +10,6 @@ hint.  When all have failed the places are looked up again, until patience ends.
 
 from __future__ import annotations
 
-from collections.abc import Callable
 from functools import partial
 
 from attrs import evolve, frozen
@@ -20,7 +19,7 @@ from dfs.client.context import Context
 from dfs.client.context.context import LARGE
 from dfs.client.context.patience import Patience
 from dfs.client.destination import Destination
-from dfs.client.download.chunk_list import file_gone
+from dfs.client.download.chunk_map import file_gone
 from dfs.client.download.replicas import ChunkRange, Opened, open_first, ranks
 from dfs.client.errors import ChunkUnreachable, ChunkUnreadable, LocalFileError
 from dfs.protocol.errors import (
@@ -58,18 +57,12 @@ class Failed:
 
 
 class Fetch:
-    """One attempt after the other until the bytes are there.
+    """Tries one replica after the other until the bytes are there."""
 
-    :param moved: told of the bytes of an attempt that gave them all.
-    """
-
-    def __init__(
-        self, context: Context, wanted: ChunkRange, destination: Destination, moved: Callable[[int], None]
-    ) -> None:
+    def __init__(self, context: Context, wanted: ChunkRange, destination: Destination) -> None:
         self._context = context
         self._wanted = wanted
         self._destination = destination
-        self._moved = moved
         self._tried: dict[str, Failed] = {}
         self._has_left = False
         self._patience = Patience(context, FIRST_PAUSE)
@@ -110,7 +103,6 @@ class Fetch:
             try:
                 cluster, node = self._context.caller.cluster, replica.node
                 if await short_circuit.read(cluster, node, wanted.file_id, wanted.chunk, self._destination, ticket):
-                    self._moved(wanted.length)
                     return True
             except ReplicaCorrupt as error:
                 self._note(replica.node, error)
@@ -141,7 +133,6 @@ class Fetch:
             self._note(opened.node, error)
             return False
         self._context.pool.release(opened.connection)
-        self._moved(opened.sink.received)
         if opened.sink.received >= LARGE:
             self._note_rate(opened, began)
         return True

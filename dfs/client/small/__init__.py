@@ -2,5 +2,5 @@
 
 - :mod:`~dfs.client.small.small`: one small file up or down;
 - :mod:`~dfs.client.small.requests`: the requests that they share, gathered by :mod:`~dfs.client.small.coalesce`;
-- :mod:`~dfs.client.small.many`: whole folders of files of any size; :mod:`~dfs.client.small.write_files` writes them.
+- :mod:`~dfs.client.small.write_files`: writes many downloaded files with one call on a thread.
 """

@@ -16,6 +16,7 @@ PATHS = {
     "dfs.client.operating": "Operator",
     "dfs.client.progress": "Progress",
     "dfs.client.reading": "RemoteFile",
+    "dfs.client.small.many": "Ended Pair",
     "dfs.client.surveying": "Part",
     "dfs.client.trees": "Trees",
     "dfs.client.upload": "UploadResult",

@@ -11,9 +11,8 @@ from twisted.logger import Logger
 
 from dfs.client.concurrency import gather
 from dfs.client.context import Context
-from dfs.client.destination import MemoryDestination
-from dfs.client.download.chunk_list import ChunkList, is_composed
-from dfs.client.download.fetch import Fetch
+from dfs.client.download.chunk_map import ChunkMap, is_composed
+from dfs.client.download.read import read_chunk
 from dfs.client.errors import LocalFileChanged, LocalFileError
 from dfs.client.upload.manifest import Manifest, ManifestFolder, manifest_key
 from dfs.client.upload.send import hash_body
@@ -262,7 +261,7 @@ async def verify_finished(context: Context, source: PathSource, info: FileInfo, 
     if source.size != info.size:
         same = False
     elif is_composed(info):
-        same = await shows(context, info, source.part, parallel)
+        same = await has_same_bytes(context, info, source.part, parallel)
     else:
         same = await _has_digest(context, source, info, parallel)
     if not same:
@@ -285,10 +284,10 @@ async def _has_digest(context: Context, source: PathSource, info: FileInfo, para
     return file_digest(b"".join(hashes)) == info.digest
 
 
-async def shows(context: Context, info: FileInfo, part_of: PartOf, parallel: int) -> bool:
+async def has_same_bytes(context: Context, info: FileInfo, part_of: PartOf, parallel: int) -> bool:
     """Whether a composed file has the bytes of a local one of its size, whose ranges ``part_of`` gives.  Its digest
     does not tell.  Only of a chunk that it shows in part are bytes fetched."""
-    parts = ChunkList(context, info)
+    parts = ChunkMap(context, info).walk()
     same = True
 
     async def work() -> None:
@@ -297,9 +296,7 @@ async def shows(context: Context, info: FileInfo, part_of: PartOf, parallel: int
             start, wanted = part
             expected = wanted.chunk.sha256
             if not wanted.whole:
-                destination = MemoryDestination(wanted.offset, wanted.length)
-                await Fetch(context, wanted, destination, lambda _: None).run()
-                expected = hashlib.sha256(destination.data).digest()
+                expected = hashlib.sha256(await read_chunk(context, wanted)).digest()
             if await context.runtime.threads.run(hash_body, part_of(start, wanted.length)) != expected:
                 same = False
 

@@ -7,10 +7,8 @@ ends the upload at once.
 
 from __future__ import annotations
 
-import io
-import os
-from collections.abc import AsyncIterator, Awaitable, Callable
-from typing import Any, BinaryIO
+from collections.abc import Awaitable, Callable
+from typing import Any
 
 from attrs import evolve
 from twisted.internet.defer import Deferred, DeferredLock
@@ -24,7 +22,7 @@ from dfs.client.progress import Meter, Observer
 from dfs.client.results import UploadResult
 from dfs.client.upload.begin import PARALLEL, SENDERS, UploadOptions, abort_upload, begin, create
 from dfs.client.upload.manifest import Manifest, ManifestFolder
-from dfs.client.upload.sources import ChunkBody, ISource, PathSource, from_file_object, from_iterator
+from dfs.client.upload.sources import ChunkBody, ISource, PathSource
 from dfs.client.upload.store_chunk import ChunkUploader
 from dfs.protocol.errors import DFSError, StaleEpoch, UploadGone
 from dfs.protocol.limits import MAX_SMALL
@@ -33,7 +31,6 @@ from dfs.protocol.values import MAX_CHUNK_SIZE, file_digest, label_name
 
 _log = Logger()
 
-Uploadable = str | os.PathLike[str] | bytes | BinaryIO | AsyncIterator[bytes] | ISource
 WriteSmall = Callable[[UploadGranted, str, bytes, Meter], Awaitable[UploadResult]]
 
 
@@ -186,30 +183,6 @@ class LeaseRenewal:
             self._timer.cancel()
 
 
-def upload_any(
-    context: Context, source: Uploadable, options: UploadOptions, progress: Observer | None
-) -> Awaitable[UploadResult]:
-    """Store a path, bytes, a file object, an async iterator of bytes, or a source of chunks of the options' size."""
-    if isinstance(source, str | os.PathLike):
-        return upload_path(context, os.path.abspath(os.fspath(source)), options, progress)
-    if isinstance(source, AsyncIterator):
-        return upload_stream(context, from_iterator(source, options.chunk_size_for(None)), options, progress)
-    if ISource.providedBy(source):
-        return upload_stream(context, source, options, progress)
-    return _upload_file_object(context, io.BytesIO(source) if isinstance(source, bytes) else source, options, progress)
-
-
-async def _upload_file_object(
-    context: Context, file: Any, options: UploadOptions, progress: Observer | None
-) -> UploadResult:
-    lane = context.runtime.threads.lane(f"upload {options.name}")  # a pipe may be quiet for hours
-    stream = from_file_object(file, lane, options.chunk_size_for(None))
-    try:
-        return await upload_stream(context, stream, options, progress)
-    finally:
-        lane.stop()  # type: ignore[unused-awaitable]  # a read that still waits ends when it ends
-
-
 async def upload_path(
     context: Context, path: str, options: UploadOptions, progress: Observer | None, small: WriteSmall | None = None
 ) -> UploadResult:
@@ -288,7 +261,7 @@ async def _keep(folder: ManifestFolder, manifest: Manifest) -> str:
     try:
         await folder.save(manifest)
     except LocalFileError as error:
-        return f"had it been interrupted, it would have begun anew: {error.message}; {error.hint}"
+        return f"this upload could not have been resumed: {error.message}; {error.hint}"
     return ""
 
 

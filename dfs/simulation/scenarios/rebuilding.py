@@ -13,7 +13,7 @@ from dfs.client.admin.rebuild import Rebuild, Report, Settings
 from dfs.client.admin.recovery import Finding, Verdict
 from dfs.client.errors import Forbidden, PreconditionFailed, Unavailable
 from dfs.client.upload.begin import UploadOptions
-from dfs.client.upload.upload import upload_any
+from dfs.client.upload_route import upload_any
 from dfs.protocol.messages import GetRecipe, Recipe
 from dfs.protocol.messages.recipes import recipe_codec
 from dfs.protocol.security.keys import read_key_file
@@ -291,13 +291,13 @@ async def made_up_recipe(env: Environment) -> None:
     await env.put("a", 10)
     await env.client.files.copy("a", "b")
     env.client.host.kill()  # before it has stored the recipe
-    context = (await env.cluster.client().enter())._context
-    recipe = await context.ask(GetRecipe("b"), Recipe)
+    requests = (await env.cluster.client().enter())._requests
+    recipe = await requests.context.ask(GetRecipe("b"), Recipe)
     true, false = recipe_codec.encode(recipe), recipe_codec.encode(evolve(recipe, parts=7))
 
     async def store(announced: bytes) -> None:
         key = PartKey(recipe.file.file_id, 0, 0, hashlib.sha256(announced).digest())
-        await upload_any(context, false, UploadOptions("b", None, 3, 1, False, part=key), None)
+        await upload_any(requests, false, UploadOptions("b", None, 3, 1, False, part=key), None)
 
     await refused(store(false), PreconditionFailed)
     await store(true)

@@ -25,7 +25,7 @@ from dfs.cli.parse import parse
 from dfs.client.api import Client
 from dfs.client.download.download import partial_path
 from dfs.client.errors import BadRequest, ChunkUnreadable, FileExists, Unavailable
-from dfs.client.small.many import Ended
+from dfs.client.many import Ended
 from dfs.client.trees import Trees
 from dfs.runtime.options import PARALLEL, SHARED
 from dfs.runtime.settings import resolve

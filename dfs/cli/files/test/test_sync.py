@@ -6,7 +6,7 @@ from pathlib import Path
 
 from dfs.cli.files.sync import ToCluster
 from dfs.client.errors import LocalFileError
-from dfs.client.small.many import DownloadMany
+from dfs.client.many import DownloadMany
 from dfs.test.functional.cluster import RealClusterCase
 
 STORE = """

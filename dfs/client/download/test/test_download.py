@@ -314,7 +314,7 @@ class ReplicaTests(DownloadCase):
         for chunk in self.cluster.run(collect(self.cluster.client.chunks(self.info()))):
             destination = Recorder()
             wanted = ChunkRange("name", self.info().file_id, chunk, 0, chunk.length)
-            self.cluster.run(Fetch(self.cluster.context, wanted, destination, lambda _: None).run())
+            self.cluster.run(Fetch(self.cluster.context, wanted, destination).run())
             self.assertLessEqual(destination.end, chunk.length)
 
     def test_wrong_head(self) -> None:

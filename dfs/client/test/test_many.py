@@ -10,7 +10,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from dfs.client.download.download import partial_path
 from dfs.client.errors import BadRequest, DFSError, LocalFileChanged, LocalFileError
 from dfs.client.folders import under
-from dfs.client.small.many import Ended, Pair
+from dfs.client.many import Ended, Pair
 from dfs.client.test.fakes import CHUNK, FakeCluster, sample
 from dfs.client.trees import relative_path
 from dfs.protocol import messages as m

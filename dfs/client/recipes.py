@@ -15,9 +15,9 @@ from twisted.internet.defer import Deferred
 from twisted.logger import Logger
 
 from dfs.client.concurrency import Gate, at_most, gather
-from dfs.client.context import Context
+from dfs.client.small.requests import SharedRequests
 from dfs.client.upload.begin import UploadOptions
-from dfs.client.upload.upload import upload_any
+from dfs.client.upload_route import upload_any
 from dfs.protocol.errors import DFSError, FileNotFound, PreconditionFailed, UnknownRequest
 from dfs.protocol.messages import GetRecipe, Recipe
 from dfs.protocol.messages.recipes import recipe_codec
@@ -39,14 +39,14 @@ async def close_queues(reactor: object) -> None:
     await gather(reactor, [queue.close() for queue in _used if queue._reactor is reactor])
 
 
-async def store_recipes(context: Context, name: str) -> None:
+async def store_recipes(requests: SharedRequests, name: str) -> None:
     """All that the file lacks; none where it is plain or gone, or where the servers are older than recipes."""
     with suppress(FileNotFound, UnknownRequest):
-        while isinstance(recipe := await context.ask(GetRecipe(name), object), Recipe):
+        while isinstance(recipe := await requests.context.ask(GetRecipe(name), object), Recipe):
             data = recipe_codec.encode(recipe)
             key = PartKey(recipe.file.file_id, 0, recipe.first_row, hashlib.sha256(data).digest())
             options = UploadOptions(name, MIN_CHUNK_SIZE, recipe.file.replication, 1, False, part=key)
-            await upload_any(context, data, options, None)
+            await upload_any(requests, data, options)
             if recipe.first_row + len(recipe.rows) == recipe.count:
                 return
 
@@ -54,8 +54,8 @@ async def store_recipes(context: Context, name: str) -> None:
 class RecipeQueue:
     """The names whose recipes one client has yet to store."""
 
-    def __init__(self, context: Context) -> None:
-        self._context, self._reactor = context, context.runtime.reactor
+    def __init__(self, requests: SharedRequests) -> None:
+        self._requests, self._reactor = requests, requests.context.runtime.reactor
         self._names: dict[str, None] = {}
         self._running: Deferred[None] | None = None
         self._is_idle, self._is_closing = True, False
@@ -102,7 +102,7 @@ class RecipeQueue:
     async def _store(self, name: str) -> None:
         del self._names[name]
         try:
-            await store_recipes(self._context, name)
+            await store_recipes(self._requests, name)
         except PreconditionFailed:  # the file changed meanwhile
             self._names[name] = None
         except DFSError as error:

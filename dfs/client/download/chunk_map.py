@@ -1,0 +1,180 @@
+"""Maps the bytes of a committed file to chunks.  Every reader uses it: downloads, open files and comparisons.
+
+A plain file has chunks of its own.  A composed file has extents, each of which shows a range of some plain content.
+Extents and chunks are fetched from metadata by pages, when they are needed.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import math
+from bisect import bisect_right
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import suppress
+from typing import TypeVar
+
+from twisted.internet.defer import DeferredLock
+
+from dfs.client.concurrency import locked
+from dfs.client.context import Context
+from dfs.client.download.replicas import ChunkRange
+from dfs.client.errors import ChunkUnreadable, FileGone
+from dfs.protocol.errors import FileNotFound
+from dfs.protocol.messages import (
+    ChunkInfo,
+    ChunkPage,
+    Extent,
+    ExtentPage,
+    FileInfo,
+    GetFile,
+    ListChunks,
+    ListExtents,
+    LocatedExtent,
+    ShownBy,
+)
+from dfs.protocol.values import NO_DIGEST, FileId, extended_digest
+
+PAGE = 64  # chunks that are listed at once; as many such pages are kept
+EXTENTS = 256  # extents that are listed at once
+SUCCESSORS = 10  # how often a file may be replaced while it is read
+
+T = TypeVar("T")
+
+
+def is_composed(info: FileInfo) -> bool:
+    """Whether it has no chunks of its own, but shows those of other files."""
+    return info.size > 0 and not info.count
+
+
+async def find_file(context: Context, name: str) -> FileInfo:
+    """Raises FileNotFound."""
+    return await context.read(GetFile(name, None, properties=True), FileInfo)
+
+
+def file_gone(name: str) -> FileGone:
+    """The error for a file that was deleted while it was read."""
+    return FileGone(f"{name!r} was deleted while it was read", "the file is gone; list the names that are there")
+
+
+async def retry_if_replaced(
+    context: Context, info: FileInfo, read: Callable[[FileInfo], Awaitable[T]], may_repeat: Callable[[], bool]
+) -> T:
+    """Read a whole file.  If it is replaced meanwhile, start again with the file that has its name now.
+    Raises FileGone if no file has the name, and what ``read`` raises."""
+    for _ in range(SUCCESSORS):
+        try:
+            return await read(info)
+        except (FileGone, FileNotFound) as error:
+            if not may_repeat():
+                raise
+            try:
+                successor = await find_file(context, info.name)
+            except FileNotFound:
+                raise error from None
+            if successor.file_id == info.file_id:
+                raise
+            info = successor
+    return await read(info)
+
+
+class ChunkMap:
+    """Finds the chunk that holds a byte of one file.  The file is named by its id, so its bytes are never mixed with
+    those of a successor of the same name.  Lookups raise FileGone once it is deleted.
+
+    :param only: the file's chunk, if it has just one and that is known.
+    :param fresh: seconds after which the locations of a chunk are looked up again.
+    """
+
+    def __init__(
+        self, context: Context, info: FileInfo, only: ChunkInfo | None = None, fresh: float = math.inf
+    ) -> None:
+        self.info = info
+        self.lock = DeferredLock()  # held during a lookup, so that readers share its answer
+        self._context, self._fresh = context, fresh
+        self._extents: Sequence[Extent] = () if is_composed(info) else (Extent(0, info.size, 0, info),)
+        self._pages: dict[FileId, tuple[float, dict[int, ChunkInfo]]] = {}  # by content: when listed, and what
+        if only is not None:
+            self._keep(info.file_id, (only,))
+
+    def learn(self, located: Sequence[LocatedExtent]) -> None:
+        """Keep the extents and chunks that came with the answer to OpenRange."""
+        if is_composed(self.info):
+            self._extents = [each.extent for each in located]
+        for each in located:
+            known = self._pages.get(each.extent.content.file_id, (0.0, {}))[1]
+            self._keep(each.extent.content.file_id, (*known.values(), *each.chunks))
+
+    def walk(self, offset: int = 0, end: int | None = None) -> ChunkWalk:
+        """The chunks of a range of the file, or of all of it."""
+        return ChunkWalk(self, offset, self.info.size if end is None else end)
+
+    async def locate(self, offset: int, end: int) -> tuple[Extent, ChunkRange]:
+        """The beginning of a range, as far as one chunk holds it, and the extent in which it lies."""
+        if not _covers(self._extents, offset):
+            self._extents = await self._list_extents(offset)
+        extent = self._extents[bisect_right(self._extents, offset, key=lambda each: each.start) - 1]
+        content = extent.content
+        shown_by = ShownBy(self.info.file_id, extent.start) if is_composed(self.info) else None
+        index, within = divmod(extent.offset + offset - extent.start, content.chunk_size)
+        listed_at, chunks = self._pages.get(content.file_id, (0.0, {}))
+        if index not in chunks or self._context.runtime.reactor.seconds() - listed_at > self._fresh:
+            chunks = await self._list_chunks(content.file_id, index - index % PAGE, shown_by)
+            if index not in chunks:  # metadata may answer with fewer than it was asked for
+                chunks = await self._list_chunks(content.file_id, index, shown_by)
+        length = min(min(end, extent.start + extent.length) - offset, chunks[index].length - within)
+        return extent, ChunkRange(self.info.name, content.file_id, chunks[index], within, length, shown_by)
+
+    async def _list_extents(self, offset: int) -> Sequence[Extent]:
+        with suppress(FileNotFound):
+            page = await self._context.ask(ListExtents(self.info.file_id, offset, EXTENTS), ExtentPage)
+            if _covers(page.extents, offset):
+                return page.extents
+        raise file_gone(self.info.name)
+
+    async def _list_chunks(self, content: FileId, first: int, shown_by: ShownBy | None) -> dict[int, ChunkInfo]:
+        with suppress(FileNotFound):
+            chunks = (await self._context.read(ListChunks(content, first, PAGE, shown_by), ChunkPage)).chunks
+            if chunks and all(chunk.index == index for index, chunk in enumerate(chunks, first)):
+                return self._keep(content, chunks)
+        raise file_gone(self.info.name)
+
+    def _keep(self, content: FileId, chunks: Sequence[ChunkInfo]) -> dict[int, ChunkInfo]:
+        if content not in self._pages and len(self._pages) >= PAGE:
+            del self._pages[next(iter(self._pages))]
+        self._pages[content] = self._context.runtime.reactor.seconds(), {chunk.index: chunk for chunk in chunks}
+        return self._pages[content][1]
+
+
+def _covers(extents: Sequence[Extent], offset: int) -> bool:
+    return bool(extents) and extents[0].start <= offset < extents[-1].start + extents[-1].length
+
+
+class ChunkWalk:
+    """Hands out the chunks of a range in order.  Several coroutines may take from it."""
+
+    def __init__(self, chunks: ChunkMap, offset: int, end: int) -> None:
+        self.info = chunks.info
+        self._chunks, self._offset, self._end = chunks, offset, end
+        self._hashes = hashlib.sha256()  # the digest of a plain file
+        self._digest = NO_DIGEST  # the digest of a composed file
+
+    async def take(self) -> tuple[int, ChunkRange] | None:
+        """The offset in the file and the part of the next chunk that lies in the range.  None at the end."""
+        return await locked(self._chunks.lock, self._take) if self._offset < self._end else None
+
+    async def _take(self) -> tuple[int, ChunkRange] | None:
+        start = self._offset
+        if start >= self._end:
+            return None
+        extent, part = await self._chunks.locate(start, self._end)
+        self._offset += part.length
+        if part.shown_by is None:
+            self._hashes.update(part.chunk.sha256)
+        elif start == extent.start:
+            self._digest = extended_digest(self._digest, extent.content.digest, extent.offset, extent.length)
+        return start, part
+
+    def check(self) -> None:
+        """After a walk over the whole file: raises ChunkUnreadable unless its chunks give the committed digest."""
+        if (self._digest if is_composed(self.info) else self._hashes.digest()) != self.info.digest:
+            raise ChunkUnreadable(f"the chunks of {self.info.name!r} do not give the digest that was committed")

@@ -1,0 +1,68 @@
+"""Chooses the route of an upload.  Every upload of the client begins here.
+
+=================================  =====================================================================
+source                             route
+=================================  =====================================================================
+up to 64 KiB, held in memory       shares its requests with other small files (:mod:`dfs.client.small`)
+a path                             has a manifest, so it can be resumed
+anything else, and every part      is streamed once, chunk by chunk
+=================================  =====================================================================
+"""
+
+from __future__ import annotations
+
+import io
+import os
+from collections.abc import AsyncIterator, Awaitable
+from functools import partial
+from typing import BinaryIO
+
+from attrs import evolve
+
+from dfs.client.context import Context
+from dfs.client.progress import Observer
+from dfs.client.results import UploadResult
+from dfs.client.small.requests import SharedRequests
+from dfs.client.small.small import upload_small, write_granted
+from dfs.client.upload.begin import UploadOptions
+from dfs.client.upload.sources import ISource, from_file_object, from_iterator
+from dfs.client.upload.upload import upload_path, upload_stream
+from dfs.protocol.limits import MAX_SMALL
+
+Uploadable = str | os.PathLike[str] | bytes | BinaryIO | AsyncIterator[bytes] | ISource
+
+
+def upload_any(
+    requests: SharedRequests, source: Uploadable, options: UploadOptions, progress: Observer | None = None
+) -> Awaitable[UploadResult]:
+    """Store a source by the fastest route that fits it.  Raises TypeError for anything that is not a source."""
+    context, is_file = requests.context, options.part is None
+    if isinstance(source, bytes):
+        source = io.BytesIO(source)
+    if is_file and isinstance(source, io.BytesIO) and source.getbuffer().nbytes - source.tell() <= MAX_SMALL:
+        content = source.read()
+        if options.final_properties is not None:
+            options = evolve(options, properties=options.final_properties(), final_properties=None)
+        return options.unsharing(lambda: upload_small(requests, content, options, progress))
+    if isinstance(source, str | os.PathLike):
+        saves_a_trip = is_file and context.caller.is_far and not options.final_properties
+        small = partial(write_granted, requests) if saves_a_trip else None
+        return upload_path(context, os.path.abspath(source), options, progress, small)
+    if isinstance(source, AsyncIterator):
+        return upload_stream(context, from_iterator(source, options.chunk_size_for(None)), options, progress)
+    if ISource.providedBy(source):
+        return upload_stream(context, source, options, progress)
+    if hasattr(source, "read"):
+        return _upload_file_object(context, source, options, progress)
+    raise TypeError(f"a source is a path, bytes, a file or an async iterator, not {type(source).__name__}")
+
+
+async def _upload_file_object(
+    context: Context, file: BinaryIO, options: UploadOptions, progress: Observer | None
+) -> UploadResult:
+    lane = context.runtime.threads.lane(f"upload {options.name}")  # a pipe may be quiet for hours
+    stream = from_file_object(file, lane, options.chunk_size_for(None))
+    try:
+        return await upload_stream(context, stream, options, progress)
+    finally:
+        lane.stop()  # type: ignore[unused-awaitable]  # a read that is still blocked ends by itself
