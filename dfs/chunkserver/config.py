@@ -7,6 +7,7 @@ from typing import Any
 
 from attrs import frozen
 
+from dfs.disk import probe
 from dfs.protocol.interfaces import SPOKEN
 from dfs.runtime.options import (
     DURABILITY,
@@ -56,6 +57,7 @@ class ChunkServerConfig:
     short_circuit: bool = True
     versions: tuple[int, int] = SPOKEN
     all_hash: bool = False
+    probe_interval: float = probe.INTERVAL
 
 
 def shared_settings(

@@ -21,7 +21,7 @@ from twisted.logger import Logger
 from dfs.chunkserver.clock import ClusterClock
 from dfs.chunkserver.config import ChunkServerConfig
 from dfs.chunkserver.errors import RefusedStart
-from dfs.chunkserver.files.identity import FolderIdentity, OpenFolder, claim, open_folder
+from dfs.chunkserver.files.identity import FolderIdentity, OpenFolder, claim, explain, open_folder
 from dfs.chunkserver.files.paths import Layout
 from dfs.chunkserver.files.writer import WriteRules
 from dfs.chunkserver.gate import Gate
@@ -42,7 +42,9 @@ from dfs.chunkserver.transfer.put import PutServices
 from dfs.chunkserver.upkeep.compaction import Compactor
 from dfs.chunkserver.upkeep.quarantine import QuarantineReview
 from dfs.chunkserver.upkeep.scrub import Scrubber
+from dfs.disk.errors import DiskError
 from dfs.disk.interfaces import IDisk
+from dfs.disk.probe import SOUND, Condition, DiskWatch, Probe
 from dfs.protocol.connecting.leader import LeaderCaller
 from dfs.protocol.connecting.listen import ServerFactory
 from dfs.protocol.connecting.pool import BulkPool
@@ -53,8 +55,9 @@ from dfs.protocol.messages import JudgeQuarantined, QuarantineJudged, Quarantine
 from dfs.protocol.security.ring_store import RingStore
 from dfs.protocol.values import Role, cluster_id_of
 from dfs.runtime.errors import DeadlineExceeded
-from dfs.runtime.interfaces import Runtime
+from dfs.runtime.interfaces import ILane, Runtime
 from dfs.runtime.listening import server_endpoint
+from dfs.runtime.ticker import Ticker
 from dfs.runtime.timeout import deadline
 
 _log = Logger()
@@ -65,6 +68,9 @@ CONNECTIONS = 128
 
 CALL_TIMEOUT = 5.0
 CALL_PATIENCE = 30.0
+
+WITNESSES = ("identity", "numbers", "founding")
+"""Files by which the probe tells a disk that still reads from one that does not."""
 
 DRAIN = 10.0
 """Seconds that transfers in progress get to end when the server stops."""
@@ -99,6 +105,8 @@ class ChunkServer(Service):
         self._upkeep: list[Compactor | QuarantineReview | Scrubber] = []
         self._starting: Deferred[None] | None = None
         self._fatal = False
+        self._probing: tuple[Ticker, ILane] | None = None
+        self._condition = SOUND
 
     # ---- start ------------------------------------------------------------------------------------
 
@@ -147,7 +155,30 @@ class ChunkServer(Service):
         )
         store.disk.on_failure = lambda sentence: self._kick()  # metadata must know at once
         self.store = store
+        await self._watch_disk(store)
         return identity
+
+    async def _watch_disk(self, store: ChunkStore) -> None:
+        """Begin to probe the disk.  Raises RefusedStart."""
+        config, runtime = self.config, self.runtime
+        try:
+            probe = await runtime.threads.run(Probe, self.disk, config.data, "lock", WITNESSES)
+        except DiskError as error:
+            raise RefusedStart(explain(config.data, error)) from error
+        lane = runtime.threads.lane(f"probe {config.node}")
+        watch = store.disk.watch = DiskWatch(probe, lane.run, config.probe_interval, partial(self._probed, store))
+        ticker = Ticker(runtime.reactor, config.probe_interval, watch.tick, "probe")
+        self._probing = ticker, lane
+        ticker.start()
+        await watch.check()  # the first probe makes its file, and the first report tells the truth
+
+    def _probed(self, store: ChunkStore, found: Condition) -> None:
+        store.disk.probed(found)
+        if found.is_remounted:
+            self._refused(f"{self.config.data} was mounted again or replaced while it ran; start it again")
+        elif found != self._condition:
+            self._condition = found
+            self._kick()
 
     async def _build(self, folder: FolderIdentity) -> None:
         """Wire everything up and listen.  Raises RefusedStart when the port is taken."""
@@ -226,7 +257,7 @@ class ChunkServer(Service):
         self.runtime.reactor.callLater(seconds, self._refused, sentence)
 
     def _refused(self, sentence: str) -> None:
-        """Metadata refuses this server for good."""
+        """This process cannot go on, for example because metadata refuses it for good."""
         if self._fatal:
             return
         self._fatal = True
@@ -275,6 +306,8 @@ class ChunkServer(Service):
     async def _stop(self) -> None:
         if self._starting is not None:
             await self._starting
+        if self._probing is not None:
+            self._probing[0].stop()
         for port in (self.port, self._file_server):
             if port is not None:
                 await self._closed(port)
@@ -302,6 +335,9 @@ class ChunkServer(Service):
                 stopped = Deferred.fromCoroutine(work.stop())
                 await deadline(stopped, DRAIN, self.runtime.reactor, type(work).__name__)
             await deadline(self.store.disk.idle(), DRAIN, self.runtime.reactor, "the disk's last calls")
+            if self._probing is not None:
+                self.store.disk.watch = None
+                await deadline(self._probing[1].stop(), DRAIN, self.runtime.reactor, "the last probe")
         except DeadlineExceeded:
             _log.error("the disk does not answer: {data} stays locked until the process ends", data=self.config.data)
             return False

@@ -12,7 +12,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from attrs import frozen
+from attrs import field, frozen
 from zope.interface import Attribute, Interface
 
 
@@ -31,7 +31,8 @@ class FileStat:
     """``length`` in bytes, ``modified`` as wall time in seconds (for display and
     for noticing a changed local file; never for decisions between nodes).  ``is_stream``: a pipe, socket or device,
     which has no bytes at an offset and may keep whoever opens it waiting.  ``modified_ns`` is exact; ``mode`` are the
-    permission bits; both are 0 where the disk has none."""
+    permission bits; both are 0 where the disk has none.  ``device`` and ``inode`` together tell one folder from
+    another."""
 
     length: int
     modified: float
@@ -39,6 +40,8 @@ class FileStat:
     is_stream: bool = False
     modified_ns: int = 0
     mode: int = 0
+    device: int = field(default=0, eq=False)
+    inode: int = field(default=0, eq=False)
 
 
 class IDiskFile(Interface):

@@ -7,6 +7,7 @@ from typing import Any
 
 from attrs import field, frozen
 
+from dfs.disk import probe
 from dfs.disk.interfaces import IDisk
 from dfs.kv.folder import StoreFolder
 from dfs.metaserver.tables.snapshot import IStoreFolder
@@ -67,6 +68,7 @@ class MetaConfig:
     node_move_rate: int = 100 << 20  # the same of one node
     settle_after: float = 600.0  # from a node's return until surplus copies are removed because of it
     jobs_per_answer: int = 64
+    probe_interval: float = probe.INTERVAL
     tick: float = 0.05
     election_ticks: int = 10
     trailing_entries: int = 10_000

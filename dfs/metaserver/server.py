@@ -18,6 +18,7 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from dfs.disk.interfaces import IDisk, IDiskLock
+from dfs.disk.probe import Condition
 from dfs.metaserver.access.audit import AuditLog
 from dfs.metaserver.apply.machine import MetadataMachine
 from dfs.metaserver.background.leadership import Leadership
@@ -25,6 +26,7 @@ from dfs.metaserver.cluster.alarms import Alarms
 from dfs.metaserver.cluster.disk_space import DiskSpace
 from dfs.metaserver.cluster.identity import MemberIdentities, founding_of, members
 from dfs.metaserver.cluster.members import Members
+from dfs.metaserver.cluster.own_disk import OwnDisk
 from dfs.metaserver.cluster.peers import Peers
 from dfs.metaserver.cluster.raft_transport import RaftTransport
 from dfs.metaserver.cluster.roster import Roster
@@ -33,6 +35,7 @@ from dfs.metaserver.database import Database
 from dfs.metaserver.requests.service import MetaService
 from dfs.metaserver.services import Services
 from dfs.metaserver.startup import (
+    FolderGone,
     OtherFolder,
     Removed,
     fatal_sentence,
@@ -90,6 +93,8 @@ class MetaServer(Service):
         self.rings = RingStore(runtime, disk, config.folder, config.cluster_key)
         self._members = Members(config.peers)
         self._alarms = Alarms()
+        self._own_disk = OwnDisk(config, runtime, self._alarms, self._disk_unsound)
+        self._handing_over: Deferred[None] | None = None
         self._audit = AuditLog(runtime, disk, config.folder, config.audit_size)
         self._identities = MemberIdentities(self._members, self._founding_learnt)
         self._transport = RaftTransport(
@@ -132,6 +137,7 @@ class MetaServer(Service):
         )  # fmt: skip
         if not (self._identities.admits(config.node, identity.incarnation) and self._identities.founded(founding)):
             raise StorageCorrupt(f"{config.folder}/raft was lost or replaced beside the tables that remember another")
+        await self._own_disk.start(self._disk)
         counted = CountedService(service, service.metrics.counters)
         self._factory = server_factory(self._runtime, identity, counted, self.cluster_time_ms)
         self._factory.secret_of, self._factory.refused = service.guard.secret, service.guard.note_refused
@@ -167,6 +173,7 @@ class MetaServer(Service):
             alarms=alarms,
             keys=self.rings.keys,
             disk_space=DiskSpace(self._disk, config.folder, config.node, config.spare_length, alarms),
+            own_disk=self._own_disk,
         )
 
     async def _not_started_cleanly(self, failure: Failure) -> None:
@@ -206,6 +213,7 @@ class MetaServer(Service):
         if self.stopped:
             return
         self.stopped = True
+        await self._own_disk.stop()
         if self._port is not None:
             await _when(self._port.stopListening())
         if self._factory is not None:
@@ -268,6 +276,16 @@ class MetaServer(Service):
     def _foreign(self, sentence: str) -> None:
         """This folder is not the member that the others know (R35)."""
         self._fatal(Failure(OtherFolder(f"{sentence} than {self.config.folder}")))
+
+    def _disk_unsound(self, condition: Condition) -> None:
+        """Without its folder a member would acknowledge entries that no later start finds, so it stops.  A leader whose
+        disk fails or hangs lets another member lead."""
+        if self.stopped:
+            return
+        if condition.is_gone:
+            self._fatal(Failure(FolderGone(f"{self.config.folder}: {condition.reason}")))
+        elif self._handing_over is None or self._handing_over.called:
+            self._handing_over = Deferred.fromCoroutine(self._hand_over())
 
     def _raft_failed(self, failure: Failure) -> None:
         self._fatal(failure)

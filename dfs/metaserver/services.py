@@ -9,6 +9,7 @@ from dfs.metaserver.cluster.alarms import Alarms
 from dfs.metaserver.cluster.disk_space import DiskSpace
 from dfs.metaserver.cluster.identity import MemberIdentities
 from dfs.metaserver.cluster.members import Members
+from dfs.metaserver.cluster.own_disk import OwnDisk
 from dfs.metaserver.cluster.peers import Peers
 from dfs.metaserver.cluster.roster import Roster
 from dfs.metaserver.config import MetaConfig
@@ -33,6 +34,7 @@ class Services:
     alarms: Alarms
     keys: KeyRing
     disk_space: DiskSpace
+    own_disk: OwnDisk
 
     def seconds(self) -> float:
         """Monotonic."""

@@ -35,10 +35,15 @@ class OtherFolder(Exception):
     """The other members know this one with another folder."""
 
 
+class FolderGone(Exception):
+    """The folder was unmounted, moved or deleted while the server ran."""
+
+
 #: First match wins: the class, and what to do about it.
 ADVICE: tuple[tuple[type[BaseException], str], ...] = (
     (Removed, "its folder is of no more use; to have a member here again, give it a new name and an empty folder"),
     (OtherFolder, "mount its disk and start it again; if the folder is lost, see doc/troubleshooting.md"),
+    (FolderGone, "mount its disk and start the server again; if the folder is lost, see doc/troubleshooting.md"),
     (CannotListenError, "stop what uses the port, or choose another --listen"),
     (Locked, "stop it, or choose another --data"),
     (ReadOnly, "make the folder writable for this user, or choose another --data"),

@@ -7,6 +7,7 @@
     DATA/numbers                                     the reservation of add and remove numbers
     DATA/founding                                    which cluster of the key it belongs to
     DATA/scrub                                       how far the scrub has come
+    DATA/probe                                       written and read back to test the disk (see dfs.disk.probe)
     DATA/sync-failed.<boot>                          left by a failed sync; a start refuses until the next reboot
     DATA/chunks/a/b/<chunk id hex>.<generation>.chunk    a replica; a, b: first two hex digits of the chunk id
     DATA/chunks/a/b/<...>.<generation>.<16 hex>.tmp      a write in progress

@@ -4,6 +4,9 @@ There is one :class:`Reporter` for each address.  On each new connection it regi
 interval that metadata wants, and at once when a job ended.  Only the leader's answers carry jobs and take results;
 until then results are sent again.
 
+While its disk has failed the server sends no heartbeats, only reports of its health.  So metadata declares it dead
+after the usual time, and the first heartbeat after the disk has recovered brings it back.
+
 A registration that is refused for good (another process serves this folder, S19) ends the process; whatever else fails
 is tried again.
 """
@@ -26,6 +29,7 @@ from dfs.chunkserver.reports.inventory import InventoryReport
 from dfs.chunkserver.store.founding import Founding
 from dfs.chunkserver.store.store import ChunkStore
 from dfs.chunkserver.upkeep.scrub import Scrubber
+from dfs.disk.probe import DiskState
 from dfs.protocol.errors import Advice, DeadlinePassed, DFSError, Disconnected, NotLeader, Unavailable
 from dfs.protocol.interfaces import IConnection
 from dfs.protocol.messages import (
@@ -43,6 +47,7 @@ from dfs.protocol.messages import (
     Registered,
     ReportHealth,
 )
+from dfs.protocol.messages.health import DISK_LEVEL, disk_info
 from dfs.protocol.security.ring_store import RingStore
 from dfs.protocol.values import NodeNumber
 from dfs.runtime.interfaces import Runtime
@@ -140,7 +145,7 @@ class NodeStatus:
 
     def health(self) -> ReportHealth:
         """The health of the disk and the network."""
-        damage = self.store.damage
+        damage, disk = self.store.damage, self.store.disk
         done, total = self.scrubber.progress if self.scrubber is not None else (0, 0)
         return ReportHealth(
             self.number,
@@ -152,6 +157,7 @@ class NodeStatus:
             total,
             self.store.quarantine.bytes,
             self.bad_paths(),
+            None if disk.watch is None else disk_info(disk.watch.probe, disk.condition),
         )
 
     def durable(self, held: HeldReplica) -> ChunkCommit:
@@ -168,7 +174,7 @@ class NodeStatus:
 
 
 def _troubles(health: ReportHealth) -> object:
-    return health.trouble, [(path.node, bool(path.rate)) for path in health.bad_paths]
+    return health.trouble, health.disk, [(path.node, bool(path.rate)) for path in health.bad_paths]
 
 
 class RegistrationRefused(Exception):
@@ -224,6 +230,7 @@ class Reporter:
                 connection = await self._waiting
                 self._waiting = None
                 self._registered = self.leads = False
+                self._told = None
                 while not self._stopped:
                     await self._report(connection)
                     self._said = ""
@@ -255,12 +262,16 @@ class Reporter:
         self._kicked = False
 
     async def _report(self, connection: IConnection) -> None:
-        """Register if that is due, else send a heartbeat."""
+        """Register if that is due, else send a heartbeat.  With a failed disk, report only that."""
+        status = self._status
+        if status.number and status.store.disk.condition.state is DiskState.FAILED:
+            self._told = None  # again each time: a metadata server that has just started may not know this node yet
+            await self._report_health(connection, status.health())
+            return
         if not self._registered:
             await self._register(connection)
             if not self._registered:
                 return
-        status = self._status
         beat, health = await status.beat(), status.health()  # of the same moment: no room without its reason
         if health.trouble:
             await self._report_health(connection, health)
@@ -313,6 +324,8 @@ class Reporter:
         """At once when a trouble begins or ends; else now and then, where there is anything new to tell."""
         if health.bad_paths and not connection.peer.level:
             health = evolve(health, bad_paths=())
+        if connection.peer.level < DISK_LEVEL:
+            health = evolve(health, disk=None)
         told, now = self._told, self._clock.seconds()
         if told is not None and (health == told or (_troubles(health) == _troubles(told) and now < self._tell_next)):
             return

@@ -7,6 +7,9 @@
   only removed from the list, until the disk reads them again, and the node reports that its disk is in trouble.
 - *Missing*: somebody else removed its file; it is removed from the list.
 
+Before a replica counts as unreadable the disk is probed.  If the whole disk has failed, the replica stays on the list,
+so it counts again when the disk comes back.
+
 The damage is reported only when the replica is off the list, with the number of its add, so that the report says
 nothing about a replica that was made later (S06).
 
@@ -33,6 +36,7 @@ from dfs.chunkserver.store.index import ReplicaIndex
 from dfs.chunkserver.store.locks import RefLocks
 from dfs.chunkserver.store.numbers import Numbers
 from dfs.chunkserver.store.packed import PackedReplicas
+from dfs.disk.probe import describe
 from dfs.protocol.errors import DFSError, ReplicaCorrupt, ReplicaNotFound
 from dfs.protocol.messages import DamageKind, HeldReplica
 from dfs.protocol.values import ChunkRef, FileId, Generation, chunk_id
@@ -153,7 +157,7 @@ class DamageCheck:
     def trouble(self) -> str:
         """Why this server should get no new replicas; "" for nothing."""
         if self._disk.failure:
-            return f"its disk takes no more writes: {self._disk.failure}"
+            return f"its disk {describe(self._disk.condition)}"
         if self._disk.waited > SLOW:
             return f"its disk has not answered for more than {SLOW:g} s"
         if not self._disk.is_space_known:
@@ -183,6 +187,8 @@ class DamageCheck:
             except (ReplicaCorrupt, ReplicaNotFound, Unreadable) as error:
                 damage = Damage(held, _kind(error), _offset(error))
                 why = f"{why}; then {error}"
+            if damage.kind is DamageKind.UNREADABLE:
+                await disk.check_readable()
             _log.error(
                 "{node} removes {ref} from its list: {kind} at offset {offset}: {why}",
                 node=disk.node,

@@ -5,7 +5,8 @@ cancelled, so a file is never used by two threads.
 
 After a failed sync nothing more is written, and the sync is never tried again: the server goes on to serve reads and
 says so (S31).  A mark in the folder makes the next start refuse until the machine was restarted (see
-dfs.disk.failed_sync).  Nor is anything written once the file system is found to be mounted read-only.
+dfs.disk.failed_sync).  Nothing is written either while the probe finds the disk read-only or failed (dfs.disk.probe);
+that ends when the disk works again.
 """
 
 from __future__ import annotations
@@ -23,6 +24,7 @@ from dfs.chunkserver.files.paths import Layout
 from dfs.disk import failed_sync
 from dfs.disk.errors import DiskError, DiskFull, NotFound, SyncFailed
 from dfs.disk.interfaces import IDisk, Space
+from dfs.disk.probe import SOUND, Condition, DiskState, DiskWatch, describe
 from dfs.protocol.errors import DFSError, DiskFailed, ReplicaNotFound
 from dfs.runtime.interfaces import Runtime
 
@@ -37,14 +39,15 @@ class StoreDisk:
 
     :param reserve: bytes that writes leave free.
     :ivar files: the file system; its calls block.
-    :ivar failure: why the disk takes no more writes; "" while it does.
-    :ivar on_failure: called once with that reason.
+    :ivar watch: probes the disk while the server runs.
+    :ivar on_failure: called with the reason when a call shows that the disk takes no more writes.
     :ivar is_space_known: whether the disk told its free space when it was last asked.
     """
 
     def __init__(self, runtime: Runtime, files: IDisk, layout: Layout, node: str, reserve: int) -> None:
         self.files, self.layout, self.node = files, layout, node
-        self.failure = ""
+        self.watch: DiskWatch | None = None
+        self._failed_sync = self._read_only = ""
         self.on_failure: Callable[[str], None] = lambda reason: None
         self.is_space_known = True
         self._runtime, self._reserve = runtime, reserve
@@ -72,6 +75,10 @@ class StoreDisk:
             return function(*arguments)
         except SyncFailed:
             failed_sync.leave_mark(self.files, self.layout.root)
+            raise
+        except NotFound as error:  # without the folder every file seems to be missing
+            if self.watch is not None and (gone := self.watch.probe.gone()):
+                raise DiskError(error.path, gone.reason, errno.ENODEV) from error
             raise
 
     def _ended(self, result: Any, call: object) -> Any:
@@ -117,22 +124,42 @@ class StoreDisk:
         """The error as a peer is told it.  Where it is one that ends all writes, they end now."""
         if isinstance(error, DiskFull):
             self._refused = (error.reason, self._runtime.reactor.seconds())
+        before = self.failure
         if isinstance(error, SyncFailed):
-            self._fail("a sync failed, and what it covered may be lost", error)
+            self._failed_sync = "a sync failed, and what it covered may be lost"
         elif error.errno == errno.EROFS:
-            self._fail("its file system is mounted read-only", error)
+            self._read_only = "its file system is mounted read-only"
+        if self.failure != before:
+            _log.critical("no more writes on this disk: {reason}: {error}", reason=self.failure, error=error)
+            self.on_failure(self.failure)
         return dfs_error(error, self.node)
 
-    def _fail(self, reason: str, error: DiskError) -> None:
-        if not self.failure:
-            self.failure = reason
-            _log.critical("no more writes on this disk: {reason}: {error}", reason=reason, error=error)
-            self.on_failure(reason)
+    @property
+    def condition(self) -> Condition:
+        """The worse of what the probe and ordinary calls have found."""
+        probed = SOUND if self.watch is None else self.watch.condition
+        reason = self._failed_sync or self._read_only
+        return Condition(DiskState.READ_ONLY, reason) if reason and probed.state is not DiskState.FAILED else probed
+
+    @property
+    def failure(self) -> str:
+        """Why the disk takes no writes; "" while it does."""
+        return self.condition.reason
+
+    def probed(self, found: Condition) -> None:
+        """A probe has ended.  If it could write, the file system is not read-only any more."""
+        if found.state is DiskState.SOUND:
+            self._read_only = ""
+
+    async def check_readable(self) -> None:
+        """Probe the disk now.  Raises DiskFailed if it has failed as a whole."""
+        if self.watch is not None and (found := await self.watch.check()).state is DiskState.FAILED:
+            raise DiskFailed(f"{self.node}: the disk {describe(found)}", nodes=(self.node,))
 
     def check_writable(self) -> None:
         """Raises DiskFailed once the disk takes no more writes."""
         if self.failure:
-            raise DiskFailed(f"{self.node} takes no more writes: its disk failed", nodes=(self.node,))
+            raise DiskFailed(f"{self.node} takes no more writes: its disk failed ({self.failure})", nodes=(self.node,))
 
     # ---- free space -----------------------------------------------------------------------------
 

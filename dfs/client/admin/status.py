@@ -21,7 +21,7 @@ from dfs.protocol.connecting.dial import connect
 from dfs.protocol.connecting.leader import LeaderCaller
 from dfs.protocol.errors import InternalError, UnknownRequest
 from dfs.protocol.interfaces import Identity
-from dfs.protocol.messages import Access, GetAccess, GetRedundancy, GetStatus, Redundancy, Status
+from dfs.protocol.messages import Access, DiskInfo, GetAccess, GetRedundancy, GetStatus, Redundancy, Status
 from dfs.protocol.security.logins import Login
 from dfs.protocol.values import Purpose, Role
 from dfs.runtime.address import parse_address
@@ -144,7 +144,11 @@ def merge(views: list[Status], problems: Mapping[str, str] = MappingProxyType({}
         role = view.role if view is not None else "unreachable"
         applied = view.applied if view is not None else None
         follows = view.leader if view is not None else None
-        entry = {"name": member.name, "address": member.address, "role": role, "applied": applied, "follows": follows}
+        entry: dict[str, Any] = {
+            "name": member.name, "address": member.address, "role": role, "applied": applied, "follows": follows
+        }  # fmt: skip
+        own = [each.disk for each in view.members if each.name == member.name] if view is not None else []
+        entry["disk"] = _disk(own[0] if own else member.disk)
         if view is None and member.address in problems:
             entry["problem"] = problems[member.address]
         meta.append(entry)
@@ -166,6 +170,7 @@ def merge(views: list[Status], problems: Mapping[str, str] = MappingProxyType({}
                 "quarantined": server.quarantined,
                 "quarantined_bytes": server.quarantined_bytes,
                 "scrub": {"done": server.scrubbed, "total": server.to_scrub},
+                "disk": _disk(server.disk),
             }
             for server in sorted(best.chunk_servers, key=lambda server: in_order(server.name))
         ],
@@ -174,6 +179,19 @@ def merge(views: list[Status], problems: Mapping[str, str] = MappingProxyType({}
         "debt": {"chunks": best.debt_chunks, "bytes": best.debt_bytes, "single_copy": best.debt_single_copy},
         "alarms": _alarms(best, views),
     }
+
+
+def _disk(disk: DiskInfo | None) -> dict[str, Any] | None:
+    """None if the server has not reported its disk, or is of an older release."""
+    if disk is None:
+        return None
+    state = disk.state.name.lower().replace("_", "-")
+    return {"folder": disk.folder, "device": disk.device, "state": state, "reason": disk.reason}
+
+
+def disk_state(server: Mapping[str, Any]) -> str:
+    """Of a server in the document: "sound", "read-only", "failed", or "" if it is not known."""
+    return str((server.get("disk") or {}).get("state", ""))
 
 
 def _alarms(best: Status, views: list[Status]) -> list[str]:

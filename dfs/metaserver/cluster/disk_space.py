@@ -13,7 +13,7 @@ from dfs.metaserver.cluster.alarms import Alarms
 from dfs.metaserver.cluster.members import Members
 from dfs.metaserver.cluster.peers import Peers
 from dfs.protocol.errors import Unavailable
-from dfs.protocol.messages import GetRoom, RoomFound
+from dfs.protocol.messages import DiskInfo, GetRoom, RoomFound
 
 LITTLE = 2  # times the free space at which the log waits
 ENOUGH = 3  # times that: a segment of the log, which comes and goes, makes no difference
@@ -54,15 +54,20 @@ class DiskSpace:
 
 
 class ClusterDiskSpace:
-    """For one leadership: whether a majority of the metadata servers has space."""
+    """For one leadership: whether a majority of the metadata servers has space.
+
+    :ivar disks: what each of the other members last said about its disk.
+    """
 
     def __init__(self, own: DiskSpace, peers: Peers, members: Members) -> None:
         self._own, self._peers, self._members = own, peers, members
         self._short: list[str] = []
+        self.disks: dict[str, DiskInfo | None] = {}
 
     async def ask(self) -> bool:
         """Ask the others.  A server that does not answer is not known to be full."""
         answers = await self._peers.ask_all(GetRoom(), RoomFound)
+        self.disks |= {member: found.disk for member, found in answers.items()}
         short = [member for member, found in answers.items() if found.is_short]
         short += [self._own.node] if self._own.is_short else []
         self._short = sorted(short) if 2 * len(short) >= len(self._members) else []

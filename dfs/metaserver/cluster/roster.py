@@ -10,13 +10,14 @@ from collections.abc import Callable, Collection, Mapping
 
 from attrs import define, field
 
+from dfs.disk.probe import DiskState
 from dfs.metaserver.placement.policy import NodeView
 from dfs.metaserver.placement.racks import place_of
 from dfs.metaserver.tables.records import LifeRecord, NodeRecord, Standing
 from dfs.protocol.errors import Forbidden
 from dfs.protocol.interfaces import PeerInfo
 from dfs.protocol.limits import MAX_CHUNK_SERVERS
-from dfs.protocol.messages import ChunkServerInfo, Heartbeat, ReportHealth
+from dfs.protocol.messages import ChunkServerInfo, DiskInfo, Heartbeat, ReportHealth
 from dfs.protocol.messages.keys import NOISE_LEVEL, RingHolder
 from dfs.protocol.values import NodeNumber, NodeState, Target
 
@@ -51,6 +52,12 @@ class ChunkServerEntry:
     client_rate: int = 0
     ring: int = 0
     outdated: bool = False
+    disk: DiskInfo | None = None
+
+    @property
+    def disk_state(self) -> DiskState:
+        """SOUND if the node has not said otherwise."""
+        return DiskState.SOUND if self.disk is None else self.disk.state
 
 
 class Opinions:
@@ -197,7 +204,7 @@ class Roster:
         if entry is not None:
             self.changed.add(report.node)
             entry.trouble, entry.quarantined_bytes = report.trouble, report.quarantined
-            entry.scrubbed, entry.to_scrub = report.scrubbed, report.to_scrub
+            entry.scrubbed, entry.to_scrub, entry.disk = report.scrubbed, report.to_scrub, report.disk
             self.bad_paths[report.node] = {
                 node: path.rate for path in report.bad_paths if (node := self.find(path.node)) is not None
             }
@@ -244,8 +251,15 @@ class Roster:
         return None if entry is None else Target(NodeNumber(number), entry.record.name, entry.record.address)
 
     def states(self, judge: Callable[[int], NodeState]) -> Opinions:
-        """The states of all nodes, as ``judge`` says."""
-        return Opinions(self._entries, judge)
+        """The states of all nodes for those who read replicas: as ``judge`` says, but a node whose disk has failed is
+        suspect even during a drain or maintenance."""
+
+        def for_readers(number: int) -> NodeState:
+            state, entry = judge(number), self._entries.get(number)
+            has_failed = entry is not None and entry.disk_state is DiskState.FAILED
+            return NodeState.SUSPECT if has_failed and state is not NodeState.DEAD else state
+
+        return Opinions(self._entries, for_readers)
 
     def opinions(self, now: float) -> Opinions:
         """The same as a follower judges."""
@@ -260,17 +274,23 @@ class Roster:
         return self.shown(number, NodeState.SUSPECT if silent else NodeState.ALIVE)
 
     def shown(self, number: int, heard: NodeState) -> NodeState:
-        """The state to show: what an operator announced of the node counts more than whether it is ``heard``."""
+        """The state to show: what an operator announced of the node counts more than whether it is ``heard``.  A
+        node whose disk has failed is suspect from its first report on."""
         entry = self._entries.get(number)
-        if entry is None or heard is NodeState.DEAD or entry.record.standing in (Standing.ALIVE, Standing.DEAD):
+        if entry is None or heard is NodeState.DEAD:
             return heard
+        if entry.record.standing in (Standing.ALIVE, Standing.DEAD):
+            return NodeState.SUSPECT if entry.disk_state is DiskState.FAILED else heard
         return NodeState(entry.record.standing)
 
     def view(self, number: int, state: NodeState, settled: bool = True) -> NodeView:
         """For placement.  A node whose space is not known gets nothing; one whose disk is in trouble counts as suspect
-        (S11, S23)."""
+        (S11, S23).  One whose disk refuses writes counts as leaving: its replicas are sources, and each chunk gets
+        another copy.  No drain is recorded for that, so it ends when the disk takes writes again."""
         entry = self._entries[number]
-        if entry.trouble and state is NodeState.ALIVE:
+        if entry.disk_state is DiskState.READ_ONLY and state in (NodeState.ALIVE, NodeState.SUSPECT):
+            state = NodeState.DRAINED
+        elif entry.trouble and state is NodeState.ALIVE:
             state = NodeState.SUSPECT
         return NodeView(
             number=number,
@@ -301,4 +321,5 @@ class Roster:
             quarantined_bytes=entry.quarantined_bytes,
             scrubbed=entry.scrubbed,
             to_scrub=entry.to_scrub,
+            disk=entry.disk,
         )

@@ -19,6 +19,7 @@ from twisted.logger import Logger
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import Lost, NoteEvent, RemoveReplicas
+from dfs.metaserver.cluster.disk_alarms import disk_alarm
 from dfs.metaserver.healing.verifications import SECONDS
 from dfs.metaserver.leader.jobs import make_job
 from dfs.metaserver.leader.leader import Leader
@@ -94,11 +95,12 @@ class DamageRequests:
         roster, alarms, key = self._services.roster, self._services.alarms, f"disk {report.node}"
         roster.check_speaker(peer, report.node, report.incarnation)
         roster.health(report)
-        if report.trouble:
-            sentence = f"{roster.name(report.node)}: {report.trouble}; it is avoided: check its disk, or replace it"
+        name = roster.name(report.node)
+        if sentence := disk_alarm(name, report, self._services.config.dead_after):
             alarms.set(key, sentence, server=report.node)
         else:
-            alarms.clear(key)
+            for number in {report.node, *roster.find_all(name)}:  # also of the disk that this one has replaced
+                alarms.clear(f"disk {number}")
         leader = self._leader()
         if leader is not None and leader.loaded:
             leader.node_changed(report.node)

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from attrs import frozen
+from attrs import evolve, frozen
 from twisted.internet.defer import Deferred
 
 from dfs.kv.errors import StoreError
@@ -21,8 +21,10 @@ from dfs.metaserver.requests.members import role_of
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables import queries
 from dfs.metaserver.tables.records import Head, NodeRecord
+from dfs.protocol.interfaces import PeerInfo
 from dfs.protocol.limits import MAX_CHECKPOINTS, MAX_CHUNK_SERVERS
 from dfs.protocol.messages import (
+    DISK_LEVEL,
     Checkpoint,
     Checkpoints,
     ChunkServerInfo,
@@ -160,8 +162,16 @@ class StatusRequests:
         nodes = queries.nodes_page(store, 0, MAX_CHUNK_SERVERS)
         return View(machine.head, machine.state_hash(), tuple(nodes), members(store), free)
 
-    async def status(self, _: GetStatus) -> Status:
-        """See GetStatus."""
+    async def status(self, peer: PeerInfo, _: GetStatus) -> Status:
+        """The status, without the disks for a client of an older release."""
+        status = await self._status()
+        if peer.level >= DISK_LEVEL:
+            return status
+        members = tuple(evolve(each, disk=None) for each in status.members)
+        servers = tuple(evolve(each, disk=None) for each in status.chunk_servers)
+        return evolve(status, members=members, chunk_servers=servers)
+
+    async def _status(self) -> Status:
         if self._view is None or self._services.seconds() - self._read_at > FRESH:
             await self._moment()
         raft, view, services = self._raft(), self._view, self._services
@@ -188,7 +198,9 @@ class StatusRequests:
         """The members; a server that joins and knows nothing yet names those of its flags."""
         known = self._services.members
         belong = sorted((*raft.members, *raft.learners)) or list(known)
-        return tuple(MetaMember(name, known.get(name, "")) for name in belong)
+        leader = self._leader()
+        disks = {**(leader.disk_space.disks if leader is not None else {}), raft.node: self._services.own_disk.info}
+        return tuple(MetaMember(name, known.get(name, ""), disks.get(name)) for name in belong)
 
     async def checkpoints(self, _: GetCheckpoints) -> Checkpoints:
         """See GetCheckpoints."""

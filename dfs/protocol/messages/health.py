@@ -5,10 +5,14 @@ from __future__ import annotations
 import enum
 from typing import Annotated
 
-from dfs.codec.fields import U16, U32, U64, AtMost, Blob, Bytes16, Since
+from dfs.codec.fields import U16, U32, U64, AtMost, Blob, Bytes16, Since, Text
 from dfs.codec.record import record
+from dfs.disk.probe import Condition, DiskState, Probe
 from dfs.protocol.limits import ECHO_LENGTH, MAX_COMMITS, MAX_NODES, MAX_RANGES, Sentence
 from dfs.protocol.values import FileId, Generation, NodeName, NodeNumber, Position, Sha256
+
+DISK_LEVEL = 5  # from this level on a peer knows DiskInfo
+MAX_FOLDER = 1024
 
 
 class DamageKind(enum.IntEnum):
@@ -56,11 +60,28 @@ class BadPath:
 
 
 @record
+class DiskInfo:
+    """The disk of a server.  ``folder`` is the path of its data folder.  Folders of one machine with the same
+    ``device`` share their free space.  ``reason`` says why the disk is not sound."""
+
+    folder: Annotated[str, Text(MAX_FOLDER)]
+    device: U64
+    state: DiskState
+    reason: Sentence
+
+
+def disk_info(probe: Probe, condition: Condition) -> DiskInfo:
+    """Describe a probed disk.  The path is cut to fit, and bytes of it that are not UTF-8 are escaped."""
+    folder = probe.folder.encode(errors="backslashreplace")[:MAX_FOLDER].decode(errors="ignore")
+    return DiskInfo(folder, probe.device, condition.state, condition.reason)
+
+
+@record
 class ReportHealth:
     """How a chunk server's disk does, told to every metadata node when it changes.  ``trouble``: why the node had
     better get nothing new, "" for nothing.  ``unreadable`` replicas since its start; the scrub has verified
     ``scrubbed`` bytes of about ``to_scrub`` in this pass, found ``rotten`` replicas since the start; ``quarantined``
-    bytes are set aside."""
+    bytes are set aside.  While its disk has failed a server sends this message in place of heartbeats."""
 
     node: NodeNumber
     incarnation: Bytes16
@@ -71,6 +92,7 @@ class ReportHealth:
     to_scrub: U64
     quarantined: U64
     bad_paths: Annotated[tuple[BadPath, ...], AtMost(MAX_NODES), Since(4)] = ()
+    disk: Annotated[DiskInfo | None, Since(5)] = None
 
 
 @record

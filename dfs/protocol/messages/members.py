@@ -5,9 +5,10 @@ from __future__ import annotations
 import enum
 from typing import Annotated
 
-from dfs.codec.fields import U16, U64, AtMost, Blob, Bytes16, Bytes32
+from dfs.codec.fields import U16, U64, AtMost, Blob, Bytes16, Bytes32, Since
 from dfs.codec.record import record
 from dfs.protocol.limits import MAX_ALARMS, MAX_CHECKPOINTS, MAX_CHUNK_SERVERS, MAX_META_MEMBERS, Sentence
+from dfs.protocol.messages.health import DiskInfo
 from dfs.protocol.values import Address, NodeName, NodeState
 
 
@@ -38,6 +39,7 @@ class RoomFound:
     """Whether it has little; see dfs.metaserver.cluster.disk_space."""
 
     is_short: bool
+    disk: Annotated[DiskInfo | None, Since(5)] = None
 
 
 @record
@@ -124,14 +126,17 @@ class GetStatus:
 
 @record
 class MetaMember:
+    """``disk`` is what the answerer knows: its own, and as the leader what the others last told it."""
+
     name: NodeName
     address: Address
+    disk: Annotated[DiskInfo | None, Since(5)] = None
 
 
 @record
 class ChunkServerInfo:
     """``quarantined`` files of ``quarantined_bytes`` are set aside.  The scrub has verified ``scrubbed`` bytes of about
-    ``to_scrub`` in this pass."""
+    ``to_scrub`` in this pass.  ``disk`` is what the server last reported, None if it has not."""
 
     name: NodeName
     address: Address
@@ -144,6 +149,7 @@ class ChunkServerInfo:
     quarantined_bytes: U64
     scrubbed: U64
     to_scrub: U64
+    disk: Annotated[DiskInfo | None, Since(5)] = None
 
 
 @record

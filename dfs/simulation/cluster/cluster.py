@@ -51,6 +51,7 @@ class ClusterSettings:
     heartbeat_interval: float = 0.5
     suspect_after: float = 1.5
     dead_after: float = 3.0
+    probe_interval: float = 1.0
     lease: float = 6.0
     upload_ttl: float = 15.0
     settle_after: float = 2.0
@@ -286,6 +287,7 @@ class SimulatedCluster:
                 segment_length=settings.segment_length,
                 reserve_length=1 << 16,
                 spare_length=0,
+                probe_interval=settings.probe_interval,
                 versions=self.versions.get(host.name, SPOKEN),
             )
             server = MetaServer(change(config), runtime, disk, on_fatal)
@@ -315,6 +317,7 @@ class SimulatedCluster:
                 segments=self.packs.get(host.name, settings.segments),
                 segment_size=256 << 10,
                 compaction=2.0,
+                probe_interval=settings.probe_interval,
                 versions=self.versions.get(host.name, SPOKEN),
             )
             server = ChunkServer(config, runtime, disk, on_fatal)

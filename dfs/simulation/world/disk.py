@@ -324,7 +324,7 @@ class SimulatedDisk:
         self.begin("stat", path)
         place = self._find(path)
         length = 0 if isinstance(place, Folder) else len(place.content)
-        return FileStat(length, place.modified, place.is_folder)
+        return FileStat(length, place.modified, place.is_folder, inode=place.number)
 
     def exists(self, path: str) -> bool:
         self.begin("exists", path)

@@ -13,6 +13,7 @@ import posixpath
 import random
 from collections.abc import Iterator
 from functools import lru_cache
+from itertools import count
 
 from attrs import define
 
@@ -24,8 +25,10 @@ class Folder:
     """The names in a folder: those that processes see, and those on the disk itself."""
 
     is_folder = True
+    _numbers = count(1)  # only compared with one another, so a run does not depend on them
 
     def __init__(self) -> None:
+        self.number = next(self._numbers)
         self.entries: dict[str, Inode | Folder] = {}
         self.durable: dict[str, Inode | Folder] = {}
         self.modified = 0.0

@@ -1,0 +1,68 @@
+"""This metadata server probes its own disk (dfs.disk.probe).
+
+A write to the log that fails ends the server.  The probe finds what no write does: a disk that fails while nothing is
+stored, one that hangs, and a folder that was unmounted or deleted while the open log still accepts writes.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from dfs.disk.interfaces import IDisk
+from dfs.disk.probe import Condition, DiskState, DiskWatch, Probe, describe
+from dfs.metaserver.cluster.alarms import Alarms
+from dfs.metaserver.config import MetaConfig
+from dfs.protocol.messages.health import DiskInfo, disk_info
+from dfs.runtime.interfaces import ILane, Runtime
+from dfs.runtime.ticker import Ticker
+
+ALARM = "own disk"
+WITNESSES = ("raft/identity", "raft/term-and-vote")
+
+
+class OwnDisk:
+    """:param unsound: called after each probe that finds the disk not sound."""
+
+    def __init__(
+        self, config: MetaConfig, runtime: Runtime, alarms: Alarms, unsound: Callable[[Condition], None]
+    ) -> None:
+        self._config, self._runtime, self._alarms, self._unsound = config, runtime, alarms, unsound
+        self._watch: DiskWatch | None = None
+        self._ticker: Ticker | None = None
+        self._lane: ILane | None = None
+
+    async def start(self, disk: IDisk) -> None:
+        """Call this once the folder is locked and has its log.  Raises DiskError."""
+        config = self._config
+        self._lane = lane = self._runtime.threads.lane(f"probe {config.node}")
+        probe = await lane.run(Probe, disk, config.folder, "LOCK", WITNESSES)
+        self._watch = DiskWatch(probe, lane.run, config.probe_interval, self._found)
+        self._ticker = Ticker(self._runtime.reactor, config.probe_interval, self._watch.tick, "probe")
+        self._ticker.start(now=True)
+
+    async def stop(self) -> None:
+        """Waits for a running probe, unless the disk is known to have failed."""
+        if self._ticker is not None:
+            self._ticker.stop()
+        if self._lane is not None:
+            stopped = self._lane.stop()
+            if self._watch is None or self._watch.condition.state is not DiskState.FAILED:
+                await stopped
+
+    @property
+    def info(self) -> DiskInfo | None:
+        """For status; None while the server starts."""
+        return None if self._watch is None else disk_info(self._watch.probe, self._watch.condition)
+
+    def _found(self, condition: Condition) -> None:
+        info = self.info
+        if info is None or condition.state is DiskState.SOUND:
+            self._alarms.clear(ALARM)
+            return
+        self._alarms.set(
+            ALARM,
+            f"{self._config.node}: the disk of {info.folder} {describe(condition)}. This metadata server cannot store"
+            " changes. Check the disk, its cable and its mount; if the disk is lost, replace the member"
+            " (doc/machines.md)",
+        )
+        self._unsound(condition)
