@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import json
 import os
 import sys
@@ -13,9 +14,13 @@ def main() -> int:
     """Ctrl-C means the same from the first moment on (S48)."""
     try:
         open_missing_streams()
+        gc.disable()  # imports make many objects and no garbage; dfs.cli.main turns the collector on again
         from dfs.cli.main import main as command
 
-        return command()
+        code = command()
+        sys.stdout.flush()
+        sys.stderr.flush()
+        os._exit(code)  # the interpreter would take a tenth of a second to free its modules
     except KeyboardInterrupt:
         error = {"error": {"code": INTERRUPTED, "message": "interrupted", "hint": ""}}
         print(json.dumps(error) if "--json" in sys.argv else "dfs: interrupted", file=sys.stderr)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import gc
 import io
 import os
 import sys
@@ -89,6 +90,9 @@ def main(arguments: Sequence[str] | None = None) -> int:
     from dfs.cli.run import exit_code_of, flush, run_command
     from dfs.runtime.real import real_runtime
 
+    if not gc.isenabled():  # see dfs.cli.entry
+        gc.freeze()
+        gc.enable()
     command: Command = options.chosen
     try:
         if iscoroutinefunction(command.run):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import io
 import json
 import sys
@@ -23,6 +24,7 @@ class EntryTests(SynchronousTestCase):
         err = io.StringIO()
         self.patch(sys, "stderr", err)
         self.patch(command, "main", begin)
+        self.addCleanup(gc.enable)
         self.assertEqual(entry.main(), 130)
         return err.getvalue()
 
