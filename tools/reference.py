@@ -15,8 +15,9 @@ from typing import Any
 
 from dfs.codec import fields
 from dfs.codec.compile import Codec
-from dfs.metaserver.apply import answers, commands
-from dfs.metaserver.tables import accounts, records
+from dfs.metaserver.apply import answers
+from dfs.metaserver.apply.table import CODECS
+from dfs.metaserver.tables import schema
 from dfs.protocol import errors, limits
 from dfs.protocol.messages.table import TABLE
 from dfs.protocol.values import Role
@@ -106,16 +107,16 @@ def settings() -> Iterator[str]:
 
 
 def record_fields() -> Iterator[str]:
-    """The records of the tables; a version byte stands before the fields."""
-    for codec in (*vars(records).values(), *vars(accounts).values()):
-        if isinstance(codec, Codec):
-            yield f"{codec.cls.__name__}  version {codec.version}"
-            yield fields_of(codec.layout)
+    """The tables, and their records; a version byte stands before the fields."""
+    for name, table in schema.TABLES.items():
+        yield f"{table.letter.decode():2} {name}  key {table.parts or 'none'}"
+        if isinstance(table.codec, Codec):
+            yield fields_of(table.codec.layout)
 
 
 def command_fields() -> Iterator[str]:
     """The commands of the log, and the answers that are remembered."""
-    for title, codecs in (("", commands.CODECS), ("answer ", answers.CODECS)):
+    for title, codecs in (("", CODECS), ("answer ", answers.CODECS)):
         for code, codec in codecs.items():
             yield f"{title}{code:2} {codec.cls.__name__}  version {codec.version}"
             yield fields_of(codec.layout)

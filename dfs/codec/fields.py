@@ -191,6 +191,18 @@ def layout_of(cls: type[Any], forms: Forms | None = None) -> Layout:
     return Layout(cls, tuple(_packed(fields)))
 
 
+def level_of(kind: Any, value: Any, least: int = 0) -> int:
+    """The level that a reader needs for a value: the highest ``Since`` of a field that is not at its default."""
+    if isinstance(kind, Maybe) and value is not None:
+        return level_of(kind.kind, value, least)
+    if isinstance(kind, Items):
+        return max((level_of(kind.kind, each, least) for each in value), default=least)
+    for field in kind.fields if isinstance(kind, Layout) else ():
+        if (each := getattr(value, field.name)) != field.default:
+            least = level_of(field.kind, each, max(least, field.since))
+    return least
+
+
 def _packed(fields: list[Field]) -> Iterator[Field]:
     """Each run of neighbouring bits told which byte it shares."""
     for is_bit, run in groupby(fields, key=lambda field: isinstance(field.kind, _Bit)):

@@ -10,7 +10,7 @@ begins after the turn, so the answer contains everything that was acknowledged b
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping
+from collections.abc import Awaitable, Callable, Mapping
 from typing import Any, Generic, Protocol, TypeVar
 
 from twisted.internet.defer import Deferred
@@ -21,8 +21,9 @@ from dfs.codec.compile import Malformed
 from dfs.kv.errors import StoreError
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.apply.answers import decode_answer
-from dfs.metaserver.apply.commands import Command, encode_command
+from dfs.metaserver.apply.commands import Command
 from dfs.metaserver.apply.machine import MetadataMachine
+from dfs.metaserver.apply.table import encode_command
 from dfs.protocol.errors import BadRequest, Busy, DFSError, NotLeader, Unavailable
 from dfs.raft import errors as raft
 
@@ -50,6 +51,7 @@ class Database:
 
     :param now_ms: the cluster time that each command carries.
     :param addresses: of the members by name, for the hint in NotLeader.
+    :ivar check_level: awaited before each proposal; it refuses a command that some member would not understand.
     :param failed: told when the tables cannot be read, which ends the server.
     """
 
@@ -67,9 +69,12 @@ class Database:
         self._addresses, self._failed = addresses, failed
         self._turn: list[Deferred[None]] = []
         self._waiting = 0
+        self.check_level: Callable[[Command], Awaitable[None]] | None = None
 
     async def propose(self, command: Command, answer: type[Answer]) -> Answer:
         """Replicate the command and apply it; its answer, which must be of this class.  Raises DFSError."""
+        if self.check_level is not None:
+            await self.check_level(command)
         try:
             raw = await self._raft.propose(encode_command(self._now_ms(), command))
         except (raft.RaftError, Malformed) as error:

@@ -16,8 +16,8 @@ from twisted.python.failure import Failure
 from dfs.disk.errors import DiskError, Locked, ReadOnly
 from dfs.disk.interfaces import IDisk, IDiskLock
 from dfs.kv.errors import MarkerLost, StoreCorrupt, StoreError, StoreFailed
-from dfs.metaserver.apply.commands import NotUnderstood
 from dfs.metaserver.apply.machine import MetadataMachine
+from dfs.metaserver.apply.table import NotUnderstood
 from dfs.metaserver.config import MetaConfig
 from dfs.raft.errors import RaftError, StorageCorrupt, StorageFailed, WrongCluster
 from dfs.raft.storage.identity import Identity, check_identity, check_members

@@ -10,7 +10,7 @@ from __future__ import annotations
 import hmac
 
 from dfs.metaserver.services import Services
-from dfs.metaserver.tables.accounts import KeyRecord
+from dfs.metaserver.tables.records import KeyRecord
 from dfs.protocol.errors import PermissionDenied, Unavailable
 from dfs.protocol.messages.users import ADMIN, KeyInfo, User
 from dfs.protocol.security.logins import FIRST_USER_KEY, Login, access_key_id, admin_login

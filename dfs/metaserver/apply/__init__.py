@@ -3,7 +3,8 @@
 ::
 
     machine       entries in, answers out, one store transaction for a run of them
-    commands      every command, its code and its bytes
+    table         every command with its code, its feature level and its rule
+    commands      their fields
     answers       what a command is answered with, as it is remembered
     sessions      answers of each client: a command said again is answered as before
     checkpoints   hashes of the state at agreed indexes, to be compared between members

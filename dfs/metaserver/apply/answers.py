@@ -12,7 +12,7 @@ from attrs import frozen
 
 from dfs.codec.compile import Codec, Malformed
 from dfs.codec.fields import U8, U16, U32, U64, Absent, AtMost, Bytes16, Forms, Text
-from dfs.metaserver.tables.accounts import KeyRecord
+from dfs.metaserver.tables.records import KeyRecord
 from dfs.protocol.errors import BY_CODE as ERRORS
 from dfs.protocol.errors import DFSError, InternalError
 from dfs.protocol.messages import (

@@ -15,11 +15,13 @@ from collections.abc import Callable, Container
 from functools import partial
 from typing import TypeVar
 
-from dfs.metaserver.apply import chunks, commands, files, ranges, uploads
+from dfs.metaserver.apply import chunks, commands, files, quota, ranges, uploads
 from dfs.metaserver.apply.answers import LEASE_MS
 from dfs.metaserver.apply.commands import CommitFiles, CreateFiles, CreateUploads, FinishUploads, ReservedUpload
+from dfs.metaserver.apply.names import link
 from dfs.metaserver.apply.uploads import NO_HASH
-from dfs.metaserver.tables.records import ChunkRecord, FileRecord, Standing
+from dfs.metaserver.tables import schema
+from dfs.metaserver.tables.records import ChunkRecord, FileRecord, ReplicaRecord, Standing
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest, DFSError
 from dfs.protocol.limits import MAX_HINT, MAX_SENTENCE, MAX_SMALL
@@ -214,7 +216,7 @@ def add_ordinary(
         return False
     if upload.replaces not in (NOTHING, ANYTHING) or state.name(upload.name) is not None:
         return False
-    if not state.fits(upload.name, item.length):
+    if not quota.fits(state, upload.name, item.length):
         return False
     tried = tuple([node for node in reserved.nodes if node not in nodes])
     chunk = ChunkRecord(item.generation, 1, True, item.length, item.sha256, nodes, tried)
@@ -229,5 +231,10 @@ def add_ordinary(
         epoch=1,
         properties=upload.properties,
     )
-    state.add_file(item.file_id, file, chunk, item.replicas)
+    state.add(schema.CHUNKS, item.file_id, 0, chunk)
+    for replica in item.replicas:
+        state.add(schema.REPLICAS, replica.node, item.file_id, 0, ReplicaRecord(replica.number, item.length))
+    state.add(schema.FILES, item.file_id, file)
+    link(state, item.file_id, file)
+    state.head.chunks += 1
     return True

@@ -12,7 +12,7 @@ from attrs import evolve
 from dfs.metaserver.apply import ranges
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import RemoveReplicas
-from dfs.metaserver.apply.uploads import NO_HASH, bury
+from dfs.metaserver.apply.uploads import NO_HASH, mark_garbage
 from dfs.metaserver.tables.records import MAX_NODES_OF_A_CHUNK, ChunkRecord, ReplicaRecord, UploadRecord
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.messages import AddReplicas, ChunkCommit, CommitChunks, CommitOutcome, CommitOutcomes, DurableReplica
@@ -135,7 +135,7 @@ def add(state: Transaction, command: AddReplicas) -> Changed:
     noted, so that the order to delete reaches it as well (S15)."""
     count = 0
     for item in command.replicas:
-        chunk = state.chunk(item.file_id, item.index) or _bury_abandoned(state, item)
+        chunk = state.chunk(item.file_id, item.index) or _mark_garbage_abandoned(state, item)
         if chunk is None:
             continue
         replication = wanted(state, item.file_id)
@@ -147,14 +147,14 @@ def add(state: Transaction, command: AddReplicas) -> Changed:
     return Changed(count)
 
 
-def _bury_abandoned(state: Transaction, item: ChunkCommit) -> ChunkRecord | None:
+def _mark_garbage_abandoned(state: Transaction, item: ChunkCommit) -> ChunkRecord | None:
     """What an interrupted writer left under a reserved id becomes garbage like any other."""
     if item.index or ranges.unused(state, item.file_id, item.generation) is not ranges.Unused.ABANDONED:
         return None
     chunk = ChunkRecord(item.generation, 1, False, 0, NO_HASH, (), ())
     state.put_chunk(item.file_id, 0, chunk)
     if state.garbage(item.file_id) is None:
-        bury(state, item.file_id, was_committed=False)
+        mark_garbage(state, item.file_id, was_committed=False)
     return chunk
 
 

@@ -1,20 +1,8 @@
-"""Every replicated command and its bytes.
+"""The fields of the replicated commands.  Each has a row in dfs.metaserver.apply.table.
 
 A command carries what chance or time decided: the proposer's choice of nodes, its reckoning of cluster time, wall
 time for display.  Ids, generations and node numbers are drawn from replicated counters inside ``apply``, so two
-proposers never draw the same.  Where a request says all of it, the request itself is the command.  An entry of the log:
-
-======  =====  ======================================================================
-offset  bytes  meaning
-======  =====  ======================================================================
-0       1      code of the command, from the literal table below
-1       8      cluster time in ms as the proposer reckons it
-9       1      version of the command's layout, 1
-10             its fields, in the order of the class (but for those of :data:`FORMS`)
-======  =====  ======================================================================
-
-A command grows by fields annotated ``Since`` (dfs.codec.fields).  A member that does not know a field, or a command,
-stops at the entry, so nothing new is proposed before all members understand it (dfs.metaserver.cluster.feature_level).
+proposers never draw the same.  Where a request says all of it, the request itself is the command.
 
 AllocateChunks and ReplaceChunk carry no operation: asking again answers the same by their very nature (a generation
 that was replaced already is answered with the one that replaced it), so nothing of them is remembered.
@@ -22,37 +10,22 @@ that was replaced already is answered with the one that replaced it), so nothing
 
 from __future__ import annotations
 
-from typing import Annotated, Any
+from typing import Annotated
 
 from attrs import frozen
 
-from dfs.codec.compile import Codec, Malformed, UnknownVersion
-from dfs.codec.fields import U8, U16, U32, U64, Absent, AtMost, Bytes16, Forms, Since
+from dfs.codec.fields import U8, U16, U32, U64, AtMost, Bytes16, Since
 from dfs.codec.record import record
-from dfs.metaserver.tables.accounts import KeyRecord
-from dfs.metaserver.tables.records import Short
+from dfs.metaserver.tables.records import KeyRecord, Short
 from dfs.protocol import messages
 from dfs.protocol.limits import MAX_COMMITS, MAX_PLACEMENTS, MAX_TOGETHER, Sentence
-from dfs.protocol.messages import (
-    AbortUpload,
-    AddReplicas,
-    BeginRebuild,
-    ChunkCommit,
-    CommitChunks,
-    DeleteFile,
-    DeleteFiles,
-    DurableReplica,
-    FinishedUpload,
-    NewUpload,
-    Operation,
-    RecoverFile,
-    RenameFile,
-    RestoreFile,
-    SetProperties,
-)
+from dfs.protocol.messages import ChunkCommit, FinishedUpload, NewUpload, Operation
 from dfs.protocol.messages.chunks import DurableReplicas
 from dfs.protocol.messages.users import User, UserName
 from dfs.protocol.values import MAX_REPLICATION, NOTHING, Name, PartKey, Properties, Replaces
+
+Command = object
+"""An instance of a class in the table."""
 
 MAX_MOVES = 256  # of RetireReplicas, TrimmedReplicas, ForgetReplicas
 
@@ -391,14 +364,14 @@ class SetBalancing:
 
 
 @frozen
-class KeepDeleted:
+class SetTrashTime:
     """Deleted and replaced files wait for so long, from now on."""
 
     keep_ms: U64
 
 
 @frozen
-class EndWaiting:
+class PurgeTrash:
     """``early``: a disk runs short, so those whose time is not over end too."""
 
     files: Annotated[tuple[U64, ...], AtMost(MAX_COMMITS)]
@@ -496,125 +469,3 @@ class ReplaceKey:
     name: UserName
     former: KeyRecord
     key: KeyRecord | None
-
-
-Command = (
-    CreateUpload | ResumeUpload | AllocateChunks | ReplaceChunk | CommitChunks | AddReplicas | RemoveReplicas
-    | CommitFile | AbortUpload | DeleteFile | ExpireUpload | RegisterNode | NodeDied | NodeReturned | PinMember
-    | AdvanceTime | CollectGarbage | RaiseIncarnation | BeginHistory | RenameFile | DrainNode | UndrainNode
-    | NodeDrained | BeginMaintenance | EndMaintenance | RemoveNode | ForgetReplicas | ForgetNode | RetireReplicas
-    | TrimmedReplicas | NoteEvent | SetBalancing | CreateUploads | CommitFiles | FinishUploads | DeleteFiles
-    | BeginRebuild | RecoverFile | KeepDeleted | EndWaiting | RestoreFile
-    | SetProperties | ComposeFile | EndExtents
-    | messages.RemoveFolder | messages.RenameFolder | ContinueRename | CountNames | messages.SetQuota | SetExpiry
-    | ExpireFiles
-    | BeginMultipart | CopyPart | CompleteMultipart | messages.AbortMultipart | EndMultipart | messages.RecoverRecipe
-    | AddKey | ReplaceKey | messages.ChangeUser | messages.RevokeKeys | messages.Protect
-    | ReserveRange | CloseRange | CreateFiles | messages.AbortReserved
-)  # fmt: skip
-
-#: The literal table.  Codes are never reused.
-BY_CODE: dict[int, type[Any]] = {
-    1: CreateUpload,
-    2: ResumeUpload,
-    3: AllocateChunks,
-    4: ReplaceChunk,
-    5: CommitChunks,
-    6: AddReplicas,
-    7: RemoveReplicas,
-    8: CommitFile,
-    9: AbortUpload,
-    10: DeleteFile,
-    11: ExpireUpload,
-    12: RegisterNode,
-    13: NodeDied,
-    14: NodeReturned,
-    15: PinMember,
-    16: AdvanceTime,
-    17: CollectGarbage,
-    18: RaiseIncarnation,
-    19: BeginHistory,
-    20: RenameFile,
-    30: DrainNode,
-    31: UndrainNode,
-    32: NodeDrained,
-    33: BeginMaintenance,
-    34: EndMaintenance,
-    35: RemoveNode,
-    36: ForgetReplicas,
-    37: ForgetNode,
-    38: RetireReplicas,
-    39: TrimmedReplicas,
-    40: NoteEvent,
-    41: SetBalancing,
-    50: CreateUploads,
-    51: CommitFiles,
-    52: FinishUploads,
-    53: DeleteFiles,
-    60: BeginRebuild,
-    61: RecoverFile,
-    70: KeepDeleted,
-    71: EndWaiting,
-    72: RestoreFile,
-    73: SetProperties,
-    74: ComposeFile,
-    75: EndExtents,
-    80: messages.RemoveFolder,
-    81: messages.RenameFolder,
-    82: ContinueRename,
-    83: CountNames,
-    84: messages.SetQuota,
-    85: SetExpiry,
-    86: ExpireFiles,
-    90: BeginMultipart,
-    91: CopyPart,
-    92: CompleteMultipart,
-    93: messages.AbortMultipart,
-    94: EndMultipart,
-    95: messages.RecoverRecipe,
-    105: AddKey,
-    106: ReplaceKey,
-    107: messages.ChangeUser,
-    108: messages.RevokeKeys,
-    109: messages.Protect,
-    120: ReserveRange,
-    121: CloseRange,
-    122: CreateFiles,
-    123: messages.AbortReserved,
-}
-
-FORMS: Forms = {
-    AbortUpload: {"epoch": U32},
-    CommitFile: {"epoch": U32},
-    FinishedUpload: {"epoch": U32},
-    messages.GetFile: {"properties": Absent(False)},
-    ChunkCommit: {"replicas": Annotated[tuple[DurableReplica, ...], AtMost(MAX_REPLICATION)]},
-}
-"""What is shorter in the log than in a request."""
-
-CODECS: dict[int, Codec[Any]] = {code: Codec(cls, 1, FORMS) for code, cls in BY_CODE.items()}
-_CODE_OF = {cls: code for code, cls in BY_CODE.items()}
-
-
-class NotUnderstood(Exception):
-    """A newer leader wrote this entry.  To skip it would be to diverge: the node stops and is upgraded (S39)."""
-
-
-def encode_command(time_ms: int, command: Command) -> bytes:
-    """The payload to propose.  Raises Malformed where a limit is broken."""
-    code = _CODE_OF[type(command)]
-    return code.to_bytes(1, "big") + time_ms.to_bytes(8, "big") + CODECS[code].encode(command)
-
-
-def decode_command(payload: bytes) -> tuple[int, Command]:
-    """(cluster time in ms, the command).  Raises NotUnderstood for an unknown code or version, Malformed else."""
-    codec = CODECS.get(payload[0])
-    if codec is None:
-        raise NotUnderstood(f"command {payload[0]} is not known to this version: upgrade this node")
-    if len(payload) < 10:
-        raise Malformed("cut")
-    try:
-        command: Command = codec.decode(payload, 9)
-    except UnknownVersion as error:
-        raise NotUnderstood(f"command {payload[0]}, {error}: upgrade this node") from error
-    return int.from_bytes(payload[1:9], "big"), command

@@ -7,8 +7,8 @@ from attrs import evolve
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import NoteEvent
-from dfs.metaserver.tables import keys as tables
-from dfs.metaserver.tables.records import CareRecord, EventRecord, care_codec, event_codec
+from dfs.metaserver.tables import schema
+from dfs.metaserver.tables.records import EventRecord, EventsAndBalance
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.limits import MAX_SENTENCE
 from dfs.protocol.messages import Event, EventKind, EventPage
@@ -24,13 +24,14 @@ def note(
     detail = detail.encode()[:MAX_SENTENCE].decode(errors="ignore")
     record = state.node(node) if node else None
     name = record.name if record is not None else ""
-    care = state.care()
-    state.put_event(care.next, EventRecord(state.index, state.head.time_ms, int(kind), name, count, length, detail))
+    care = state.events_and_balance()
+    event = EventRecord(state.index, state.head.time_ms, int(kind), name, count, length, detail)
+    state.put(schema.EVENTS, care.next, event)
     first = care.first
     if care.next - first >= MAX_KEPT:
-        state.put_event(first, None)
+        state.put(schema.EVENTS, first, None)
         first += 1
-    state.put_care(evolve(care, first=first, next=care.next + 1))
+    state.put(schema.EVENTS_AND_BALANCE, evolve(care, first=first, next=care.next + 1))
 
 
 def note_event(state: Transaction, command: NoteEvent) -> Changed:
@@ -39,18 +40,16 @@ def note_event(state: Transaction, command: NoteEvent) -> Changed:
     return Changed(1)
 
 
-def care(store: IKeyValueStore) -> CareRecord:
+def care(store: IKeyValueStore) -> EventsAndBalance:
     """The record, as it begins where there is none."""
-    raw = store.get(tables.CARE)
-    return CareRecord() if raw is None else care_codec.decode(raw)
+    return schema.EVENTS_AND_BALANCE.get(store) or EventsAndBalance()
 
 
 def page(store: IKeyValueStore, after: int, limit: int) -> EventPage:
     """Events above ``after``, oldest first; with ``after`` 0 the newest ``limit``."""
     kept = care(store)
     first = max(kept.first, after + 1 if after else kept.next - limit)
-    pairs = store.scan(tables.event_key(first), tables.event_key(kept.next), limit)
-    events = tuple(_event(tables.sequence_of(key), event_codec.decode(value)) for key, value in pairs)
+    events = tuple(_event(*each) for each in schema.EVENTS.page(store, max(0, limit), start=(first,)))
     return EventPage(events, kept.first)
 
 

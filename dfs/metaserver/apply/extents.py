@@ -14,8 +14,10 @@ from attrs import evolve, frozen
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import EndExtents
 from dfs.metaserver.apply.quoting import quoted
-from dfs.metaserver.apply.uploads import RECOVERED, bury, named_file, new_id, open_multipart
-from dfs.metaserver.tables.records import KEPT, ExtentList, ExtentRecord, FileRecord, PartRecord
+from dfs.metaserver.apply.uploads import RECOVERED, mark_garbage, named_file, new_id, open_multipart
+from dfs.metaserver.tables import schema
+from dfs.metaserver.tables.records import KEPT, ExtentList, ExtentRecord, FileRecord, NumberRecord, PartRecord
+from dfs.metaserver.tables.table import MARK
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest, FileNotFound
 from dfs.protocol.messages import Source
@@ -82,7 +84,7 @@ def find_source(state: Transaction, source: Source) -> tuple[int, FileRecord, in
 def new_list(state: Transaction, parts: int = 0) -> int:
     """An empty one, which the caller holds."""
     extents = new_id(state)
-    state.put_extent_list(extents, ExtentList(1, 0, 0, parts))
+    state.put(schema.EXTENT_LISTS, extents, ExtentList(1, 0, 0, parts))
     return extents
 
 
@@ -96,24 +98,24 @@ def add_rows(state: Transaction, extents: int, rows: list[Row], digest: bytes) -
         state.put_extent(extents, number, ExtentRecord(record.length, row.content, row.offset, row.length, row.part))
         refer(state, row.content, 1)
         digest = extended_digest(digest, content.digest, row.offset, row.length)
-    state.put_extent_list(extents, record)
+    state.put(schema.EXTENT_LISTS, extents, record)
     return digest
 
 
 def hold(state: Transaction, extents: int, step: int) -> None:
     """One file or upload more, or less, needs the list.  Without any it is taken apart."""
     record = state.extent_list(extents)
-    state.put_extent_list(extents, evolve(record, holders=record.holders + step))
+    state.put(schema.EXTENT_LISTS, extents, evolve(record, holders=record.holders + step))
     if not record.holders + step:
-        state.put_ended_list(extents, True)
+        state.put(schema.ENDED_LISTS, extents, MARK)
 
 
 def refer(state: Transaction, content: int, step: int) -> None:
     """One row or part more, or less, needs the content.  Without any it is garbage, unless it is a file itself."""
-    count = state.references(content) + step
-    state.put_references(content, count)
+    count = (state.number(schema.REFERENCES, content) or 0) + step
+    state.put(schema.REFERENCES, content, NumberRecord(count) if count else None)
     if not count and (file := state.file(content)) is not None and file.ends_ms == KEPT:
-        _bury(state, content, file)
+        _mark_garbage(state, content, file)
 
 
 def composed(state: Transaction, file: FileRecord, rows: list[Row]) -> FileRecord:
@@ -172,7 +174,7 @@ def keep_recipe(state: Transaction, name: str, key: PartKey, content: int) -> No
 
 def record_rows(state: Transaction, extents: int, end: int, content: int) -> None:
     """With this recipe, chunk servers have the first ``end`` rows of the list."""
-    state.put_extent_list(extents, evolve(state.extent_list(extents), recorded=end))
+    state.put(schema.EXTENT_LISTS, extents, evolve(state.extent_list(extents), recorded=end))
     hold_recipe(state, extents, end - 1, content)
 
 
@@ -208,26 +210,26 @@ def release(state: Transaction, file_id: int, file: FileRecord) -> None:
         state.put_file(file_id, None)
         hold(state, file.extents, -1)
         drop_part(state, file_id, 0)
-        if (rebuild := state.rebuild()) is not None and file_id <= rebuild.file_id:
-            state.put_deleted(file_id)
-    elif state.references(file_id):
+        if (rebuild := state.get(schema.REBUILD)) is not None and file_id <= rebuild.file_id:
+            state.put(schema.DELETED, file_id, NumberRecord(state.index))
+    elif state.has(schema.REFERENCES, file_id):
         state.put_file(file_id, evolve(file, ends_ms=KEPT))
     else:
-        _bury(state, file_id, file)
+        _mark_garbage(state, file_id, file)
 
 
-def _bury(state: Transaction, file_id: int, file: FileRecord) -> None:
+def _mark_garbage(state: Transaction, file_id: int, file: FileRecord) -> None:
     """Nothing shows these bytes any more: the chunks are garbage."""
     state.put_file(file_id, None)
     if file.epoch == RECOVERED:
-        state.put_deleted(file_id)
-    bury(state, file_id, was_committed=True)
+        state.put(schema.DELETED, file_id, NumberRecord(state.index))
+    mark_garbage(state, file_id, was_committed=True)
 
 
 def end(state: Transaction, command: EndExtents) -> Changed:
     """Take a list apart from its end; content that nothing else needs is garbage."""
     record = state.extent_list(command.extents)
-    if record.holders or not state.has_ended_list(command.extents):
+    if record.holders or not state.has(schema.ENDED_LISTS, command.extents):
         return Changed(0)
     first = max(0, record.rows - MAX_ROWS)
     for number in reversed(range(first, record.rows)):
@@ -235,7 +237,7 @@ def end(state: Transaction, command: EndExtents) -> Changed:
         drop_part(state, command.extents, number)
         state.put_extent(command.extents, number, None)
         refer(state, row.content, -1)
-    state.put_extent_list(command.extents, evolve(record, rows=first) if first else None)
+    state.put(schema.EXTENT_LISTS, command.extents, evolve(record, rows=first) if first else None)
     if not first:
-        state.put_ended_list(command.extents, False)
+        state.put(schema.ENDED_LISTS, command.extents, None)
     return Changed(record.rows - first)

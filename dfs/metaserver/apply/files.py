@@ -10,11 +10,14 @@ from attrs import evolve
 
 from dfs.metaserver.apply import extents
 from dfs.metaserver.apply.answers import Changed
-from dfs.metaserver.apply.commands import CommitFile, ComposeFile, EndWaiting, KeepDeleted
+from dfs.metaserver.apply.commands import CommitFile, ComposeFile, PurgeTrash, SetTrashTime
+from dfs.metaserver.apply.names import link, unlink
 from dfs.metaserver.apply.quoting import quoted
 from dfs.metaserver.apply.uploads import RECOVERED, check_version, end_upload, named_file, new_id, writer
+from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.queries import describe
-from dfs.metaserver.tables.records import KEPT, FileRecord, PartRecord, UploadRecord
+from dfs.metaserver.tables.records import KEPT, FileRecord, NumberRecord, PartRecord, UploadRecord
+from dfs.metaserver.tables.table import MARK
 from dfs.metaserver.tables.transaction import Transaction, UploadCommitted
 from dfs.protocol.errors import BadRequest, FileExists, FileNotFound, PreconditionFailed
 from dfs.protocol.messages import DeleteFile, FileInfo, RenameFile, RestoreFile, SetProperties
@@ -44,10 +47,10 @@ def commit(state: Transaction, command: CommitFile) -> FileInfo:
         if there is not None and file is not None:
             return describe(there, file)
         return describe(command.file_id, done)  # said again beyond the session's memory
-    return appear(state, command, writer(state, command.file_id, command.epoch))
+    return publish(state, command, writer(state, command.file_id, command.epoch))
 
 
-def appear(state: Transaction, command: CommitFile, upload: UploadRecord) -> FileInfo:
+def publish(state: Transaction, command: CommitFile, upload: UploadRecord) -> FileInfo:
     """The upload becomes a file, if it is whole and may have its name.  What had the name ends in the same entry."""
     _check_whole(state, command, upload)
     if command.properties is not None:
@@ -78,7 +81,7 @@ def appear(state: Transaction, command: CommitFile, upload: UploadRecord) -> Fil
     state.put_upload(command.file_id, None)
     state.tell(UploadCommitted(command.file_id))
     state.put_file(command.file_id, file)
-    state.link(command.file_id, file)
+    link(state, command.file_id, file)
     state.head.uploads -= 1
     return describe(command.file_id, file)
 
@@ -165,7 +168,7 @@ def take_name(state: Transaction, name: str, file: FileRecord) -> FileInfo:
         remove(state, name, None)
     file = evolve(file, name=name, ends_ms=0)
     state.put_file(file_id, file)
-    state.link(file_id, file)
+    link(state, file_id, file)
     return describe(file_id, file)
 
 
@@ -211,30 +214,36 @@ def remove(state: Transaction, name: str | None, file_id: int | None) -> FileInf
     if file.ends_ms:  # deleted before: it is not to wait any longer
         _end(state, file_id, file)
         return describe(file_id, file)
-    state.unlink(file)
+    unlink(state, file)
     if state.head.keep_ms:
         waiting = evolve(file, ends_ms=state.head.time_ms + state.head.keep_ms)
         state.put_file(file_id, waiting)
-        state.put_waiting(file_id, waiting, True)
+        _put_waiting(state, file_id, waiting, True)
     else:
         _end(state, file_id, file)
     return describe(file_id, file)
 
 
+def _put_waiting(state: Transaction, file_id: int, file: FileRecord, is_waiting: bool) -> None:
+    state.put(schema.WAITING, file.ends_ms, file_id, MARK if is_waiting else None)
+    state.head.waiting += 1 if is_waiting else -1
+    state.head.waiting_bytes += file.size if is_waiting else -file.size
+
+
 def _end(state: Transaction, file_id: int, file: FileRecord) -> None:
     """Nobody reads it any more."""
     if file.ends_ms:
-        state.put_waiting(file_id, file, False)
+        _put_waiting(state, file_id, file, False)
     extents.release(state, file_id, file)
 
 
-def keep(state: Transaction, command: KeepDeleted) -> Changed:
+def keep(state: Transaction, command: SetTrashTime) -> Changed:
     """How long files wait that are deleted from now on."""
     state.head.keep_ms = command.keep_ms
     return Changed(1)
 
 
-def end_waiting(state: Transaction, command: EndWaiting) -> Changed:
+def end_waiting(state: Transaction, command: PurgeTrash) -> Changed:
     """Those that were restored meanwhile, or wait for longer, are left alone."""
     count = 0
     for file_id in command.files:
@@ -254,10 +263,10 @@ def restore(state: Transaction, command: RestoreFile) -> FileInfo:
     check_name(name)
     if state.name(name) is not None:
         raise FileExists(f"there is a file named {quoted(name)} already", hint="restore it under another name")
-    state.put_waiting(command.file_id, file, False)
+    _put_waiting(state, command.file_id, file, False)
     restored = evolve(file, name=name, ends_ms=0)
     state.put_file(command.file_id, restored)
-    state.link(command.file_id, restored)
+    link(state, command.file_id, restored)
     return describe(command.file_id, restored)
 
 
@@ -291,8 +300,8 @@ def move(state: Transaction, name: str, target: str, replace: bool) -> FileInfo:
             )
         remove(state, target, None)
     renamed = evolve(file, name=target)
-    state.unlink(file)
-    state.link(file_id, renamed, top_folder(name) == top_folder(target))
+    unlink(state, file)
+    link(state, file_id, renamed, top_folder(name) == top_folder(target))
     state.put_file(file_id, renamed)
     return describe(file_id, renamed)
 
@@ -302,7 +311,7 @@ def _delete_upload(state: Transaction, file_id: int) -> FileInfo:
     if upload is None:
         raise FileNotFound(f"there is no file with id {file_id}")
     if upload.epoch == RECOVERED:
-        state.put_deleted(file_id)
+        state.put(schema.DELETED, file_id, NumberRecord(state.index))
     end_upload(state, file_id)
     return FileInfo(
         name=upload.name,

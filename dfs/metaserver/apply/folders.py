@@ -1,4 +1,4 @@
-"""The rules of folders: removal, renaming, usage, quota and expiry.
+"""The rules of folders: removal, renaming and expiry.
 
 Names are flat, so whatever concerns a whole folder is done in steps of at most STEP names.  The tables record where the
 next step begins, and any leader goes on from there (dfs.metaserver.background.folders).
@@ -8,18 +8,17 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from dfs.metaserver.apply import files
+from dfs.metaserver.apply import files, quota
 from dfs.metaserver.apply.answers import Changed
-from dfs.metaserver.apply.commands import ContinueRename, CountNames, ExpireFiles, SetExpiry
+from dfs.metaserver.apply.commands import ContinueRename, ExpireFiles, SetExpiry
 from dfs.metaserver.apply.quoting import quoted
 from dfs.metaserver.apply.uploads import named_file
-from dfs.metaserver.tables import keys
+from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.folders import MAX_RENAMES, STEP, expiry_time, is_expired
 from dfs.metaserver.tables.records import ExpiryRecord, RenameRecord
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest, Busy, DFSError, FileNotFound, FolderNotEmpty, PreconditionFailed
-from dfs.protocol.messages import Done, Expiry, FolderRename, RemoveFolder, RenameFolder, SetQuota
-from dfs.protocol.messages.folders import top_folder
+from dfs.protocol.messages import Done, Expiry, FolderRename, RemoveFolder, RenameFolder
 from dfs.protocol.values import check_name
 
 
@@ -27,11 +26,6 @@ def _check_folder(folder: str) -> None:
     check_name(folder)
     if not folder.endswith("/"):
         raise BadRequest(f"the name of a folder ends in /, and {quoted(folder)} does not")
-
-
-def _check_top(folder: str) -> None:
-    if folder != top_folder(folder):
-        raise BadRequest(f"{quoted(folder)} is not a top folder", hint=f"name {quoted(top_folder(folder + '/'))}")
 
 
 def _has_content(state: Transaction, folder: str) -> bool:
@@ -66,7 +60,8 @@ def rename(state: Transaction, command: RenameFolder) -> FolderRename:
         raise BadRequest(
             f"of {quoted(folder)} and {quoted(target)} one lies below the other", hint="rename by way of a third name"
         )
-    renames = state.renames(MAX_RENAMES)
+    numbers = [number for (number,) in state.keys(schema.RENAMES, MAX_RENAMES)]
+    renames = {number: each for number in numbers if (each := state.get(schema.RENAMES, number))}
     running = [each for each in renames.values() if each.progress.number]
     if command.exclusive and (_has_content(state, target) or any(each.target.startswith(target) for each in running)):
         raise FolderNotEmpty(f"{quoted(target)} is not empty", hint="choose another name")
@@ -82,17 +77,17 @@ def rename(state: Transaction, command: RenameFolder) -> FolderRename:
     record = _step(state, RenameRecord(folder, target, command.replace, "", FolderRename(state.index, 0, 0, 0)))
     if record.progress.number:
         if len(renames) == MAX_RENAMES:
-            state.put_rename(min(number for number, each in renames.items() if not each.progress.number), None)
+            state.put(schema.RENAMES, min(number for number, each in renames.items() if not each.progress.number), None)
         number = max(renames, default=0) + 1
         record = evolve(record, progress=evolve(record.progress, number=number))
-        state.put_rename(number, record)
+        state.put(schema.RENAMES, number, record)
     return record.progress
 
 
 def continue_rename(state: Transaction, command: ContinueRename) -> Done:
-    record = state.renames(MAX_RENAMES).get(command.number)
+    record = state.get(schema.RENAMES, command.number)
     if record is not None and record.progress.number:
-        state.put_rename(command.number, _step(state, record))
+        state.put(schema.RENAMES, command.number, _step(state, record))
     return Done()
 
 
@@ -115,56 +110,33 @@ def _step(state: Transaction, record: RenameRecord) -> RenameRecord:
     return evolve(record, after=names[STEP - 1], progress=FolderRename(record.progress.number, moved, size, left))
 
 
-# ---- usage and quota
-
-
-def count_names(state: Transaction, command: CountNames) -> Changed:
-    """One step of the migration from versions that kept no usage.  Names up to the mark are counted as they come and
-    go, those behind it when the mark passes them."""
-    mark = state.raw(keys.COUNTED) or b""
-    if mark == keys.ALL_COUNTED:
-        return Changed(0)
-    names = state.names("", mark.decode(), STEP)
-    state.put_raw(keys.COUNTED, names[-1].encode() if len(names) == STEP else keys.ALL_COUNTED)
-    for name in names:
-        state.count_usage(name, 1, named_file(state, name)[1].size)
-    return Changed(len(names))
-
-
-def set_quota(state: Transaction, command: SetQuota) -> Done:
-    """A quota below the usage deletes nothing; it only refuses more."""
-    _check_top(command.folder)
-    state.put_usage(command.folder, evolve(state.usage(command.folder), quota=command.quota))
-    return Done()
-
-
 # ---- expiry
 
 
 def set_expiry(state: Transaction, command: SetExpiry) -> Done:
     folder = command.folder
     _check_folder(folder)
-    _check_top(folder)
+    quota.check_top(folder)
     for rule in command.expiry.rules:
         if not rule.prefix.startswith(folder):
             raise BadRequest(f"a rule for {quoted(rule.prefix)} does not belong to {quoted(folder)}")
-    record = state.expiry(folder)
+    record = state.get(schema.EXPIRY, folder)
     if command.former not in (None, record.expiry if record else Expiry(())):
         raise PreconditionFailed(f"somebody else changed the rules of {quoted(folder)}", hint="try again")
     record = ExpiryRecord(command.expiry, command.wall_ms, state.head.time_ms, due_ms=0)
-    state.put_expiry(folder, record if command.expiry.rules else None)
+    state.put(schema.EXPIRY, folder, record if command.expiry.rules else None)
     return Done()
 
 
 def expire(state: Transaction, command: ExpireFiles) -> Changed:
     """Each file is judged again, since it or the rules may have changed after the leader looked."""
-    record = state.expiry(command.folder)
+    record = state.get(schema.EXPIRY, command.folder)
     if record is None:
         return Changed(0)
     now_ms = expiry_time(record, command.wall_ms, state.head.time_ms)
     due_ms = state.head.time_ms + command.rest_ms if command.rules == record.expiry else record.due_ms
     reached_ms = max(now_ms, record.wall_ms)  # a clock that is behind does not hold up later leaders
-    state.put_expiry(command.folder, ExpiryRecord(record.expiry, reached_ms, state.head.time_ms, due_ms))
+    state.put(schema.EXPIRY, command.folder, ExpiryRecord(record.expiry, reached_ms, state.head.time_ms, due_ms))
     count = 0
     for file_id in command.files:
         file = state.file(file_id)

@@ -11,6 +11,7 @@ from attrs import evolve
 
 from dfs.metaserver.apply.answers import Collected
 from dfs.metaserver.apply.commands import CollectGarbage
+from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest
 
@@ -22,7 +23,7 @@ def collect(state: Transaction, command: CollectGarbage) -> Collected:
         return Collected(True)
     for item in command.freed:
         free(state, command.file_id, item.index, item.node)
-    if state.has_chunks(command.file_id):
+    if state.first(schema.CHUNKS, command.file_id):
         return Collected(False)
     state.put_garbage(command.file_id, None)
     state.head.garbage -= 1

@@ -14,8 +14,8 @@ from collections.abc import Callable
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import BeginHistory
-from dfs.metaserver.tables import queries
-from dfs.metaserver.tables.accounts import AccessRecord
+from dfs.metaserver.tables import queries, schema
+from dfs.metaserver.tables.records import AccessRecord
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest
 from dfs.protocol.values import HISTORY_SHIFT
@@ -50,5 +50,5 @@ def begin(state: Transaction, command: BeginHistory) -> Changed:
     head.incarnation = command.incarnation
     head.generation = command.history << HISTORY_SHIFT
     if command.protected:
-        state.put_access(AccessRecord(protected=True))
+        state.put(schema.ACCESS, AccessRecord(protected=True))
     return Changed(1)

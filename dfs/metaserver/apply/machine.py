@@ -15,43 +15,24 @@ Invariants:
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Sequence
-from typing import Any
+from collections.abc import Sequence
 
 from zope.interface import implementer
 
 from dfs.codec.compile import Malformed
 from dfs.kv.errors import StoreCorrupt
 from dfs.kv.interfaces import IKeyValueStore
-from dfs.metaserver.apply import (
-    batches,
-    chunks,
-    commands,
-    events,
-    extents,
-    files,
-    folders,
-    garbage,
-    history,
-    multipart,
-    nodes,
-    ranges,
-    rebuild,
-    trims,
-    uploads,
-    users,
-)
-from dfs.metaserver.apply.answers import Changed, encode_answer
+from dfs.metaserver.apply.answers import encode_answer
 from dfs.metaserver.apply.checkpoints import Checkpoints
 from dfs.metaserver.apply.sessions import MAX_SESSIONS, Sessions
-from dfs.metaserver.tables import keys as tables
+from dfs.metaserver.apply.table import RULES, decode_command
+from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.accounts import read_accounts
 from dfs.metaserver.tables.overlay import Overlay
-from dfs.metaserver.tables.records import Head, head_codec
+from dfs.metaserver.tables.records import Head
 from dfs.metaserver.tables.snapshot import IStoreFolder, Sink, Source
 from dfs.metaserver.tables.state_hash import EMPTY, updated
 from dfs.metaserver.tables.transaction import MAX_EVENTS, Event, Transaction
-from dfs.protocol import messages
 from dfs.protocol.errors import Advice, BadRequest, DFSError
 from dfs.raft.errors import WrongCluster
 from dfs.raft.interfaces import Command, ISnapshotSink, ISnapshotSource, IStateMachine, SnapshotMark
@@ -61,81 +42,6 @@ MAX_STEP_MS = 5_000
 MAX_CHANGES = 4096
 """Changed keys after which a batch ends.  An entry of a few bytes may rewrite hundreds of the largest records, and the
 store refuses a batch above dfs.kv.interfaces.MAX_BATCH."""
-
-
-def _advance(state: Transaction, command: commands.AdvanceTime) -> Changed:
-    """The envelope carried the time; it is counted already."""
-    return Changed(0)
-
-
-RULES: dict[type[Any], Callable[[Transaction, Any], object]] = {
-    commands.CreateUpload: uploads.create,
-    commands.ResumeUpload: uploads.resume,
-    commands.AllocateChunks: uploads.allocate,
-    commands.ReplaceChunk: uploads.replace,
-    messages.CommitChunks: chunks.commit,
-    messages.AddReplicas: chunks.add,
-    commands.RemoveReplicas: chunks.remove,
-    commands.CommitFile: files.commit,
-    messages.AbortUpload: uploads.abort,
-    messages.DeleteFile: files.delete,
-    messages.RenameFile: files.rename,
-    commands.ExpireUpload: uploads.expire,
-    commands.RegisterNode: nodes.register,
-    commands.NodeDied: nodes.died,
-    commands.NodeReturned: nodes.returned,
-    commands.PinMember: nodes.pin,
-    commands.AdvanceTime: _advance,
-    commands.CollectGarbage: garbage.collect,
-    commands.RaiseIncarnation: nodes.raise_incarnation,
-    commands.BeginHistory: history.begin,
-    commands.DrainNode: nodes.drain,
-    commands.UndrainNode: nodes.undrain,
-    commands.NodeDrained: nodes.drained,
-    commands.BeginMaintenance: nodes.begin_maintenance,
-    commands.EndMaintenance: nodes.end_maintenance,
-    commands.RemoveNode: nodes.remove,
-    commands.ForgetReplicas: nodes.forget_replicas,
-    commands.ForgetNode: nodes.forget,
-    commands.RetireReplicas: trims.retire,
-    commands.TrimmedReplicas: trims.trimmed,
-    commands.NoteEvent: events.note_event,
-    commands.SetBalancing: nodes.set_balancing,
-    commands.CreateUploads: batches.create,
-    commands.CommitFiles: batches.commit,
-    commands.FinishUploads: batches.finish,
-    commands.CreateFiles: batches.create_files,
-    commands.ReserveRange: ranges.reserve,
-    commands.CloseRange: ranges.close,
-    messages.AbortReserved: ranges.abort,
-    messages.DeleteFiles: batches.delete,
-    messages.BeginRebuild: rebuild.begin,
-    messages.RecoverFile: rebuild.recover,
-    messages.RecoverRecipe: rebuild.recover_recipe,
-    commands.KeepDeleted: files.keep,
-    commands.EndWaiting: files.end_waiting,
-    messages.RestoreFile: files.restore,
-    messages.SetProperties: files.set_properties,
-    commands.ComposeFile: files.compose,
-    commands.EndExtents: extents.end,
-    commands.BeginMultipart: multipart.begin,
-    commands.CopyPart: multipart.copy_part,
-    commands.CompleteMultipart: multipart.complete,
-    messages.AbortMultipart: multipart.abort,
-    commands.EndMultipart: multipart.end,
-    messages.RemoveFolder: folders.remove,
-    messages.RenameFolder: folders.rename,
-    commands.ContinueRename: folders.continue_rename,
-    commands.CountNames: folders.count_names,
-    messages.SetQuota: folders.set_quota,
-    commands.SetExpiry: folders.set_expiry,
-    commands.ExpireFiles: folders.expire,
-    commands.AddKey: users.add_key,
-    commands.ReplaceKey: users.replace_key,
-    messages.ChangeUser: users.change,
-    messages.RevokeKeys: users.revoke,
-    messages.Protect: users.protect,
-}
 
 
 def new_head(cluster_id: bytes) -> Head:
@@ -181,8 +87,7 @@ class MetadataMachine:
         self._sink: Sink | None = None
 
     def _adopt(self, store: IKeyValueStore) -> None:
-        raw = store.get(tables.HEAD)
-        head = new_head(self._cluster_id) if raw is None else head_codec.decode(raw)
+        head = schema.HEAD.get(store) or new_head(self._cluster_id)
         if head.cluster_id != self._cluster_id:
             raise WrongCluster(f"the tables belong to cluster {head.cluster_id.hex()}, not {self._cluster_id.hex()}")
         self._store = store
@@ -208,7 +113,8 @@ class MetadataMachine:
 
     def state_hash(self) -> bytes:
         """32 bytes: equal on two replicas at the same index, or one of them is wrong (S38).  Covers the head too."""
-        return updated(self._head.hash, {tables.HEAD: None}, {tables.HEAD: head_codec.encode(self._head)})
+        key = schema.HEAD.letter
+        return updated(self._head.hash, {key: None}, {key: schema.HEAD.codec.encode(self._head)})
 
     def apply(self, entries: Sequence[Command]) -> list[bytes]:
         answers: list[bytes] = []
@@ -236,10 +142,10 @@ class MetadataMachine:
         sessions.write()
         batch = overlay.batch()
         state.head.hash = updated(state.head.hash, overlay.originals, batch.changes)
-        batch.put(tables.HEAD, head_codec.encode(state.head))
+        batch.put(schema.HEAD.letter, schema.HEAD.codec.encode(state.head))
         self._store.apply(batch)
         self._head = state.head
-        if state.accounts_changed:
+        if any(key.startswith((schema.USERS.letter, schema.ACCESS.letter)) for key in batch.changes):
             self.accounts = read_accounts(self._store)
         self._note(state)
         return answers
@@ -248,7 +154,7 @@ class MetadataMachine:
         if not entry.payload:
             return b""
         try:
-            time_ms, command = commands.decode_command(entry.payload)
+            time_ms, command = decode_command(entry.payload)
         except Malformed as error:  # the same on every replica
             return encode_answer(BadRequest(f"entry {entry.index} is malformed: {error}"))
         head = state.head

@@ -13,6 +13,7 @@ from dfs.metaserver.apply import extents, files
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import BeginMultipart, CompleteMultipart, CopyPart, EndMultipart
 from dfs.metaserver.apply.uploads import check_shape, new_id, open_multipart
+from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.multipart import describe, describe_part, known
 from dfs.metaserver.tables.records import Assembly, FileRecord, MultipartRecord, PartRecord
 from dfs.metaserver.tables.transaction import Transaction
@@ -45,7 +46,7 @@ def copy_part(state: Transaction, command: CopyPart) -> Part:
 
 def complete(state: Transaction, command: CompleteMultipart) -> Completion:
     """Add at most MAX_ROWS rows to the upload's list; with the last part the name appears."""
-    record = known(state.multipart(command.upload_id), command.name)
+    record = known(state.get(schema.MULTIPARTS, command.upload_id), command.name)
     if record.file is None or record.choice != command.choice:
         record = _step(state, command, open_multipart(state, command.name, command.upload_id))
         state.put_multipart(command.upload_id, record)
@@ -116,11 +117,11 @@ def _close(state: Transaction, upload_id: int, record: MultipartRecord) -> None:
 def end(state: Transaction, command: EndMultipart) -> Changed:
     """Take some parts of an upload away that has ended or is idle.  After the last one a completed upload is remembered
     for one more period, for callers that complete it again."""
-    upload_id, record = command.upload_id, state.multipart(command.upload_id)
+    upload_id, record = command.upload_id, state.get(schema.MULTIPARTS, command.upload_id)
     if record is None or record.active_ms > command.idle_since_ms:
         return Changed(0)
     _close(state, upload_id, record)
-    numbers = state.part_numbers(upload_id, extents.MAX_ROWS)
+    numbers = [number for _, number in state.keys(schema.PARTS, extents.MAX_ROWS, upload_id)]
     for number in numbers:
         extents.drop_part(state, upload_id, number)
     if len(numbers) < extents.MAX_ROWS:

@@ -33,7 +33,8 @@ from dfs.metaserver.apply.events import note
 from dfs.metaserver.apply.garbage import free
 from dfs.metaserver.apply.quoting import quoted
 from dfs.metaserver.apply.trims import stays
-from dfs.metaserver.tables.records import Balancing, MemberRecord, NodeRecord, Standing, Wish
+from dfs.metaserver.tables import schema
+from dfs.metaserver.tables.records import Balancing, DesiredState, MemberRecord, NodeRecord, NumberRecord, Standing
 from dfs.metaserver.tables.transaction import NodeChanged, Transaction
 from dfs.protocol.errors import BadRequest, Forbidden, Unavailable
 from dfs.protocol.messages import EventKind
@@ -70,8 +71,8 @@ def _stand(state: Transaction, number: int, standing: Standing, kind: EventKind,
 def register(state: Transaction, command: RegisterNode) -> NodeRegistered:
     if not command.name or len(command.incarnation) != 16:
         raise BadRequest("a chunk server needs a name and an incarnation of 16 bytes")
-    number = state.node_of_incarnation(command.incarnation)
-    holder = state.node_of_name(command.name)
+    number = state.number(schema.INCARNATIONS, command.incarnation)
+    holder = state.number(schema.NODE_NAMES, command.name)
     if holder is not None and holder != number:
         _take_name(state, command.name, holder)
     if number is None:
@@ -91,7 +92,7 @@ def register(state: Transaction, command: RegisterNode) -> NodeRegistered:
     after = evolve(record, address=command.address, rack=command.rack)
     if after != record or holder != number or returned:
         state.put_node(number, after)
-        state.name_node(command.name, number)
+        state.put(schema.NODE_NAMES, command.name, NumberRecord(number))
         state.tell(NodeChanged(number))
     if record.rack != command.rack:
         note(state, EventKind.RELABELLED, number, f"from rack {quoted(record.rack)} to {quoted(command.rack)}")
@@ -125,8 +126,8 @@ def _join(state: Transaction, command: RegisterNode) -> NodeRegistered:
         highest=0,
     )
     state.put_node(number, record)
-    state.name_node(command.name, number)
-    state.pin_node(command.incarnation, number)
+    state.put(schema.NODE_NAMES, command.name, NumberRecord(number))
+    state.put(schema.INCARNATIONS, command.incarnation, NumberRecord(number))
     note(state, EventKind.JOINED, number, f"at {command.address}, rack {quoted(command.rack)}")
     state.tell(NodeChanged(number))
     return NodeRegistered(number, joined=True, returned=False)
@@ -137,7 +138,7 @@ def died(state: Transaction, command: NodeDied) -> Changed:
     record = _node(state, command.node)
     if record.standing == Standing.MAINTENANCE and state.life(command.node).until_ms > state.head.time_ms:
         return Changed(0)
-    state.put_care(evolve(state.care(), loss=state.index))
+    state.put(schema.EVENTS_AND_BALANCE, evolve(state.events_and_balance(), loss=state.index))
     if record.standing == Standing.DEAD:
         return Changed(0)
     return _stand(state, command.node, Standing.DEAD, EventKind.DEAD)
@@ -147,15 +148,15 @@ def _return(state: Transaction, node: int) -> Changed:
     """Back from the dead, to what was wished of it.  Whoever comes back often of late is relied on later."""
     life, now = state.life(node), state.head.time_ms
     returns = min(life.returns + 1, MOST_RETURNS) if now - life.returned_ms < OF_LATE_MS else 1
-    state.put_life(node, evolve(life, returned_ms=now, returns=returns, until_ms=0))
-    standing = Standing.ALIVE if life.wish == Wish.STAY else Standing.DRAINING
+    state.put(schema.NODE_ADMIN, node, evolve(life, returned_ms=now, returns=returns, until_ms=0))
+    standing = Standing.ALIVE if life.wish == DesiredState.STAY else Standing.DRAINING
     return _stand(state, node, standing, EventKind.RETURNED)
 
 
 def returned(state: Transaction, command: NodeReturned) -> Changed:
     """Its name may have gone to another folder meanwhile: then it must register, and be refused, first."""
     record = state.node(command.node)
-    if record is not None and state.node_of_name(record.name) != command.node:
+    if record is not None and state.number(schema.NODE_NAMES, record.name) != command.node:
         raise Forbidden(f"the name {quoted(record.name)} belongs to another folder now")
     if record is not None and record.standing != Standing.DEAD:
         return Changed(0)
@@ -166,10 +167,10 @@ def pin(state: Transaction, command: PinMember) -> MemberPinned:
     """The first incarnation stays; the answer tells which it is (S28, R35)."""
     if len(command.incarnation) != 16 or not command.name:
         raise BadRequest("a member needs a name and an incarnation of 16 bytes")
-    pinned = state.member(command.name)
+    pinned = state.get(schema.MEMBERS, command.name)
     if pinned is None:
         pinned = MemberRecord(command.incarnation)
-        state.put_member(command.name, pinned)
+        state.put(schema.MEMBERS, command.name, pinned)
     return MemberPinned(pinned.incarnation)
 
 
@@ -187,19 +188,19 @@ def raise_incarnation(state: Transaction, command: RaiseIncarnation) -> Changed:
 
 def drain(state: Transaction, command: DrainNode) -> Changed:
     record, life = _node(state, command.node), state.life(command.node)
-    if life.wish != Wish.STAY:
+    if life.wish != DesiredState.STAY:
         return Changed(0)
-    state.put_life(command.node, evolve(life, wish=int(Wish.DRAIN), until_ms=0))
-    state.put_care(evolve(state.care(), loss=state.index))
+    state.put(schema.NODE_ADMIN, command.node, evolve(life, wish=int(DesiredState.DRAIN), until_ms=0))
+    state.put(schema.EVENTS_AND_BALANCE, evolve(state.events_and_balance(), loss=state.index))
     standing = Standing.DEAD if record.standing == Standing.DEAD else Standing.DRAINING
     return _stand(state, command.node, standing, EventKind.DRAINING)
 
 
 def undrain(state: Transaction, command: UndrainNode) -> Changed:
     record, life = _node(state, command.node), state.life(command.node)
-    if life.wish == Wish.STAY:
+    if life.wish == DesiredState.STAY:
         return Changed(0)
-    state.put_life(command.node, evolve(life, wish=int(Wish.STAY)))
+    state.put(schema.NODE_ADMIN, command.node, evolve(life, wish=int(DesiredState.STAY)))
     standing = Standing.DEAD if record.standing == Standing.DEAD else Standing.ALIVE
     return _stand(state, command.node, standing, EventKind.UNDRAINED)
 
@@ -209,7 +210,7 @@ def drained(state: Transaction, command: NodeDrained) -> Changed:
     record, life = _node(state, command.node), state.life(command.node)
     if record.standing != Standing.DRAINING:
         return Changed(0)
-    if max(life.disturbed, state.care().loss, record.since) > command.since:
+    if max(life.disturbed, state.events_and_balance().loss, record.since) > command.since:
         return Changed(0)
     return _stand(state, command.node, Standing.DRAINED, EventKind.DRAINED)
 
@@ -220,7 +221,7 @@ def begin_maintenance(state: Transaction, command: BeginMaintenance) -> Changed:
         raise BadRequest(f"{_standing(record)}: only what is alive can be away")
     if not state.head.time_ms < command.until_ms <= state.head.time_ms + MAX_MAINTENANCE_MS:
         raise BadRequest(f"maintenance may last up to {MAX_MAINTENANCE_MS // 3_600_000} hours")
-    state.put_life(command.node, evolve(life, until_ms=command.until_ms))
+    state.put(schema.NODE_ADMIN, command.node, evolve(life, until_ms=command.until_ms))
     seconds = (command.until_ms - state.head.time_ms) // 1000
     return _stand(state, command.node, Standing.MAINTENANCE, EventKind.MAINTENANCE, f"for {seconds} s")
 
@@ -229,7 +230,7 @@ def end_maintenance(state: Transaction, command: EndMaintenance) -> Changed:
     record, life = _node(state, command.node), state.life(command.node)
     if record.standing != Standing.MAINTENANCE or (command.lapsed and life.until_ms > state.head.time_ms):
         return Changed(0)
-    state.put_life(command.node, evolve(life, until_ms=0))
+    state.put(schema.NODE_ADMIN, command.node, evolve(life, until_ms=0))
     return _stand(state, command.node, Standing.ALIVE, EventKind.MAINTENANCE_ENDED, "lapsed" if command.lapsed else "")
 
 
@@ -240,10 +241,10 @@ def remove(state: Transaction, command: RemoveNode) -> Changed:
             f"{_standing(record)}: only a drained or dead node is removed",
             hint="drain it first",
         )
-    if life.wish == Wish.REMOVE:
+    if life.wish == DesiredState.REMOVE:
         return Changed(0)
-    state.put_life(command.node, evolve(life, wish=int(Wish.REMOVE)))
-    state.put_care(evolve(state.care(), loss=state.index))
+    state.put(schema.NODE_ADMIN, command.node, evolve(life, wish=int(DesiredState.REMOVE)))
+    state.put(schema.EVENTS_AND_BALANCE, evolve(state.events_and_balance(), loss=state.index))
     return _stand(state, command.node, Standing(record.standing), EventKind.REMOVING)
 
 
@@ -272,7 +273,7 @@ def forget_replicas(state: Transaction, command: ForgetReplicas) -> Changed:
 def _check_removing(state: Transaction, number: int) -> NodeRecord:
     record = _node(state, number)
     is_out = record.standing in (Standing.DRAINED, Standing.DEAD)
-    if state.life(number).wish != Wish.REMOVE or not is_out:
+    if state.life(number).wish != DesiredState.REMOVE or not is_out:
         raise BadRequest(f"{quoted(record.name)} is not being removed")
     return record
 
@@ -283,23 +284,26 @@ def forget(state: Transaction, command: ForgetNode) -> Changed:
     if record.chunks:
         raise BadRequest(f"{record.chunks} replicas are recorded at {quoted(record.name)}")
     for _ in range(PAGE):
-        place = state.first_retired(command.node)
+        place = state.first(schema.RETIRED, command.node)
         if place is None:
             break
-        state.put_retired(command.node, *place, None)
+        state.put_retired(*place, None)
     else:
         return Changed(0)
     note(state, EventKind.REMOVED, command.node)
-    state.remove_node(command.node, record)
+    state.put_node(command.node, None)  # its number and its folder's incarnation stay, and never return
+    state.put(schema.NODE_ADMIN, command.node, None)
+    if state.number(schema.NODE_NAMES, record.name) == command.node:
+        state.put(schema.NODE_NAMES, record.name, None)
     state.tell(NodeChanged(command.node))
     return Changed(1)
 
 
 def set_balancing(state: Transaction, command: SetBalancing) -> Changed:
-    care = state.care()
+    care = state.events_and_balance()
     wished = Balancing(command.balancing) if command.balancing in tuple(Balancing) else Balancing.OFF
     if (care.balancing, care.threshold) == (wished, command.threshold):
         return Changed(0)
-    state.put_care(evolve(care, balancing=int(wished), threshold=command.threshold))
+    state.put(schema.EVENTS_AND_BALANCE, evolve(care, balancing=int(wished), threshold=command.threshold))
     note(state, EventKind.REBALANCE, detail=f"{wished.name.lower()}, threshold {command.threshold} per mille")
     return Changed(1)

@@ -12,7 +12,7 @@ from attrs import evolve
 
 from dfs.metaserver.apply.answers import Changed, RangeReserved
 from dfs.metaserver.apply.commands import CloseRange, ReserveRange
-from dfs.metaserver.tables import keys as tables
+from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.records import RANGE_IDS, RangeRecord
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.messages import AbortReserved, ReservedAborted
@@ -44,39 +44,39 @@ def reserve(state: Transaction, command: ReserveRange) -> RangeReserved:
     first, generation = head.incarnation << 48 | head.file_counter, head.generation + 1
     head.generation += RANGE_IDS
     none = bytes(RANGE_IDS // 8)
-    state.put_range(tables.OPEN_RANGES, first, RangeRecord(generation, head.time_ms + 1000 * command.life, none, none))
+    state.put(schema.OPEN_RANGES, first, RangeRecord(generation, head.time_ms + 1000 * command.life, none, none))
     return RangeReserved(first, generation)
 
 
 def close(state: Transaction, command: CloseRange) -> Changed:
     """A range whose granted ids were all used leaves no record.  Another one is closed once its time is over; then
     the count is 1, since chunk servers may hold abandoned bytes."""
-    record = state.range(tables.OPEN_RANGES, command.first)
+    record = state.get(schema.OPEN_RANGES, command.first)
     if record is None:
         return Changed(0)
     if int.from_bytes(record.used).bit_count() == command.granted:
-        state.put_range(tables.OPEN_RANGES, command.first, None)
+        state.put(schema.OPEN_RANGES, command.first, None)
         return Changed(0)
     if state.head.time_ms < record.ends_ms:
         return Changed(0)
     _drop_oldest(state)
-    state.put_range(tables.OPEN_RANGES, command.first, None)
-    state.put_range(tables.CLOSED_RANGES, command.first, record)
+    state.put(schema.OPEN_RANGES, command.first, None)
+    state.put(schema.CLOSED_RANGES, command.first, record)
     return Changed(1)
 
 
 def _drop_oldest(state: Transaction) -> None:
-    if (key := state.first(tables.CLOSED_RANGES)) is not None:
-        oldest = state.range(tables.CLOSED_RANGES, tables.file_id_of(key))
+    if (key := state.first(schema.CLOSED_RANGES)) is not None:
+        oldest = state.get(schema.CLOSED_RANGES, *key)
         if oldest is not None and oldest.ends_ms + KEEP_MS <= state.head.time_ms:
-            state.put_range(tables.CLOSED_RANGES, tables.file_id_of(key), None)
+            state.put(schema.CLOSED_RANGES, *key, None)
 
 
 def unused(state: Transaction, file_id: int, generation: int | None = None) -> Unused | None:
     """None for an id that was used, or was not reserved (with this generation)."""
     first, at = place_of(file_id)
-    still_open = state.range(tables.OPEN_RANGES, first)
-    record = still_open or state.range(tables.CLOSED_RANGES, first)
+    still_open = state.get(schema.OPEN_RANGES, first)
+    record = still_open or state.get(schema.CLOSED_RANGES, first)
     if record is None or not file_id % 2 or generation not in (None, record.generation + at) or _has(record.used, at):
         return None
     return Unused.PENDING if still_open and not _has(record.aborted, at) else Unused.ABANDONED
@@ -87,10 +87,10 @@ def use(state: Transaction, file_id: int, generation: int) -> bool:
     if unused(state, file_id, generation) is not Unused.PENDING:
         return False
     first, at = place_of(file_id)
-    record = state.range(tables.OPEN_RANGES, first)
+    record = state.get(schema.OPEN_RANGES, first)
     assert record is not None
     used = _with(record.used, at)
-    state.put_range(tables.OPEN_RANGES, first, RangeRecord(record.generation, record.ends_ms, used, record.aborted))
+    state.put(schema.OPEN_RANGES, first, RangeRecord(record.generation, record.ends_ms, used, record.aborted))
     state.head.file_counter = max(state.head.file_counter, file_id & COUNTER)
     return True
 
@@ -100,8 +100,8 @@ def abort(state: Transaction, command: AbortReserved) -> ReservedAborted:
     if unused(state, command.file_id) is None:
         return ReservedAborted(False)
     first, at = place_of(command.file_id)
-    if (record := state.range(tables.OPEN_RANGES, first)) is not None:
-        state.put_range(tables.OPEN_RANGES, first, evolve(record, aborted=_with(record.aborted, at)))
+    if (record := state.get(schema.OPEN_RANGES, first)) is not None:
+        state.put(schema.OPEN_RANGES, first, evolve(record, aborted=_with(record.aborted, at)))
     return ReservedAborted(True)
 
 

@@ -19,8 +19,10 @@ from attrs import evolve
 from dfs.metaserver.apply import extents, files
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import CommitFile
+from dfs.metaserver.apply.names import link, unlink
 from dfs.metaserver.apply.quoting import quoted
 from dfs.metaserver.apply.uploads import RECOVERED, check_shape
+from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.records import KEPT, ChunkRecord, FileRecord, RebuildRecord, UploadRecord
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest, FileExists, FileNotFound, Forbidden
@@ -35,7 +37,7 @@ NOBODY = Operation(bytes(16), 0, 0)
 
 def begin(state: Transaction, command: BeginRebuild) -> Changed:
     """Once, before anything was issued; said again it changes nothing."""
-    if state.rebuild() is not None:
+    if state.get(schema.REBUILD) is not None:
         return Changed(0)
     head = state.head
     if head.file_counter or head.files or head.uploads or head.garbage or head.chunks:
@@ -46,7 +48,7 @@ def begin(state: Transaction, command: BeginRebuild) -> Changed:
     file_id, generation = command.file_id + LEAP, command.generation + LEAP
     if not command.file_id or not command.generation or max(file_id, generation) >= 1 << 64:
         raise BadRequest("a rebuild begins above a file id and a generation that a chunk server holds")
-    state.put_rebuild(RebuildRecord(file_id, generation))
+    state.put(schema.REBUILD, RebuildRecord(file_id, generation))
     head.incarnation, head.file_counter = divmod(file_id, 1 << 48)
     head.generation = generation
     return Changed(1)
@@ -59,7 +61,7 @@ def recover(state: Transaction, command: RecoverFile) -> Changed:
     if rebuild.file_id < file_id <= head.incarnation << 48 | max(head.file_counter, head.reserved):
         return Changed(0)
     _check(command, rebuild)
-    if state.deleted(file_id) or state.garbage(file_id) is not None:
+    if state.has(schema.DELETED, file_id) or state.garbage(file_id) is not None:
         raise FileNotFound(f"{quoted(command.name)} was deleted since it was recovered")
     done = state.file(file_id)
     if done is not None:
@@ -72,12 +74,12 @@ def recover(state: Transaction, command: RecoverFile) -> Changed:
     if command.first_index + len(command.chunks) < command.count:
         return Changed(new)
     fields = (file_id, RECOVERED, command.size, command.count, command.digest, command.created_ms)
-    files.appear(state, CommitFile(NOBODY, *fields), upload)
+    files.publish(state, CommitFile(NOBODY, *fields), upload)
     return Changed(new + 1)
 
 
 def _begun(state: Transaction) -> RebuildRecord:
-    rebuild = state.rebuild()
+    rebuild = state.get(schema.REBUILD)
     if rebuild is None:
         raise Forbidden("no rebuild was begun here", hint="dfs rebuild does both")
     return rebuild
@@ -152,7 +154,7 @@ def recover_recipe(state: Transaction, command: RecoverRecipe) -> Changed:
     recipe, info = command.recipe, command.recipe.file
     if max(command.content, recipe.extents, info.file_id) > _begun(state).file_id:
         return Changed(0)  # this namespace made it
-    if state.has_ended_list(recipe.extents) or (command.name and state.deleted(info.file_id)):
+    if state.has(schema.ENDED_LISTS, recipe.extents) or (command.name and state.has(schema.DELETED, info.file_id)):
         raise FileNotFound(f"{quoted(info.name)} was deleted since it was recovered")
     if command.name and state.file(info.file_id) is not None:
         return Changed(0)
@@ -163,7 +165,7 @@ def recover_recipe(state: Transaction, command: RecoverRecipe) -> Changed:
     if command.name:
         _put_composed(state, recipe, command.name)
         extents.hold_recipe(state, info.file_id, 0, command.content)
-    if state.references(command.content):
+    if state.has(schema.REFERENCES, command.content):
         _hide(state, command.content)
     return Changed(added + bool(command.name))
 
@@ -190,7 +192,7 @@ def _put_rows(state: Transaction, recipe: Recipe) -> int:
         if row.nameless:
             _hide(state, row.content)
     if fresh:
-        state.put_extent_list(recipe.extents, evolve(record, parts=recipe.parts))
+        state.put(schema.EXTENT_LISTS, recipe.extents, evolve(record, parts=recipe.parts))
         extents.add_rows(state, recipe.extents, fresh, NO_DIGEST)
     return len(fresh)
 
@@ -211,12 +213,12 @@ def _put_composed(state: Transaction, recipe: Recipe, name: str) -> None:
     )  # fmt: skip
     extents.hold(state, recipe.extents, 1)
     state.put_file(info.file_id, file)
-    state.link(info.file_id, file)
+    link(state, info.file_id, file)
 
 
 def _hide(state: Transaction, file_id: int) -> None:
     """Content that a composed file holds leaves lost+found."""
     file, place = _content(state, file_id), f"{LOST}/{file_id:016x}"
     if not file.ends_ms and file.name.startswith(place):
-        state.unlink(file)
+        unlink(state, file)
         state.put_file(file_id, evolve(file, name=file.name[len(place) + 1 :] or place, ends_ms=KEPT))

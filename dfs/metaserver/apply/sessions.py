@@ -23,8 +23,9 @@ from bisect import bisect_left, insort
 
 from attrs import define
 
-from dfs.metaserver.tables import keys as tables
-from dfs.metaserver.tables.records import MAX_ANSWERS, SessionRecord, session_codec
+from dfs.metaserver.tables.records import MAX_ANSWERS, SessionRecord
+from dfs.metaserver.tables.schema import ANSWERS, SESSION_USE, SESSIONS
+from dfs.metaserver.tables.table import MARK
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest, Busy, SessionExpired
 from dfs.protocol.messages import Operation
@@ -63,8 +64,7 @@ class Sessions:
     def write(self) -> None:
         """Put what changed into the tables."""
         for session, record in self._changed.items():
-            encoded = session_codec.encode(SessionRecord(record.floor, record.active_ms, tuple(record.sequences)))
-            self._state.put_raw(tables.session_key(session), encoded)
+            self._state.put(SESSIONS, session, SessionRecord(record.floor, record.active_ms, tuple(record.sequences)))
         self._changed.clear()
 
     def answered(self, operation: Operation) -> bytes | None:
@@ -80,7 +80,7 @@ class Sessions:
         sequences = session.sequences
         place = bisect_left(sequences, operation.sequence)
         if place < len(sequences) and sequences[place] == operation.sequence:
-            return self._state.raw(tables.answer_key(operation.session, operation.sequence))
+            return self._state.get(ANSWERS, operation.session, operation.sequence)
         if operation.sequence < session.floor:
             raise SessionExpired(f"the answer to operation {operation.sequence} was forgotten, as its client allowed")
         if len(sequences) - bisect_left(sequences, operation.floor) >= MAX_ANSWERS:
@@ -94,21 +94,18 @@ class Sessions:
         session.floor = max(session.floor, operation.floor)
         forgotten = bisect_left(session.sequences, session.floor)
         for sequence in session.sequences[:forgotten]:
-            state.put_raw(tables.answer_key(operation.session, sequence), None)
+            state.put(ANSWERS, operation.session, sequence, None)
         del session.sequences[:forgotten]
         insort(session.sequences, operation.sequence)
-        state.put_raw(tables.answer_key(operation.session, operation.sequence), answer)
+        state.put(ANSWERS, operation.session, operation.sequence, answer)
         self._note_active(operation.session, session)
         self._changed[operation.session] = session
 
     def _session(self, session: bytes) -> _Session | None:
         if session in self._seen:
             return self._seen[session]
-        raw = self._state.raw(tables.session_key(session))
-        found = None
-        if raw is not None:
-            record = session_codec.decode(raw)
-            found = _Session(record.floor, record.active_ms, list(record.sequences))
+        record = self._state.get(SESSIONS, session)
+        found = None if record is None else _Session(record.floor, record.active_ms, list(record.sequences))
         self._seen[session] = found
         return found
 
@@ -122,13 +119,13 @@ class Sessions:
         if state.head.sessions >= self._limit:
             self._forget_oldest()
         for _ in range(AGED_AT_ONCE):
-            oldest = state.first(tables.ACTIVITY)
-            if oldest is None or tables.active_ms_of(oldest) + AGE_MS > state.head.time_ms:
+            oldest = state.first(SESSION_USE)
+            if oldest is None or oldest[0] + AGE_MS > state.head.time_ms:
                 break
             self._forget_oldest()
         state.head.sessions += 1
         now = state.head.time_ms
-        state.put_raw(tables.activity_key(now, session), b"\x01")
+        state.put(SESSION_USE, now, session, MARK)
         record = self._seen[session] = _Session(0, now, [])
         return record
 
@@ -136,21 +133,21 @@ class Sessions:
         now = self._state.head.time_ms
         if now < record.active_ms + ACTIVITY_STEP_MS:
             return
-        self._state.put_raw(tables.activity_key(record.active_ms, session), None)
-        self._state.put_raw(tables.activity_key(now, session), b"\x01")
+        self._state.put(SESSION_USE, record.active_ms, session, None)
+        self._state.put(SESSION_USE, now, session, MARK)
         record.active_ms = now
 
     def _forget_oldest(self) -> None:
         state = self._state
-        oldest = state.first(tables.ACTIVITY)
+        oldest = state.first(SESSION_USE)
         assert oldest is not None  # as many as head.sessions counts
-        session = oldest[9:]
+        session = oldest[1]
         record = self._session(session)
         assert record is not None
         for sequence in record.sequences:
-            state.put_raw(tables.answer_key(session, sequence), None)
-        state.put_raw(oldest, None)
-        state.put_raw(tables.session_key(session), None)
+            state.put(ANSWERS, session, sequence, None)
+        state.put(SESSION_USE, *oldest, None)
+        state.put(SESSIONS, session, None)
         self._seen[session] = None
         self._changed.pop(session, None)
         state.head.sessions -= 1

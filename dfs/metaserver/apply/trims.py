@@ -13,7 +13,7 @@ from dfs.metaserver.apply.answers import Changed, Retired
 from dfs.metaserver.apply.chunks import tried_with, wanted
 from dfs.metaserver.apply.commands import Retirement, RetireReplicas, TrimmedReplicas
 from dfs.metaserver.placement.replication import Stand, retirement_refusal
-from dfs.metaserver.tables.records import ChunkRecord, RetiredRecord, Standing, Wish
+from dfs.metaserver.tables.records import ChunkRecord, DesiredState, RetiredRecord, Standing
 from dfs.metaserver.tables.transaction import Transaction
 
 KEEP_MS = 3_600_000
@@ -24,7 +24,7 @@ SOUND = (Standing.ALIVE, Standing.MAINTENANCE)
 def stays(state: Transaction, node: int) -> bool:
     """Whether a replica there counts for the future: the node is neither dead nor leaving."""
     record = state.node(node)
-    return record is not None and record.standing in SOUND and state.life(node).wish == Wish.STAY
+    return record is not None and record.standing in SOUND and state.life(node).wish == DesiredState.STAY
 
 
 def retire(state: Transaction, command: RetireReplicas) -> Retired:

@@ -10,6 +10,7 @@ from collections.abc import Sequence
 
 from attrs import evolve
 
+from dfs.metaserver.apply import quota
 from dfs.metaserver.apply.answers import LEASE_MS, Changed
 from dfs.metaserver.apply.commands import (
     AllocateChunks,
@@ -21,6 +22,7 @@ from dfs.metaserver.apply.commands import (
     ResumeUpload,
 )
 from dfs.metaserver.apply.quoting import quoted
+from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.multipart import known
 from dfs.metaserver.tables.records import (
     MAX_NODES_OF_A_CHUNK,
@@ -93,9 +95,9 @@ def check_new(state: Transaction, part: CreateUpload | NewUpload) -> None:
         raise FileExists(f"{quoted(part.name)} exists already", hint="delete it first, or choose another name")
     check_version(state, part.name, part.replaces)
     check_properties(part.properties)
-    if part.size and not state.fits(part.name, part.size):
+    if part.size and not quota.fits(state, part.name, part.size):
         is_replacing = part.replaces != APPEND and state.name(part.name) is not None
-        state.check_quota(part.name, part.size - (named_file(state, part.name)[1].size if is_replacing else 0))
+        quota.check(state, part.name, part.size - (named_file(state, part.name)[1].size if is_replacing else 0))
 
 
 def enter(
@@ -119,7 +121,7 @@ def enter(
         replaces=part.replaces,
         properties=part.properties,
     )
-    state.add_upload(file_id, upload)
+    state.add(schema.UPLOADS, file_id, upload)
     state.tell(UploadBegan(file_id, upload.epoch))
     return upload
 
@@ -151,7 +153,7 @@ def check_version(state: Transaction, name: str, replaces: int) -> None:
 
 def open_multipart(state: Transaction, name: str, upload_id: int) -> MultipartRecord:
     """A multipart upload that is open; it counts as used now.  Raises UploadGone."""
-    record = evolve(known(state.multipart(upload_id), name), active_ms=state.head.time_ms)
+    record = evolve(known(state.get(schema.MULTIPARTS, upload_id), name), active_ms=state.head.time_ms)
     if not record.is_open:
         raise UploadGone("the multipart upload is completed")
     state.put_multipart(upload_id, record)
@@ -321,10 +323,10 @@ def end_upload(state: Transaction, file_id: int) -> None:
         raise FileNotFound("there is no such upload")
     state.put_upload(file_id, None)
     state.head.uploads -= 1
-    bury(state, file_id, was_committed=False)
+    mark_garbage(state, file_id, was_committed=False)
 
 
-def bury(state: Transaction, file_id: int, was_committed: bool) -> None:
+def mark_garbage(state: Transaction, file_id: int, was_committed: bool) -> None:
     state.put_garbage(file_id, GarbageRecord(state.index, state.head.time_ms, was_committed))
     state.head.garbage += 1
     state.tell(FileEnded(file_id))

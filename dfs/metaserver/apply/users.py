@@ -6,7 +6,8 @@ from attrs import evolve
 
 from dfs.metaserver.apply import commands
 from dfs.metaserver.apply.quoting import quoted
-from dfs.metaserver.tables.accounts import MAX_REVOKED, AccountRecord, KeyRecord
+from dfs.metaserver.tables import schema
+from dfs.metaserver.tables.records import MAX_REVOKED, AccountRecord, KeyRecord
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest, FileExists, FileNotFound, PreconditionFailed
 from dfs.protocol.messages import ChangeUser, Done, Protect, RevokeKeys, Right, User
@@ -45,7 +46,7 @@ def revoke(state: Transaction, command: RevokeKeys) -> Done:
     _end_keys(state, account, ended)
     if command.remove:
         state.put_account(command.name, None)
-        state.put_access(evolve(state.access(), users=state.access().users - 1))
+        state.put(schema.ACCESS, evolve(state.access(), users=state.access().users - 1))
     return Done()
 
 
@@ -62,14 +63,14 @@ def replace_key(state: Transaction, command: commands.ReplaceKey) -> Done:
 
 
 def protect(state: Transaction, command: Protect) -> Done:
-    state.put_access(evolve(state.access(), protected=command.on))
+    state.put(schema.ACCESS, evolve(state.access(), protected=command.on))
     return Done()
 
 
 def _end_keys(state: Transaction, account: AccountRecord, ended: list[KeyRecord]) -> None:
     state.put_account(account.user.name, evolve(account, keys=tuple(key for key in account.keys if key not in ended)))
     revoked = (*state.access().revoked, *(key.info.number for key in ended))
-    state.put_access(evolve(state.access(), revoked=revoked[-MAX_REVOKED:]))
+    state.put(schema.ACCESS, evolve(state.access(), revoked=revoked[-MAX_REVOKED:]))
 
 
 def _account(state: Transaction, name: str) -> AccountRecord:
@@ -86,7 +87,7 @@ def _new_account(state: Transaction, user: User) -> AccountRecord:
     access = state.access()
     if access.users >= MAX_USERS:
         raise BadRequest(f"there are {MAX_USERS} users already", hint="remove some with `dfs user remove`")
-    state.put_access(evolve(access, users=access.users + 1))
+    state.put(schema.ACCESS, evolve(access, users=access.users + 1))
     return AccountRecord(user)
 
 

@@ -8,7 +8,6 @@ from twisted.internet.task import deferLater
 
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import ContinueRename, CountNames, EndMultipart, ExpireFiles
-from dfs.metaserver.cluster.feature_level import FOLDERS
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.tables import folders, multipart, queries
 from dfs.metaserver.tables.records import ExpiryRecord
@@ -21,7 +20,7 @@ PAGE_PAUSE = 0.02  # seconds in which the tables serve others
 async def count_names(leader: Leader) -> bool:
     """Usage is kept from the time when all members understand it."""
     database = leader.services.database
-    if not leader.feature_level.has(FOLDERS) or await database.look(folders.is_counted):
+    if not leader.feature_level.allows(CountNames()) or await database.look(folders.is_counted):
         return False
     await database.propose(CountNames(), Changed)
     return True

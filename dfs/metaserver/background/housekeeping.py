@@ -13,11 +13,10 @@ from dfs.metaserver.apply.commands import (
     CloseRange,
     EndExtents,
     EndMultipart,
-    EndWaiting,
     ExpireUpload,
-    KeepDeleted,
+    PurgeTrash,
+    SetTrashTime,
 )
-from dfs.metaserver.cluster.feature_level import KEEPING
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.tables import multipart, queries
 from dfs.protocol.values import FileId, NodeState
@@ -81,8 +80,8 @@ async def end_waiting(leader: Leader) -> bool:
     if head is None or not leader.active:
         return False
     keep_ms = int(services.config.keep_deleted * 1000)
-    if head.keep_ms != keep_ms and leader.feature_level.has(KEEPING):
-        await services.database.propose(KeepDeleted(keep_ms), Changed)
+    if head.keep_ms != keep_ms and leader.feature_level.allows(SetTrashTime(keep_ms)):
+        await services.database.propose(SetTrashTime(keep_ms), Changed)
     lists = await services.database.look(queries.ended_lists, MAX_LISTS)
     for extents in lists:
         await services.database.propose(EndExtents(extents), Changed)
@@ -91,7 +90,7 @@ async def end_waiting(leader: Leader) -> bool:
     page = await services.database.look(queries.deleted_files, b"", MAX_ENDED)
     due = tuple(each.info.file_id for each in page.files if each.ends_ms <= head.time_ms)
     if due and leader.active:
-        await services.database.propose(EndWaiting(due, False), Changed)
+        await services.database.propose(PurgeTrash(due, False), Changed)
     return bool(lists) or len(due) == MAX_ENDED
 
 
@@ -107,7 +106,7 @@ async def make_room(leader: Leader) -> bool:
                 missing -= each.info.size * each.info.replication
         if not ended or not leader.active:
             break
-        await leader.services.database.propose(EndWaiting(tuple(ended), True), Changed)
+        await leader.services.database.propose(PurgeTrash(tuple(ended), True), Changed)
     return False
 
 

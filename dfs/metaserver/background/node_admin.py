@@ -7,18 +7,10 @@ Every step is one bounded command, checked again when it is applied; a round tha
 from __future__ import annotations
 
 from dfs.metaserver.apply.answers import Changed
-from dfs.metaserver.apply.commands import (
-    MAX_MOVES,
-    EndMaintenance,
-    ForgetNode,
-    ForgetReplicas,
-    NodeDrained,
-    Place,
-)
+from dfs.metaserver.apply.commands import MAX_MOVES, EndMaintenance, ForgetNode, ForgetReplicas, NodeDrained, Place
 from dfs.metaserver.leader.leader import Leader
-from dfs.metaserver.tables import keys as tables
-from dfs.metaserver.tables import queries
-from dfs.metaserver.tables.records import Balancing, Standing, Wish
+from dfs.metaserver.tables import queries, schema
+from dfs.metaserver.tables.records import Balancing, DesiredState, Standing
 
 MAX_UNTRIMMED = 32  # chunks that were copied for the balance and wait until their surplus replica is removed
 
@@ -46,7 +38,7 @@ async def _look_after(leader: Leader, number: int) -> bool:
         return False
     if entry.record.standing == Standing.MAINTENANCE and entry.life.until_ms <= leader.now_ms():
         await leader.services.database.propose(EndMaintenance(number, True), Changed)
-    if entry.life.wish == Wish.REMOVE and entry.record.standing in (Standing.DRAINED, Standing.DEAD):
+    if entry.life.wish == DesiredState.REMOVE and entry.record.standing in (Standing.DRAINED, Standing.DEAD):
         return await _remove(leader, number)
     return False
 
@@ -62,7 +54,7 @@ async def _remove(leader: Leader, number: int) -> bool:
         places = tuple(Place(file_id, index) for file_id, index, _ in page)
         count = (await database.propose(ForgetReplicas(number, places), Changed)).count
         if count < len(places):
-            removals.passed(number, tables.place(*page[-1][:2]))
+            removals.passed(number, schema.place(*page[-1][:2]))
         return True
     if after:
         removals.scanned(number, leader.services.seconds())

@@ -6,7 +6,7 @@ from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.apply.uploads import RECOVERED
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.tables import queries
-from dfs.metaserver.tables.records import LifeRecord, NodeRecord, Standing
+from dfs.metaserver.tables.records import NodeAdminRecord, NodeRecord, Standing
 from dfs.metaserver.tables.transaction import Event, FileEnded, NodeChanged, ShortChunk, UploadBegan, UploadCommitted
 
 
@@ -79,14 +79,14 @@ async def _happened(leader: Leader, event: Event) -> None:
                 leader.node_changed(event.node)
 
 
-def _recorded(leader: Leader, number: int, record: NodeRecord, life: LifeRecord) -> None:
+def _recorded(leader: Leader, number: int, record: NodeRecord, life: NodeAdminRecord) -> None:
     leader.services.roster.recorded(number, record, life)
     leader.liveness.known(number, record.standing == Standing.DEAD, leader.services.seconds())
 
 
-def _node(store: IKeyValueStore, number: int) -> tuple[NodeRecord | None, LifeRecord]:
+def _node(store: IKeyValueStore, number: int) -> tuple[NodeRecord | None, NodeAdminRecord]:
     return queries.node(store, number), queries.life(store, number)
 
 
-def _nodes_page(store: IKeyValueStore, after: int) -> list[tuple[int, NodeRecord, LifeRecord]]:
+def _nodes_page(store: IKeyValueStore, after: int) -> list[tuple[int, NodeRecord, NodeAdminRecord]]:
     return [(number, record, queries.life(store, number)) for number, record in queries.nodes_page(store, after)]

@@ -3,9 +3,10 @@
 Problem: a log entry that a member does not know stops that member, for it must not skip it.  During an upgrade newer
 clients ask a newer leader for what becomes such an entry.
 
-Design: commands that a release adds have a level.  The leader asks the members which level they understand.  Once all
-have answered, the level is pinned in the tables, and from then on it holds for every leader, whoever is away.  Until
-then such requests are refused with UnknownRequest, as an older leader does.
+Design: commands and fields that a release adds have a level, and Database.propose checks every command against it.
+The leader asks the members which level they understand.  Once all have answered, the level is pinned in the tables,
+and from then on it holds for every leader, whoever is away.  Until then such requests are refused with UnknownRequest,
+as an older leader does.
 
 The pin is a PinMember under a name that no server can have, as the founding's is: a command that every version knows.
 Rejected: what each leader was told in its own term (with one member down a new request would fail until it is back); a
@@ -17,41 +18,20 @@ from __future__ import annotations
 from collections.abc import Container
 
 from dfs.metaserver.apply.answers import MemberPinned
-from dfs.metaserver.apply.commands import PinMember
+from dfs.metaserver.apply.commands import Command, PinMember
+from dfs.metaserver.apply.table import level_needed
 from dfs.metaserver.cluster.identity import MemberIdentities
 from dfs.metaserver.cluster.members import Members
 from dfs.metaserver.cluster.peers import Peers
 from dfs.metaserver.database import Database
+from dfs.metaserver.tables.schema import LEVEL, pin_of
 from dfs.protocol.errors import UnknownRequest
 from dfs.protocol.messages import GetUnderstood, Understood
 
 RELEASED = 2
 """What every member of a released version understands."""
 
-REPLACING = KEEPING = 3
-"""Uploads that replace a file; deleted files that wait."""
-
-FOLDERS = 4
-"""Removing and renaming folders; usage, quota and expiry."""
-
-PARTS = 4
-"""Multipart uploads, properties that come with the commit, deletes with a condition."""
-
-USERS = 4
-"""Users, their keys, and protection."""
-
-RANGES = 4
-"""Reserved ids for small files."""
-
-LEVEL = 5
-"""What this version understands: raised with each release that adds commands."""
-
 UNDERSTOOD = b"understood".ljust(16, b"\0")
-
-
-def pin_of(level: int) -> str:
-    """The name under which it is pinned that all members understand a level."""
-    return f"/commands-{level}"
 
 
 def level_of(pins: Container[str]) -> int:
@@ -70,9 +50,17 @@ class FeatureLevel:
         """Whether all members understand the commands of this level, and so those of the levels below."""
         return level <= RELEASED or any(self._identities.has(pin_of(each)) for each in range(level, LEVEL + 1))
 
+    def allows(self, command: Command) -> bool:
+        """Whether all members are known to understand it."""
+        return self.has(LEVEL) or self.has(level_needed(command, RELEASED))
+
+    async def check(self, command: Command) -> None:
+        """Before it is proposed.  Raises UnknownRequest."""
+        if not self.has(LEVEL):
+            await self.require(level_needed(command, RELEASED))
+
     async def require(self, level: int) -> None:
-        """Before a command of this level is proposed; where it is not known yet, the members are asked now.  Raises
-        UnknownRequest."""
+        """Where the level is not known yet, the members are asked now.  Raises UnknownRequest."""
         if not self.has(level):
             await self.ask()
         if not self.has(level):

@@ -15,12 +15,11 @@ from __future__ import annotations
 from collections.abc import Callable, Container
 from hashlib import sha256
 
-from dfs.kv.interfaces import IKeyValueStore, prefix_end
+from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.apply.answers import MemberPinned
 from dfs.metaserver.apply.commands import PinMember
 from dfs.metaserver.database import Database
-from dfs.metaserver.tables import keys as tables
-from dfs.metaserver.tables.records import member_codec
+from dfs.metaserver.tables import schema
 from dfs.protocol.errors import DFSError
 
 FOUNDING = "/founding"
@@ -35,8 +34,7 @@ def founding_of(first_entry: bytes) -> bytes:
 
 def members(store: IKeyValueStore) -> dict[str, bytes]:
     """Every pinned member's incarnation."""
-    pairs = store.scan(tables.MEMBERS, prefix_end(tables.MEMBERS), MAX_PINS)
-    return {key[1:].decode(): member_codec.decode(value).incarnation for key, value in pairs}
+    return {name: record.incarnation for name, record in schema.MEMBERS.page(store, MAX_PINS)}
 
 
 class MemberIdentities:

@@ -13,7 +13,7 @@ from attrs import define, field
 from dfs.disk.probe import DiskState
 from dfs.metaserver.placement.policy import NodeView
 from dfs.metaserver.placement.racks import place_of
-from dfs.metaserver.tables.records import LifeRecord, NodeRecord, Standing
+from dfs.metaserver.tables.records import NodeAdminRecord, NodeRecord, Standing
 from dfs.protocol.errors import Forbidden
 from dfs.protocol.interfaces import PeerInfo
 from dfs.protocol.limits import MAX_CHUNK_SERVERS
@@ -34,7 +34,7 @@ class ChunkServerEntry:
     is to be avoided, "" for nothing."""
 
     record: NodeRecord
-    life: LifeRecord = field(factory=LifeRecord)
+    life: NodeAdminRecord = field(factory=NodeAdminRecord)
     heard: float | None = None
     total: int = 0
     free: int = 0
@@ -111,7 +111,7 @@ class Roster:
         if entry is not None:
             entry.outdated = peer.level < NOISE_LEVEL
 
-    def recorded(self, number: int, record: NodeRecord, life: LifeRecord | None = None) -> None:
+    def recorded(self, number: int, record: NodeRecord, life: NodeAdminRecord | None = None) -> None:
         """This is recorded of the node now."""
         entry = self._entries.get(number)
         former = entry.record if entry is not None else None

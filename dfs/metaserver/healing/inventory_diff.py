@@ -15,9 +15,7 @@ from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.apply.commands import Lost
 from dfs.metaserver.apply.ranges import Unused, unused
 from dfs.metaserver.healing.stale import is_stale
-from dfs.metaserver.tables import keys as tables
-from dfs.metaserver.tables import queries
-from dfs.metaserver.tables.records import replica_codec
+from dfs.metaserver.tables import queries, schema
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.digests import digest_of, replica_hash
 from dfs.protocol.messages import ChunkCommit, DurableReplica, HeldReplica, Inventory, RangeDigest
@@ -46,14 +44,14 @@ def compare(store: IKeyValueStore, inventory: Inventory, after: bytes | None = N
     :param after: ``Differences.after`` of the call before; None at the page's beginning.
     """
     begin = inventory.after if after is None else after
-    prefix = tables.replicas_of(inventory.node)
+    prefix = schema.REPLICAS.prefix(inventory.node)
     start = prefix + begin + b"\x00" if begin else prefix
     pairs = store.scan(start, prefix + inventory.upto + b"\x00", MAX_COMPARED + 1)
     end = pairs[MAX_COMPARED - 1][0][-12:] if len(pairs) > MAX_COMPARED else inventory.upto
-    recorded = {tables.place_of(key): replica_codec.decode(value).number for key, value in pairs[:MAX_COMPARED]}
+    recorded = {schema.place_of(key): schema.REPLICAS.codec.decode(value).number for key, value in pairs[:MAX_COMPARED]}
     held: dict[tuple[int, int], list[HeldReplica]] = {}
     for replica in inventory.replicas:
-        where = tables.place(replica.file_id, replica.index)
+        where = schema.place(replica.file_id, replica.index)
         if begin < where <= end:
             held.setdefault((replica.file_id, replica.index), []).append(replica)
     missing = tuple(
@@ -77,12 +75,12 @@ def _is_stale(store: IKeyValueStore, held: HeldReplica) -> bool:
 def is_recorded(store: IKeyValueStore, node: int, after: bytes, told: RangeDigest) -> bool:
     """Whether what a node tells of a range is exactly what is recorded: the same replicas under the same numbers.
     Looks at no more records than the node has replicas there, and one."""
-    prefix = tables.replicas_of(node)
+    prefix = schema.REPLICAS.prefix(node)
     start = prefix + after + b"\x00" if any(after) else prefix
     pairs = store.scan(start, prefix + told.upto + b"\x00", told.count + 1)
     if len(pairs) != told.count:
         return False
-    total = sum(replica_hash(*tables.place_of(key), replica_codec.decode(value).number) for key, value in pairs)
+    total = sum(replica_hash(*schema.place_of(key), schema.REPLICAS.codec.decode(value).number) for key, value in pairs)
     return digest_of(total) == told.digest
 
 

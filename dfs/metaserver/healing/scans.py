@@ -22,10 +22,9 @@ from dfs.metaserver.healing.backlog import BacklogEntry
 from dfs.metaserver.healing.debt import Tally
 from dfs.metaserver.placement.policy import NodeView
 from dfs.metaserver.placement.replication import LEAVING, Need
-from dfs.metaserver.tables import keys as tables
-from dfs.metaserver.tables import queries
-from dfs.metaserver.tables.keys import place
+from dfs.metaserver.tables import queries, schema
 from dfs.metaserver.tables.queries import ChunkCopies, Key
+from dfs.metaserver.tables.schema import place
 from dfs.protocol.values import NodeState
 
 SHORT_SCAN = 0  # a scan of the table of short chunks; other scans are named by their node
@@ -64,7 +63,7 @@ def answer(store: IKeyValueStore, request: Request) -> Reply:
     if request.scan is not None:
         page = _page(store, request.scan, request.after)
         keys += page
-        after = tables.place(*page[-1]) if len(page) == PAGE else None
+        after = schema.place(*page[-1]) if len(page) == PAGE else None
     found = tuple((key, queries.copies(store, *key)) for key in dict.fromkeys(keys))
     head = queries.head(store)
     return Reply(request, after, found, frozenset(page), head.index if head is not None else 0)

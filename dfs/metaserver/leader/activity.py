@@ -16,9 +16,9 @@ from dfs.metaserver.database import Database
 from dfs.metaserver.healing.debt import Meter
 from dfs.metaserver.healing.pending import Copy
 from dfs.metaserver.placement.replication import Need
-from dfs.metaserver.tables import keys as tables
+from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.queries import ChunkCopies
-from dfs.metaserver.tables.records import Balancing, EventRecord, event_codec
+from dfs.metaserver.tables.records import Balancing, EventRecord
 from dfs.protocol.limits import MAX_PAGE
 from dfs.protocol.messages import EventKind
 from dfs.protocol.messages.metrics import MAX_ROUTES
@@ -102,5 +102,5 @@ def _page_before(store: IKeyValueStore, before: int) -> tuple[int, list[EventRec
     care = eventlog.care(store)
     last = before or care.next
     first = max(care.first, last - MAX_PAGE)
-    pairs = store.scan(tables.event_key(first), tables.event_key(last), MAX_PAGE) if first < last else []
-    return (1 if first <= care.first else first), [event_codec.decode(value) for _, value in pairs]
+    pairs = store.scan(schema.EVENTS.key(first), schema.EVENTS.key(last), MAX_PAGE) if first < last else []
+    return (1 if first <= care.first else first), [schema.EVENTS.codec.decode(value) for _, value in pairs]

@@ -15,7 +15,7 @@ from collections.abc import Iterable
 
 from attrs import define, field
 
-from dfs.metaserver.tables.keys import LAST_PLACE
+from dfs.metaserver.tables.schema import LAST_PLACE
 
 AT_ONCE = 4  # nodes that send an inventory at a time
 GIVE_UP = 120.0  # seconds without a page until its turn is over

@@ -35,7 +35,7 @@ from dfs.metaserver.leader.reserved_ids import ReservedIds
 from dfs.metaserver.placement.policy import NodeView
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables import queries
-from dfs.metaserver.tables.records import LifeRecord
+from dfs.metaserver.tables.records import NodeAdminRecord
 from dfs.protocol.errors import Unavailable
 from dfs.protocol.messages import Job, JobKind
 from dfs.protocol.values import NodeState
@@ -83,6 +83,7 @@ class Leader:
         self.care = Cached(services.database, eventlog.care)
         database, peers, members = services.database, services.peers, services.members
         self.feature_level = FeatureLevel(services.identities, database, peers, members)
+        database.check_level = self.feature_level.check
         self.disk_space = ClusterDiskSpace(services.disk_space, peers, members)
         self.state_check = StateCheck(config.node, services.machine, database, peers, members, services.alarms)
         self.periodic: dict[str, Periodic] = {}
@@ -131,7 +132,7 @@ class Leader:
         """A chunk server as placement and healing see it.  One that came back from the dead is settled a while later,
         twice as long with each recent return."""
         entry = self.services.roster.entry(number)
-        life = entry.life if entry is not None else LifeRecord()
+        life = entry.life if entry is not None else NodeAdminRecord()
         settle_ms = int(self.services.config.settle_after * 1000) << min(max(life.returns - 1, 0), MOST_DOUBLINGS)
         settled = not life.returned_ms or self.now_ms() - life.returned_ms >= settle_ms
         return self.services.roster.view(number, self.state(number), settled)

@@ -27,9 +27,8 @@ from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.leader.liveness import Beat
 from dfs.metaserver.requests import job_results
 from dfs.metaserver.services import Services
-from dfs.metaserver.tables import keys as tables
-from dfs.metaserver.tables import queries
-from dfs.metaserver.tables.records import NodeRecord, Standing, number_codec
+from dfs.metaserver.tables import queries, schema
+from dfs.metaserver.tables.records import NodeRecord, Standing
 from dfs.protocol.errors import Forbidden, Unavailable
 from dfs.protocol.interfaces import PeerInfo
 from dfs.protocol.limits import MAX_CHUNK_SERVERS
@@ -223,10 +222,10 @@ class _Known:
 
 
 def _known(store: IKeyValueStore, incarnation: bytes) -> _Known | None:
-    raw = store.get(tables.incarnation_key(incarnation))
+    raw = store.get(schema.INCARNATIONS.key(incarnation))
     if raw is None:
         return None
-    number = number_codec.decode(raw).number
+    number = schema.NAMES.codec.decode(raw).number
     record = queries.node(store, number)
     return None if record is None else _Known(number, record)
 

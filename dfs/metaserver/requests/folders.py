@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from dfs.metaserver.apply import commands
-from dfs.metaserver.cluster.feature_level import FOLDERS
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables import folders
@@ -19,21 +18,14 @@ class FolderRequests:
     def __init__(self, services: Services, leading: Callable[[], Leader]) -> None:
         self._services, self._database, self._leading = services, services.database, leading
 
-    async def _leader(self) -> Leader:
-        leader = self._leading()
-        await leader.feature_level.require(FOLDERS)
-        return leader
-
     async def remove(self, request: m.RemoveFolder) -> m.Done:
         """See RemoveFolder."""
-        await self._leader()
+        self._leading()
         return await self._database.propose(request, m.Done)
 
     async def rename(self, request: m.RenameFolder) -> m.FolderRename:
         """See RenameFolder."""
-        leader = await self._leader()
-        if request.exclusive:
-            await leader.feature_level.require(5)
+        leader = self._leading()
         progress = await self._database.propose(request, m.FolderRename)
         leader.wake("folder renames")
         return progress
@@ -45,12 +37,16 @@ class FolderRequests:
 
     async def usage(self, request: m.ListUsage, user: m.User) -> m.UsagePage:
         """See ListUsage."""
-        await (await self._leader()).run("usage")
+        leader = self._leading()
+        await leader.feature_level.check(commands.CountNames())
+        await leader.run("usage")
         return await self._database.read(within, user, folders.list_usage, request.prefix, request.token)
 
     async def set_quota(self, request: m.SetQuota) -> m.Done:
         """See SetQuota."""
-        await (await self._leader()).run("usage")
+        leader = self._leading()
+        await leader.feature_level.check(request)
+        await leader.run("usage")
         return await self._database.propose(request, m.Done)
 
     async def expiry(self, request: m.GetExpiry) -> m.Expiry:
@@ -60,7 +56,7 @@ class FolderRequests:
 
     async def set_expiry(self, request: m.SetExpiry) -> m.Done:
         """See SetExpiry."""
-        leader = await self._leader()
+        leader = self._leading()
         command = commands.SetExpiry(
             request.operation, request.folder, request.expiry, request.former, self._services.wall_ms()
         )

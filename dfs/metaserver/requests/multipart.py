@@ -9,7 +9,6 @@ from attrs import asdict
 
 from dfs.metaserver.apply import commands
 from dfs.metaserver.apply.answers import Changed
-from dfs.metaserver.cluster.feature_level import PARTS
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables import multipart
@@ -40,7 +39,7 @@ class MultipartRequests:
 
     async def abort(self, request: m.AbortMultipart) -> m.Done:
         """See AbortMultipart."""
-        await self._leading().feature_level.require(PARTS)
+        self._leading()
         return await self._database.propose(request, m.Done)
 
     async def list_parts(self, request: m.ListParts) -> m.PartPage:
@@ -65,13 +64,12 @@ class MultipartRequests:
 
     async def recover_recipe(self, request: m.RecoverRecipe) -> m.Recovered:
         """See RecoverRecipe."""
-        await self._leading().feature_level.require(PARTS)
+        self._leading()
         return m.Recovered((await self._database.propose(request, Changed)).count > 0)
 
     async def _propose(self, command: Callable[..., commands.Command], request: Any, answer: type[Answer]) -> Answer:
         """The command is the request with the time at which it came."""
         leader = self._leading()
         leader.disk_space.check()
-        await leader.feature_level.require(PARTS)
         fields = asdict(request, recurse=False)
         return await self._database.propose(command(**fields, wall_ms=self._services.wall_ms()), answer)

@@ -18,7 +18,7 @@ from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.placement.replication import staying
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables import queries
-from dfs.metaserver.tables.records import Balancing, CareRecord, Head, Standing, Wish
+from dfs.metaserver.tables.records import Balancing, DesiredState, EventsAndBalance, Head, Standing
 from dfs.protocol.errors import BadRequest, FileNotFound
 from dfs.protocol.limits import MAX_CHUNK_SERVERS, MAX_PAGE, MAX_PAUSED
 from dfs.protocol.messages import (
@@ -66,7 +66,7 @@ class NodeRequests:
         if entry is None:
             return None
         recorded = Left(entry.record.chunks, entry.record.bytes)
-        is_removing = entry.life.wish == Wish.REMOVE
+        is_removing = entry.life.wish == DesiredState.REMOVE
         left = recorded if is_removing else leader.copies.drains.left(number) or recorded
         return NodeInfo(
             node=NodeNumber(number),
@@ -212,7 +212,7 @@ class NodeRequests:
         paused = self._paused(leader, care, await leader.head.look())
         return redundancy(planner.debt(), planner.work(), meter.rate(now), meter.usual, limits, paused)
 
-    def _paused(self, leader: Leader, care: CareRecord, head: Head | None) -> tuple[str, ...]:
+    def _paused(self, leader: Leader, care: EventsAndBalance, head: Head | None) -> tuple[str, ...]:
         """What is paused, and why."""
         found = []
         if care.balancing == Balancing.PAUSED:
@@ -242,7 +242,7 @@ class NodeRequests:
         return await self._services.database.read(eventlog.page, request.after, request.limit)
 
 
-def _wished(request: Rebalance, care: CareRecord) -> tuple[int, int]:
+def _wished(request: Rebalance, care: EventsAndBalance) -> tuple[int, int]:
     """(balancing, threshold) after the request.  Raises BadRequest."""
     match request.action:
         case RebalanceAction.START:

@@ -17,7 +17,6 @@ from dfs.metaserver.access.audit import AuditLog
 from dfs.metaserver.access.guard import Guard
 from dfs.metaserver.access.session_grants import SessionGrants
 from dfs.metaserver.apply.answers import Changed
-from dfs.metaserver.cluster import feature_level
 from dfs.metaserver.cluster.raft_transport import RaftTransport
 from dfs.metaserver.database import not_leader, translate
 from dfs.metaserver.leader.leader import Leader
@@ -37,6 +36,7 @@ from dfs.metaserver.requests.status import StatusRequests
 from dfs.metaserver.requests.uploads import UploadRequests
 from dfs.metaserver.requests.users import UserRequests
 from dfs.metaserver.services import Services
+from dfs.metaserver.tables.schema import LEVEL
 from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, Unavailable, UnknownRequest
 from dfs.protocol.interfaces import IBlockSink, IConnection, IIncomingStream, IOutgoingStream, IService, PeerInfo
@@ -121,7 +121,7 @@ class MetaService:
     # ---- what the leader asks the other members
 
     async def understood(self, request: m.GetUnderstood) -> m.Understood:
-        return m.Understood(feature_level.LEVEL)
+        return m.Understood(LEVEL)
 
     async def room(self, peer: PeerInfo, request: m.GetRoom) -> m.RoomFound:
         disk = self.services.own_disk.info if peer.level >= m.DISK_LEVEL else None

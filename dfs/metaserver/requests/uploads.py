@@ -20,7 +20,6 @@ from dfs.metaserver.apply import commands
 from dfs.metaserver.apply.answers import RangeReserved
 from dfs.metaserver.apply.batches import NO_MAC
 from dfs.metaserver.apply.uploads import check_new, check_shape
-from dfs.metaserver.cluster.feature_level import KEEPING, PARTS, RANGES, REPLACING
 from dfs.metaserver.leader.allocation import Nodes, Reservation
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.services import Services
@@ -46,7 +45,6 @@ from dfs.protocol.messages import (
 from dfs.protocol.values import (
     MAX_CHUNK_SIZE,
     MAX_REPLICATION,
-    NOTHING,
     FileId,
     Generation,
     Label,
@@ -73,10 +71,8 @@ class UploadRequests:
         leader = self._leading()
         leader.disk_space.check()
         check_replication(request.replication)
-        if request.replaces != NOTHING or request.properties is not None or request.part is not None:
-            await leader.feature_level.require(PARTS if request.part else REPLACING)
-            if request.part is not None and not request.part.number:
-                await self._database.read(multipart.check_recipe, request.name, request.part)
+        if request.part is not None and not request.part.number:
+            await self._database.read(multipart.check_recipe, request.name, request.part)
             leader.check()
         quorum = self._services.config.write_quorum.of(request.replication)
         count = _wanted(request.count, request.size, request.chunk_size)
@@ -162,8 +158,6 @@ class UploadRequests:
     async def commit(self, request: m.CommitFile) -> FileInfo:
         """See CommitFile."""
         leader = self._leading()
-        if request.properties is not None:
-            await leader.feature_level.require(PARTS)
         command = commands.CommitFile(
             operation=request.operation,
             file_id=request.file_id,
@@ -188,8 +182,6 @@ class UploadRequests:
     async def delete(self, request: m.DeleteFile) -> FileInfo:
         """See DeleteFile."""
         leader = self._leading()
-        if request.version:
-            await leader.feature_level.require(PARTS)
         file = await self._database.propose(request, FileInfo)
         leader.leases.ended(file.file_id)
         return file
@@ -203,7 +195,6 @@ class UploadRequests:
         """See ComposeFile."""
         leader = self._leading()
         leader.disk_space.check()
-        await leader.feature_level.require(KEEPING)
         command = commands.ComposeFile(
             request.operation, request.target, request.sources, request.replaces, request.properties,
             self._services.wall_ms(),
@@ -212,14 +203,12 @@ class UploadRequests:
 
     async def set_properties(self, request: m.SetProperties) -> FileInfo:
         """See SetProperties."""
-        leader = self._leading()
-        await leader.feature_level.require(KEEPING)
+        self._leading()
         return await self._database.propose(request, FileInfo)
 
     async def restore(self, request: m.RestoreFile) -> FileInfo:
         """See RestoreFile."""
-        leader = self._leading()
-        await leader.feature_level.require(KEEPING)
+        self._leading()
         return await self._database.propose(request, FileInfo)
 
     # ---- many small files at once
@@ -231,9 +220,6 @@ class UploadRequests:
         check_replication(request.replication)
         if not request.uploads:
             raise BadRequest("a batch of no uploads")
-        if any(upload.replaces != NOTHING or upload.properties for upload in request.uploads):
-            await leader.feature_level.require(REPLACING)
-            leader.check()
         reservation = leader.allocation.reserve()
         length = sum(upload.size for upload in request.uploads)
         command = commands.CreateUploads(
@@ -295,9 +281,9 @@ class UploadRequests:
             if ids := reserved.take(count, above, leader.now_ms()):
                 return ids
             alive = filter(leader.is_alive, self._services.roster.numbers())
-            if not leader.feature_level.has(RANGES) or not all(map(leader.inventories.may_delete, alive)):
-                return []
             command = commands.ReserveRange(min(int(2 * config.lease + config.upload_ttl) + 1, MAX_LIFE))
+            if not leader.feature_level.allows(command) or not all(map(leader.inventories.may_delete, alive)):
+                return []
             reserved.add(await self._database.propose(command, RangeReserved), leader.now_ms())
             leader.check()
             return reserved.take(count, above, leader.now_ms())
@@ -305,7 +291,6 @@ class UploadRequests:
     async def abort_reserved(self, request: m.AbortReserved) -> m.ReservedAborted:
         """See AbortReserved."""
         leader = self._leading()
-        await leader.feature_level.require(RANGES)
         if any(each.upload.name != request.name for each in leader.reserved_ids.pending([request.file_id])):
             raise BadRequest("this id was granted for another name")  # rights were checked for the name in the request
         leader.reserved_ids.forget(request.file_id)

@@ -8,10 +8,10 @@ from datetime import UTC, datetime, timedelta
 from dfs.metaserver.access.guests import GuestList
 from dfs.metaserver.access.user_keys import UserKeys
 from dfs.metaserver.apply import commands
-from dfs.metaserver.cluster.feature_level import USERS
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.services import Services
-from dfs.metaserver.tables.accounts import Accounts, KeyRecord
+from dfs.metaserver.tables.accounts import Accounts
+from dfs.metaserver.tables.records import KeyRecord
 from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, PermissionDenied, VersionMismatch
 from dfs.protocol.messages.users import MAX_ACCOUNTS
@@ -39,14 +39,14 @@ class UserRequests:
 
     async def add_key(self, request: m.AddKey) -> m.NewKey:
         """See AddKey."""
-        await self._leading().feature_level.require(USERS)
+        self._leading()
         command = commands.AddKey(request.operation, request.user, request.is_new, self._keys.new(request.lifetime_ms))
         key = await self._database.propose(command, KeyRecord)
         return m.NewKey(key.info.number, self._keys.unseal(key))
 
     async def change(self, request: m.ChangeUser | m.RevokeKeys | m.Protect) -> m.Done:
         """The request is the command."""
-        await self._leading().feature_level.require(USERS)
+        self._leading()
         if isinstance(request, m.Protect) and request.on and (outdated := self._services.roster.outdated()):
             sentence = f"an older release, which checks no logins, runs on {', '.join(outdated[:8])}"
             raise VersionMismatch(sentence, hint="upgrade all chunk servers first")

@@ -2,12 +2,13 @@
 
 ::
 
-    keys          the tables and their keys
-    records       what stands under them, and its bytes
+    schema        every table, declared once
+    table         what a table is: its keys, and reading it
+    records       what the rows hold, and its bytes
     queries       reading for requests and for the leader
     folders       reading usage, renames and rules of expiry
     multipart     reading multipart uploads, parts and recipes
-    accounts      users and their keys, stored and in memory
+    accounts      users and their keys in memory
     visible       reading for the check of rights: names of file ids, listings within prefixes
     survey        all files with their chunks, page by page
     overlay       changes of one run of entries over what the store holds

@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-from dfs.kv.interfaces import IKeyValueStore, prefix_end
-from dfs.metaserver.tables import keys
-from dfs.metaserver.tables.records import ExpiryRecord, FileRecord, expiry_codec, rename_codec, usage_codec
+from dfs.kv.interfaces import IKeyValueStore
+from dfs.metaserver.tables import schema
+from dfs.metaserver.tables.records import ExpiryRecord, FileRecord
 from dfs.protocol.errors import FileNotFound, Unavailable
 from dfs.protocol.messages import Expiry, FileInfo, FolderRename, Usage, UsagePage
 
@@ -18,44 +18,40 @@ nothing at once, and a cluster that was switched off catches up."""
 
 def is_counted(store: IKeyValueStore) -> bool:
     """Whether the usage covers every name."""
-    return store.get(keys.COUNTED) == keys.ALL_COUNTED
+    return store.get(schema.COUNTED.letter) == schema.ALL_COUNTED
 
 
 def list_usage(store: IKeyValueStore, prefix: str, token: bytes) -> UsagePage:
     """Raises Unavailable until the files of an older version are counted."""
     if not is_counted(store):
         raise Unavailable("the files that were stored before the upgrade are still being counted", hint="ask later")
-    begin = keys.USAGE + prefix.encode()
-    pairs = store.scan(max(begin, keys.USAGE + token + b"\x00") if token else begin, prefix_end(begin), PAGE)
-    records = [(key[1:].decode(), usage_codec.decode(value)) for key, value in pairs]
+    pairs = schema.USAGE.scan(store, PAGE, prefix, after=token)
+    records = [(key[1:].decode(), schema.USAGE.codec.decode(value)) for key, value in pairs]
     folders = tuple(Usage(folder, each.files, each.bytes, each.quota) for folder, each in records)
     return UsagePage(folders, pairs[-1][0][1:] if len(pairs) == PAGE else b"")
 
 
 def running_renames(store: IKeyValueStore) -> list[int]:
     """Their numbers."""
-    pairs = store.scan(keys.RENAMES, prefix_end(keys.RENAMES), MAX_RENAMES)
-    return [number for _, value in pairs if (number := rename_codec.decode(value).progress.number)]
+    return [number for number, record in schema.RENAMES.page(store, MAX_RENAMES) if record.progress.number]
 
 
 def rename_progress(store: IKeyValueStore, folder: str, number: int) -> FolderRename:
     """Raises FileNotFound for a rename that is over and forgotten."""
-    raw = store.get(keys.rename_key(number))
-    if raw is None or (record := rename_codec.decode(raw)).folder != folder:
+    record = schema.RENAMES.get(store, number)
+    if record is None or record.folder != folder:
         raise FileNotFound(f"{folder!r} is not being renamed any more", hint="`dfs ls` shows where its files are")
     return record.progress
 
 
 def get_expiry(store: IKeyValueStore, folder: str) -> Expiry:
-    raw = store.get(keys.EXPIRY + folder.encode())
-    return Expiry(()) if raw is None else expiry_codec.decode(raw).expiry
+    record = schema.EXPIRY.get(store, folder)
+    return Expiry(()) if record is None else record.expiry
 
 
 def next_expiry(store: IKeyValueStore, after: str) -> tuple[str, ExpiryRecord] | None:
     """The next top folder that has rules."""
-    for key, value in store.scan(keys.EXPIRY + after.encode() + b"\x00", prefix_end(keys.EXPIRY), 1):
-        return key[1:].decode(), expiry_codec.decode(value)
-    return None
+    return next(iter(schema.EXPIRY.page(store, 1, start=(after + "\0",))), None)
 
 
 def expiry_time(record: ExpiryRecord, wall_ms: int, cluster_ms: int) -> int:

@@ -6,9 +6,9 @@ import hashlib
 from bisect import bisect_right
 
 from dfs.kv.interfaces import IKeyValueStore, prefix_end
-from dfs.metaserver.tables import keys, queries
+from dfs.metaserver.tables import queries, schema
 from dfs.metaserver.tables.queries import MAX_PAGE, PAGE_BYTES, ROW_BYTES
-from dfs.metaserver.tables.records import KEPT, MultipartRecord, PartRecord, multipart_codec, part_codec
+from dfs.metaserver.tables.records import KEPT, MultipartRecord, PartRecord
 from dfs.protocol import messages as m
 from dfs.protocol.errors import FileNotFound, PreconditionFailed, UploadGone
 from dfs.protocol.messages.recipes import RECIPE_ROWS, recipe_codec
@@ -33,20 +33,15 @@ def describe_part(number: int, part: PartRecord) -> m.Part:
     return m.Part(number, part.version, part.length, part.created_ms, part.properties)
 
 
-def _multipart(store: IKeyValueStore, upload_id: int) -> MultipartRecord | None:
-    raw = store.get(keys.multipart_key(upload_id))
-    return None if raw is None else multipart_codec.decode(raw)
-
-
 def list_parts(store: IKeyValueStore, request: m.ListParts) -> m.PartPage:
     """Raises UploadGone."""
     upload_id, limit = request.upload_id, min(request.limit, MAX_PAGE)
-    record = known(_multipart(store, upload_id), request.name)
-    start = keys.part_key(upload_id, request.after + 1)
-    pairs = store.scan(start, prefix_end(keys.parts_of(upload_id)), limit + 1) if record.is_open else []
+    record = known(schema.MULTIPARTS.get(store, upload_id), request.name)
+    start = schema.PARTS.key(upload_id, request.after + 1)
+    pairs = store.scan(start, prefix_end(schema.PARTS.prefix(upload_id)), limit + 1) if record.is_open else []
     parts, size = [], 0
     for key, value in pairs[:limit]:
-        parts.append(describe_part(keys.place_of(key)[1], part_codec.decode(value)))
+        parts.append(describe_part(schema.place_of(key)[1], schema.PARTS.codec.decode(value)))
         size += len(value)
         if size > PAGE_BYTES:
             break
@@ -55,14 +50,14 @@ def list_parts(store: IKeyValueStore, request: m.ListParts) -> m.PartPage:
 
 def list_uploads(store: IKeyValueStore, request: m.ListMultiparts) -> m.MultipartPage:
     """Those that are open."""
-    begin = keys.OPEN_MULTIPARTS + request.prefix.encode()
-    start = max(begin, keys.open_multipart_key(request.after, request.after_id) + b"\x00")
+    begin = schema.OPEN_MULTIPARTS.letter + request.prefix.encode()
+    start = max(begin, schema.OPEN_MULTIPARTS.key(request.after, request.after_id) + b"\x00")
     pairs = store.scan(start, prefix_end(begin), MAX_PAGE + 1)
     uploads, size = [], 0
     for key, _ in pairs[:MAX_PAGE]:
-        record = _multipart(store, keys.file_id_of(key))
+        record = schema.MULTIPARTS.get(store, schema.file_id_of(key))
         assert record is not None
-        uploads.append(describe(keys.file_id_of(key), record))
+        uploads.append(describe(schema.file_id_of(key), record))
         size += len(key) + ROW_BYTES + length_of(record.properties)
         if size > PAGE_BYTES:
             break
@@ -71,8 +66,8 @@ def list_uploads(store: IKeyValueStore, request: m.ListMultiparts) -> m.Multipar
 
 def idle_uploads(store: IKeyValueStore, since_ms: int, limit: int) -> list[int]:
     """Those that were last used at this cluster time or before, and those that ended and still hold parts."""
-    pairs = store.scan(keys.multipart_activity_key(0, 0), keys.multipart_activity_key(since_ms + 1, 0), limit)
-    return [keys.file_id_of(key) for key, _ in pairs]
+    pairs = store.scan(schema.MULTIPART_USE.key(0, 0), schema.MULTIPART_USE.key(since_ms + 1, 0), limit)
+    return [schema.file_id_of(key) for key, _ in pairs]
 
 
 def locate_part(store: IKeyValueStore, request: m.LocatePart) -> m.PartRange:
@@ -102,8 +97,8 @@ def locate_part(store: IKeyValueStore, request: m.LocatePart) -> m.PartRange:
 def next_recipe(store: IKeyValueStore, name: str) -> m.Recipe | m.Done:
     """See GetRecipe.  Raises FileNotFound."""
     file_id = queries.get_file(store, name, None).file_id
-    recipe, stored = _recipe(store, file_id, None), store.get(keys.part_key(file_id, 0))
-    is_named = stored and queries.readable_file(store, part_codec.decode(stored).content).name == name
+    recipe, stored = _recipe(store, file_id, None), store.get(schema.PARTS.key(file_id, 0))
+    is_named = stored and queries.readable_file(store, schema.PARTS.codec.decode(stored).content).name == name
     return m.Done() if recipe is None or (is_named and not recipe.rows) else recipe
 
 

@@ -10,7 +10,7 @@ from typing import Protocol
 from attrs import frozen
 
 from dfs.kv.interfaces import IKeyValueStore, prefix_end
-from dfs.metaserver.tables import keys as tables
+from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.records import (
     KEPT,
     ChunkRecord,
@@ -19,25 +19,12 @@ from dfs.metaserver.tables.records import (
     FileRecord,
     GarbageRecord,
     Head,
-    LifeRecord,
+    NodeAdminRecord,
     NodeRecord,
     ReplicaRecord,
     RetiredRecord,
     Standing,
     UploadRecord,
-    chunk_codec,
-    extent_codec,
-    extent_list_codec,
-    file_codec,
-    garbage_codec,
-    head_codec,
-    life_codec,
-    node_codec,
-    number_codec,
-    range_codec,
-    replica_codec,
-    retired_codec,
-    upload_codec,
 )
 from dfs.protocol.errors import BadRequest, FileNotFound
 from dfs.protocol.messages import (
@@ -91,51 +78,44 @@ class ChunkCopies:
 
 def head(store: IKeyValueStore) -> Head | None:
     """The counters; None before the first apply."""
-    raw = store.get(tables.HEAD)
-    return None if raw is None else head_codec.decode(raw)
+    return schema.HEAD.get(store)
 
 
-def _file(store: IKeyValueStore, file_id: int) -> FileRecord | None:
-    raw = store.get(tables.file_key(file_id))
-    return None if raw is None else file_codec.decode(raw)
+def named(store: IKeyValueStore, name: str) -> int | None:
+    """The id of the file that has the name."""
+    record = schema.NAMES.get(store, name)
+    return None if record is None else record.number
 
 
 def upload(store: IKeyValueStore, file_id: int) -> UploadRecord | None:
     """An upload in progress."""
-    raw = store.get(tables.upload_key(file_id))
-    return None if raw is None else upload_codec.decode(raw)
+    return schema.UPLOADS.get(store, file_id)
 
 
 def chunk(store: IKeyValueStore, file_id: int, index: int) -> ChunkRecord | None:
-    raw = store.get(tables.chunk_key(file_id, index))
-    return None if raw is None else chunk_codec.decode(raw)
+    return schema.CHUNKS.get(store, file_id, index)
 
 
 def node(store: IKeyValueStore, number: int) -> NodeRecord | None:
-    raw = store.get(tables.node_key(number))
-    return None if raw is None else node_codec.decode(raw)
+    return schema.NODES.get(store, number)
 
 
-def life(store: IKeyValueStore, number: int) -> LifeRecord:
+def life(store: IKeyValueStore, number: int) -> NodeAdminRecord:
     """What a node went through, and what is wished of it."""
-    raw = store.get(tables.life_key(number))
-    return LifeRecord() if raw is None else life_codec.decode(raw)
+    return schema.NODE_ADMIN.get(store, number) or NodeAdminRecord()
 
 
 def replica(store: IKeyValueStore, number: int, file_id: int, index: int) -> ReplicaRecord | None:
-    raw = store.get(tables.replica_key(number, file_id, index))
-    return None if raw is None else replica_codec.decode(raw)
+    return schema.REPLICAS.get(store, number, file_id, index)
 
 
 def retired(store: IKeyValueStore, number: int, file_id: int, index: int) -> RetiredRecord | None:
-    raw = store.get(tables.retired_key(number, file_id, index))
-    return None if raw is None else retired_codec.decode(raw)
+    return schema.RETIRED.get(store, number, file_id, index)
 
 
 def garbage(store: IKeyValueStore, file_id: int) -> GarbageRecord | None:
     """An ended file that is not collected yet."""
-    raw = store.get(tables.garbage_key(file_id))
-    return None if raw is None else garbage_codec.decode(raw)
+    return schema.GARBAGE.get(store, file_id)
 
 
 def describe(file_id: int, file: FileRecord, with_properties: bool = False) -> FileInfo:
@@ -159,9 +139,8 @@ def get_file(store: IKeyValueStore, name: str | None, file_id: int | None, with_
         raise BadRequest("exactly one of name and file id is needed")
     if name is not None:
         check_name(name)
-        raw = store.get(tables.name_key(name))
-        file_id = None if raw is None else number_codec.decode(raw).number
-    file = None if file_id is None else _file(store, file_id)
+        file_id = named(store, name)
+    file = None if file_id is None else schema.FILES.get(store, file_id)
     if file is None or file_id is None or 0 < file.ends_ms < KEPT:
         what = f"named {name!r}" if name is not None else f"with id {file_id}"
         raise FileNotFound(f"there is no file {what}")
@@ -176,9 +155,7 @@ def list_files(
     _check_limit(limit)
     if delimiter:
         return _list_level(store, prefix.encode(), token, limit, delimiter.encode(), with_properties)
-    begin = tables.NAMES + prefix.encode()
-    start = max(begin, tables.NAMES + token + b"\x00") if token else begin
-    pairs = store.scan(start, prefix_end(begin), limit + 1)
+    pairs = schema.NAMES.scan(store, limit + 1, prefix, after=token)
     files: list[FileInfo] = []
     taken = size = 0
     for key, value in pairs[:limit]:
@@ -186,8 +163,8 @@ def list_files(
         if taken and size > PAGE_BYTES:
             break
         taken += 1
-        file_id = number_codec.decode(value).number
-        file = _file(store, file_id)
+        file_id = schema.NAMES.codec.decode(value).number
+        file = schema.FILES.get(store, file_id)
         if file is not None:
             files.append(describe(file_id, file, with_properties))
             size += length_of(file.properties) if with_properties else 0
@@ -198,9 +175,9 @@ def _list_level(
     store: IKeyValueStore, prefix: bytes, token: bytes, limit: int, delimiter: bytes, with_properties: bool
 ) -> FilePage:
     """One seek for each folder, however many names lie below it."""
-    begin = tables.NAMES + prefix
+    begin = schema.NAMES.letter + prefix
     end = prefix_end(begin)
-    at = max(begin, tables.NAMES + token + b"\x00") if token else begin
+    at = max(begin, schema.NAMES.letter + token + b"\x00") if token else begin
     files: list[FileInfo] = []
     folders: list[str] = []
     size = 0
@@ -215,14 +192,14 @@ def _list_level(
                 token = folder + AFTER_ALL
                 size += len(folder)
                 break
-            file_id = number_codec.decode(value).number
-            file = _file(store, file_id)
+            file_id = schema.NAMES.codec.decode(value).number
+            file = schema.FILES.get(store, file_id)
             if file is not None:
                 files.append(describe(file_id, file, with_properties))
                 size += length_of(file.properties) if with_properties else 0
             token = name
             size += len(name) + ROW_BYTES
-        at = tables.NAMES + token + b"\x00"
+        at = schema.NAMES.letter + token + b"\x00"
     return FilePage(tuple(files), b"", tuple(folders))
 
 
@@ -238,7 +215,7 @@ def list_extents(store: IKeyValueStore, file_id: int, offset: int, limit: int) -
     size = 0
     while offset < file.size and len(found) < limit and size <= PAGE_BYTES:
         row = extent(store, file.extents, low)
-        content = _file(store, row.content)
+        content = schema.FILES.get(store, row.content)
         assert content is not None
         skip = offset - (row.end - row.length)
         length = min(row.length - skip, file.size - offset)
@@ -250,40 +227,38 @@ def list_extents(store: IKeyValueStore, file_id: int, offset: int, limit: int) -
 
 def readable_file(store: IKeyValueStore, file_id: int) -> FileRecord:
     """With a name, or waiting without one.  Raises FileNotFound."""
-    file = _file(store, file_id)
+    file = schema.FILES.get(store, file_id)
     if file is None:
         raise FileNotFound(f"there is no file with id {file_id}")
     return file
 
 
 def extent_list(store: IKeyValueStore, extents: int) -> ExtentList:
-    raw = store.get(tables.extent_list_key(extents))
+    raw = store.get(schema.EXTENT_LISTS.key(extents))
     assert raw is not None
-    return extent_list_codec.decode(raw)
+    return schema.EXTENT_LISTS.codec.decode(raw)
 
 
 def extent(store: IKeyValueStore, extents: int, row: int) -> ExtentRecord:
-    raw = store.get(tables.extent_key(extents, row))
+    raw = store.get(schema.EXTENTS.key(extents, row))
     assert raw is not None
-    return extent_codec.decode(raw)
+    return schema.EXTENTS.codec.decode(raw)
 
 
 def ended_lists(store: IKeyValueStore, limit: int) -> list[int]:
     """Lists of extents that no file shows any more."""
-    pairs = store.scan(tables.ENDED_LISTS, prefix_end(tables.ENDED_LISTS), limit)
-    return [tables.file_id_of(key) for key, _ in pairs]
+    return [extents for extents, _ in schema.ENDED_LISTS.page(store, limit)]
 
 
 def deleted_files(store: IKeyValueStore, token: bytes, limit: int) -> TrashPage:
     """Those that wait, the ones that end next first."""
     _check_limit(limit)
-    start = tables.WAITING + token + b"\x00" if token else tables.WAITING
-    pairs = store.scan(start, prefix_end(tables.WAITING), limit + 1)
+    pairs = schema.WAITING.scan(store, limit + 1, after=token)
     files: list[TrashedFile] = []
     size = 0
     for key, _ in pairs[:limit]:
-        file_id = tables.file_id_of(key)
-        file = _file(store, file_id)
+        file_id = schema.file_id_of(key)
+        file = schema.FILES.get(store, file_id)
         if file is not None:
             files.append(TrashedFile(describe(file_id, file), file.ends_ms))
             size += len(file.name.encode()) + ROW_BYTES
@@ -309,10 +284,10 @@ def list_chunks(
     """Committed chunks of a file or an upload.  ``states`` is the leader's opinion by node number; without one the
     recorded standing counts.  A page may be short (chunks of an upload that are not committed are passed over)."""
     _check_limit(limit)
-    if _file(store, file_id) is None and upload(store, file_id) is None:
+    if schema.FILES.get(store, file_id) is None and upload(store, file_id) is None:
         raise FileNotFound(f"there is no file with id {file_id}")
-    start = tables.chunk_key(file_id, first_index)
-    pairs = store.scan(start, prefix_end(tables.chunks_of(file_id)), limit + 1)
+    start = schema.CHUNKS.key(file_id, first_index)
+    pairs = store.scan(start, prefix_end(schema.CHUNKS.prefix(file_id)), limit + 1)
     known: dict[int, Replica] = {}
     chunks: list[ChunkInfo] = []
     taken = size = 0
@@ -320,12 +295,12 @@ def list_chunks(
         if size > PAGE_BYTES:
             break
         taken += 1
-        record = chunk_codec.decode(value)
+        record = schema.CHUNKS.codec.decode(value)
         if record.committed:
-            info = _chunk_info(store, cluster_id, file_id, tables.place_of(key)[1], record, states, known)
+            info = _chunk_info(store, cluster_id, file_id, schema.place_of(key)[1], record, states, known)
             chunks.append(info)
             size += ROW_BYTES + sum(_size(replica) for replica in info.replicas)
-    return ChunkPage(tuple(chunks), tables.place_of(pairs[taken][0])[1] if len(pairs) > taken else None)
+    return ChunkPage(tuple(chunks), schema.place_of(pairs[taken][0])[1] if len(pairs) > taken else None)
 
 
 def only_chunk(
@@ -370,48 +345,39 @@ def _replica(store: IKeyValueStore, number: int, states: States, known: dict[int
 
 def nodes_page(store: IKeyValueStore, after: int = 0, limit: int = MAX_PAGE) -> list[tuple[int, NodeRecord]]:
     """Nodes by number, above ``after``."""
-    pairs = store.scan(tables.node_key(after + 1), prefix_end(tables.NODES), limit)
-    return [(int.from_bytes(key[1:], "big"), node_codec.decode(value)) for key, value in pairs]
+    return schema.NODES.page(store, limit, start=(after + 1,))
 
 
 def uploads_page(store: IKeyValueStore, after: int = 0, limit: int = MAX_PAGE) -> list[tuple[int, UploadRecord]]:
     """Uploads by file id, above ``after``: a new leader grants each a full lease."""
-    pairs = store.scan(tables.upload_key(after + 1), prefix_end(tables.UPLOADS), limit)
-    return [(tables.file_id_of(key), upload_codec.decode(value)) for key, value in pairs]
+    return schema.UPLOADS.page(store, limit, start=(after + 1,))
 
 
 def expired_range(store: IKeyValueStore, now_ms: int) -> int | None:
     """Where the oldest open range of ids begins, if its time is over."""
-    for key, value in store.scan(tables.OPEN_RANGES, prefix_end(tables.OPEN_RANGES), 1):
-        if range_codec.decode(value).ends_ms <= now_ms:
-            return tables.file_id_of(key)
-    return None
+    return next((first for first, record in schema.OPEN_RANGES.page(store, 1) if record.ends_ms <= now_ms), None)
 
 
 def garbage_page(store: IKeyValueStore, after: int = 0, limit: int = MAX_PAGE) -> list[tuple[int, GarbageRecord]]:
     """Files that ended, by file id, above ``after``."""
-    pairs = store.scan(tables.garbage_key(after + 1), prefix_end(tables.GARBAGE), limit)
-    return [(tables.file_id_of(key), garbage_codec.decode(value)) for key, value in pairs]
+    return schema.GARBAGE.page(store, limit, start=(after + 1,))
 
 
 def chunks_page(
     store: IKeyValueStore, file_id: int, first_index: int, limit: int = MAX_PAGE
 ) -> list[tuple[int, ChunkRecord]]:
     """Chunk records of a file, upload or garbage, committed or not, from ``first_index``."""
-    pairs = store.scan(tables.chunk_key(file_id, first_index), prefix_end(tables.chunks_of(file_id)), limit)
-    return [(tables.place_of(key)[1], chunk_codec.decode(value)) for key, value in pairs]
+    return schema.CHUNKS.page(store, limit, file_id, start=(file_id, first_index))
 
 
 def short_page(store: IKeyValueStore, after: bytes = b"", limit: int = MAX_PAGE) -> list[tuple[int, int]]:
-    """(file id, index) of chunks with fewer recorded replicas than wanted, above ``after`` (12 bytes, tables.place)."""
-    start = tables.SHORT + after + b"\x00" if after else tables.SHORT
-    return [tables.place_of(key) for key, _ in store.scan(start, prefix_end(tables.SHORT), limit)]
+    """(file id, index) of chunks with fewer recorded replicas than wanted, above ``after`` (12 bytes, schema.place)."""
+    return [schema.place_of(key) for key, _ in schema.UNDER_REPLICATED.scan(store, limit, after=after)]
 
 
 def all_chunks_page(store: IKeyValueStore, after: bytes = b"", limit: int = MAX_PAGE) -> list[tuple[int, int]]:
-    """(file id, index) of every chunk, above ``after`` (12 bytes, tables.place)."""
-    start = tables.CHUNKS + after + b"\x00" if after else tables.CHUNKS
-    return [tables.place_of(key) for key, _ in store.scan(start, prefix_end(tables.CHUNKS), limit)]
+    """(file id, index) of every chunk, above ``after`` (12 bytes, schema.place)."""
+    return [schema.place_of(key) for key, _ in schema.CHUNKS.scan(store, limit, after=after)]
 
 
 def retired_page(
@@ -419,26 +385,23 @@ def retired_page(
 ) -> list[tuple[int, tuple[int, int], RetiredRecord]]:
     """(node, (file id, index), record) of what was struck off as surplus and is not reported gone, above ``after``
     (16 bytes, :func:`retired_place`)."""
-    start = tables.RETIRED + after + b"\x00" if after else tables.RETIRED
-    pairs = store.scan(start, prefix_end(tables.RETIRED), limit)
-    return [
-        (int.from_bytes(key[1:5], "big"), tables.place_of(key), retired_codec.decode(value)) for key, value in pairs
-    ]
+    pairs = schema.RETIRED.scan(store, limit, after=after)
+    return [(int.from_bytes(key[1:5]), schema.place_of(key), schema.RETIRED.codec.decode(raw)) for key, raw in pairs]
 
 
 def retired_place(number: int, place: tuple[int, int]) -> bytes:
     """Where a page of retired replicas goes on."""
-    return tables.retired_key(number, *place)[1:]
+    return schema.RETIRED.key(number, *place)[1:]
 
 
 def replicas_page(
     store: IKeyValueStore, number: int, after: bytes = b"", limit: int = MAX_PAGE
 ) -> list[tuple[int, int, ReplicaRecord]]:
-    """(file id, index, record) of what a node is recorded to hold, above ``after`` (12 bytes, tables.place)."""
-    prefix = tables.replicas_of(number)
+    """(file id, index, record) of what a node is recorded to hold, above ``after`` (12 bytes, schema.place)."""
+    prefix = schema.REPLICAS.prefix(number)
     start = prefix + after + b"\x00" if after else prefix
     pairs = store.scan(start, prefix_end(prefix), limit)
-    return [(*tables.place_of(key), replica_codec.decode(value)) for key, value in pairs]
+    return [(*schema.place_of(key), schema.REPLICAS.codec.decode(value)) for key, value in pairs]
 
 
 def copies(store: IKeyValueStore, file_id: int, index: int) -> ChunkCopies | None:
@@ -446,10 +409,10 @@ def copies(store: IKeyValueStore, file_id: int, index: int) -> ChunkCopies | Non
     record = chunk(store, file_id, index)
     if record is None or not record.committed:
         return None
-    owner: FileRecord | UploadRecord | None = _file(store, file_id) or upload(store, file_id)
+    owner: FileRecord | UploadRecord | None = schema.FILES.get(store, file_id) or upload(store, file_id)
     if owner is None:
         return None
-    retired = tuple(node for node in record.tried if store.get(tables.retired_key(node, file_id, index)) is not None)
+    retired = tuple(node for node in record.tried if store.get(schema.RETIRED.key(node, file_id, index)) is not None)
     return ChunkCopies(
         file_id=file_id,
         index=index,

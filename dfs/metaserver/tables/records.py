@@ -12,16 +12,17 @@ from typing import Annotated
 
 from attrs import define, fields, frozen
 
-from dfs.codec.compile import Codec
 from dfs.codec.fields import U8, U16, U32, U64, AtMost, Bytes16, Bytes32, Raw, Since, Text
 from dfs.codec.record import record
 from dfs.protocol.limits import Sentence
 from dfs.protocol.messages import Expiry, FolderRename
+from dfs.protocol.messages.users import MAX_KEYS, KeyInfo, User
 from dfs.protocol.values import NOTHING, Name, PartKey, Properties, Replaces
 
 MAX_NODES_OF_A_CHUNK = 64  # replicas and tried targets together
 KEPT = (1 << 64) - 1  # the end of content that other files show
 RANGE_IDS = 1024  # ids that a leader reserves at once
+MAX_REVOKED = 64  # keys that chunk servers are told of
 MAX_ANSWERS = 64  # remembered answers of one session
 
 Short = Annotated[str, Text(255)]  # a node's name, address or rack
@@ -254,7 +255,7 @@ class SessionRecord:
 
 
 @frozen
-class ShortRecord:
+class UnderReplicated:
     """A committed chunk with fewer recorded replicas than wanted."""
 
     recorded: U8
@@ -284,7 +285,7 @@ class RebuildRecord:
     generation: U64
 
 
-class Wish(enum.IntEnum):
+class DesiredState(enum.IntEnum):
     """What an operator wants of a node; it outlives a death and a return."""
 
     STAY = 0
@@ -299,7 +300,7 @@ class Balancing(enum.IntEnum):
 
 
 @frozen
-class LifeRecord:
+class NodeAdminRecord:
     """What a node went through.  ``until_ms``: when its maintenance ends; ``returned_ms``: when it last came back from
     the dead, for the ``returns``-th time of late (both cluster time); ``disturbed``: the last log index that recorded a
     replica here, or struck another replica of one of its chunks off, while it was being drained."""
@@ -338,7 +339,7 @@ class EventRecord:
 
 
 @frozen
-class CareRecord:
+class EventsAndBalance:
     """One record.  ``first`` and ``next`` are sequences of events; ``loss`` is the last log index at which a node died
     or began to leave; then what is to be done about balance, and above which difference in per mille."""
 
@@ -347,6 +348,30 @@ class CareRecord:
     loss: U64 = 0
     balancing: U8 = 0
     threshold: U16 = 0
+
+
+@frozen
+class KeyRecord:
+    """A user's key; its secret is sealed with the cluster key of number ``sealed_by``."""
+
+    info: KeyInfo
+    sealed_by: U32
+    sealed: Bytes32
+
+
+@frozen
+class AccountRecord:
+    user: User
+    keys: Annotated[tuple[KeyRecord, ...], AtMost(MAX_KEYS)] = ()
+
+
+@frozen
+class AccessRecord:
+    """One record; a cluster without it is open.  ``revoked``: the keys that ended last, for chunk servers."""
+
+    protected: bool = False
+    users: U32 = 0
+    revoked: Annotated[tuple[U64, ...], AtMost(MAX_REVOKED)] = ()
 
 
 @define
@@ -383,29 +408,3 @@ class Head:
 
 
 _head_values = attrgetter(*[attribute.name for attribute in fields(Head)])
-
-
-extent_codec = Codec(ExtentRecord, version=1)
-extent_list_codec = Codec(ExtentList, version=1)
-usage_codec = Codec(UsageRecord, version=1)
-rename_codec = Codec(RenameRecord, version=1)
-expiry_codec = Codec(ExpiryRecord, version=1)
-multipart_codec = Codec(MultipartRecord, version=1)
-part_codec = Codec(PartRecord, version=1)
-file_codec = Codec(FileRecord, version=1)
-upload_codec = Codec(UploadRecord, version=1)
-range_codec = Codec(RangeRecord, version=1)
-chunk_codec = Codec(ChunkRecord, version=1)
-replica_codec = Codec(ReplicaRecord, version=1)
-node_codec = Codec(NodeRecord, version=1)
-garbage_codec = Codec(GarbageRecord, version=1)
-session_codec = Codec(SessionRecord, version=1)
-short_codec = Codec(ShortRecord, version=1)
-member_codec = Codec(MemberRecord, version=1)
-number_codec = Codec(NumberRecord, version=1)
-rebuild_codec = Codec(RebuildRecord, version=1)
-life_codec = Codec(LifeRecord, version=1)
-retired_codec = Codec(RetiredRecord, version=1)
-event_codec = Codec(EventRecord, version=1)
-care_codec = Codec(CareRecord, version=1)
-head_codec = Codec(Head, version=1)

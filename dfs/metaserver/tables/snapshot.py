@@ -29,8 +29,8 @@ from dfs.codec.fields import U64, Bytes16, Bytes32
 from dfs.kv.errors import BadStream
 from dfs.kv.interfaces import IKeyValueStore, IStoreSnapshot, scan_all
 from dfs.kv.stream import SnapshotLoader, SnapshotWriter
-from dfs.metaserver.tables import keys as tables
-from dfs.metaserver.tables.records import Head, head_codec
+from dfs.metaserver.tables import schema
+from dfs.metaserver.tables.records import Head
 from dfs.metaserver.tables.state_hash import MODULUS, record_hash
 from dfs.raft.interfaces import ISnapshotSink, ISnapshotSource, SnapshotMark
 
@@ -164,7 +164,7 @@ class Sink:
         """Everything that can be checked, before anything is replaced (R38)."""
         try:
             stream = stream_head_codec.decode(header)
-            head = head_codec.decode(store.get(tables.HEAD) or b"")
+            head = schema.HEAD.codec.decode(store.get(schema.HEAD.letter) or b"")
         except Malformed as error:
             raise BadStream(f"snapshot stream: {error}") from error
         if stream.cluster_id != self._cluster_id or head.cluster_id != self._cluster_id:
@@ -173,8 +173,8 @@ class Sink:
             raise BadStream(f"the stream names entry {stream.index}, its tables {head.index}")
         if stream.index < self._applied:
             raise BadStream(f"the snapshot ends at {stream.index}; {self._applied} is applied here")
-        total = sum(record_hash(key, value) for key, value in scan_all(store, b"") if key != tables.HEAD) % MODULUS
-        whole = (total + record_hash(tables.HEAD, head_codec.encode(head))) % MODULUS
+        total = sum(record_hash(*pair) for pair in scan_all(store, b"") if pair[0] != schema.HEAD.letter) % MODULUS
+        whole = (total + record_hash(schema.HEAD.letter, schema.HEAD.codec.encode(head))) % MODULUS
         if total.to_bytes(32, "big") != head.hash or whole.to_bytes(32, "big") != stream.state_hash:
             raise BadStream("the records of the snapshot do not have the hash that it names (S38)")
 

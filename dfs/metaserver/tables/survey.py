@@ -8,15 +8,13 @@ or goes meanwhile may be shown or not.
 from __future__ import annotations
 
 from dfs.kv.interfaces import IKeyValueStore, prefix_end
-from dfs.metaserver.tables import keys as tables
-from dfs.metaserver.tables import queries
+from dfs.metaserver.tables import queries, schema
 from dfs.metaserver.tables.queries import describe
-from dfs.metaserver.tables.records import KEPT, ChunkRecord, Standing, chunk_codec, file_codec
+from dfs.metaserver.tables.records import KEPT, ChunkRecord, Standing
 from dfs.protocol.errors import BadRequest
 from dfs.protocol.messages import SurveyedChunk, SurveyedFile, SurveyedNode, SurveyPage
 from dfs.protocol.values import FileId, Generation, NodeState
 
-FILES = b"F"
 PLACE_LENGTH = 12  # file id u64, index u32
 LAST_INDEX = 0xFFFFFFFF
 ROW_BYTES = 64  # of a chunk, a file or a node besides names and numbers, at most
@@ -41,26 +39,26 @@ class _Page:
 
     def take(self, file_id: int, raw: bytes, first_index: int) -> bool:
         """Add a file's chunks from an index on, as far as there is room; whether all of them are in."""
-        record = file_codec.decode(raw)
+        record = schema.FILES.codec.decode(raw)
         if 0 < record.ends_ms < KEPT or record.extents:  # its bytes are content, which is shown by itself
-            self.at = tables.place(file_id, LAST_INDEX)
+            self.at = schema.place(file_id, LAST_INDEX)
             self._left -= 1  # it was looked at: a page that is not full is the last one
             return True
         info = describe(file_id, record)
         self._bytes -= len(info.name.encode()) + 2 * ROW_BYTES
         # a stream was given places beyond its end, which stay on record as long as the file
-        start, end = tables.chunk_key(file_id, first_index), tables.chunk_key(file_id, info.count)
+        start, end = schema.CHUNKS.key(file_id, first_index), schema.CHUNKS.key(file_id, info.count)
         pairs = self._store.scan(start, end, self._left + 1)
         chunks: list[SurveyedChunk] = []
         for key, value in pairs:
             if chunks and self.full:
                 break
-            chunks.append(self._chunk(tables.place_of(key)[1], chunk_codec.decode(value)))
+            chunks.append(self._chunk(schema.place_of(key)[1], schema.CHUNKS.codec.decode(value)))
         if not pairs:
             self._left -= 1  # an empty file is a row too
         self._files.append(SurveyedFile(info, tuple(chunks)))
         complete = len(chunks) == len(pairs)
-        self.at = tables.place(file_id, LAST_INDEX if complete else chunks[-1].index)
+        self.at = schema.place(file_id, LAST_INDEX if complete else chunks[-1].index)
         return complete
 
     def _chunk(self, index: int, record: ChunkRecord) -> SurveyedChunk:
@@ -92,13 +90,13 @@ def survey(store: IKeyValueStore, after: bytes, limit: int, states: queries.Stat
     if not 1 <= limit <= queries.MAX_PAGE or len(after) not in (0, PLACE_LENGTH):
         raise BadRequest(f"a page has 1 to {queries.MAX_PAGE} rows and begins after a place that a page gave")
     page = _Page(store, states, limit)
-    file_id, index = tables.place_of(after) if after else (0, LAST_INDEX)
+    file_id, index = schema.place_of(after) if after else (0, LAST_INDEX)
     if after and index != LAST_INDEX:
-        raw = store.get(tables.file_key(file_id))
+        raw = store.get(schema.FILES.key(file_id))
         if raw is not None and not page.take(file_id, raw, index + 1):
             return page.finish(ends=False)
-    pairs = store.scan(tables.file_key(file_id + 1), prefix_end(FILES), limit + 1)
+    pairs = store.scan(schema.FILES.key(file_id + 1), prefix_end(schema.FILES.letter), limit + 1)
     for key, value in pairs:
-        if page.full or not page.take(FileId(tables.file_id_of(key)), value, 0):
+        if page.full or not page.take(FileId(schema.file_id_of(key)), value, 0):
             return page.finish(ends=False)
     return page.finish(ends=True)

@@ -6,9 +6,8 @@ from collections.abc import Callable
 from typing import Any, TypeVar
 
 from dfs.kv.interfaces import IKeyValueStore, prefix_end
-from dfs.metaserver.tables import keys as tables
-from dfs.metaserver.tables import queries
-from dfs.metaserver.tables.records import KEPT, FileRecord, file_codec, number_codec
+from dfs.metaserver.tables import queries, schema
+from dfs.metaserver.tables.records import KEPT, FileRecord
 from dfs.protocol.errors import FileNotFound
 from dfs.protocol.messages import Right, User
 from dfs.protocol.messages.rights import Chunks, Need
@@ -34,23 +33,17 @@ def by_name(store: IKeyValueStore, needs: list[Need]) -> tuple[list[Need], set[i
 def _name(store: IKeyValueStore, file_id: int, right: Right) -> str | None:
     """Content keeps the name under which it was stored, wherever the files that show it have moved.  So that name gives
     no right to read it, except to the version that a reader opened before an append."""
-    record = _file(store, file_id) or queries.upload(store, file_id)
+    record = schema.FILES.get(store, file_id) or queries.upload(store, file_id)
     if isinstance(record, FileRecord) and record.ends_ms == KEPT and right is Right.READ:
         return record.name if _begins_with(store, record.name, file_id) else None
     return None if record is None else record.name
 
 
 def _begins_with(store: IKeyValueStore, name: str, content: int) -> bool:
-    raw = store.get(tables.name_key(name))
-    file = None if raw is None else _file(store, number_codec.decode(raw).number)
+    file = schema.FILES.get(store, queries.named(store, name) or 0)
     if file is None or not (file.extents and file.size):
         return False
     return queries.extent(store, file.extents, 0).content == content
-
-
-def _file(store: IKeyValueStore, file_id: int) -> FileRecord | None:
-    raw = store.get(tables.file_key(file_id))
-    return None if raw is None else file_codec.decode(raw)
 
 
 def _owner(store: IKeyValueStore, chunks: Chunks) -> Need:

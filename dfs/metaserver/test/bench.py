@@ -7,7 +7,7 @@ from typing import Any
 
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.kv.memory import MemoryStore
-from dfs.metaserver.apply import commands
+from dfs.metaserver.apply import commands, table
 from dfs.metaserver.apply.answers import NodeRegistered, decode_answer
 from dfs.metaserver.apply.machine import MetadataMachine
 from dfs.metaserver.apply.sessions import MAX_SESSIONS
@@ -23,6 +23,7 @@ from dfs.protocol.messages import (
     Placements,
     UploadGranted,
 )
+from dfs.protocol.messages.chunks import CommitChunks
 from dfs.protocol.values import NOTHING, FileId, Generation, NodeNumber, file_digest
 from dfs.raft.interfaces import Command
 
@@ -53,7 +54,7 @@ class Bench:
 
     def entry(self, command: commands.Command | None) -> Command:
         self.index += 1
-        payload = b"" if command is None else commands.encode_command(self.time_ms, command)
+        payload = b"" if command is None else table.encode_command(self.time_ms, command)
         return Command(self.index, 1, payload)
 
     def raw(self, command: commands.Command | None) -> bytes:
@@ -108,7 +109,7 @@ class Bench:
         return ChunkCommit(FileId(file_id), index, Generation(generation), length, sha(index), tuple(replicas))
 
     def commit(self, *written: ChunkCommit) -> tuple[CommitOutcome, ...]:
-        answer = self.do(commands.CommitChunks(written))
+        answer = self.do(CommitChunks(written))
         assert isinstance(answer, CommitOutcomes)
         return answer.outcomes
 

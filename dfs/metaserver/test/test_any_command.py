@@ -9,7 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.codec.compile import Malformed
 from dfs.codec.fields import Absent, Flag, Items, Layout, Maybe, Number, Raw, Text
-from dfs.metaserver.apply import commands
+from dfs.metaserver.apply import commands, table
 from dfs.metaserver.apply.answers import decode_answer
 from dfs.metaserver.test.bench import CHUNK, Bench, sha
 from dfs.protocol.errors import DFSError
@@ -74,7 +74,7 @@ class Strange:
     def step(self) -> None:
         """One command of any kind."""
         self.bench.time_ms += self.random.choice((0, 0, 1, 10_000, 100_000))
-        layout = self.random.choice(tuple(commands.CODECS.values())).layout
+        layout = self.random.choice(tuple(table.CODECS.values())).layout
         self.apply(layout.cls(*(self.value(field.name, field.kind) for field in layout.fields)))
 
     def value(self, name: str, kind: Any) -> Any:

@@ -7,8 +7,8 @@ from collections.abc import Iterable
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.metaserver.leader.inventories import FIRST_PLACE
-from dfs.metaserver.tables.keys import LAST_PLACE, place
 from dfs.metaserver.tables.queries import replicas_page
+from dfs.metaserver.tables.schema import LAST_PLACE, place
 from dfs.metaserver.test.cluster import Cluster
 from dfs.protocol import messages as m
 from dfs.protocol.digests import digest_of, replica_hash

@@ -5,11 +5,11 @@ from __future__ import annotations
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.kv.interfaces import scan_all
-from dfs.metaserver.apply import commands
 from dfs.metaserver.tables import queries
 from dfs.metaserver.test.bench import CHUNK, Bench
 from dfs.protocol.errors import BadRequest, FileExists, FileNotFound
 from dfs.protocol.messages import FileInfo
+from dfs.protocol.messages.files import DeleteFile, RenameFile
 
 
 class RenameTests(SynchronousTestCase):
@@ -21,7 +21,7 @@ class RenameTests(SynchronousTestCase):
         self.file = self.bench.store_file("a", 2)
 
     def rename(self, name: str, target: str, replace: bool = False) -> FileInfo:
-        found = self.bench.do(commands.RenameFile(self.bench.operation(), name, target, replace))
+        found = self.bench.do(RenameFile(self.bench.operation(), name, target, replace))
         assert isinstance(found, FileInfo)
         return found
 
@@ -37,7 +37,7 @@ class RenameTests(SynchronousTestCase):
         self.assertEqual(self.names(), {"b/c": self.file.file_id})
         other = self.bench.store_file("a", 1)
         self.assertEqual(self.names(), {"a": other.file_id, "b/c": self.file.file_id})
-        self.bench.do(commands.DeleteFile(self.bench.operation(), "b/c", None))
+        self.bench.do(DeleteFile(self.bench.operation(), "b/c", None))
         self.assertEqual(self.names(), {"a": other.file_id})
 
     def test_name_is_taken(self) -> None:
@@ -74,6 +74,6 @@ class RenameTests(SynchronousTestCase):
 
     def test_asked_again(self) -> None:
         """A client that did not hear the answer asks again, and is told the same though the old name is gone (R44)."""
-        command = commands.RenameFile(self.bench.operation(), "a", "b", False)
+        command = RenameFile(self.bench.operation(), "a", "b", False)
         self.assertEqual(self.bench.do(command), self.bench.do(command))
         self.assertEqual(self.names(), {"b": self.file.file_id})

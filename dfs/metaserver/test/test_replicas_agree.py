@@ -13,11 +13,13 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.kv.interfaces import scan_all
-from dfs.metaserver.apply import commands
+from dfs.metaserver.apply import commands, table
 from dfs.metaserver.apply.commands import Freed, Lost
 from dfs.metaserver.tables import queries
 from dfs.metaserver.test.bench import CHUNK, Bench, sha
 from dfs.protocol.messages import ChunkCommit, DurableReplica, Operation
+from dfs.protocol.messages.chunks import AddReplicas, CommitChunks
+from dfs.protocol.messages.files import AbortUpload, DeleteFile
 from dfs.protocol.values import FileId, Generation, NodeNumber
 from dfs.raft.interfaces import Command
 
@@ -54,13 +56,13 @@ def random_entries(seed: int, count: int) -> list[Command]:
         lambda: commands.ResumeUpload(operation(), file_id(), (nodes(),) * pick(3)),
         lambda: commands.AllocateChunks(file_id(), 1 + pick(2), pick(2), (nodes(),) * pick(3)),
         lambda: commands.ReplaceChunk(file_id(), 1 + pick(2), pick(2), 1 + pick(20), nodes()),
-        lambda: commands.CommitChunks(tuple(commit() for _ in range(pick(12)))),
-        lambda: commands.AddReplicas(tuple(commit() for _ in range(pick(4)))),
+        lambda: CommitChunks(tuple(commit() for _ in range(pick(12)))),
+        lambda: AddReplicas(tuple(commit() for _ in range(pick(4)))),
         lambda: commands.RemoveReplicas(1 + pick(5), pick(9), (Lost(file_id(), pick(3), 1 + pick(9)),)),
         lambda: commands.CommitFile(operation(), file_id(), 1 + pick(2), CHUNK * pick(3), pick(3), sha(1), 9),
-        lambda: commands.AbortUpload(operation(), file_id(), 1),
-        lambda: commands.DeleteFile(operation(), "abc"[pick(3)], None),
-        lambda: commands.DeleteFile(operation(), None, file_id()),
+        lambda: AbortUpload(operation(), file_id(), 1),
+        lambda: DeleteFile(operation(), "abc"[pick(3)], None),
+        lambda: DeleteFile(operation(), None, file_id()),
         lambda: commands.ExpireUpload(file_id(), 1 + pick(2)),
         lambda: commands.RegisterNode(f"n{pick(6)}", bytes([pick(7)]) * 16, "h:1", ""),
         lambda: commands.NodeDied(1 + pick(5)),
@@ -86,9 +88,9 @@ def random_entries(seed: int, count: int) -> list[Command]:
         if pick(20) == 0:
             payload = b""
         elif index <= 5:
-            payload = commands.encode_command(1_000, commands.RegisterNode(f"n{index}", bytes([index]) * 16, "h:1", ""))
+            payload = table.encode_command(1_000, commands.RegisterNode(f"n{index}", bytes([index]) * 16, "h:1", ""))
         else:
-            payload = commands.encode_command(1_000 + index * 700, makers[pick(len(makers))]())
+            payload = table.encode_command(1_000 + index * 700, makers[pick(len(makers))]())
         entries.append(Command(index, 1 + index // 50, payload))
     return entries
 

@@ -6,11 +6,11 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.kv.interfaces import Batch
 from dfs.kv.memory import MemoryStore
-from dfs.metaserver.apply import commands
-from dfs.metaserver.tables import queries
-from dfs.metaserver.tables.keys import upload_key
-from dfs.metaserver.tables.records import UploadRecord, upload_codec
+from dfs.metaserver.tables import queries, schema
+from dfs.metaserver.tables.records import UploadRecord
 from dfs.metaserver.test.bench import CHUNK, Bench
+from dfs.protocol.messages.chunks import CommitChunks
+from dfs.protocol.messages.files import DeleteFile
 
 LARGE = 262_144  # chunks of a file of 1 TiB
 
@@ -57,7 +57,7 @@ class ScaleTests(SynchronousTestCase):
     def commit_next(self, file_id: int, index: int) -> tuple[int, int, int, int]:
         (placement,) = self.bench.allocate(file_id, 1, index, 1)
         written = self.bench.written(file_id, index, placement.generation)
-        entry = self.bench.entry(commands.CommitChunks((written,)))
+        entry = self.bench.entry(CommitChunks((written,)))
         self.store.taken()
         self.bench.machine.apply([entry])
         return self.store.taken()
@@ -71,7 +71,7 @@ class ScaleTests(SynchronousTestCase):
         record = queries.upload(self.store, granted.file_id)
         assert record is not None
         grown = UploadRecord("a", None, CHUNK, 3, 2, 1, LARGE - 1, (LARGE - 1) * CHUNK, LARGE - 1, 0, 0)
-        batch.put(upload_key(granted.file_id), upload_codec.encode(grown))
+        batch.put(schema.UPLOADS.key(granted.file_id), schema.UPLOADS.codec.encode(grown))
         self.store.apply(batch)
         last = self.commit_next(granted.file_id, LARGE - 1)
         self.assertEqual(last, second)
@@ -86,7 +86,7 @@ class ScaleTests(SynchronousTestCase):
         for first in range(0, 4096, 64):
             placements = self.bench.allocate(granted.file_id, 1, first, 64)
             written = [self.bench.written(granted.file_id, p.index, p.generation) for p in placements]
-            entry = self.bench.entry(commands.CommitChunks(tuple(written)))
+            entry = self.bench.entry(CommitChunks(tuple(written)))
             self.store.taken()
             self.bench.machine.apply([entry])
             costs.add(self.store.taken())
@@ -107,7 +107,7 @@ class ScaleTests(SynchronousTestCase):
         costs = []
         for name in ("small", "large"):
             self.store.taken()
-            self.bench.do(commands.DeleteFile(self.bench.operation(), name, None))
+            self.bench.do(DeleteFile(self.bench.operation(), name, None))
             costs.append(self.store.taken()[:3])
         self.assertEqual(costs[0], costs[1])
         self.assertEqual(costs[0][1], 0)

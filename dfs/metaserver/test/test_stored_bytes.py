@@ -14,8 +14,8 @@ from twisted.trial.unittest import SynchronousTestCase
 from dfs.codec.compile import Codec, Malformed, UnknownVersion
 from dfs.codec.declare import declared
 from dfs.codec.test.values import values
-from dfs.metaserver.apply import answers, commands
-from dfs.metaserver.tables import accounts, records, snapshot
+from dfs.metaserver.apply import answers, commands, table
+from dfs.metaserver.tables import schema, snapshot
 from dfs.protocol.errors import FileNotFound, InternalError
 from dfs.protocol.test.samples import sample
 
@@ -25,10 +25,10 @@ GOLDEN = Path(__file__).parent / "golden" / "stored.hex"
 
 def codecs() -> Iterator[tuple[str, Codec[Any]]]:
     """Each with the name that it has in the golden file."""
-    for codec in (*vars(records).values(), *vars(accounts).values(), *vars(snapshot).values()):
+    for codec in (*(each.codec for each in schema.TABLES.values()), snapshot.stream_head_codec):
         if isinstance(codec, Codec):
             yield f"record {codec.cls.__name__}", codec
-    for code, codec in commands.CODECS.items():
+    for code, codec in table.CODECS.items():
         yield f"command {code} {codec.cls.__name__}", codec
     for code, codec in answers.CODECS.items():
         yield f"answer {code} {codec.cls.__name__}", codec
@@ -76,9 +76,9 @@ class StoredBytesTests(SynchronousTestCase):
 
     def test_newer_command(self) -> None:
         """A command with more fields than are known stops the member, which would else part from the others (S39)."""
-        entry = commands.encode_command(1, commands.NodeDied(1))
-        self.assertEqual(commands.decode_command(entry), (1, commands.NodeDied(1)))
-        self.assertRaises(commands.NotUnderstood, commands.decode_command, entry + b"\1")
+        entry = table.encode_command(1, commands.NodeDied(1))
+        self.assertEqual(table.decode_command(entry), (1, commands.NodeDied(1)))
+        self.assertRaises(table.NotUnderstood, table.decode_command, entry + b"\1")
 
     def test_failures_travel(self) -> None:
         """A DFSError comes out as it went in, cut to its bound; one of an unknown code as InternalError."""

@@ -11,7 +11,7 @@ from typing import TypeVar
 
 from dfs.codec.compile import Codec
 from dfs.kv.interfaces import IKeyValueStore, prefix_end
-from dfs.metaserver.tables import keys, records
+from dfs.metaserver.tables import records, schema
 
 Record = TypeVar("Record")
 
@@ -26,14 +26,14 @@ def _table(store: IKeyValueStore, letter: bytes, codec: Codec[Record]) -> Iterat
 
 def sharing_problem(store: IKeyValueStore) -> str:
     """What is wrong, or "".  It holds after every log entry, except during a rebuild."""
-    files, lists = dict(_table(store, b"F", records.file_codec)), dict(_table(store, b"Y", records.extent_list_codec))
-    uploads, parts = dict(_table(store, b"p", records.multipart_codec)), list(_table(store, b"z", records.part_codec))
-    references = Counter(row.content for _, row in _table(store, b"X", records.extent_codec))
+    files, lists = dict(_table(store, b"F", schema.FILES.codec)), dict(_table(store, b"Y", schema.EXTENT_LISTS.codec))
+    uploads, parts = dict(_table(store, b"p", schema.MULTIPARTS.codec)), list(_table(store, b"z", schema.PARTS.codec))
+    references = Counter(row.content for _, row in _table(store, b"X", schema.EXTENTS.codec))
     references.update(part.content for _, part in parts if not part.extents)
     holders = Counter(file.extents for file in files.values() if file.extents)
     holders.update(part.extents for _, part in parts if part.extents)
     holders.update(upload.assembly.extents for upload in uploads.values() if upload.assembly)
-    counted = {content: record.number for content, record in _table(store, b"V", records.number_codec)}
+    counted = {content: record.number for content, record in _table(store, b"V", schema.NAMES.codec)}
     held = {number: record.holders for number, record in lists.items() if record.holders}
     nameless = {number for number, file in files.items() if file.ends_ms == records.KEPT}
     problems = {
@@ -42,7 +42,7 @@ def sharing_problem(store: IKeyValueStore) -> str:
         "references are miscounted": {number for number, _ in counted.items() ^ references.items()},
         "holders are miscounted": {number for number, _ in held.items() ^ holders.items()},
         "a list is kept for nobody, or ends too soon": {
-            number for number in lists if (number in held) == bool(store.get(keys.ended_list_key(number)))
+            number for number in lists if (number in held) == bool(store.get(schema.ENDED_LISTS.key(number)))
         },
         "parts have no owner": {owner for owner, _ in parts} - {*uploads, *files, *lists},
     }

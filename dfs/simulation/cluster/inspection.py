@@ -15,8 +15,8 @@ from dfs.kv.interfaces import IKeyValueStore, prefix_end
 from dfs.metaserver.apply.machine import MetadataMachine
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.server import MetaServer
-from dfs.metaserver.tables import keys, queries
-from dfs.metaserver.tables.records import ChunkRecord, Head, chunk_codec
+from dfs.metaserver.tables import queries, schema
+from dfs.metaserver.tables.records import ChunkRecord, Head
 from dfs.protocol.values import ChunkRef, FileId, Generation, NodeState
 from dfs.raft.core import RaftCore
 from dfs.raft.core.types import Role
@@ -132,8 +132,8 @@ def committed_chunks(store: IKeyValueStore) -> Iterator[Chunk]:
     start, end = b"C", prefix_end(b"C")
     while pairs := store.scan(start, end, PAGE):
         for key, value in pairs:
-            file_id, index = keys.place_of(key)
-            record = chunk_codec.decode(value)
+            file_id, index = schema.place_of(key)
+            record = schema.CHUNKS.codec.decode(value)
             found = queries.copies(store, file_id, index)
             if found is not None:
                 yield Chunk(file_id, index, record, found.wanted, found.wanted // 2 + 1)

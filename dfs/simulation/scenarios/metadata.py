@@ -15,8 +15,7 @@ from dfs.kv.interfaces import Batch, scan_all
 from dfs.metaserver.apply.checkpoints import EVERY
 from dfs.metaserver.background.leadership import JOBS
 from dfs.metaserver.server import MetaServer
-from dfs.metaserver.tables import keys
-from dfs.metaserver.tables.records import node_codec
+from dfs.metaserver.tables import schema
 from dfs.protocol.messages import FilePage, ListFiles
 from dfs.simulation.cluster.cluster import DATA, ClusterSettings
 from dfs.simulation.cluster.inspection import core_of, machine_of, store_of
@@ -207,10 +206,10 @@ async def a_member_differs(env: Environment) -> None:
     check(not await alarms(env), f"an alarm before anything differs: {await alarms(env)}")
     env.durability.stop()  # it would see the difference at once
     store = store_of(victim.program)
-    key, value = next(scan_all(store, keys.node_key(1)))
-    record = node_codec.decode(value)
+    key, value = next(scan_all(store, schema.NODES.key(1)))
+    record = schema.NODES.codec.decode(value)
     batch = Batch()
-    batch.put(key, node_codec.encode(evolve(record, bytes=record.bytes + 1)))
+    batch.put(key, schema.NODES.codec.encode(evolve(record, bytes=record.bytes + 1)))
     store.apply(batch)
     for number in range(EVERY // 2):
         await env.put(f"f{number}", 1)

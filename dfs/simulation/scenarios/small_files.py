@@ -7,7 +7,7 @@ from twisted.internet.defer import Deferred, gatherResults
 from dfs.client.api import Client
 from dfs.client.errors import FileExists
 from dfs.metaserver.leader.leader import Leader
-from dfs.metaserver.tables import keys as tables
+from dfs.metaserver.tables import schema
 from dfs.simulation.cluster.inspection import leader_of
 from dfs.simulation.scenarios.scenario import Environment, Scenario, check, ending, outcome
 
@@ -75,7 +75,7 @@ async def ids_rise(env: Environment) -> None:
     ids = [await put(env, f"g{at}", length) for at, length in enumerate([1, 0, 0, 70_000, 1, 1, 70_000, 1])]
     check(ids == sorted(set(ids)), f"the ids are {ids}")
     store = leader.services.machine.store
-    await env.until(lambda: not store.scan(tables.CLOSED_RANGES, b"h", 1), 25.0, "no range is left")
+    await env.until(lambda: not store.scan(schema.CLOSED_RANGES.letter, b"h", 1), 25.0, "no range is left")
 
 
 async def one_name_twice(env: Environment) -> None:

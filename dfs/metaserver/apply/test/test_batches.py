@@ -12,8 +12,7 @@ from dfs.kv.interfaces import Batch, prefix_end, scan_all
 from dfs.kv.memory import MemoryStore
 from dfs.metaserver.apply import batches, commands
 from dfs.metaserver.requests.files import open_files
-from dfs.metaserver.tables import keys as tables
-from dfs.metaserver.tables import queries
+from dfs.metaserver.tables import queries, schema
 from dfs.metaserver.tables.transaction import UploadBegan, UploadCommitted
 from dfs.metaserver.test.bench import CHUNK, Bench, sha
 from dfs.protocol.errors import (
@@ -42,6 +41,7 @@ from dfs.protocol.messages import (
     UploadsFinished,
     UploadsGranted,
 )
+from dfs.protocol.messages.files import DeleteFile
 from dfs.protocol.values import ANYTHING, NOTHING, FileId, Generation, NodeNumber, file_digest
 
 FINISHED = FinishOutcome.FINISHED
@@ -151,10 +151,10 @@ class TogetherTests(SynchronousTestCase):
             uploads = (NewUpload(name, size),)
             other.do(commands.CreateUploads(other.operation(), CHUNK, 3, 2, 7, (3, 1, 2), uploads))
         two = other.machine.store
-        for table in (tables.UPLOADS, tables.CHUNKS, tables.NODES):
+        for table in (schema.UPLOADS.letter, schema.CHUNKS.letter, schema.NODES.letter):
             pairs = one.scan(table, prefix_end(table), 100)
             self.assertEqual(pairs, two.scan(table, prefix_end(table), 100))
-        self.assertEqual(len(one.scan(tables.UPLOADS, prefix_end(tables.UPLOADS), 100)), 3)
+        self.assertEqual(len(one.scan(schema.UPLOADS.letter, prefix_end(schema.UPLOADS.letter), 100)), 3)
 
     def finish(self, *written: ChunkCommit) -> list[FinishOutcome]:
         answer = self.bench.do(commands.FinishUploads(8, written))
@@ -180,7 +180,7 @@ class TogetherTests(SynchronousTestCase):
         """A chunk that is not all of its upload, is stale, or is of an upload that ended, finishes nothing; a name that
         was taken meanwhile leaves the chunk committed, and the writer is told when it commits (S36, S46)."""
         a, b, c, d = self.granted(self.create(("a", 10), ("same", 10), ("same", 10), ("gone", 10)))
-        self.bench.do(commands.DeleteFile(self.bench.operation(), None, d.file_id))
+        self.bench.do(DeleteFile(self.bench.operation(), None, d.file_id))
         stale = evolve(self.word(a, 10), generation=Generation(a.generation + 100))
         outcomes = self.finish(self.word(a, 9), self.word(b, 10), self.word(c, 10), self.word(d, 10), stale)
         COMMITTED, STALE, GONE = FinishOutcome.COMMITTED, FinishOutcome.STALE, FinishOutcome.GONE
@@ -194,7 +194,7 @@ class TogetherTests(SynchronousTestCase):
         a, b = self.granted(self.create(("same", 10), ("same", 10)))
         first, second = self.word(a, 10), self.word(b, 10)
         self.assertEqual(self.finish(first, second), [FINISHED, FinishOutcome.COMMITTED])
-        self.bench.do(commands.DeleteFile(self.bench.operation(), "same", None))
+        self.bench.do(DeleteFile(self.bench.operation(), "same", None))
         self.bench.do(commands.ResumeUpload(self.bench.operation(), b.file_id, ()))
         self.assertEqual(self.finish(second), [FinishOutcome.COMMITTED])
         self.assertEqual(self.bench.machine.head.files, 0)
@@ -205,7 +205,7 @@ class TogetherTests(SynchronousTestCase):
         along, one that is named twice ends once, and the answer said again is the same (S26, S36)."""
         a, b = self.bench.store_file("a"), self.bench.store_file("b", 2)
         parts = ("a", None), ("none", None), (None, b.file_id), ("a", None), (None, None)
-        command = commands.DeleteFiles(self.bench.operation(), tuple(GetFile(*part) for part in parts))
+        command = DeleteFiles(self.bench.operation(), tuple(GetFile(*part) for part in parts))
         answer = self.bench.do(command)
         assert isinstance(answer, FilesDeleted)
         self.assertEqual([each.info for each in answer.outcomes], [a, None, b, None, None])

@@ -146,7 +146,7 @@ class ExtentsTests(SynchronousTestCase):
 
     def walk(self, chance):
         keep_ms = chance.choice((0, 60_000))
-        self.bench.do(commands.KeepDeleted(keep_ms))
+        self.bench.do(commands.SetTrashTime(keep_ms))
         files, stored = {}, 0
         for _ in range(60):
             name, other = chance.choice("abcd"), chance.choice("abcd")
@@ -182,7 +182,7 @@ class ExtentsTests(SynchronousTestCase):
         waiting = [each.info.file_id for each in queries.deleted_files(self.store, b"", 1000).files]
         self.assertEqual(bool(waiting), bool(keep_ms))
         for first in range(0, len(waiting), 100):
-            self.bench.do(commands.EndWaiting(tuple(waiting[first : first + 100]), True))
+            self.bench.do(commands.PurgeTrash(tuple(waiting[first : first + 100]), True))
         self.end_lists()
         head = self.bench.machine.head
         self.assertEqual((head.garbage, head.files, head.file_bytes, head.waiting, self.rows()), (stored, 0, 0, 0, []))

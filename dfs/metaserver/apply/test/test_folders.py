@@ -9,7 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from dfs.kv import guard
 from dfs.metaserver.apply import commands as c
 from dfs.metaserver.apply import folders as rules
-from dfs.metaserver.apply import machine
+from dfs.metaserver.apply import machine, quota
 from dfs.metaserver.tables import folders, queries
 from dfs.metaserver.test.bench import CHUNK, Bench
 from dfs.protocol import errors
@@ -25,6 +25,7 @@ class FolderCase(SynchronousTestCase):
 
     def setUp(self):
         self.patch(rules, "STEP", 2)
+        self.patch(quota, "STEP", 2)
         self.bench = Bench()
         self.bench.nodes(3)
         self.tables = self.bench.machine.store

@@ -8,16 +8,16 @@ from zope.interface.verify import verifyObject
 from dfs.kv.errors import StoreCorrupt
 from dfs.kv.interfaces import Batch, scan_all
 from dfs.kv.memory import MemoryStore
-from dfs.metaserver.apply import commands
+from dfs.metaserver.apply import commands, table
 from dfs.metaserver.apply.answers import decode_answer
 from dfs.metaserver.apply.machine import MAX_STEP_MS, MetadataMachine, new_head
-from dfs.metaserver.tables import keys as tables
-from dfs.metaserver.tables.records import head_codec
+from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.snapshot import MemoryFolder
 from dfs.metaserver.tables.state_hash import EMPTY, updated
 from dfs.metaserver.tables.transaction import FileEnded, NodeChanged, ShortChunk, UploadBegan
 from dfs.metaserver.test.bench import CHUNK, CLUSTER, Bench
 from dfs.protocol.errors import BadRequest
+from dfs.protocol.messages.files import DeleteFile
 from dfs.raft.errors import WrongCluster
 from dfs.raft.interfaces import Command, IStateMachine, SnapshotMark
 
@@ -39,7 +39,7 @@ class MachineTests(SynchronousTestCase):
         self.assertEqual((info.name, info.size, info.count), ("a", 2 * CHUNK, 2))
         head = self.bench.machine.head
         self.assertEqual((head.files, head.file_bytes, head.uploads, head.chunks), (1, 2 * CHUNK, 0, 2))
-        deleted = self.bench.do(commands.DeleteFile(self.bench.operation(), "a", None))
+        deleted = self.bench.do(DeleteFile(self.bench.operation(), "a", None))
         self.assertEqual(deleted.file_id, info.file_id)
         head = self.bench.machine.head
         self.assertEqual((head.files, head.file_bytes, head.garbage), (0, 0, 1))
@@ -56,9 +56,9 @@ class MachineTests(SynchronousTestCase):
         bench = Bench(Recording)
         bench.machine.apply([bench.entry(commands.AdvanceTime()), bench.entry(None), bench.entry(None)])
         self.assertEqual(len(batches), 1)
-        raw = batches[0].changes[tables.HEAD]
+        raw = batches[0].changes[schema.HEAD.letter]
         assert raw is not None
-        self.assertEqual(head_codec.decode(raw).index, 3)
+        self.assertEqual(schema.HEAD.codec.decode(raw).index, 3)
         self.assertEqual(bench.machine.applied(), SnapshotMark(3, 1))
 
     def test_empty_entry(self) -> None:
@@ -99,10 +99,10 @@ class MachineTests(SynchronousTestCase):
     def test_hash_is_that_of_the_tables(self) -> None:
         """The running hash equals one computed from nothing over every record (S38)."""
         self.bench.store_file("a", 3)
-        self.bench.do(commands.DeleteFile(self.bench.operation(), "a", None))
+        self.bench.do(DeleteFile(self.bench.operation(), "a", None))
         self.bench.store_file("b", 1)
         records: dict[bytes, bytes | None] = {
-            key: value for key, value in scan_all(self.bench.machine.store, b"") if key != tables.HEAD
+            key: value for key, value in scan_all(self.bench.machine.store, b"") if key != schema.HEAD.letter
         }
         self.assertEqual(updated(EMPTY, dict.fromkeys(records), records), self.bench.machine.head.hash)
 
@@ -126,23 +126,23 @@ class MachineTests(SynchronousTestCase):
         answer = self.bench.raw(commands.AllocateChunks(granted.file_id, 1, 1, ((1, 2, 3), (9,))))
         self.assertEqual(answer[0], 0)
         after = dict(scan_all(self.bench.machine.store, b""))
-        del before[tables.HEAD], after[tables.HEAD]
+        del before[schema.HEAD.letter], after[schema.HEAD.letter]
         self.assertEqual(after, before)
         self.assertEqual(self.bench.machine.head.generation, 1)
 
     def test_malformed_entry(self) -> None:
         """A malformed entry is answered, alike on every replica, and the next one is applied."""
-        payload = commands.encode_command(1, commands.NodeDied(1))[:-1]
+        payload = table.encode_command(1, commands.NodeDied(1))[:-1]
         with self.assertRaises(BadRequest):
             decode_answer(self.bench.machine.apply([Command(9, 1, payload)])[0])
         self.assertEqual(self.bench.machine.applied().index, 9)
 
     def test_newer_entry_stops_the_node(self) -> None:
         """What a newer version wrote is not skipped, for that would be to diverge (S39)."""
-        payload = bytearray(commands.encode_command(1, commands.NodeDied(1)))
+        payload = bytearray(table.encode_command(1, commands.NodeDied(1)))
         payload[9] = 2
         for newer in (bytes(payload), b"\xfe" + bytes(20)):
-            with self.assertRaises(commands.NotUnderstood):
+            with self.assertRaises(table.NotUnderstood):
                 self.bench.machine.apply([Command(9, 1, newer)])
         self.assertEqual(self.bench.machine.applied().index, 3)
 
@@ -151,7 +151,7 @@ class MachineTests(SynchronousTestCase):
         self.assertEqual(self.bench.machine.take_events(), ((NodeChanged(1), NodeChanged(2), NodeChanged(3)), False))
         granted = self.bench.create("a", 1)
         self.bench.write(granted, granted.placements[0], (1, 2))
-        self.bench.do(commands.DeleteFile(self.bench.operation(), None, granted.file_id))
+        self.bench.do(DeleteFile(self.bench.operation(), None, granted.file_id))
         events = (UploadBegan(granted.file_id, 1), ShortChunk(granted.file_id, 0), FileEnded(granted.file_id))
         self.assertEqual(self.bench.machine.take_events(), (events, False))
         self.assertEqual(self.bench.machine.take_events(), ((), False))

@@ -7,9 +7,8 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.kv.interfaces import Batch
 from dfs.metaserver.apply import commands
-from dfs.metaserver.tables import keys, multipart, queries
+from dfs.metaserver.tables import multipart, queries, schema
 from dfs.metaserver.tables.overlay import Overlay
-from dfs.metaserver.tables.records import file_codec
 from dfs.metaserver.test.bench import CHUNK, Bench, sha
 from dfs.protocol.errors import BadRequest, PreconditionFailed
 from dfs.protocol.messages import ChosenPart, DeleteFile, LocatePart, PartRange, Source
@@ -63,7 +62,7 @@ class LargeTests(SynchronousTestCase):
         """Copies of copies cost no space.  Parts whose sum outgrows 64 bits are refused, and stop no member."""
         store = self.bench.machine.store
         huge = evolve(queries.readable_file(store, self.content), size=1 << 60)
-        store.apply(Batch({keys.file_key(self.content): file_codec.encode(huge)}))
+        store.apply(Batch({schema.FILES.key(self.content): schema.FILES.codec.encode(huge)}))
         self.assertRaises(BadRequest, self.step, [self.part(1, None)] * 300, 0)
 
     def test_two_choices(self):

@@ -14,6 +14,8 @@ from dfs.metaserver.test.bench import Bench
 from dfs.protocol.errors import BadRequest, Forbidden, Unavailable
 from dfs.protocol.limits import MAX_SENTENCE
 from dfs.protocol.messages import ChunkCommit, DurableReplica, EventKind
+from dfs.protocol.messages.chunks import AddReplicas
+from dfs.protocol.messages.files import DeleteFile
 from dfs.protocol.values import FileId, Generation, NodeNumber
 
 ONE, TWO = b"1" * 16, b"2" * 16
@@ -118,7 +120,7 @@ class StandingCase(SynchronousTestCase):
         self.bench.numbers[node] = self.bench.numbers.get(node, 0) + 1
         durable = (DurableReplica(NodeNumber(node), self.bench.numbers[node]),)
         item = ChunkCommit(FileId(file_id), index, Generation(chunk.generation), chunk.length, chunk.sha256, durable)
-        self.bench.do(commands.AddReplicas((item,)))
+        self.bench.do(AddReplicas((item,)))
 
     def kinds(self) -> list[EventKind]:
         page = eventlog.page(self.bench.machine.store, 0, 1000)
@@ -268,7 +270,7 @@ class RemovalTests(StandingCase):
         """What a removed node held of ended files is forgotten as well (S15)."""
         info = self.bench.store_file("a", 1, (1, 2, 3))
         self.bench.do(commands.NodeDied(1))
-        self.bench.do(commands.DeleteFile(self.bench.operation(), "a", None))
+        self.bench.do(DeleteFile(self.bench.operation(), "a", None))
         self.bench.do(commands.RemoveNode(1))
         self.assertEqual(self.bench.do(commands.ForgetReplicas(1, (commands.Place(info.file_id, 0),))).count, 1)
         self.assertEqual(self.bench.do(commands.ForgetNode(1)).count, 1)

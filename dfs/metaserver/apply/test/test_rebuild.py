@@ -28,6 +28,8 @@ from dfs.protocol.messages import (
     Inventory,
     RecoverFile,
 )
+from dfs.protocol.messages.chunks import AddReplicas
+from dfs.protocol.messages.files import AbortUpload, DeleteFile
 from dfs.protocol.values import HISTORY_SHIFT, FileId, Generation, NodeNumber, file_digest
 
 FILE = 5 << 48 | 77
@@ -176,7 +178,7 @@ class RecoverTests(SynchronousTestCase):
         held = ChunkCommit(
             FileId(FILE), 0, Generation(GENERATION - 1), CHUNK, sha(0), (DurableReplica(NodeNumber(self.node), 4),)
         )
-        self.assertEqual(self.bench.do(commands.AddReplicas((held,))).count, 1)
+        self.assertEqual(self.bench.do(AddReplicas((held,))).count, 1)
         self.assertEqual(self.bench.do(commands.ExpireUpload(FILE, 0)).count, 0)
         resume = commands.ResumeUpload(self.bench.operation(), FILE, ())
         self.assertRaises(UploadGone, self.bench.do, resume)
@@ -186,7 +188,7 @@ class RecoverTests(SynchronousTestCase):
     def test_deleted_stays_deleted(self) -> None:
         """A recovered file that was deleted does not come back with a second run, collected or not (S36)."""
         self.bench.do(part())
-        self.bench.do(commands.DeleteFile(self.bench.operation(), "a", None))
+        self.bench.do(DeleteFile(self.bench.operation(), "a", None))
         self.assertRaises(FileNotFound, self.bench.do, part())
         self.assertTrue(self.bench.do(commands.CollectGarbage(FILE, ())).finished is False)
         freed = tuple(commands.Freed(index, self.node) for index in range(2))
@@ -196,7 +198,7 @@ class RecoverTests(SynchronousTestCase):
     def test_deleted_in_part(self) -> None:
         """What was recovered in part and then deleted by its id does not come back either (S36)."""
         self.bench.do(part(0, 2, 5))
-        self.bench.do(commands.DeleteFile(self.bench.operation(), None, FILE))
+        self.bench.do(DeleteFile(self.bench.operation(), None, FILE))
         freed = tuple(commands.Freed(index, self.node) for index in range(2))
         self.assertTrue(self.bench.do(commands.CollectGarbage(FILE, freed)).finished)
         self.assertRaises(FileNotFound, self.bench.do, part(0, 5, 5))
@@ -210,7 +212,7 @@ class RecoverTests(SynchronousTestCase):
             commands.AllocateChunks(FILE, 0, 2, ((1, 2, 3),)),
             commands.ReplaceChunk(FILE, 0, 1, GENERATION - 1, (1, 2, 3)),
             commands.CommitFile(self.bench.operation(), FILE, 0, 5 * CHUNK, 5, digest, 7),
-            commands.AbortUpload(self.bench.operation(), FILE, 0),
+            AbortUpload(self.bench.operation(), FILE, 0),
         ):
             self.assertRaises(UploadGone, self.bench.do, strange)
         self.assertEqual(self.bench.do(part(2, 3, 5)).count, 4)
@@ -221,7 +223,7 @@ class RecoverTests(SynchronousTestCase):
         of them; ids that it never issued are refused still."""
         for name in ("new", "ended"):
             self.bench.store_file(name)
-        self.bench.do(commands.DeleteFile(self.bench.operation(), "ended", None))
+        self.bench.do(DeleteFile(self.bench.operation(), "ended", None))
         under_way = self.bench.create("under way").file_id
         before = self.bench.machine.head
         for file_id in range(FILE + LEAP + 1, FILE + LEAP + 4):

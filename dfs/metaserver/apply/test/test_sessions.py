@@ -15,6 +15,7 @@ from dfs.metaserver.tables.records import MAX_ANSWERS
 from dfs.metaserver.test.bench import CHUNK, Bench
 from dfs.protocol.errors import BadRequest, Busy, FileNotFound, SessionExpired, Unavailable
 from dfs.protocol.messages import Operation
+from dfs.protocol.messages.files import DeleteFile
 from dfs.raft.interfaces import Command
 
 
@@ -39,7 +40,7 @@ class SessionTests(SynchronousTestCase):
         self.assertEqual(self.bench.raw(request), first)
         self.assertEqual(self.bench.machine.head.uploads, 1)
         info = self.bench.store_file("b")
-        delete = commands.DeleteFile(self.bench.operation(), "b", None)
+        delete = DeleteFile(self.bench.operation(), "b", None)
         self.assertEqual(self.bench.raw(delete), self.bench.raw(delete))
         self.assertEqual(self.bench.machine.head.files, 0)
         self.assertEqual(info.name, "b")
@@ -53,7 +54,7 @@ class SessionTests(SynchronousTestCase):
 
     def test_refusals_are_remembered(self) -> None:
         """A final refusal is an answer too: a later change of the world does not change it."""
-        delete = commands.DeleteFile(self.bench.operation(), "a", None)
+        delete = DeleteFile(self.bench.operation(), "a", None)
         with self.assertRaises(FileNotFound):
             self.bench.do(delete)
         self.bench.session = self.session(1_000, b"another.")
@@ -152,7 +153,7 @@ class SessionTests(SynchronousTestCase):
 
     def _delete(self, bench: Bench, birth: int, number: int) -> Command:
         operation = Operation(self.session(birth, number.to_bytes(8, "big")), 1, 0)
-        return bench.entry(commands.DeleteFile(operation, "nope", None))
+        return bench.entry(DeleteFile(operation, "nope", None))
 
     def test_session_of_the_future(self) -> None:
         """A session born far ahead of cluster time cannot push the session floor there."""

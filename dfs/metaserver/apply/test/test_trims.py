@@ -13,6 +13,8 @@ from dfs.metaserver.apply.trims import KEEP_MS
 from dfs.metaserver.tables import queries
 from dfs.metaserver.test.bench import Bench
 from dfs.protocol.messages import ChunkCommit, DurableReplica
+from dfs.protocol.messages.chunks import AddReplicas
+from dfs.protocol.messages.files import DeleteFile
 from dfs.protocol.values import FileId, Generation, NodeNumber
 
 
@@ -39,7 +41,7 @@ class RetiringCase(SynchronousTestCase):
         durable = (DurableReplica(NodeNumber(node), self.bench.numbers[node]),)
         generation = Generation(chunk.generation)
         item = ChunkCommit(FileId(self.file_id), 0, generation, chunk.length, chunk.sha256, durable)
-        self.bench.do(commands.AddReplicas((item,)))
+        self.bench.do(AddReplicas((item,)))
 
     def number(self, node: int) -> int:
         record = queries.replica(self.bench.machine.store, node, self.file_id, 0)
@@ -149,7 +151,7 @@ class RetiringTests(RetiringCase):
         """Of a file that has ended nothing is struck off; what was, is told with the rest of its garbage (S15)."""
         self.retire(self.retirement(4, (1, 2, 3)))
         chunk = self.chunk
-        self.bench.do(commands.DeleteFile(self.bench.operation(), "a", None))
+        self.bench.do(DeleteFile(self.bench.operation(), "a", None))
         item = commands.Retirement(self.file_id, 0, chunk.generation, 3, self.number(3), ())
         self.assertEqual(self.retire(item), ())
         record = queries.chunk(self.bench.machine.store, self.file_id, 0)

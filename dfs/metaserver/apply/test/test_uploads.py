@@ -9,15 +9,10 @@ from dfs.metaserver.apply import commands
 from dfs.metaserver.apply.commands import Lost
 from dfs.metaserver.tables import queries
 from dfs.metaserver.test.bench import CHUNK, Bench, sha
-from dfs.protocol.errors import (
-    BadRequest,
-    FileExists,
-    FileNotFound,
-    StaleEpoch,
-    Unavailable,
-    UploadGone,
-)
+from dfs.protocol.errors import BadRequest, FileExists, FileNotFound, StaleEpoch, Unavailable, UploadGone
 from dfs.protocol.messages import ChunkCommit, CommitOutcome
+from dfs.protocol.messages.chunks import AddReplicas
+from dfs.protocol.messages.files import AbortUpload, DeleteFile
 from dfs.protocol.values import FileId, Generation
 
 COMMITTED, STALE, GONE = CommitOutcome.COMMITTED, CommitOutcome.STALE, CommitOutcome.GONE
@@ -109,7 +104,7 @@ class UploadTests(SynchronousTestCase):
         for stale in (
             commands.AllocateChunks(file_id, 1, 2, ((1, 2, 3),)),
             commands.ReplaceChunk(file_id, 1, 1, old.generation, (1, 2, 3)),
-            commands.AbortUpload(self.bench.operation(), file_id, 1),
+            AbortUpload(self.bench.operation(), file_id, 1),
             commands.CommitFile(self.bench.operation(), file_id, 1, CHUNK, 1, sha(9), 0),
         ):
             with self.assertRaises(StaleEpoch):
@@ -128,7 +123,7 @@ class UploadTests(SynchronousTestCase):
     def test_abort_and_expire(self) -> None:
         """An aborted or expired upload is garbage and accepts nothing more (S15)."""
         aborted = self.bench.create("a", 1)
-        self.bench.do(commands.AbortUpload(self.bench.operation(), aborted.file_id, 1))
+        self.bench.do(AbortUpload(self.bench.operation(), aborted.file_id, 1))
         expired = self.bench.create("b", 1)
         self.assertEqual(self.bench.do(commands.ExpireUpload(expired.file_id, 1)).count, 1)
         for granted in (aborted, expired):
@@ -216,9 +211,9 @@ class CommitTests(SynchronousTestCase):
         self.bench.commit(self.written(0, (1, 2)))
         late = self.written(0, (3,))
         for wrong in (evolve(late, generation=Generation(99)), evolve(late, sha256=sha(5)), evolve(late, length=1)):
-            self.assertEqual(self.bench.do(commands.AddReplicas((wrong,))).count, 0)
+            self.assertEqual(self.bench.do(AddReplicas((wrong,))).count, 0)
         self.assertEqual(len(queries.short_page(self.bench.machine.store)), 1)
-        self.assertEqual(self.bench.do(commands.AddReplicas((late,))).count, 1)
+        self.assertEqual(self.bench.do(AddReplicas((late,))).count, 1)
         self.assertEqual(self.nodes_of(0), (1, 2, 3))
         self.assertEqual(queries.short_page(self.bench.machine.store), [])
 
@@ -239,7 +234,7 @@ class CommitTests(SynchronousTestCase):
         """A removal that waited while a copy made the replica anew takes nothing (S06, the model)."""
         written = self.written(0)
         self.bench.commit(written)
-        self.bench.do(commands.AddReplicas((self.written(0, (3,)),)))
+        self.bench.do(AddReplicas((self.written(0, (3,)),)))
         number = written.replicas[2].number
         removal = commands.RemoveReplicas(3, 1000, (Lost(self.granted.file_id, 0, number),))
         self.assertEqual(self.bench.do(removal).count, 0)
@@ -249,8 +244,8 @@ class CommitTests(SynchronousTestCase):
         """An add under an older number than the one recorded changes nothing."""
         first, second = self.written(0), self.written(0, (3,))
         self.bench.commit(first)
-        self.bench.do(commands.AddReplicas((second,)))
-        self.bench.do(commands.AddReplicas((first,)))
+        self.bench.do(AddReplicas((second,)))
+        self.bench.do(AddReplicas((first,)))
         ((_, _, record),) = queries.replicas_page(self.bench.machine.store, 3)
         self.assertEqual(record.number, second.replicas[0].number)
 
@@ -278,11 +273,11 @@ class NameTests(SynchronousTestCase):
         """CommitFile after DeleteFile never resurrects, neither of an upload nor of a finished file (S36)."""
         granted = self.bench.create("a")
         self.bench.write(granted, granted.placements[0])
-        self.bench.do(commands.DeleteFile(self.bench.operation(), None, granted.file_id))
+        self.bench.do(DeleteFile(self.bench.operation(), None, granted.file_id))
         with self.assertRaises(UploadGone):
             self.bench.finish(granted.file_id, 1, 1)
         info = self.bench.store_file("b")
-        self.bench.do(commands.DeleteFile(self.bench.operation(), "b", None))
+        self.bench.do(DeleteFile(self.bench.operation(), "b", None))
         with self.assertRaises(UploadGone):
             self.bench.finish(info.file_id, 1, 1)
         for name in "ab":
@@ -326,15 +321,15 @@ class NameTests(SynchronousTestCase):
         """Deleting what is not there is FileNotFound; both or neither of name and id is refused."""
         for name, file_id in (("a", None), (None, 77)):
             with self.assertRaises(FileNotFound):
-                self.bench.do(commands.DeleteFile(self.bench.operation(), name, file_id))
+                self.bench.do(DeleteFile(self.bench.operation(), name, file_id))
         for name, file_id in ((None, None), ("a", 1)):
             with self.assertRaises(BadRequest):
-                self.bench.do(commands.DeleteFile(self.bench.operation(), name, file_id))
+                self.bench.do(DeleteFile(self.bench.operation(), name, file_id))
 
     def test_name_is_free_again(self) -> None:
         """After a delete the name belongs to whoever commits it next, under another file id (S47)."""
         old = self.bench.store_file("a")
-        self.bench.do(commands.DeleteFile(self.bench.operation(), "a", None))
+        self.bench.do(DeleteFile(self.bench.operation(), "a", None))
         self.assertNotEqual(self.bench.store_file("a").file_id, old.file_id)
 
     def test_odd_names(self) -> None:

@@ -15,7 +15,7 @@ class WaitingTests(SynchronousTestCase):
     def setUp(self):
         self.bench = Bench()
         self.bench.nodes(3)
-        self.bench.do(commands.KeepDeleted(60_000))
+        self.bench.do(commands.SetTrashTime(60_000))
 
     def delete(self, name, file_id=None):
         return self.bench.do(DeleteFile(self.bench.operation(), name, file_id))
@@ -29,7 +29,7 @@ class WaitingTests(SynchronousTestCase):
 
     def end(self, early=False):
         files = [each.info.file_id for each in queries.deleted_files(self.bench.machine.store, b"", 100).files]
-        return self.bench.do(commands.EndWaiting(tuple(files), early)).count
+        return self.bench.do(commands.PurgeTrash(tuple(files), early)).count
 
     def test_readable(self):
         """The name is gone, and whoever has the file open reads on."""
@@ -72,5 +72,5 @@ class WaitingTests(SynchronousTestCase):
         file = self.bench.store_file("a")
         self.delete("a")
         self.bench.do(RestoreFile(self.bench.operation(), file.file_id, ""))
-        self.assertEqual(self.bench.do(commands.EndWaiting((file.file_id,), True)).count, 0)
+        self.assertEqual(self.bench.do(commands.PurgeTrash((file.file_id,), True)).count, 0)
         self.assertEqual(self.counts(), (1, CHUNK, 0, 0, 0))

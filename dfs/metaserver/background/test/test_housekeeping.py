@@ -18,7 +18,7 @@ class RoomTests(SynchronousTestCase):
         """The names that still wait, where one disk of 100 chunks has so many free."""
         bench = Bench()
         bench.nodes(3)
-        bench.do(commands.KeepDeleted(60_000))
+        bench.do(commands.SetTrashTime(60_000))
         for name in "abcde":
             bench.store_file(name)
             bench.do(DeleteFile(bench.operation(), name, None))

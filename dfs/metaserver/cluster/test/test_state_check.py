@@ -9,13 +9,13 @@ from zope.interface import implementer
 from dfs.disk.interfaces import IDisk
 from dfs.kv.interfaces import Batch
 from dfs.metaserver import server
-from dfs.metaserver.apply import commands
+from dfs.metaserver.apply import commands, table
 from dfs.metaserver.apply.checkpoints import EVERY, KEPT, Checkpoints, compare
 from dfs.metaserver.apply.machine import MetadataMachine
 from dfs.metaserver.config import MetaConfig
 from dfs.metaserver.startup import open_machine
-from dfs.metaserver.tables import keys as tables
-from dfs.metaserver.tables.records import NodeRecord, node_codec
+from dfs.metaserver.tables import schema
+from dfs.metaserver.tables.records import NodeRecord
 from dfs.metaserver.test.bench import Bench
 from dfs.metaserver.test.cluster import Cluster, Meta
 from dfs.raft.interfaces import Command
@@ -28,7 +28,7 @@ class CheckpointTests(SynchronousTestCase):
         """S38: members note the state at the same entries and with the same hash, however entries were batched."""
         entries = [
             Command(
-                index, 1, commands.encode_command(index, commands.RegisterNode("n", bytes([index % 7]) * 16, "", ""))
+                index, 1, table.encode_command(index, commands.RegisterNode("n", bytes([index % 7]) * 16, "", ""))
             )
             for index in range(1, 3 * EVERY)
         ]
@@ -85,7 +85,7 @@ class AlarmTests(SynchronousTestCase):
         assert machine is not None
         batch = Batch()
         record = NodeRecord("nobody", "", "", b"i" * 16, 1, 0, 0, 0, 0)
-        batch.put(tables.node_key(1), node_codec.encode(record))
+        batch.put(schema.NODES.key(1), schema.NODES.codec.encode(record))
         machine.store.apply(batch)
 
     def test_a_corrupt_member_is_named(self) -> None:

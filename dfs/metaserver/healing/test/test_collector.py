@@ -21,6 +21,8 @@ from dfs.metaserver.tables import queries
 from dfs.metaserver.test.bench import Bench
 from dfs.protocol.errors import BadRequest
 from dfs.protocol.messages import BeginRebuild, CommitOutcome
+from dfs.protocol.messages.chunks import CommitChunks
+from dfs.protocol.messages.files import AbortUpload, DeleteFile
 from dfs.protocol.values import FileId, Generation
 
 ALL = (1, 2, 3, 4, 5)
@@ -59,7 +61,7 @@ class CollectorTests(SynchronousTestCase):
         return done
 
     def delete(self, name: str) -> None:
-        self.bench.do(commands.DeleteFile(self.bench.operation(), name, None))
+        self.bench.do(DeleteFile(self.bench.operation(), name, None))
 
     def left(self) -> list[bytes]:
         """Keys of chunks, replicas and garbage."""
@@ -85,7 +87,7 @@ class CollectorTests(SynchronousTestCase):
         granted = self.bench.create("a", 2)
         (first, _) = granted.placements
         self.bench.do(commands.ReplaceChunk(granted.file_id, 1, 0, first.generation, (4, 5, 1)))
-        self.bench.do(commands.AbortUpload(self.bench.operation(), granted.file_id, 1))
+        self.bench.do(AbortUpload(self.bench.operation(), granted.file_id, 1))
         orders = self.carry_out()
         self.assertEqual({o.node for o in orders if o.index == 0}, {1, 2, 3, 4, 5})
         self.assertEqual(self.left(), [])
@@ -95,11 +97,11 @@ class CollectorTests(SynchronousTestCase):
         are ordered to delete again while the record is there."""
         granted = self.bench.create("a", 1)
         (first,) = granted.placements
-        self.bench.do(commands.AbortUpload(self.bench.operation(), granted.file_id, 1))
+        self.bench.do(AbortUpload(self.bench.operation(), granted.file_id, 1))
         freed = commands.CollectGarbage(granted.file_id, (commands.Freed(0, 1),))
         self.assertFalse(self.bench.do(freed).finished)
         late = self.bench.written(granted.file_id, 0, first.generation, (1, 2))
-        outcomes = self.bench.do(commands.CommitChunks((late,))).outcomes
+        outcomes = self.bench.do(CommitChunks((late,))).outcomes
         self.assertEqual(outcomes, (CommitOutcome.GONE,))
         self.assertEqual({order.node for order in self.carry_out()}, {1, 2, 3})
         self.assertEqual(self.left(), [])

@@ -19,6 +19,8 @@ from dfs.metaserver.tables.queries import ChunkCopies
 from dfs.metaserver.tables.transaction import ShortChunk
 from dfs.metaserver.test.bench import Bench, sha
 from dfs.protocol.messages import ChunkCommit, DurableReplica, Healing
+from dfs.protocol.messages.chunks import AddReplicas
+from dfs.protocol.messages.files import DeleteFile
 from dfs.protocol.values import FileId, Generation, NodeNumber, NodeState
 
 GIB = 1 << 30
@@ -56,7 +58,7 @@ class PlannerTests(SynchronousTestCase):
         replica = ChunkCommit(
             FileId(chunk.file_id), chunk.index, Generation(chunk.generation), chunk.length, chunk.sha256, durable
         )
-        self.bench.do(commands.AddReplicas((replica,)))
+        self.bench.do(AddReplicas((replica,)))
         self.planner.result(copy.job, True, now)
 
     def heal(self, now: float = 0.0) -> int:
@@ -262,7 +264,7 @@ class PlannerTests(SynchronousTestCase):
         self.begin(*map(view, range(1, 6)))
         self.planner.node(view(1, NodeState.DEAD))
         flying = self.turn()
-        self.bench.do(commands.DeleteFile(self.bench.operation(), "a", None))
+        self.bench.do(DeleteFile(self.bench.operation(), "a", None))
         for copy in flying:
             self.done(copy)
         self.planner.node(view(2, NodeState.DEAD))

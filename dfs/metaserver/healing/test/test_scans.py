@@ -13,8 +13,8 @@ from dfs.metaserver.healing.planner import Planner
 from dfs.metaserver.healing.scans import SHORT_SCAN, Reply, Request, Scans, just_before
 from dfs.metaserver.healing.test.test_planner import GIB, view
 from dfs.metaserver.placement.policy import NodeView
-from dfs.metaserver.tables.keys import place
 from dfs.metaserver.tables.queries import ChunkCopies, Key
+from dfs.metaserver.tables.schema import place
 from dfs.protocol.values import NodeState
 
 DEAD = (1, 2)
@@ -270,7 +270,6 @@ class SliceTests(SynchronousTestCase):
         self.assertGreater(begun, 300)
         self.planner.plan(0.0)
         self.assertFalse(self.planner.has_more)
-
 
     def test_a_pause_where_nothing_can_go(self) -> None:
         """S20: while the only target in another rack is busy each chunk is tried once, a slice after the other, and

@@ -5,7 +5,7 @@ from __future__ import annotations
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.metaserver.leader.inventories import EVERY, FIRST_PLACE, QUIET, SETTLING, InventoryTurns
-from dfs.metaserver.tables.keys import LAST_PLACE
+from dfs.metaserver.tables.schema import LAST_PLACE
 
 NODES = (1, 2, 3)
 

@@ -5,7 +5,8 @@ from __future__ import annotations
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.metaserver import database
-from dfs.metaserver.apply.commands import Command, RegisterNode, encode_command
+from dfs.metaserver.apply.commands import Command, RegisterNode
+from dfs.metaserver.apply.table import encode_command
 from dfs.metaserver.test.cluster import Chunk, Cluster
 from dfs.protocol.values import NodeNumber, NodeState
 

@@ -7,12 +7,13 @@ from twisted.trial.unittest import SynchronousTestCase
 from dfs.metaserver.apply import commands
 from dfs.metaserver.apply.commands import Lost
 from dfs.metaserver.healing import inventory_diff as inventories
-from dfs.metaserver.tables import keys as tables
-from dfs.metaserver.tables import queries
+from dfs.metaserver.tables import queries, schema
 from dfs.metaserver.test.bench import CHUNK, CLUSTER, Bench, sha
 from dfs.protocol.errors import BadRequest, FileNotFound
 from dfs.protocol.limits import MAX_BODY
 from dfs.protocol.messages import ChunkCommit, DurableReplica, HeldReplica, Inventory
+from dfs.protocol.messages.chunks import AddReplicas, CommitChunks
+from dfs.protocol.messages.files import AbortUpload, DeleteFile
 from dfs.protocol.messages.table import encode
 from dfs.protocol.values import HISTORY_SHIFT, FileId, Generation, NodeNumber, NodeState, chunk_id
 
@@ -70,7 +71,7 @@ class QueryTests(SynchronousTestCase):
         for name in "bdfh":
             self.bench.store_file(name)
         page = queries.list_files(self.store, "", b"", 2)
-        self.bench.do(commands.DeleteFile(self.bench.operation(), "d", None))
+        self.bench.do(DeleteFile(self.bench.operation(), "d", None))
         self.bench.store_file("a")
         self.bench.store_file("e")
         rest = queries.list_files(self.store, "", page.token, 10)
@@ -146,7 +147,7 @@ class QueryTests(SynchronousTestCase):
             assert chunk is not None
             durable = tuple(DurableReplica(NodeNumber(node), index + 1) for node in chunk.nodes)
             commit = ChunkCommit(granted.file_id, index, Generation(chunk.generation), CHUNK, sha(index), durable)
-            self.bench.do(commands.CommitChunks((commit,)))
+            self.bench.do(CommitChunks((commit,)))
         first: int | None = 0
         found: list[int] = []
         while first is not None:
@@ -172,7 +173,7 @@ class InventoryTests(SynchronousTestCase):
         return HeldReplica(self.granted.file_id, index, Generation(issued), CHUNK, sha(index), number)
 
     def compare(
-        self, number: int, *replicas: HeldReplica, after: bytes = b"", upto: bytes = tables.LAST_PLACE
+        self, number: int, *replicas: HeldReplica, after: bytes = b"", upto: bytes = schema.LAST_PLACE
     ) -> inventories.Differences:
         inventory = Inventory(NodeNumber(1), b"", number, after, upto, replicas)
         return inventories.compare(self.bench.machine.store, inventory)
@@ -201,9 +202,9 @@ class InventoryTests(SynchronousTestCase):
         foreign = self.held(0, 9, (5 << HISTORY_SHIFT) + 1)
         found = self.compare(0, foreign, self.held(0, 9, issued + 1))
         self.assertEqual((found.unknown, found.future), (1, 1))
-        self.bench.do(commands.AbortUpload(self.bench.operation(), self.granted.file_id, 1))
+        self.bench.do(AbortUpload(self.bench.operation(), self.granted.file_id, 1))
         found = inventories.compare(
-            self.bench.machine.store, Inventory(NodeNumber(2), b"", 0, b"", tables.LAST_PLACE, (foreign,))
+            self.bench.machine.store, Inventory(NodeNumber(2), b"", 0, b"", schema.LAST_PLACE, (foreign,))
         )
         self.assertEqual((found.found, found.unknown, found.future), ((), 1, 0))
 
@@ -213,7 +214,7 @@ class InventoryTests(SynchronousTestCase):
         self.bench.do(commands.RemoveReplicas(1, 9, (Lost(file_id, 0, 1),)))
         found = self.compare(3, *(self.held(index, index + 1) for index in range(3)))
         self.assertEqual(len(found.found), 1)
-        self.bench.do(commands.AddReplicas(found.found))
+        self.bench.do(AddReplicas(found.found))
         self.assertEqual(self.compare(3, *(self.held(i, i + 1) for i in range(3))).found, ())
 
     def test_unknown_is_counted(self) -> None:
@@ -230,16 +231,16 @@ class InventoryTests(SynchronousTestCase):
     def test_page_bounds(self) -> None:
         """A page speaks only of what lies above after, up to and including upto."""
         file_id = self.granted.file_id
-        found = self.compare(9, after=tables.place(file_id, 0), upto=tables.place(file_id, 1))
+        found = self.compare(9, after=schema.place(file_id, 0), upto=schema.place(file_id, 1))
         self.assertEqual(found.missing, (Lost(file_id, 1, 2),))
 
     def test_ended_file_is_noted(self) -> None:
         """An unlisted replica of an ended file is reported, so that it will be deleted (S15)."""
         self.bench.do(commands.RemoveReplicas(1, 9, (Lost(self.granted.file_id, 0, 1),)))
-        self.bench.do(commands.DeleteFile(self.bench.operation(), None, self.granted.file_id))
+        self.bench.do(DeleteFile(self.bench.operation(), None, self.granted.file_id))
         self.bench.do(commands.CollectGarbage(self.granted.file_id, (commands.Freed(0, 1),)))
         found = self.compare(9, *(self.held(i, i + 1) for i in range(3)))
-        self.bench.do(commands.AddReplicas(found.found))
+        self.bench.do(AddReplicas(found.found))
         chunk = queries.chunk(self.bench.machine.store, self.granted.file_id, 0)
         assert chunk is not None
         self.assertIn(1, chunk.tried)
@@ -247,7 +248,7 @@ class InventoryTests(SynchronousTestCase):
     def test_large_difference_is_cut(self) -> None:
         """A page that misses more than a slice is compared in slices, each missing replica once."""
         self.patch(inventories, "MAX_COMPARED", 2)
-        inventory = Inventory(NodeNumber(1), b"", 9, b"", tables.LAST_PLACE, (self.held(2, 3),))
+        inventory = Inventory(NodeNumber(1), b"", 9, b"", schema.LAST_PLACE, (self.held(2, 3),))
         missing, after, steps = [], b"", 0
         while True:
             found = inventories.compare(self.bench.machine.store, inventory, after or None)

@@ -10,6 +10,7 @@ from dfs.metaserver.test.bench import Bench
 from dfs.protocol.errors import BadRequest
 from dfs.protocol.limits import MAX_BODY
 from dfs.protocol.messages import SurveyPage
+from dfs.protocol.messages.files import DeleteFile
 from dfs.protocol.messages.table import encode
 from dfs.protocol.values import NodeState
 
@@ -52,12 +53,12 @@ class SurveyTests(SynchronousTestCase):
 
     def test_deleted_files_end_no_page(self) -> None:
         """Files that are passed over take none of those behind them along."""
-        self.bench.do(commands.KeepDeleted(60_000))
+        self.bench.do(commands.SetTrashTime(60_000))
         names = [str(number) for number in range(10)]
         for name in names:
             self.bench.store_file(name)
         for name in names[1:8:3]:
-            self.bench.do(commands.DeleteFile(self.bench.operation(), name, None))
+            self.bench.do(DeleteFile(self.bench.operation(), name, None))
             names.remove(name)
         for limit in range(1, 12):
             self.assertEqual(self.rows(limit), [(name, 0) for name in names], limit)
@@ -83,7 +84,7 @@ class SurveyTests(SynchronousTestCase):
         file_id = self.bench.store_file("five", 5).file_id
         self.bench.store_file("one", 1)
         page = survey(self.store, b"", 2, {})
-        self.bench.do(commands.DeleteFile(self.bench.operation(), None, file_id))
+        self.bench.do(DeleteFile(self.bench.operation(), None, file_id))
         rest = survey(self.store, page.next, 10, {})
         self.assertEqual([(file.info.name, len(file.chunks)) for file in rest.files], [("one", 1)])
         self.assertEqual(rest.next, b"")

@@ -1,0 +1,78 @@
+"""The rules of usage and quota: what the names of each top folder add up to, and how much they may."""
+
+from __future__ import annotations
+
+from attrs import evolve
+
+from dfs.metaserver.apply.answers import Changed
+from dfs.metaserver.apply.commands import CountNames
+from dfs.metaserver.apply.quoting import quoted
+from dfs.metaserver.tables.folders import STEP
+from dfs.metaserver.tables.records import UsageRecord
+from dfs.metaserver.tables.schema import ALL_COUNTED, COUNTED, USAGE
+from dfs.metaserver.tables.transaction import Transaction
+from dfs.protocol.errors import BadRequest, QuotaExceeded
+from dfs.protocol.messages import Done, SetQuota
+from dfs.protocol.messages.folders import top_folder
+
+
+def check_top(folder: str) -> None:
+    """Raises BadRequest."""
+    if folder != top_folder(folder):
+        raise BadRequest(f"{quoted(folder)} is not a top folder", hint=f"name {quoted(top_folder(folder + '/'))}")
+
+
+def usage(state: Transaction, folder: str) -> UsageRecord:
+    return state.get(USAGE, folder) or UsageRecord()
+
+
+def put_usage(state: Transaction, folder: str, record: UsageRecord) -> None:
+    state.put(USAGE, folder, record if record.files or record.quota is not None else None)
+
+
+def count(state: Transaction, name: str, files: int, size: int) -> bool:
+    """Add to the usage of the name's top folder, if that covers the name yet.  Returns whether a quota applies."""
+    if name.encode() > (state.get(COUNTED) or b""):
+        return False
+    folder = top_folder(name)
+    before = usage(state, folder)
+    put_usage(state, folder, UsageRecord(before.files + files, before.bytes + size, before.quota))
+    return before.quota is not None
+
+
+def fits(state: Transaction, name: str, size: int) -> bool:
+    """Whether the quota of the name's top folder allows so many more bytes."""
+    used = usage(state, top_folder(name))
+    return used.quota is None or used.bytes + size <= used.quota
+
+
+def check(state: Transaction, name: str, size: int) -> None:
+    """Raises QuotaExceeded unless so many more bytes fit."""
+    if not fits(state, name, size):
+        used = usage(state, top_folder(name))
+        raise QuotaExceeded(
+            f"with this file its folder would hold {used.bytes + size:,} bytes, and the quota is {used.quota:,}",
+            hint="delete files there, or raise the quota with `dfs quota set`",
+        )
+
+
+def set_quota(state: Transaction, command: SetQuota) -> Done:
+    """A quota below the usage deletes nothing; it only refuses more."""
+    check_top(command.folder)
+    put_usage(state, command.folder, evolve(usage(state, command.folder), quota=command.quota))
+    return Done()
+
+
+def count_names(state: Transaction, command: CountNames) -> Changed:
+    """One step of the migration from versions that kept no usage.  Names up to the mark are counted as they come and
+    go, and those behind it when the mark passes them."""
+    mark = state.get(COUNTED) or b""
+    if mark == ALL_COUNTED:
+        return Changed(0)
+    names = state.names("", mark.decode(), STEP)
+    state.put(COUNTED, names[-1].encode() if len(names) == STEP else ALL_COUNTED)
+    for name in names:
+        file = state.file(state.name(name) or 0)
+        assert file is not None
+        count(state, name, 1, file.size)
+    return Changed(len(names))

@@ -1,0 +1,169 @@
+"""The table of replicated commands: the code, the feature level and the rule of each.
+
+An entry of the log:
+
+======  =====  ======================================================================
+offset  bytes  meaning
+======  =====  ======================================================================
+0       1      code of the command, from the table below
+1       8      cluster time in ms as the proposer reckons it
+9       1      version of the command's layout, 1
+10             its fields, in the order of the class (but for those of :data:`FORMS`)
+======  =====  ======================================================================
+
+A command grows by fields annotated ``Since`` (dfs.codec.fields).  A member that does not know a field, or a command,
+stops at the entry, so nothing new is proposed before all members understand it (dfs.metaserver.cluster.feature_level).
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from typing import Annotated, Any, NamedTuple
+
+from dfs.codec.compile import Codec, Malformed, UnknownVersion
+from dfs.codec.fields import U32, Absent, AtMost, Forms, level_of
+from dfs.metaserver.apply import (
+    batches,
+    chunks,
+    events,
+    extents,
+    files,
+    folders,
+    garbage,
+    history,
+    multipart,
+    nodes,
+    quota,
+    ranges,
+    rebuild,
+    trims,
+    uploads,
+    users,
+)
+from dfs.metaserver.apply import commands as c
+from dfs.metaserver.apply.answers import Changed
+from dfs.metaserver.tables.transaction import Transaction
+from dfs.protocol import messages as m
+from dfs.protocol.values import MAX_REPLICATION
+
+
+class Row(NamedTuple):
+    """``level`` is the feature level that added the command.  ``rule`` applies it, and returns its answer."""
+
+    command: type[Any]
+    level: int
+    rule: Callable[[Transaction, Any], object]
+
+
+#: Codes are never reused.
+COMMANDS: dict[int, Row] = {
+    1: Row(c.CreateUpload, 2, uploads.create),
+    2: Row(c.ResumeUpload, 2, uploads.resume),
+    3: Row(c.AllocateChunks, 2, uploads.allocate),
+    4: Row(c.ReplaceChunk, 2, uploads.replace),
+    5: Row(m.CommitChunks, 2, chunks.commit),
+    6: Row(m.AddReplicas, 2, chunks.add),
+    7: Row(c.RemoveReplicas, 2, chunks.remove),
+    8: Row(c.CommitFile, 2, files.commit),
+    9: Row(m.AbortUpload, 2, uploads.abort),
+    10: Row(m.DeleteFile, 2, files.delete),
+    11: Row(c.ExpireUpload, 2, uploads.expire),
+    12: Row(c.RegisterNode, 2, nodes.register),
+    13: Row(c.NodeDied, 2, nodes.died),
+    14: Row(c.NodeReturned, 2, nodes.returned),
+    15: Row(c.PinMember, 2, nodes.pin),
+    16: Row(c.AdvanceTime, 2, lambda state, command: Changed(0)),
+    17: Row(c.CollectGarbage, 2, garbage.collect),
+    18: Row(c.RaiseIncarnation, 2, nodes.raise_incarnation),
+    19: Row(c.BeginHistory, 2, history.begin),
+    20: Row(m.RenameFile, 2, files.rename),
+    30: Row(c.DrainNode, 2, nodes.drain),
+    31: Row(c.UndrainNode, 2, nodes.undrain),
+    32: Row(c.NodeDrained, 2, nodes.drained),
+    33: Row(c.BeginMaintenance, 2, nodes.begin_maintenance),
+    34: Row(c.EndMaintenance, 2, nodes.end_maintenance),
+    35: Row(c.RemoveNode, 2, nodes.remove),
+    36: Row(c.ForgetReplicas, 2, nodes.forget_replicas),
+    37: Row(c.ForgetNode, 2, nodes.forget),
+    38: Row(c.RetireReplicas, 2, trims.retire),
+    39: Row(c.TrimmedReplicas, 2, trims.trimmed),
+    40: Row(c.NoteEvent, 2, events.note_event),
+    41: Row(c.SetBalancing, 2, nodes.set_balancing),
+    50: Row(c.CreateUploads, 2, batches.create),
+    51: Row(c.CommitFiles, 2, batches.commit),
+    52: Row(c.FinishUploads, 2, batches.finish),
+    53: Row(m.DeleteFiles, 2, batches.delete),
+    60: Row(m.BeginRebuild, 2, rebuild.begin),
+    61: Row(m.RecoverFile, 2, rebuild.recover),
+    70: Row(c.SetTrashTime, 3, files.keep),
+    71: Row(c.PurgeTrash, 3, files.end_waiting),
+    72: Row(m.RestoreFile, 3, files.restore),
+    73: Row(m.SetProperties, 3, files.set_properties),
+    74: Row(c.ComposeFile, 3, files.compose),
+    75: Row(c.EndExtents, 3, extents.end),
+    80: Row(m.RemoveFolder, 4, folders.remove),
+    81: Row(m.RenameFolder, 4, folders.rename),
+    82: Row(c.ContinueRename, 4, folders.continue_rename),
+    83: Row(c.CountNames, 4, quota.count_names),
+    84: Row(m.SetQuota, 4, quota.set_quota),
+    85: Row(c.SetExpiry, 4, folders.set_expiry),
+    86: Row(c.ExpireFiles, 4, folders.expire),
+    90: Row(c.BeginMultipart, 4, multipart.begin),
+    91: Row(c.CopyPart, 4, multipart.copy_part),
+    92: Row(c.CompleteMultipart, 4, multipart.complete),
+    93: Row(m.AbortMultipart, 4, multipart.abort),
+    94: Row(c.EndMultipart, 4, multipart.end),
+    95: Row(m.RecoverRecipe, 4, rebuild.recover_recipe),
+    105: Row(c.AddKey, 4, users.add_key),
+    106: Row(c.ReplaceKey, 4, users.replace_key),
+    107: Row(m.ChangeUser, 4, users.change),
+    108: Row(m.RevokeKeys, 4, users.revoke),
+    109: Row(m.Protect, 4, users.protect),
+    120: Row(c.ReserveRange, 4, ranges.reserve),
+    121: Row(c.CloseRange, 4, ranges.close),
+    122: Row(c.CreateFiles, 4, batches.create_files),
+    123: Row(m.AbortReserved, 4, ranges.abort),
+}
+
+FORMS: Forms = {
+    m.AbortUpload: {"epoch": U32},
+    c.CommitFile: {"epoch": U32},
+    m.FinishedUpload: {"epoch": U32},
+    m.GetFile: {"properties": Absent(False)},
+    m.ChunkCommit: {"replicas": Annotated[tuple[m.DurableReplica, ...], AtMost(MAX_REPLICATION)]},
+}
+"""What is shorter in the log than in a request."""
+
+CODECS: dict[int, Codec[Any]] = {code: Codec(row.command, 1, FORMS) for code, row in COMMANDS.items()}
+_CODE_OF = {row.command: code for code, row in COMMANDS.items()}
+RULES = {row.command: row.rule for row in COMMANDS.values()}
+
+
+class NotUnderstood(Exception):
+    """A newer leader wrote this entry.  To skip it would be to diverge: the node stops and is upgraded (S39)."""
+
+
+def level_needed(command: c.Command, known: int) -> int:
+    """The level that members need to read the command and all that its fields say; at least ``known``."""
+    code = _CODE_OF[type(command)]
+    return level_of(CODECS[code].layout, command, max(known, COMMANDS[code].level))
+
+
+def encode_command(time_ms: int, command: c.Command) -> bytes:
+    """The payload to propose.  Raises Malformed where a limit is broken."""
+    code = _CODE_OF[type(command)]
+    return code.to_bytes(1, "big") + time_ms.to_bytes(8, "big") + CODECS[code].encode(command)
+
+
+def decode_command(payload: bytes) -> tuple[int, c.Command]:
+    """(cluster time in ms, the command).  Raises NotUnderstood for an unknown code or version, Malformed else."""
+    codec = CODECS.get(payload[0])
+    if codec is None:
+        raise NotUnderstood(f"command {payload[0]} is not known to this version: upgrade this node")
+    if len(payload) < 10:
+        raise Malformed("cut")
+    try:
+        command: c.Command = codec.decode(payload, 9)
+    except UnknownVersion as error:
+        raise NotUnderstood(f"command {payload[0]}, {error}: upgrade this node") from error
+    return int.from_bytes(payload[1:9], "big"), command

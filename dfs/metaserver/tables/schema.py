@@ -1,0 +1,90 @@
+"""Every table, declared once; the comment behind each names the parts of its key.  Letters are never reused."""
+
+from __future__ import annotations
+
+import struct
+
+from dfs.metaserver.tables import records as r
+from dfs.metaserver.tables.table import Table
+
+HEAD = Table(b"M", "", r.Head)
+
+# ---- files
+NAMES = Table(b"N", "n", r.NumberRecord)  # name: the id of the file that has it
+FILES = Table(b"F", "Q", r.FileRecord)  # file id
+WAITING = Table(b"W", "QQ", bytes)  # ends_ms, file id: files that lost their name and can still be read
+GARBAGE = Table(b"G", "Q", r.GarbageRecord)  # file id: it has ended, and its chunks are still there
+UPLOADS = Table(b"U", "Q", r.UploadRecord)  # file id
+OPEN_RANGES = Table(b"go", "Q", r.RangeRecord)  # the first of the reserved ids
+CLOSED_RANGES = Table(b"gc", "Q", r.RangeRecord)  # the same
+
+# ---- shared content
+EXTENT_LISTS = Table(b"Y", "Q", r.ExtentList)  # list
+EXTENTS = Table(b"X", "QI", r.ExtentRecord)  # list, row
+ENDED_LISTS = Table(b"J", "Q", bytes)  # list: no file shows it, and it waits to be taken apart
+REFERENCES = Table(b"V", "Q", r.NumberRecord)  # file id: how many rows and parts refer to this content
+MULTIPARTS = Table(b"p", "Q", r.MultipartRecord)  # upload
+OPEN_MULTIPARTS = Table(b"x", "nQ", bytes)  # name, upload
+MULTIPART_USE = Table(b"y", "QQ", bytes)  # active_ms, upload: by last use, for expiry
+PARTS = Table(b"z", "QI", r.PartRecord)
+"""Owner, number: content that something other than a row holds.  A multipart upload holds its parts, a composed file
+its latest recipe (number 0), and a list the recipe that ends with each row.  One counter issues all their ids."""
+
+# ---- top folders
+USAGE = Table(b"q", "n", r.UsageRecord)  # top folder
+COUNTED = Table(b"c", "", bytes)  # the last name that the usage covers, or ALL_COUNTED
+EXPIRY = Table(b"l", "n", r.ExpiryRecord)  # top folder
+RENAMES = Table(b"m", "Q", r.RenameRecord)  # number
+
+# ---- chunks
+CHUNKS = Table(b"C", "QI", r.ChunkRecord)  # file id, index
+REPLICAS = Table(b"R", "IQI", r.ReplicaRecord)  # node, file id, index
+UNDER_REPLICATED = Table(b"H", "QI", r.UnderReplicated)  # file id, index
+RETIRED = Table(b"Q", "IQI", r.RetiredRecord)  # node, file id, index
+
+# ---- servers
+NODES = Table(b"D", "I", r.NodeRecord)  # node
+NODE_NAMES = Table(b"K", "n", r.NumberRecord)  # name: the node that has it now
+INCARNATIONS = Table(b"I", "s", r.NumberRecord)  # incarnation: its node
+NODE_ADMIN = Table(b"L", "I", r.NodeAdminRecord)  # node
+MEMBERS = Table(b"P", "n", r.MemberRecord)  # name of a metadata member, or of a pin
+EVENTS = Table(b"E", "Q", r.EventRecord)  # sequence
+EVENTS_AND_BALANCE = Table(b"O", "", r.EventsAndBalance)
+REBUILD = Table(b"B", "", r.RebuildRecord)
+DELETED = Table(b"Z", "Q", r.NumberRecord)  # file id: it was recovered and then deleted, so it is never recovered again
+
+# ---- clients
+SESSIONS = Table(b"S", "s", r.SessionRecord)  # session
+ANSWERS = Table(b"A", "sQ", bytes)  # session, sequence: the remembered answer
+SESSION_USE = Table(b"T", "Qs", bytes)  # active_ms, session: by last use, for eviction
+USERS = Table(b"u", "n", r.AccountRecord)  # user name
+ACCESS = Table(b"a", "", r.AccessRecord)
+
+TABLES = {name: table for name, table in vars().items() if isinstance(table, Table)}
+
+ALL_COUNTED = b"\xff"  # above every name
+LAST_PLACE = b"\xff" * 12  # above every (file id, index)
+_PLACE = struct.Struct(">QI")
+
+LEVEL = 5
+"""The feature level that this version understands: raised with each release that adds commands, fields or rules."""
+
+
+def pin_of(level: int) -> str:
+    """The name in MEMBERS under which it is pinned that all members understand a level."""
+    return f"/commands-{level}"
+
+
+def place(file_id: int, index: int) -> bytes:
+    """(file id, index) in 12 bytes: the order of inventories."""
+    return _PLACE.pack(file_id, index)
+
+
+def place_of(key: bytes) -> tuple[int, int]:
+    """(file id, index) from the last 12 bytes of a key."""
+    return _PLACE.unpack_from(key, len(key) - 12)
+
+
+def file_id_of(key: bytes) -> int:
+    """The id in the last 8 bytes of a key."""
+    return int.from_bytes(key[-8:])

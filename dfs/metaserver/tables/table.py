@@ -1,0 +1,84 @@
+"""A table: a letter, the parts of its keys, and the class of its records.
+
+Numbers in keys are big endian, so keys sort as their numbers do, and each question is one point or one short range.
+"""
+
+from __future__ import annotations
+
+import struct
+from collections.abc import Callable
+from functools import partial
+from typing import Any, Generic, TypeVar, cast
+
+from dfs.codec.compile import Codec
+from dfs.kv.interfaces import IKeyValueStore, prefix_end
+
+Record = TypeVar("Record")
+
+MARK = b"\x01"
+"""The value of a row whose key says everything."""
+
+_WIDTHS = {"Q": 8, "I": 4, "s": 16}
+
+
+class _Plain:
+    """The codec of a table whose values are bytes."""
+
+    encode = decode = staticmethod(bytes)
+
+
+class Table(Generic[Record]):
+    """:param letter: what all its keys begin with.
+    :param parts: a letter for each part of a key.  ``Q`` is a number of 8 bytes, ``I`` one of 4, ``s`` are 16 bytes,
+        and ``n`` is a name in UTF-8, with a NUL behind it if another part follows.
+    :param record: an attrs class, or ``bytes``.
+    :ivar key: the key that has these parts.
+    """
+
+    def __init__(self, letter: bytes, parts: str, record: type[Record]) -> None:
+        self.letter, self.parts = letter, parts
+        self.codec = cast("Codec[Record]", _Plain) if record is bytes else Codec(record, version=1)
+        self.key: Callable[..., bytes] = self.prefix
+        if parts == "n":
+            self.key = lambda name: letter + name.encode()
+        elif "n" not in parts:  # in C: each chunk of each command needs several keys
+            self.key = partial(struct.Struct(f">{len(letter)}s{parts.replace('s', '16s')}").pack, letter)
+
+    def prefix(self, *values: Any) -> bytes:
+        """What the keys with these first parts begin with.  A name that comes last stands for all that begin so."""
+        key, end = self.letter, b""
+        for part, value in zip(self.parts, values, strict=False):
+            key += end + (value.encode() if part == "n" else value if part == "s" else value.to_bytes(_WIDTHS[part]))
+            end = b"\0" if part == "n" else b""
+        return key
+
+    def parse(self, key: bytes) -> tuple[Any, ...]:
+        """The parts of a key."""
+        values: list[Any] = []
+        rest = key[len(self.letter) :]
+        for part in self.parts:
+            if part == "n":
+                name, _, rest = rest.partition(b"\0")
+                values.append(name.decode())
+            else:
+                value, rest = rest[: _WIDTHS[part]], rest[_WIDTHS[part] :]
+                values.append(value if part == "s" else int.from_bytes(value))
+        return tuple(values)
+
+    def get(self, store: IKeyValueStore, *key: Any) -> Record | None:
+        """The record under a key."""
+        raw = store.get(self.key(*key))
+        return None if raw is None else self.codec.decode(raw)
+
+    def scan(self, store: IKeyValueStore, limit: int, *prefix: Any, after: bytes = b"") -> list[tuple[bytes, bytes]]:
+        """The first keys under a prefix, with their bytes.  ``after`` is what follows the letter in an earlier key."""
+        begin = self.prefix(*prefix)
+        return store.scan(max(begin, self.letter + after + b"\0") if after else begin, prefix_end(begin), limit)
+
+    def page(
+        self, store: IKeyValueStore, limit: int, *prefix: Any, start: tuple[Any, ...] = ()
+    ) -> list[tuple[Any, Record]]:
+        """The first records under a prefix from the key ``start`` on, each with the last part of its key."""
+        begin = self.prefix(*prefix)
+        pairs = store.scan(max(begin, self.prefix(*start)), prefix_end(begin), limit)
+        return [(self.parse(key)[-1], self.codec.decode(value)) for key, value in pairs]
