@@ -9,9 +9,10 @@ from twisted.trial.unittest import SynchronousTestCase
 from dfs.metaserver.cluster import feature_level
 from dfs.metaserver.cluster.feature_level import RELEASED
 from dfs.metaserver.requests.service import MetaService
+from dfs.metaserver.tables.schema import LEVEL
 from dfs.metaserver.test.cluster import Cluster, Meta
 from dfs.protocol import messages as m
-from dfs.protocol.errors import BadRequest, UnknownRequest
+from dfs.protocol.errors import BadRequest, SessionExpired, UnknownRequest
 
 NEXT = RELEASED + 1
 
@@ -21,13 +22,13 @@ class FeatureLevelTests(SynchronousTestCase):
 
     def setUp(self) -> None:
         self.older: set[str] = set()
-        understood = MetaService._understood
+        understood = MetaService.understood
 
         async def asked(service: MetaService, request: m.GetUnderstood) -> m.Understood:
             is_older = service.services.config.node in self.older
             return m.Understood(RELEASED) if is_older else await understood(service, request)
 
-        self.patch(MetaService, "_understood", asked)
+        self.patch(MetaService, "understood", asked)
         self.patch(feature_level, "LEVEL", NEXT)
         self.cluster = Cluster()
         self.addCleanup(self.cluster.stop)
@@ -47,6 +48,17 @@ class FeatureLevelTests(SynchronousTestCase):
             self.assertRaises(UnknownRequest, self.require, leader)
             self.older.discard(upgraded)
         self.require(leader)
+
+    def test_checked_at_proposal(self) -> None:
+        """A command is kept from older members by its own level, and by that of each field that it uses."""
+        self.patch(feature_level, "LEVEL", LEVEL)
+        self.older = {meta.name for meta in self.cluster.metas}
+        self.cluster.start()
+        leader = self.cluster.leader()
+        operation = m.Operation(bytes(16), 1, 1)
+        self.assertRaises(SessionExpired, self.cluster.ask, leader, m.DeleteFile(operation, "a", None))
+        for request in (m.DeleteFile(operation, "a", None, version=7), m.RemoveFolder(operation, "a/")):
+            self.assertRaises(UnknownRequest, self.cluster.ask, leader, request)
 
     def test_a_member_away(self) -> None:
         """Nobody knows what a member understands that is away: it may come back as old as it went."""
