@@ -18,23 +18,27 @@ Cancelling a task gives up what it waits for there too.
 from __future__ import annotations
 
 import asyncio
+import inspect
 import io
 import os
-from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine, Iterable
+from functools import partial, update_wrapper
+from operator import attrgetter
 from types import TracebackType
-from typing import Any, BinaryIO, TypeVar, overload
+from typing import Any, Concatenate, ParamSpec, TypeVar, cast, overload
 
 from twisted.internet.defer import Deferred
 
 from dfs.client import api
-from dfs.client.progress import Observer, Progress
-from dfs.client.reactor_thread import Calls, ThreadClient, ThreadFile, reactor_thread
-from dfs.client.results import DownloadResult, UploadResult
-from dfs.protocol.messages import ChunkInfo, FileInfo, Source
+from dfs.client.reactor_thread import ThreadClient, ThreadFile, outcome, part, reactor_thread
+from dfs.client.results import DownloadResult
+from dfs.protocol.messages import FileInfo
 
+P = ParamSpec("P")
 T = TypeVar("T")
 
 TOGETHER = 1000  # items of a list that come over from the other thread at once
+CALLBACKS = ("progress", "found", "told", "watch")  # parameters that take a function whose result is not used
 
 
 class AsyncioFile:
@@ -93,126 +97,28 @@ class AsyncioFile:
         self.close()
 
 
-class AsyncioClient:
-    """:class:`dfs.client.api.Client` for asyncio.  Use :func:`connect`."""
+def _call(
+    method: Callable[Concatenate[api.Client, P], Coroutine[Any, Any, T]],
+) -> Callable[Concatenate[AsyncioClient, P], Coroutine[Any, Any, T]]:
+    """Offer a method of :class:`dfs.client.api.Client`, with its signature and its docstring."""
 
-    def __init__(self, client: ThreadClient) -> None:
-        self._client = client
+    async def call(self: AsyncioClient, /, *arguments: P.args, **options: P.kwargs) -> T:
+        return cast(T, await self._invoke(method.__name__, *arguments, **options))
 
-    def _run(self, work: Callable[[api.Client], Coroutine[Deferred[Any], Any, T]]) -> asyncio.Future[T]:
-        return asyncio.wrap_future(self._client.begin(work))
+    return update_wrapper(call, method)
 
-    async def __aenter__(self) -> AsyncioClient:
-        await self._run(lambda client: client.__aenter__())
-        return self
 
-    async def __aexit__(
-        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
-    ) -> None:
-        await self.close()
+def _listing(
+    method: Callable[Concatenate[api.Client, P], AsyncIterator[T]],
+) -> Callable[Concatenate[AsyncioClient, P], AsyncIterator[T]]:
+    """The same for a method that returns an async iterator."""
 
-    async def close(self) -> None:
-        """End all connections."""
-        await self._run(lambda client: client.close())
-
-    async def upload(
-        self,
-        source: str | os.PathLike[str] | bytes | BinaryIO | AsyncIterator[bytes],
-        name: str,
-        *,
-        progress: Observer | None = None,
-        **options: Any,
-    ) -> UploadResult:
-        """See :meth:`dfs.client.api.Client.upload`."""
-        loop = asyncio.get_running_loop()
-        if isinstance(source, AsyncIterator):
-            source = _pieces(loop, source)
-        return await self._run(
-            lambda client: client.upload(source, name, progress=_observer(loop, progress), **options)
-        )
-
-    async def download(
-        self,
-        name: str,
-        out: str | os.PathLike[str] | Callable[[bytearray], Awaitable[None]],
-        *,
-        progress: Observer | None = None,
-        **options: Any,
-    ) -> DownloadResult:
-        """See :meth:`dfs.client.api.Client.download`."""
-        loop = asyncio.get_running_loop()
-        target: Any = out
-
-        async def write(data: bytearray) -> None:
-            await _on_loop(loop, target(data))
-
-        return await self._run(
-            lambda client: client.download(
-                name, write if callable(target) else target, progress=_observer(loop, progress), **options
-            )
-        )
-
-    async def open(self, name: str, **options: Any) -> AsyncioFile:
-        """See :meth:`dfs.client.api.Client.open`."""
-        return AsyncioFile(await asyncio.wrap_future(self._client.open(lambda client: client.open(name, **options))))
-
-    async def read(self, name: str, offset: int = 0, length: int | None = None) -> bytes:
-        """A range of a file that is read once, or all of it."""
-
-        async def read(client: api.Client) -> bytes:
-            return await (await client.open(name, offset=offset, length=length)).read_range(offset, length)
-
-        return await self._run(read)
-
-    @property
-    def multipart(self) -> Calls:
-        """See :class:`dfs.client.multipart.Multipart`."""
-        return Calls(self._run, "multipart")
-
-    @property
-    def users(self) -> Calls:
-        """See :class:`dfs.client.admin.users.Users`."""
-        return Calls(self._run, "users")
-
-    @property
-    def folders(self) -> Calls:
-        """See :class:`dfs.client.folders.Folders`."""
-        return Calls(self._run, "folders")
-
-    async def stat(self, name: str) -> FileInfo:
-        """See :meth:`dfs.client.api.Client.stat`."""
-        return await self._run(lambda client: client.stat(name))
-
-    async def delete(self, name: str, **options: Any) -> FileInfo:
-        """See :meth:`dfs.client.api.Client.delete`."""
-        return await self._run(lambda client: client.delete(name, **options))
-
-    async def rename(self, name: str, target: str, *, replace: bool = False) -> FileInfo:
-        """See :meth:`dfs.client.api.Client.rename`."""
-        return await self._run(lambda client: client.rename(name, target, replace=replace))
-
-    async def copy(self, name: str | Source, target: str, **options: Any) -> FileInfo:
-        """See :meth:`dfs.client.api.Client.copy`."""
-        return await self._run(lambda client: client.copy(name, target, **options))
-
-    async def compose(self, names: Sequence[str | Source], target: str, **options: Any) -> FileInfo:
-        """See :meth:`dfs.client.api.Client.compose`."""
-        return await self._run(lambda client: client.compose(names, target, **options))
-
-    def chunks(self, info: FileInfo) -> AsyncIterator[ChunkInfo]:
-        """See :meth:`dfs.client.api.Client.chunks`."""
-        return self._items(lambda client: client.chunks(info))
-
-    def list(self, prefix: str = "", limit: int | None = None) -> AsyncIterator[FileInfo]:
-        """See :meth:`dfs.client.api.Client.list`."""
-        return self._items(lambda client: client.list(prefix, limit))
-
-    async def _items(self, begin: Callable[[api.Client], AsyncIterator[T]]) -> AsyncIterator[T]:
+    async def call(self: AsyncioClient, /, *arguments: P.args, **options: P.kwargs) -> AsyncIterator[T]:
         items: AsyncIterator[T] | None = None
 
-        async def more(client: api.Client) -> Sequence[T]:
+        async def more(client: api.Client) -> list[T]:
             nonlocal items
-            items = items or begin(client)
+            items = items or getattr(client, method.__name__)(*arguments, **options)
             found: list[T] = []
             async for item in items:
                 found.append(item)
@@ -224,28 +130,103 @@ class AsyncioClient:
             for item in found:
                 yield item
 
+    return update_wrapper(call, method)
+
+
+class AsyncioClient:
+    """:class:`dfs.client.api.Client` for asyncio.  Use :func:`connect`."""
+
+    def __init__(self, client: ThreadClient) -> None:
+        self._client = client
+
+    def _run(self, work: Callable[[api.Client], Coroutine[Deferred[Any], Any, T]]) -> asyncio.Future[T]:
+        return asyncio.wrap_future(self._client.begin(work))
+
+    def _invoke(self, name: str, /, *arguments: Any, **options: Any) -> asyncio.Future[Any]:
+        loop = asyncio.get_running_loop()
+
+        async def work(client: api.Client) -> Any:
+            method = attrgetter(name)(client)
+            bound = inspect.signature(method).bind(*arguments, **options)
+            bound.arguments.update({key: _bridged(loop, key, value) for key, value in bound.arguments.items()})
+            return await outcome(method(*bound.args, **bound.kwargs))
+
+        return self._run(work)
+
+    async def __aenter__(self) -> AsyncioClient:
+        await self._run(lambda client: client.__aenter__())
+        return self
+
+    async def __aexit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        await self.close()
+
+    async def download(
+        self, name: str, out: str | os.PathLike[str] | Callable[[bytearray], Awaitable[None]], **options: Any
+    ) -> DownloadResult:
+        """Fetch a file into a path, or to a coroutine function that runs on the event loop and takes its bytes."""
+        loop = asyncio.get_running_loop()
+        target: Any = out
+
+        async def write(data: bytearray) -> None:
+            await _on_loop(loop, target(data))
+
+        return cast(DownloadResult, await self._invoke("download", name, write if callable(out) else out, **options))
+
+    async def open(self, name: str, **options: Any) -> AsyncioFile:
+        """Open a file for reading.  Raises FileNotFound."""
+        return AsyncioFile(await asyncio.wrap_future(self._client.open(lambda client: client.open(name, **options))))
+
+    upload = _call(api.Client.upload)
+    stat = _call(api.Client.stat)
+    read = _call(api.Client.read)
+    delete = _call(api.Client.delete)
+    rename = _call(api.Client.rename)
+    copy = _call(api.Client.copy)
+    compose = _call(api.Client.compose)
+    set_properties = _call(api.Client.set_properties)
+    restore = _call(api.Client.restore)
+    explain = _call(api.Client.explain)
+    status = _call(api.Client.status)
+    check = _call(api.Client.check)
+    cluster_time_ms = _call(api.Client.cluster_time_ms)
+    close = _call(api.Client.close)
+
+    list = _listing(api.Client.list)
+    level = _listing(api.Client.level)
+    matching = _listing(api.Client.matching)
+    chunks = _listing(api.Client.chunks)
+    trash = _listing(api.Client.trash)
+    survey = _listing(api.Client.survey)
+
+    folders = part(api.Client.folders)
+    multipart = part(api.Client.multipart)
+    trees = part(api.Client.trees)
+    users = part(api.Client.users)
+    operator = part(api.Client.operator)
+    monitor = part(api.Client.monitor)
+    membership = part(api.Client.membership)
+
 
 def _on_loop(loop: asyncio.AbstractEventLoop, work: Coroutine[Any, Any, T]) -> Deferred[T]:
     """A coroutine of the event loop, to be awaited by the client."""
     return reactor_thread().deferred(asyncio.run_coroutine_threadsafe(work, loop))
 
 
-async def _pieces(loop: asyncio.AbstractEventLoop, source: AsyncIterator[bytes]) -> AsyncIterator[bytes]:
-    async def following() -> bytes | None:
+async def _pieces(loop: asyncio.AbstractEventLoop, source: AsyncIterator[T]) -> AsyncIterator[T]:
+    async def following() -> T | None:
         return await anext(source, None)
 
     while (piece := await _on_loop(loop, following())) is not None:
         yield piece
 
 
-def _observer(loop: asyncio.AbstractEventLoop, progress: Observer | None) -> Observer | None:
-    if progress is None:
-        return None
-
-    def tell(state: Progress) -> None:
-        loop.call_soon_threadsafe(progress, state)
-
-    return tell
+def _bridged(loop: asyncio.AbstractEventLoop, name: str, value: Any) -> Any:
+    """An argument as the other thread may use it: iterators and callbacks of the program run on its event loop."""
+    if isinstance(value, AsyncIterator):
+        return _pieces(loop, value)
+    return partial(loop.call_soon_threadsafe, value) if name in CALLBACKS and value is not None else value
 
 
 def connect(meta: str | Iterable[str] | None = None, **options: Any) -> AsyncioClient:

@@ -102,11 +102,16 @@ CLOSING = 0.5  # seconds that the ends of connections are waited for
 
 @frozen
 class ClientOptions:
-    """The times, in seconds, are those of :class:`dfs.client.context.Context`; ``state_folder`` "" takes DFS_STATE or
-    ``$XDG_STATE_HOME/dfs``; with ``any_member`` reads of names and chunk lists go to any metadata member, not to the
-    leader alone: as new as the leader's, and never going back; with ``short_circuit`` chunk servers on this machine are
-    asked for their files, not for bytes; ``login`` is one, its line or the path of a file with that, and without it
-    DFS_LOGIN counts, then what was saved for the cluster."""
+    """Settings of a client.  Times are in seconds.
+
+    :ivar patience: a call gives up after this long without any progress.
+    :ivar idle_timeout: one transfer is given up after this long without progress, and another replica is tried.
+    :ivar hedge_after: a second replica is asked after this long without an answer.
+    :ivar state_folder: where interrupted uploads are remembered.  The default is DFS_STATE or ``$XDG_STATE_HOME/dfs``.
+    :ivar any_member: let every metadata server answer lookups, not only the leader.  Answers are still up to date.
+    :ivar short_circuit: read directly from the files of chunk servers on this machine.
+    :ivar login: a login, its text, or the path of a file that holds it.  The default is DFS_LOGIN or the saved login.
+    """
 
     patience: float = 30.0
     idle_timeout: float = 10.0
@@ -135,7 +140,7 @@ class Client:
     def __init__(self, context: Context, threads: IThreads | None = None) -> None:
         self._context = context
         self._threads = threads
-        self.users = Users(context)
+        self._users = Users(context)
         self._acting_as = lru_cache(MAX_ACTED_FOR)(lambda key: Client(as_user(context, key)))
         self._requests = SharedRequests(context)
         self._recipes = RecipeQueue(self._requests)
@@ -160,7 +165,7 @@ class Client:
         await self.close()
 
     async def close(self) -> None:
-        """End all connections.  A peer that does not take our farewell is not waited for."""
+        """Close all connections."""
         context = self._context
         await self._recipes.close()
         await context.reports.finish()
@@ -175,19 +180,19 @@ class Client:
         return self._context.search.login
 
     def change_login(self, login: Login) -> None:
-        """Go on with another login, so that a program that runs for long outlives its first key."""
+        """Switch to another login, so that a long-running program can outlive its first key."""
         context = self._context
         context.search.login, context.caller.identity = login, with_login(context.caller.identity, login)
         context.caller.reconnect()
         context.pool.forget_ticket()
 
     def acting_as(self, access_key_id: str | None) -> Client:
-        """For gateways: a client with the rights of this key's user, or with None of a guest.  It shares this one's
-        connections, so it is neither entered nor closed.  Raises PermissionDenied."""
+        """For gateways: a client with the rights of this key's user, or of a guest if the key is None.  It shares the
+        connections of this client, so do not enter or close it.  Raises PermissionDenied."""
         return self._acting_as(None if access_key_id is None else key_number(access_key_id))
 
     def obstacle(self, after: float) -> str:
-        """Why something has not been done for more than ``after`` seconds, "" where nothing waits."""
+        """The reason why a call has been waiting for more than ``after`` seconds, or "" if none is waiting."""
         return self._context.obstacle(after)
 
     @property
@@ -220,13 +225,11 @@ class Client:
             256 MiB or more.
         :param parallel: chunks in flight at once; None takes 8, and fewer while this process has many uploads.
         :param progress: called with :class:`dfs.client.progress.Progress` as bytes move.
-        :param replace: a file that has the name is replaced, in the very step that makes the new one visible: readers
-            find the old file or the new one, never none.
-        :param if_version: replace it only while it is the file of this id; of several writers one succeeds.
-        :param append: the bytes come behind those of the file that has the name, if there is one.  Readers find it
-            without them or with all of them; where several append at once, each one's bytes stay together.  The result
-            tells of what was added.
-        :param properties: what is kept beside the bytes; None keeps the time of change and the permissions of a path.
+        :param replace: replace a file that has the name, in one step.  Readers always find the old file or the new one.
+        :param if_version: replace the file only if it has this version.  Of several such writers only one succeeds.
+        :param append: append to the file that has the name, or create it.  Readers see all of the new bytes or none.
+            If several clients append at once, the bytes of each stay together.  The result describes what was added.
+        :param properties: the file's time, mode, content type and so on.  None takes the time and mode of a path.
             A function is called after the last byte, so it can give checksums; if it raises, no file appears.
         :raises FileExists: a file of this name is there.
         :raises PreconditionFailed: the name has another version than ``if_version``.
@@ -236,7 +239,7 @@ class Client:
         check_name(name)
         check_parallel(PARALLEL if parallel is None else parallel)
         if append and (replace or if_version is not None):
-            raise BadRequest("a file is replaced, or gets more bytes, not both")
+            raise BadRequest("append cannot be combined with replace or if_version")
         replaces = APPEND if append else condition(replace, if_version)
         resume = resume and not append  # a repeated append must append again
         options = UploadOptions(name, chunk_size, replication, parallel, resume, replaces).with_properties(properties)
@@ -264,7 +267,7 @@ class Client:
         if name is not None:
             check_name(name)
         if file_id is not None and not (isinstance(file_id, int) and 0 <= file_id < 1 << 64):
-            raise BadRequest(f"{file_id} is no file id: those are numbers of 64 bits")
+            raise BadRequest(f"{file_id} is not a file id; a file id is a 64-bit number")
         number = None if file_id is None else FileId(file_id)
         if if_version is None:
             with suppress(UnknownRequest):  # a leader of version 0.1 while a metadata server is down
@@ -276,7 +279,7 @@ class Client:
         )
 
     async def rename(self, name: str, target: str, *, replace: bool = False) -> FileInfo:
-        """Call a file ``target`` from now on, in one step: at no time has it both names, or none.
+        """Rename a file in one step.  At no time does it have both names, or neither.
 
         :param replace: a file that has that name already is deleted with the same step.  So a name can get new
             content at once: upload it under another name, then rename it.
@@ -292,8 +295,8 @@ class Client:
             await self._recipes.add(target)
         return info
 
-    async def copy(self, name: str | Source, target: str, **options: Any) -> FileInfo:
-        """A file with the bytes of another, or of a range of it; ``options`` are those of :meth:`compose`."""
+    async def copy(self, /, name: str | Source, target: str, **options: Any) -> FileInfo:
+        """Copy a file, or a range of it, without moving any bytes.  ``options`` are those of :meth:`compose`."""
         return await self.compose([name], target, **options)
 
     async def compose(
@@ -305,8 +308,8 @@ class Client:
         if_version: int | None = None,
         properties: Properties | None = None,
     ) -> FileInfo:
-        """One file with the bytes of up to 10,000 files or ranges, in this order.  No byte is read or stored again, and
-        each file ends for itself.
+        """Make one file from up to 10,000 files or ranges, in this order.  No bytes are read or stored again.  Deleting
+        a source later does not affect the new file.
 
         :param replace: a file that has the name ``target`` is replaced in the same step.
         :param if_version: replace it only while it is the file of this id.
@@ -321,9 +324,9 @@ class Client:
     async def set_properties(
         self, name: str, properties: Properties, *, if_version: int = 0, former: Properties | None = None
     ) -> FileInfo:
-        """Change what is kept beside a file's bytes; its version stays.
+        """Change a file's properties, such as its time or content type.  Its version stays the same.
 
-        :param former: only while the file has these.
+        :param former: change them only if the file still has these properties.
         :raises FileNotFound: there is no file ``name``.
         :raises PreconditionFailed: it has another version than ``if_version``, or other properties than ``former``.
         """
@@ -333,7 +336,7 @@ class Client:
         )
 
     async def trash(self) -> AsyncIterator[TrashedFile]:
-        """Deleted and replaced files that can be restored, those whose time ends first foremost."""
+        """List the deleted and replaced files that can still be restored.  Those that expire first come first."""
         token = b""
         while True:
             page = await self._context.ask(ListTrash(token, PAGE), TrashPage)
@@ -346,7 +349,7 @@ class Client:
     async def restore(self, file_id: int, name: str = "") -> FileInfo:
         """Give a deleted or replaced file its name again, or another one.
 
-        :raises FileNotFound: its time is over.
+        :raises FileNotFound: it has expired from the trash.
         :raises FileExists: the name is taken.
         """
         if name:
@@ -356,7 +359,7 @@ class Client:
         )
 
     async def cluster_time_ms(self) -> int:
-        """The cluster's own time, in which it tells when something ends."""
+        """The cluster's own clock in milliseconds.  Expiry times and events refer to it."""
         return await self._context.cluster_time_ms()
 
     # ---- reading ---------------------------------------------------------------------------
@@ -377,8 +380,8 @@ class Client:
         some of its bytes were given away already.
 
         :param force: overwrite an existing file.
-        :param sync: make the file and its name durable before this returns.  Without it a power cut of this machine
-            soon afterwards may leave the file short, or zeros in it: ask for it before you delete what the cluster has.
+        :param sync: make the file and its name durable before this returns.  Without it, a power cut soon afterwards
+            can leave the local file incomplete.  Use it if you are going to delete the file in the cluster.
         :raises FileNotFound, OutputExists, LocalFileError, ChunkUnreadable, Unavailable:
         """
         check_name(name)
@@ -412,32 +415,37 @@ class Client:
         return await retry_if_replaced(self._context, info, fetch, lambda: not written)
 
     async def open(self, name: str, *, parallel: int = 4, offset: int = 0, length: int | None = None) -> RemoteFile:
-        """A file for reading: all of it, pieces and lines one after the other, ranges.  Raises FileNotFound.
+        """Open a file for reading.  Raises FileNotFound.
 
-        ``offset`` and ``length`` name a range that will be read: its places come in the same answer as the file."""
+        If you know the range that you will read, give ``offset`` and ``length``: that saves one round trip.
+        """
         check_name(name)
         check_parallel(parallel)
         return await RemoteFile.open(self._requests, name, parallel, offset, length)
+
+    async def read(self, name: str, offset: int = 0, length: int | None = None) -> bytes:
+        """The bytes of a whole file, or of one range of it.  To read several ranges, use :meth:`open`."""
+        return await (await self.open(name, offset=offset, length=length)).read_range(offset, length)
 
     async def reopen(self, state: tuple[FileInfo, int, ChunkInfo | None, int]) -> RemoteFile:
         """A file that another client opened, perhaps in another process, by its ``state``."""
         return RemoteFile(self._requests, *state)
 
     async def stat(self, name: str | None = None, *, file_id: int | None = None) -> FileInfo:
-        """What is known of a file.  Raises FileNotFound."""
+        """The size, version and properties of a file.  Raises FileNotFound."""
         if name is not None:
             check_name(name)
         request = GetFile(name, None if file_id is None else FileId(file_id), properties=True)
         return await self._context.read(request, FileInfo)
 
     async def chunks(self, info: FileInfo) -> AsyncIterator[ChunkInfo]:
-        """A file's chunks in order, with where each replica is."""
+        """List a file's chunks in order, with the location of each replica."""
         chunks = ChunkMap(self._context, info).walk()
         while (part := await chunks.take()) is not None:
             yield part[1].chunk
 
     async def list(self, prefix: str = "", limit: int | None = None) -> AsyncIterator[FileInfo]:
-        """Files by prefix in byte order of their names, fetched by pages."""
+        """List the files whose names begin with ``prefix``, in byte order."""
         token = b""
         while limit is None or limit > 0:
             wanted = PAGE if limit is None else min(PAGE, limit)
@@ -450,7 +458,7 @@ class Client:
                 return
 
     def level(self, prefix: str = "") -> AsyncIterator[FileInfo | Folder]:
-        """One level of the names that begin with ``prefix``: its files, and each folder in it once."""
+        """List one folder level: the files and subfolders whose names begin with ``prefix``."""
         return one_level(self._page, prefix)
 
     def matching(self, pattern: str) -> AsyncIterator[FileInfo | Folder]:
@@ -461,11 +469,11 @@ class Client:
         return await self._context.read(request, FilePage)
 
     async def explain(self, file_id: int, index: int) -> Explanation:
-        """Why a chunk lies where it lies, and the state of its repair.  Raises FileNotFound."""
+        """Explain where a chunk is stored and why, and the state of its repair.  Raises FileNotFound."""
         return await self._context.ask(Explain(FileId(file_id), index), Explanation)
 
     async def status(self) -> Status:
-        """What the metadata server that answers knows of the cluster."""
+        """The state of the cluster, as seen by the metadata server that answers."""
         return await self._context.ask(GetStatus(), Status)
 
     @property
@@ -481,6 +489,11 @@ class Client:
     # ---- looking after it ------------------------------------------------------------------
 
     @property
+    def users(self) -> Users:
+        """Users, their keys and their rights."""
+        return self._users
+
+    @property
     def operator(self) -> Operator:
         """Nodes and their states, rebalancing, events."""
         return Operator(self._context)
@@ -491,7 +504,7 @@ class Client:
         return Monitor(self._context, self.folders)
 
     def survey(self, prefix: str = "") -> AsyncIterator[Part]:
-        """Every file with where its chunks lie, in parts of bounded size: for whoever judges redundancy."""
+        """List every file with the locations of its chunks.  A long file comes in several parts."""
         return parts(self._context, prefix)
 
     async def check(
@@ -504,7 +517,11 @@ class Client:
         parallel: int = 4,
         progress: Callable[[Report], None] | None = None,
     ) -> Report:
-        """What is wrong with files; see :func:`dfs.client.admin.fsck.check_files`."""
+        """Check the files below ``prefix``, as ``dfs fsck`` does, and call ``found`` with each finding.
+
+        :param deep: also read and verify every replica.
+        :param repair: with ``deep``, report bad replicas so that the cluster replaces them.
+        """
         check_parallel(parallel)
         report = await check_files(
             self._context, prefix, found, deep=deep, repair=repair, parallel=parallel, progress=progress
@@ -526,10 +543,10 @@ def connect(
     disk: IDisk | None = None,
     options: ClientOptions | None = None,
 ) -> Client:
-    """A client, to be used with ``async with``.
+    """Make a client.  Use it with ``async with``, or with ``with`` if it comes from ``blocking``.
 
-    :param meta: the metadata servers, ``host:port`` separated by commas, or several such strings; without them the
-        cluster that the command takes: that of DFS_META, of the login, of ``./dfs-cluster``, of the last `dfs login`.
+    :param meta: the metadata servers, ``host:port`` separated by commas, or several such strings.  The default is
+        found as the command finds it: DFS_META, then the login, then ``./dfs-cluster``, then the last `dfs login`.
     :param reactor: the one that runs the program.
     :param patience: seconds without any progress after which a call gives up; 30 unless ``options`` say otherwise.
     :param login: see :class:`ClientOptions`; whoever made the cluster, or ran `dfs login`, needs none.

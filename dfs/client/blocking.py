@@ -16,29 +16,25 @@ and open files can be pickled: whoever gets them connects anew.  See :mod:`dfs.c
 from __future__ import annotations
 
 import io
-import os
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Sequence
+from functools import update_wrapper
+from operator import attrgetter
 from types import TracebackType
-from typing import Any, BinaryIO, TypeVar, overload
+from typing import Any, Concatenate, ParamSpec, TypeVar, cast, overload
 
 from twisted.internet.defer import Deferred
 
 from dfs.client import api
 from dfs.client.concurrency import gather
-from dfs.client.folders import Folder
 from dfs.client.names import check_name
 from dfs.client.output_file import OutputFile
-from dfs.client.reactor_thread import Calls, ThreadClient, ThreadFile, reactor_thread, wait
-from dfs.client.results import DownloadResult, UploadResult
-from dfs.protocol.messages import ChunkInfo, FileInfo, Source, TrashedFile
-from dfs.protocol.values import PIECE, Properties
+from dfs.client.reactor_thread import ThreadClient, ThreadFile, outcome, part, reactor_thread, wait
+from dfs.protocol.messages import FileInfo
+from dfs.protocol.values import PIECE
 
+P = ParamSpec("P")
 T = TypeVar("T")
 Item = TypeVar("Item")
-
-
-async def _collect(items: AsyncIterator[T]) -> list[T]:
-    return [item async for item in items]
 
 
 class _Raw(io.RawIOBase):
@@ -123,6 +119,24 @@ def _at(file: ThreadFile, position: int) -> BlockingFile:
     return found
 
 
+def _call(
+    method: Callable[Concatenate[api.Client, P], Coroutine[Any, Any, T]],
+) -> Callable[Concatenate[BlockingClient, P], T]:
+    """Offer a method of :class:`dfs.client.api.Client`, with its signature and its docstring."""
+
+    def call(self: BlockingClient, /, *arguments: P.args, **options: P.kwargs) -> T:
+        return cast(T, self._invoke(method.__name__, *arguments, **options))
+
+    return update_wrapper(call, method)
+
+
+def _listing(
+    method: Callable[Concatenate[api.Client, P], AsyncIterator[T]],
+) -> Callable[Concatenate[BlockingClient, P], list[T]]:
+    """The same for a method that returns an async iterator: here it returns a list."""
+    return _call(cast(Any, method))
+
+
 class BlockingClient:
     """:class:`dfs.client.api.Client` with calls that return when they are done.  Use :func:`connect`."""
 
@@ -132,6 +146,12 @@ class BlockingClient:
     def _run(self, work: Callable[[api.Client], Coroutine[Deferred[Any], Any, T]]) -> T:
         return wait(self._client.begin(work))
 
+    def _invoke(self, name: str, /, *arguments: Any, **options: Any) -> Any:
+        async def work(client: api.Client) -> Any:
+            return await outcome(attrgetter(name)(client)(*arguments, **options))
+
+        return self._run(work)
+
     def __enter__(self) -> BlockingClient:
         self._run(lambda client: client.__aenter__())
         return self
@@ -139,45 +159,19 @@ class BlockingClient:
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        self._run(lambda client: client.close())
-
-    def upload(self, source: str | os.PathLike[str] | bytes | BinaryIO, name: str, **options: Any) -> UploadResult:
-        """See :meth:`dfs.client.api.Client.upload`."""
-        return self._run(lambda client: client.upload(source, name, **options))
-
-    def download(self, name: str, out: str | os.PathLike[str], **options: Any) -> DownloadResult:
-        """See :meth:`dfs.client.api.Client.download`."""
-        return self._run(lambda client: client.download(name, out, **options))
+        self.close()
 
     def open(self, name: str, **options: Any) -> BlockingFile:
-        """See :meth:`dfs.client.api.Client.open`."""
+        """Open a file for reading, as a standard binary file object.  Raises FileNotFound."""
         return BlockingFile(wait(self._client.open(lambda client: client.open(name, **options))))
 
     def create(self, name: str, **options: Any) -> OutputFile:
-        """A file to write, which has its name when it is closed; not when an exception leaves the ``with``.
-
-        ``try/finally: close()`` publishes half a file after an exception: use ``with`` or ``discard()``.
+        """Open a new file for writing.  It is stored when it is closed or committed; see :class:`OutputFile`.
 
         :param options: as for :meth:`dfs.client.api.Client.upload`, such as ``replace=True``.
         """
         check_name(name)
         return OutputFile(self._client, name, options)
-
-    def read(self, name: str, offset: int = 0, length: int | None = None) -> bytes:
-        """A range of a file that is read once, or all of it."""
-
-        async def read(client: api.Client) -> bytes:
-            return await (await client.open(name, offset=offset, length=length)).read_range(offset, length)
-
-        return self._run(read)
-
-    def list(self, prefix: str = "", limit: int | None = None) -> list[FileInfo]:
-        """See :meth:`dfs.client.api.Client.list`."""
-        return self._run(lambda client: _collect(client.list(prefix, limit)))
-
-    def level(self, prefix: str = "") -> Sequence[FileInfo | Folder]:
-        """See :meth:`dfs.client.api.Client.level`."""
-        return self._run(lambda client: _collect(client.level(prefix)))
 
     def each(
         self,
@@ -207,56 +201,36 @@ class BlockingClient:
         self._run(run)
         return [results[number] for number in range(len(todo))]
 
-    @property
-    def multipart(self) -> Calls:
-        """See :class:`dfs.client.multipart.Multipart`."""
-        return Calls(self._run, "multipart")
+    upload = _call(api.Client.upload)
+    download = _call(api.Client.download)
+    stat = _call(api.Client.stat)
+    read = _call(api.Client.read)
+    delete = _call(api.Client.delete)
+    rename = _call(api.Client.rename)
+    copy = _call(api.Client.copy)
+    compose = _call(api.Client.compose)
+    set_properties = _call(api.Client.set_properties)
+    restore = _call(api.Client.restore)
+    explain = _call(api.Client.explain)
+    status = _call(api.Client.status)
+    check = _call(api.Client.check)
+    cluster_time_ms = _call(api.Client.cluster_time_ms)
+    close = _call(api.Client.close)
 
-    @property
-    def users(self) -> Calls:
-        """See :class:`dfs.client.admin.users.Users`."""
-        return Calls(self._run, "users")
+    list = _listing(api.Client.list)
+    level = _listing(api.Client.level)
+    matching = _listing(api.Client.matching)
+    chunks = _listing(api.Client.chunks)
+    trash = _listing(api.Client.trash)
+    survey = _listing(api.Client.survey)
 
-    @property
-    def folders(self) -> Calls:
-        """See :class:`dfs.client.folders.Folders`."""
-        return Calls(self._run, "folders")
-
-    def stat(self, name: str) -> FileInfo:
-        """See :meth:`dfs.client.api.Client.stat`."""
-        return self._run(lambda client: client.stat(name))
-
-    def chunks(self, info: FileInfo) -> list[ChunkInfo]:  # type: ignore[valid-type]
-        """See :meth:`dfs.client.api.Client.chunks`."""
-        return self._run(lambda client: _collect(client.chunks(info)))
-
-    def delete(self, name: str, **options: Any) -> FileInfo:
-        """See :meth:`dfs.client.api.Client.delete`."""
-        return self._run(lambda client: client.delete(name, **options))
-
-    def set_properties(self, name: str, properties: Properties, **options: Any) -> FileInfo:
-        """See :meth:`dfs.client.api.Client.set_properties`."""
-        return self._run(lambda client: client.set_properties(name, properties, **options))
-
-    def trash(self) -> list[TrashedFile]:  # type: ignore[valid-type]
-        """See :meth:`dfs.client.api.Client.trash`."""
-        return self._run(lambda client: _collect(client.trash()))
-
-    def restore(self, file_id: int, name: str = "") -> FileInfo:
-        """See :meth:`dfs.client.api.Client.restore`."""
-        return self._run(lambda client: client.restore(file_id, name))
-
-    def rename(self, name: str, target: str, *, replace: bool = False) -> FileInfo:
-        """See :meth:`dfs.client.api.Client.rename`."""
-        return self._run(lambda client: client.rename(name, target, replace=replace))
-
-    def copy(self, name: str | Source, target: str, **options: Any) -> FileInfo:
-        """See :meth:`dfs.client.api.Client.copy`."""
-        return self._run(lambda client: client.copy(name, target, **options))
-
-    def compose(self, names: Sequence[str | Source], target: str, **options: Any) -> FileInfo:
-        """See :meth:`dfs.client.api.Client.compose`."""
-        return self._run(lambda client: client.compose(names, target, **options))
+    folders = part(api.Client.folders)
+    multipart = part(api.Client.multipart)
+    trees = part(api.Client.trees)
+    users = part(api.Client.users)
+    operator = part(api.Client.operator)
+    monitor = part(api.Client.monitor)
+    membership = part(api.Client.membership)
 
 
 def connect(meta: str | Iterable[str] | None = None, **options: Any) -> BlockingClient:

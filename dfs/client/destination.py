@@ -49,7 +49,7 @@ class FileDestination:
             write_sparse(self._file, found, self._start + first)
         except DiskError as error:
             raise LocalFileError(
-                f"cannot write what came: {error.reason}", "free some space, then run the same command again"
+                f"cannot write the downloaded bytes: {error.reason}", "free some space, then run the same command again"
             ) from error
 
 

@@ -1,9 +1,7 @@
-"""The client's tree of errors: what travels (dfs.protocol.errors) and what is local.
+"""The errors of the client, in ``dfs.client.errors``.
 
-Every one is a :class:`DFSError` with a sentence, a hint what to do next and the
-exit code that the command line gives it.  Many are one of Python's too: ``FileNotFound`` is a
-``FileNotFoundError``, ``FileExists`` a ``FileExistsError``, ``Forbidden`` a ``PermissionError``, ``Unavailable`` a
-``TimeoutError``, and what cannot be read or written is an ``OSError``.
+Each is a :class:`DFSError` with a ``message``, a ``hint`` that says what to do next, and the ``exit_code`` that the
+command gives it.  Many are also one of Python's own errors, so ``except FileNotFoundError`` works.
 """
 
 from __future__ import annotations
@@ -38,6 +36,7 @@ __all__ = [
     "DFSError",
     "FileExists",
     "FileNotFound",
+    "FileNotStored",
     "FolderNotEmpty",
     "Forbidden",
     "LocalFileChanged",
@@ -98,3 +97,7 @@ class ChunkUnreachable(ChunkUnreadable):
     """No replica of a chunk could be reached at all: the bytes may be fine, the nodes are not."""
 
     exit_code = 5
+
+
+class FileNotStored(RuntimeWarning):
+    """A warning, not an error: a file that was opened for writing was closed or dropped without being stored."""

@@ -87,7 +87,8 @@ async def matching(read: Read, pattern: str, folder: str = "") -> AsyncIterator[
 
 
 class Folders:
-    """See dfs.client.api.Client.folders.  A folder may be named with or without the ``/`` at its end."""
+    """Make, remove and rename folders, and change their settings.  The ``/`` at the end of a folder name is
+    optional."""
 
     def __init__(self, context: Context, upload: Callable[..., Awaitable[object]]) -> None:
         self._context, self._upload = context, upload
@@ -104,7 +105,7 @@ class Folders:
         return bool((await self.page(under(folder), delimiter="", limit=1)).files)
 
     async def make(self, folder: str, properties: Properties | None = None) -> None:
-        """Store its marker, so that it is there even while it is empty.  Raises FileExists."""
+        """Create an empty folder, by storing its marker.  Raises FileExists."""
         await self._upload(b"", under(folder), properties=properties)
 
     async def remove(self, folder: str) -> None:
@@ -141,7 +142,8 @@ class Folders:
         return state
 
     async def usage(self, prefix: str = "") -> AsyncIterator[Usage]:
-        """Of each top folder that begins with ``prefix``; the folder "" has the names without a ``/``."""
+        """List the usage of each top folder that begins with ``prefix``.  The folder "" holds the names without a
+        ``/``."""
         token = b""
         while True:
             page = await self._context.ask(m.ListUsage(prefix, token), m.UsagePage)

@@ -25,4 +25,4 @@ def check_name(name: str) -> None:
 def check_parallel(parallel: int) -> None:
     """Raises BadRequest."""
     if not 1 <= parallel <= MAX_PARALLEL:
-        raise BadRequest(f"{parallel} chunks in flight are not from 1 to {MAX_PARALLEL}")
+        raise BadRequest(f"parallel must be from 1 to {MAX_PARALLEL}, not {parallel}")

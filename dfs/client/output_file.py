@@ -4,10 +4,10 @@ Nothing has the name before ``close``.  What was written goes out in pieces mean
 40 MiB of memory: up to 8 chunks of 4 MiB on their way, one that is gathered, and AHEAD pieces.  One that ends before
 the first piece is full shares its requests with others under way.
 
-A file that is dropped without ``close``, or closed because an exception leaves a ``with``, is given up.  Programs
-seldom say ``with`` to this file itself, but to what they put around it (text, gzip, the files of fsspec and pandas),
-and these only call ``close``.  So :func:`_left_by_exception` looks who does.  It cannot see an exception that passes a
-``finally``: ``try/finally: close()`` publishes what was written so far.  Use ``with``, or ``discard()``.
+Programs seldom use ``with`` on this file itself.  They use it on a wrapper (text, gzip, the files of fsspec and
+pandas), and a wrapper calls ``close`` after an exception too.  So that half a file is not stored,
+:func:`_left_by_exception` looks at the calling frames.  That is a guess: it takes a complete file for a failed one if
+some ``__exit__`` closes it.  Therefore every ``close`` that stores nothing warns, and ``commit`` never guesses.
 """
 
 from __future__ import annotations
@@ -16,14 +16,17 @@ import dis
 import io
 import os
 import sys
+import warnings
 from collections.abc import AsyncIterator
 from contextlib import suppress
+from types import TracebackType
 from typing import Any
 
 from twisted.internet.defer import Deferred, DeferredQueue
 
 from dfs.client import api
 from dfs.client.concurrency import Gate
+from dfs.client.errors import FileNotStored
 from dfs.client.reactor_thread import ThreadClient, wait
 from dfs.client.results import UploadResult
 
@@ -95,13 +98,19 @@ class _Stream:
 
 
 class OutputFile(io.BufferedIOBase):
-    """Use :meth:`dfs.client.blocking.BlockingClient.create`.
+    """A new file, open for writing.  ``create`` of the blocking client returns it.
 
-    :ivar held: ``close`` ends the writing only, and the file is published by :meth:`commit`.
+    :meth:`commit` stores it, :meth:`discard` gives it up, and ``with`` does one or the other.  ``close`` stores it too,
+    unless an exception is leaving a ``with`` block at that moment; then it warns with :class:`FileNotStored`.
+    Note that ``try/finally: close()`` stores half a file after an exception.
+
+    :ivar held: if true, ``close`` only ends the writing, and the file is stored by :meth:`commit`.
+    :ivar offset: where ``tell`` begins to count.  For an append, set it to the former size of the file.
     """
 
     mode = "wb"
     held = False
+    offset = 0
 
     def __init__(self, client: ThreadClient, name: str, options: dict[str, Any]) -> None:
         """:param options: as for :meth:`dfs.client.api.Client.upload`."""
@@ -115,15 +124,16 @@ class OutputFile(io.BufferedIOBase):
         self._position = 0
         self._stream: _Stream | None = None
         self._over = False
+        self._lost = ""  # why it was given up, if the program did not ask for that
 
     def writable(self) -> bool:
         return True
 
     def tell(self) -> int:
-        return self._position
+        return self.offset + self._position
 
     def write(self, data: Any) -> int:
-        """Take all of it.  Raises what an upload raises, perhaps of bytes that were written before."""
+        """Write all of ``data``.  It may raise an error of the upload that concerns bytes written earlier."""
         if self.closed:
             raise ValueError(f"{self.name!r} was closed")
         self._check()
@@ -142,7 +152,7 @@ class OutputFile(io.BufferedIOBase):
 
     def _check(self) -> None:
         if self._over:
-            raise ValueError(f"{self.name!r} was published or given up already")
+            raise ValueError(f"{self.name!r} was already stored or discarded")
         if os.getpid() != self._process:
             raise ValueError(f"{self.name!r} was opened before the fork: only the parent may write it")
 
@@ -157,10 +167,11 @@ class OutputFile(io.BufferedIOBase):
             wait(self._client.begin(put))
         except BaseException:  # Ctrl-C too: a piece may be missing now
             self.discard()
+            self._lost = "a write failed"
             raise
 
     def commit(self) -> UploadResult:
-        """Make the file durable and its name visible.  Raises what an upload raises."""
+        """Store what was written, also while an exception is handled.  Raises what an upload raises."""
 
         async def end(client: api.Client) -> UploadResult:
             if self._stream is None:
@@ -174,7 +185,7 @@ class OutputFile(io.BufferedIOBase):
         return wait(self._client.begin(end))
 
     def discard(self) -> None:
-        """Give up what was written: there is no such file, or still the old one."""
+        """Give up what was written.  A file that already had the name stays as it was."""
         stream = self._forget()
         if stream is not None:
             wait(self._client.begin(lambda _: stream.cancel()))
@@ -182,26 +193,42 @@ class OutputFile(io.BufferedIOBase):
     def _forget(self) -> _Stream | None:
         """What is to be cancelled."""
         stream = None if self._over or os.getpid() != self._process else self._stream
-        self._over, self._piece = True, bytearray()
+        self._over, self._piece, self._lost = True, bytearray(), ""
         return stream
 
     def close(self) -> None:
-        """:meth:`commit`, unless an exception leaves the ``with`` around it."""
+        """Store the file as :meth:`commit` does.  If that is not done, a :class:`FileNotStored` warning says why."""
+        if not self.closed and not self._over and _left_by_exception(self._opened_in):
+            self.discard()
+            self._lost = "it was closed while an exception left a `with` block; call commit() to store it even then"
+        self._end()
+
+    def __exit__(
+        self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
+    ) -> None:
+        if kind is not None:
+            self.discard()
+        self._end()
+
+    def _end(self) -> None:
         if self.closed:
             return
         try:
-            if _left_by_exception(self._opened_in):
-                self.discard()
+            if self._lost:
+                warnings.warn(f"{self.name!r} was not stored: {self._lost}", FileNotStored, stacklevel=3)
             elif not self._over and not self.held:
                 self.commit()
         finally:
             super().close()
 
     def __del__(self) -> None:
-        """Never waits, for garbage is collected on any thread."""
+        """Never waits, because garbage is collected on any thread."""
+        is_lost = not self._over and os.getpid() == self._process
         stream = self._forget()
         if stream is not None:
             self._client.soon(stream.drop)
+        if is_lost:
+            warnings.warn(f"{self.name!r} was not stored: it was never closed", FileNotStored, stacklevel=2)
 
     def _dealloc_warn(self, source: object) -> None:
         """Python's text and buffer layers call this before they close us because they are collected themselves."""

@@ -16,7 +16,8 @@ import threading
 from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Sequence
 from concurrent.futures import Future
 from concurrent.futures import wait as wait_for
-from typing import Any, TypeVar
+from functools import partial
+from typing import Any, TypeVar, cast
 
 from twisted.internet.defer import Deferred
 from twisted.internet.pollreactor import PollReactor
@@ -46,7 +47,7 @@ class ReactorThread:
     def begin(self, work: Work[T]) -> Future[T]:
         """Call ``work`` on the reactor's thread; its coroutine's result.  Cancelling the future cancels it."""
         if threading.current_thread() is self._thread:
-            raise RuntimeError("this thread moves the bytes and cannot wait for them: call from another thread")
+            raise RuntimeError("a blocking call cannot be made from a callback of the client; use another thread")
         future: Future[T] = Future()
         self.reactor.callFromThread(self._start, work, future)
         return future
@@ -203,27 +204,30 @@ class ThreadClient:
 
 
 class Calls:
-    """A part of the client, such as ``folders``, for callers on other threads.  It has the same methods; those that
-    give an async iterator there give a list here.
+    """A part of the client, such as ``folders``, for callers on other threads.  It has the same methods.  One that
+    returns an async iterator there returns a list here.
 
-    :param run: does work with the client, and returns its result or something to await.
+    :param call: calls a method of the client by its dotted name, and returns the result or something to await.
     """
 
-    def __init__(self, run: Callable[..., Any], part: str) -> None:
-        self._run, self._part = run, part
+    def __init__(self, call: Callable[..., Any], part: str) -> None:
+        self._invoke, self._part = call, part
 
     def __getattr__(self, name: str) -> Callable[..., Any]:
         if name.startswith("_"):
             raise AttributeError(name)
+        return partial(self._invoke, f"{self._part}.{name}")
 
-        def call(*arguments: Any, **options: Any) -> Any:
-            async def work(client: api.Client) -> Any:
-                found = getattr(getattr(client, self._part), name)(*arguments, **options)
-                return [each async for each in found] if isinstance(found, AsyncIterator) else await found
 
-            return self._run(work)
+def part(original: Any) -> Calls:
+    """In the body of a client class: offer this property of :class:`dfs.client.api.Client`, which holds more calls."""
+    offered: Any = property(lambda self: Calls(self._invoke, original.fget.__name__), doc=original.__doc__)
+    return cast(Calls, offered)
 
-        return call
+
+async def outcome(found: Any) -> Any:
+    """The result of a call of the client.  The items of an async iterator are collected in a list."""
+    return [each async for each in found] if isinstance(found, AsyncIterator) else await found
 
 
 class ThreadFile:

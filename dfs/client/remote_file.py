@@ -35,7 +35,7 @@ FRESH = 10.0  # seconds for which the locations of a chunk are trusted; a silent
 
 def _end_of(offset: int, length: int | None, size: int) -> int:
     if offset < 0 or (length is not None and length < 0):
-        raise ValueError("offset and length are not negative")
+        raise ValueError("offset and length must not be negative")
     return size if length is None else min(size, offset + length)
 
 
@@ -219,7 +219,7 @@ class RemoteFile:
             await stream_chunks(self._context, self._chunks.walk(offset, end), kind, write, self._parallel)
 
     async def read_some(self, size: int) -> bytes:
-        """As :meth:`read`, but what has been fetched is enough: at least one byte before the end of the file."""
+        """Like :meth:`read`, but it may return fewer bytes if those are at hand.  It returns b"" only at the end."""
 
         async def read() -> bytes:
             self._check_open()
@@ -246,13 +246,13 @@ class RemoteFile:
         return line
 
     def seek(self, offset: int, whence: int = io.SEEK_SET) -> int:
-        """Go on reading there; the new position.  ``whence`` is as for Python's own files."""
+        """Set the position, and return it.  ``whence`` is as for Python's own files."""
         self._check_open()
         bases = {io.SEEK_SET: 0, io.SEEK_CUR: self._position, io.SEEK_END: self.size}
         if whence not in bases:
             raise ValueError(f"whence is 0, 1 or 2, not {whence}")
         if bases[whence] + offset < 0:
-            raise ValueError("a position is not negative")
+            raise ValueError("a position must not be negative")
         self._position = bases[whence] + offset
         return self._position
 
@@ -262,7 +262,7 @@ class RemoteFile:
         return self._position
 
     def close(self) -> None:
-        """Let go of what was read ahead.  A file that is not closed holds memory, but nothing in the cluster."""
+        """Free the read-ahead buffers.  An open file holds nothing in the cluster."""
         self._closed = True
         self._ahead.close()
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import posixpath
-from collections.abc import AsyncIterator, Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from functools import partial
 
 from twisted.internet.defer import DeferredLock
@@ -32,7 +32,7 @@ KNOWN = 10_000
 
 
 class Trees:
-    """See dfs.client.api.Client.trees."""
+    """Upload, download, delete or rename many files with one call."""
 
     def __init__(
         self,
@@ -50,7 +50,7 @@ class Trees:
 
     async def upload(
         self,
-        pairs: AsyncIterator[Pair],
+        pairs: AsyncIterator[Pair] | Iterable[Pair],
         told: OnFileDone,
         *,
         replication: int = 3,
@@ -60,7 +60,7 @@ class Trees:
         progress: Observer | None = None,
         replace: bool = False,
     ) -> None:
-        """Store each file under its name; ``told`` hears what became of each, also of those that failed.
+        """Store each local file under its name.  ``told`` is called with the outcome of each, also if it failed.
 
         :param chunk_size: see :meth:`dfs.client.api.Client.upload`.
         :param parallel: small files, and chunks of one larger file, in flight at once; None takes 16 small files.
@@ -77,7 +77,8 @@ class Trees:
             return UploadOptions(name, chunk_size, replication, parallel, True, ANYTHING if replace else NOTHING)
 
         meter = Meter(self._requests.context.runtime.reactor.seconds, None, progress)
-        await UploadMany(self._requests, pairs, options_for, skip_same, told, meter).run(at_once)
+        given = pairs if isinstance(pairs, AsyncIterator) else _one_by_one(pairs)
+        await UploadMany(self._requests, given, options_for, skip_same, told, meter).run(at_once)
 
     async def download(
         self,
@@ -113,15 +114,15 @@ class Trees:
     async def delete(
         self, prefix: str, told: OnFileDone, *, files: AsyncIterator[FileInfo] | None = None, parallel: int = 16
     ) -> None:
-        """Remove every file below a prefix; ``told`` hears what became of each.  One that is stored there meanwhile may
-        go or stay, one that is renamed out of it stays, and one that somebody else removed first is as good as removed.
+        """Delete every file below a prefix.  ``told`` is called with the outcome of each.  A file that is stored there
+        meanwhile may or may not be deleted.
 
         :param files: remove these, and not all.
         :raises BadRequest: the prefix is empty: that would be every file there is.
         :raises Unavailable: as :meth:`upload`.
         """
         if not under(prefix) and files is None:
-            raise BadRequest("an empty name would remove every file there is", "name what is to go")
+            raise BadRequest("an empty name would remove every file there is", "name the folder to remove")
         await self._each(self._listing(under(prefix)) if files is None else files, self._delete, told, parallel)
 
     async def rename(
@@ -135,8 +136,8 @@ class Trees:
         parallel: int = 16,
         keep: bool = False,
     ) -> None:
-        """Call every file below ``prefix`` the same below ``target``: each in one step, but not all in one.  What was
-        interrupted is done by the same call again.
+        """Move every file below ``prefix`` to the same place below ``target``.  Each file moves in one step.  After an
+        interruption, repeat the call.
 
         :param replace: files that have such names are deleted, each with the step that replaces it.
         :param files: rename these, whose names begin with ``prefix``, and not all.
@@ -146,7 +147,7 @@ class Trees:
         """
         old, new = under(prefix), under(target)
         if files is None and (old.startswith(new) or new.startswith(old)):
-            raise BadName(f"of {old!r} and {new!r} one lies below the other", "rename by way of a third name")
+            raise BadName(f"{old!r} cannot move to {new!r}: one lies below the other", "move it via a third name")
         act = self._copy if keep else self._rename
 
         async def rename(name: str) -> FileInfo:
@@ -177,6 +178,11 @@ class Trees:
         await gather(self._requests.context.runtime.reactor, (work() for _ in range(parallel)))
 
 
+async def _one_by_one(pairs: Iterable[Pair]) -> AsyncIterator[Pair]:
+    for pair in pairs:
+        yield pair
+
+
 def relative_path(name: str, prefix: str) -> str:
     """A file's path within the folder.  Raises LocalFileError for a name that leads out of it, or nowhere (S44)."""
     relative = name.removeprefix(under(prefix))
@@ -201,7 +207,7 @@ class LocalFolder:
         self._known: dict[str, None] = {}
 
     async def __call__(self, info: FileInfo) -> str:
-        """See dfs.client.many.PathOf."""
+        """The local path for a file, with its folder made.  Raises LocalFileError."""
         if is_marker(info) and info.name == under(self._prefix):
             path = folder = self._out
         elif is_marker(info):

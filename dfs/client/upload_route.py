@@ -37,13 +37,15 @@ def upload_any(
 ) -> Awaitable[UploadResult]:
     """Store a source by the fastest route that fits it.  Raises TypeError for anything that is not a source."""
     context, is_file = requests.context, options.part is None
+    if isinstance(source, io.BytesIO) and source.getbuffer().nbytes - source.tell() <= MAX_SMALL:
+        source = source.read()
     if isinstance(source, bytes):
-        source = io.BytesIO(source)
-    if is_file and isinstance(source, io.BytesIO) and source.getbuffer().nbytes - source.tell() <= MAX_SMALL:
-        content = source.read()
+        if not is_file or len(source) > MAX_SMALL:
+            return _upload_file_object(context, io.BytesIO(source), options, progress)
         if options.final_properties is not None:
             options = evolve(options, properties=options.final_properties(), final_properties=None)
-        return options.unsharing(lambda: upload_small(requests, content, options, progress))
+        store = partial(upload_small, requests, source, options, progress)
+        return store() if options.unshare is None else options.unsharing(store)
     if isinstance(source, str | os.PathLike):
         saves_a_trip = is_file and context.caller.is_far and not options.final_properties
         small = partial(write_granted, requests) if saves_a_trip else None

@@ -18,3 +18,8 @@ class ReferenceTests(SynchronousTestCase):
         self.assertTrue(all(printed.values()))
         for code, entry in TABLE.items():
             self.assertIn(f"{code:#04x} {entry.cls.__name__}", printed["messages"])
+
+    def test_python_reference(self) -> None:
+        """doc/python.md is what the code declares; `make docs` writes it anew."""
+        tool = runpy.run_path(str(ROOT / "tools" / "python_reference.py"))
+        self.assertEqual(tool["PAGE"].read_text(encoding="utf-8").splitlines(), tool["page"]().splitlines())

@@ -173,4 +173,4 @@ class NullDestination:
     """The destination of bytes that nobody keeps."""
 
     def write(self, offset: int, pieces: Sequence[memoryview]) -> None:
-        """See dfs.client.destination.Destination."""
+        """Drop the bytes."""

@@ -36,25 +36,25 @@ Watch = Callable[[MemberInfo, int], None]
 
 
 class Membership:
-    """The operations, as ``client.membership``."""
+    """Add, promote and remove metadata servers."""
 
     def __init__(self, context: Context) -> None:
         self._context = context
 
     async def members(self) -> Members:
-        """As the leader knows them; during an election what any member knows.  Raises Unavailable."""
+        """The members as the leader knows them, or during an election as any member knows them.  Raises Unavailable."""
         try:
             return await self._of_leader(LEADER_WAIT)
         except Unavailable:
             return await self._context.ask(GetMembers(False), Members)
 
     async def let_in(self, name: str, address: str) -> Members:
-        """Make it a learner, or find it a member already.  Raises MemberExists, BadRequest, Unavailable."""
+        """Add a server as a learner, unless it is a member already.  Raises MemberExists, BadRequest, Unavailable."""
         known = _named(await self._of_leader(), name)
         if known is not None and known.address != address:
             raise MemberExists(
                 f"{name} is a member at {known.address} already",
-                "names of members are used once: give the new one another",
+                "a name can be used only once; give the new server another name",
             )
         return await self._change(MemberChange.ADD, name, address)
 
@@ -94,7 +94,7 @@ class Membership:
         if _named(found, name) is None:
             return await self._removed_before(found, name)
         if len(found.members) == 1:
-            raise BadRequest(f"{name} is the only member", "let another one in first: `dfs meta add`")
+            raise BadRequest(f"{name} is the only member", "add another one first with `dfs meta add`")
         return await self._change(MemberChange.REMOVE, name)
 
     async def transfer(self, to: str | None = None) -> str:
@@ -104,7 +104,7 @@ class Membership:
         if to is None:
             others = [member for member in found.members if member.voter and member.name != found.leader]
             if not others:
-                raise BadRequest(f"{found.leader} is the only voter", "let another one in first: `dfs meta add`")
+                raise BadRequest(f"{found.leader} is the only voter", "add another one first with `dfs meta add`")
             to = max(others, key=lambda member: (member.alive, member.caught_up, member.match)).name
         elif not self._must_name(found, to).voter:
             raise BadRequest(f"{to} is a learner and cannot lead", f"`dfs meta promote --name {to}` makes it a voter")
@@ -133,7 +133,7 @@ class Membership:
         member = _named(found, name)
         if member is None:
             known = ", ".join(each.name for each in found.members)
-            raise NoSuchMember(f"{name} is no metadata member", f"the members are {known}")
+            raise NoSuchMember(f"{name} is not a metadata server of this cluster", f"the members are {known}")
         return member
 
 

@@ -45,7 +45,7 @@ class Snapshot:
 
 
 class Monitor:
-    """See dfs.client.api.Client.monitor.  Everything raises DFSError."""
+    """Read the status and the counters of all servers.  This works without a leader too."""
 
     def __init__(self, context: Context, folders: Folders) -> None:
         self._context, self._folders = context, folders
@@ -63,11 +63,11 @@ class Monitor:
         return await self._context.ask(GetOverview(), Overview)
 
     async def report(self, report: ReportGateway) -> None:
-        """Tell the leader of a gateway."""
+        """For gateways: send their counters to the leader."""
         await self._context.ask(report, Done)
 
     async def gateways(self) -> tuple[ReportGateway, ...]:
-        """Those that report to the leader."""
+        """The gateways that report to the leader."""
         document = await self.status()
         leading = [member for member in document["meta"] if member["name"] == document["leader"]]
         return (await self._ask_member(leading[0])).gateways if leading else ()

@@ -26,7 +26,7 @@ PAGE = 1000
 
 
 class Operator:
-    """See dfs.client.api.Client.operator.  Everything raises DFSError."""
+    """Manage chunk servers and rebalancing, and read the events of the cluster.  Every call may raise DFSError."""
 
     def __init__(self, context: Context) -> None:
         self._context = context
@@ -42,24 +42,24 @@ class Operator:
         return found
 
     async def cluster_time_ms(self) -> int:
-        """The leader's reckoning of cluster time, in which events are told."""
+        """The cluster's own clock in milliseconds."""
         return await self._context.cluster_time_ms()
 
     async def change(self, name: str, change: NodeChange, seconds: float = 0.0, dry_run: bool = False) -> NodeAnswer:
-        """Drain a chunk server, and so on; ``seconds`` of maintenance."""
+        """Change the state of a chunk server, for example drain it.  ``seconds`` is the length of a maintenance."""
         return await self._context.ask(ChangeNode(name, change, int(seconds * 1000), dry_run), NodeAnswer)
 
     async def rebalance(self, action: RebalanceAction, threshold: int = 0, dry_run: bool = False) -> Rebalanced:
-        """``threshold`` in per mille, for START."""
+        """Start, pause or stop rebalancing.  ``threshold`` is in per mille of a disk, and applies to START."""
         return await self._context.ask(Rebalance(action, threshold, dry_run), Rebalanced)
 
     async def redundancy(self) -> Redundancy:
-        """What lacks copies, and how healing goes."""
+        """How many chunks lack copies, and how fast they are being repaired."""
         return await self._context.ask(GetRedundancy(), Redundancy)
 
     async def events(self, after: int = 0, limit: int = PAGE) -> AsyncIterator[Event]:
-        """Events above ``after``, oldest first, at most ``limit``; with ``after`` 0 the newest ones (where they take
-        several pages, without the very first of a cluster: above 0 nothing can be asked for)."""
+        """List at most ``limit`` events with a sequence number above ``after``, oldest first.  With ``after`` 0 these
+        are the newest events; the very first event of a cluster may then be left out."""
         while limit > 0:
             page = await self._context.ask(ListEvents(after, min(limit, PAGE)), EventPage)
             if after == 0 and len(page.events) == PAGE < limit:  # so many begin further back

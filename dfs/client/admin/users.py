@@ -27,7 +27,7 @@ def parse_rule(text: str) -> Rule:
     rights = [Right.__members__.get(word.strip().upper(), 0) for word in words.split(",")]
     if not colon or not all(rights):
         hint = "write PREFIX:RIGHTS, as in reports/:read,list; the rights are read, write, list, delete and all"
-        raise BadName(f"{text!r} is no rule", hint)
+        raise BadName(f"{text!r} is not a rule", hint)
     prefix = prefix.removesuffix("*")
     if "*" in prefix or prefix.startswith("/"):
         hint = "write the beginning of names, as in reports/, or * for all names"
@@ -48,7 +48,8 @@ def _rules(allow: Allow) -> tuple[Rule, ...]:
 
 
 class Users:
-    """Each call raises PermissionDenied, and FileNotFound for a user that is not there.  Lifetimes are seconds."""
+    """Manage users, keys and rights.  Every call may raise PermissionDenied, and FileNotFound for an unknown user.
+    Lifetimes are in seconds."""
 
     def __init__(self, context: Context) -> None:
         self._context = context
@@ -70,13 +71,13 @@ class Users:
     async def add(
         self, name: str, allow: Allow = (), *, admin: bool = False, gateway: bool = False, lifetime: float | None = None
     ) -> Login:
-        """Make a user with a first key; its login is told only this once.  Raises FileExists."""
+        """Create a user with a first key.  The login is returned only this once.  Raises FileExists."""
         if not is_user_name(name):
             raise BadName(f"no user can be called {name!r}", "use up to 64 letters, digits and . _ @ -, but not guest")
         return await self._add_key(User(name, _rules(allow), admin, gateway), True, lifetime)
 
     async def new_key(self, name: str, lifetime: float | None = None) -> Login:
-        """One key more; the user's others go on working."""
+        """Add a key.  The user's other keys go on working."""
         return await self._add_key(User(name), False, lifetime)
 
     async def _add_key(self, user: User, is_new: bool, lifetime: float | None) -> Login:
@@ -103,15 +104,15 @@ class Users:
         return user
 
     async def revoke(self, name: str, key: int | None = None) -> None:
-        """End one key of a user, or all.  The user and the rights stay."""
+        """Revoke one key of a user, or all of them.  The user and the rights stay."""
         await self._context.mutate(lambda operation: m.RevokeKeys(operation, name, key, False), m.Done, False)
 
     async def remove(self, name: str) -> None:
-        """End a user with all keys.  Files stay: they have no owner."""
+        """Remove a user and all keys.  Files have no owner, so they stay."""
         await self._context.mutate(lambda operation: m.RevokeKeys(operation, name, None, True), m.Done, False)
 
     async def protect(self, on: bool = True) -> None:
-        """Refuse whoever has no login; or let them do everything again."""
+        """Require a login from every client, or with False open the cluster again."""
         await self._context.mutate(lambda operation: m.Protect(operation, on), m.Done)
 
     async def guests(self) -> tuple[m.Guest, ...]:

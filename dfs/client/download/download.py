@@ -151,7 +151,8 @@ class FileDownload:
                 lock.release()
         except Locked as error:
             raise LocalFileError(
-                f"another download of {self._info.name!r} to {self._path} runs", "wait for it, or choose another --out"
+                f"another download of {self._info.name!r} to {self._path} is running",
+                "wait for it, or choose another --out",
             ) from error
         except DiskError as error:
             raise unwritable(self._path, error) from error

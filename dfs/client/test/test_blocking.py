@@ -83,13 +83,20 @@ class FakeClient:
                 self.ended.set()
         return f"stat of {name}"
 
+    @property
+    def trees(self) -> FakeClient:
+        return self
+
+    async def delete(self, prefix: str, told: Any) -> None:
+        told(prefix)
+
     async def open(self, name: str) -> FakeFile:
         return FakeFile()
 
     async def reopen(self, state: int) -> FakeFile:
         return FakeFile(state)
 
-    async def list(self, prefix: str, limit: int | None) -> AsyncIterator[int]:
+    async def list(self, prefix: str = "", limit: int | None = None) -> AsyncIterator[int]:
         for number in range(2500):
             yield number
 
@@ -97,7 +104,7 @@ class FakeClient:
         progress(Progress(1, 2, 3.0, None))
         return b"".join([piece async for piece in source])
 
-    async def download(self, name: str, out: Any, progress: Any) -> None:
+    async def download(self, name: str, out: Any, progress: Any = None) -> None:
         await out(bytearray(b"one"))
         await out(bytearray(b"two"))
 
@@ -113,6 +120,20 @@ class Case(SynchronousTestCase):
             return self.made[-1]
 
         self.patch(api, "connect", connect)
+
+
+class SameCallsTests(SynchronousTestCase):
+    """The three clients."""
+
+    def test_same_calls(self) -> None:
+        """`api`, `blocking` and `aio` offer the same calls, apart from those that doc/python.md names."""
+
+        def calls(cls: type) -> set[str]:
+            return {name for name in vars(cls) if not name.startswith("_")}
+
+        shared = calls(api.Client) - {"acting_as", "change_login", "login", "obstacle", "reopen"}
+        self.assertEqual(calls(aio.AsyncioClient), shared)
+        self.assertEqual(calls(blocking.BlockingClient), shared | {"create", "each"})
 
 
 class BlockingTests(Case):
@@ -215,6 +236,8 @@ class AsyncioTests(Case):
                 threads.append(threading.current_thread())
                 pieces.append(bytes(data))
 
+            await client.trees.delete("a", lambda _: threads.append(threading.current_thread()))
+            self.assertEqual(len(threads), 3)
             await client.download("a", take)
             self.assertEqual(pieces, [b"one", b"two"])
             async with await client.open("a") as file:

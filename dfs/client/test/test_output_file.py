@@ -7,11 +7,13 @@ import io
 import os
 import threading
 from collections.abc import AsyncIterator
+from contextlib import ExitStack
 from typing import Any
 
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.client import api, blocking
+from dfs.client.errors import FileNotStored
 from dfs.client.output_file import AHEAD, LENGTH, OutputFile
 from dfs.protocol.errors import FileExists
 
@@ -81,6 +83,19 @@ class OutputFileTests(SynchronousTestCase):
                     raise KeyError
         self.assertEqual(self.cluster.files, {})
         self.assertTrue(self.cluster.given_up.is_set())
+        self.assertEqual(len(self.flushWarnings()), 4)  # the wrappers called close()
+
+    def test_closed_by_another_exit(self) -> None:
+        """A close() that stores nothing names the file in a warning; commit() and the file's own ``with`` store it."""
+        for end in (OutputFile.close, OutputFile.commit, lambda file: file.__exit__(None, None, None)):
+            with self.assertRaises(KeyError), ExitStack() as job:
+                log = self.client.create("job.log")
+                job.callback(end, log)
+                log.write(b"failed")
+                raise KeyError
+            said = [(each["category"], "'job.log' was not stored" in each["message"]) for each in self.flushWarnings()]
+            expected = (None, [(FileNotStored, True)]) if end is OutputFile.close else (b"failed", [])
+            self.assertEqual((self.cluster.files.pop("job.log", None), said), expected)
 
     def test_closed_in_a_handler(self) -> None:
         """An exception that is handled keeps no file from being published."""
@@ -103,6 +118,7 @@ class OutputFileTests(SynchronousTestCase):
             del file
             gc.collect()
             self.assertTrue(self.cluster.given_up.wait(10.0))
+            self.assertIn(FileNotStored, [each["category"] for each in self.flushWarnings()])
         self.assertEqual(self.cluster.files, {})
 
     def test_refused(self) -> None:
@@ -112,6 +128,8 @@ class OutputFileTests(SynchronousTestCase):
             for _ in range(3 * AHEAD):
                 file.write(bytes(LENGTH))
         self.assertRaises(ValueError, file.write, b"x")
+        file.close()
+        self.assertIn("a write failed", self.flushWarnings()[0]["message"])
         file = self.client.create("taken")
         file.write(bytes(LENGTH))
         self.assertRaises(FileExists, file.close)

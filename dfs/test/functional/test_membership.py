@@ -81,8 +81,8 @@ class MembershipTests(RealClusterCase):
     def refusals(self) -> None:
         """What cannot be is refused with a sentence and the code that says what kind it is."""
         self.assertIn("meta-2 is removed", self.dfs("meta", "remove", "--name", "meta-2"))  # it is so already
-        self.assertIn("is no metadata member", self.dfs("meta", "remove", "--name", "nobody", code=3))
+        self.assertIn("is not a metadata server", self.dfs("meta", "remove", "--name", "nobody", code=3))
         said = self.dfs("meta", "add", "--name", "meta-2", "--address", "127.0.0.1:1", "--learner", code=1)
         self.assertIn("meta-2", said)
         self.assertIn("meta-3", self.dfs("meta", "add", "--name", "meta-3", "--address", "127.0.0.1:1", code=4))
-        self.assertIn("is no metadata member", self.dfs("meta", "transfer-leader", "--to", "nobody", code=3))
+        self.assertIn("is not a metadata server", self.dfs("meta", "transfer-leader", "--to", "nobody", code=3))
