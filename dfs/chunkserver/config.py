@@ -2,42 +2,26 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import Any
-
 from attrs import frozen
 
 from dfs.disk import probe
 from dfs.protocol.interfaces import SPOKEN
-from dfs.runtime.options import (
-    DURABILITY,
-    LOG_FORMAT,
-    META,
-    QUARANTINE,
-    REPAIR_STREAMS,
-    SCRUB_PERIOD,
-    SEGMENTS,
-    SHARED,
-    SHORT_CIRCUIT,
-    WRITE_HASH,
-)
-from dfs.runtime.settings import Setting, Settings, resolve
-
-TABLE: tuple[Setting[Any], ...] = (
-    META, DURABILITY, REPAIR_STREAMS, SCRUB_PERIOD, QUARANTINE, SEGMENTS, SHORT_CIRCUIT, WRITE_HASH, LOG_FORMAT,
-)  # fmt: skip
-"""The shared settings that a chunk server looks at."""
+from dfs.runtime import options
+from dfs.runtime.settings import from_setting, settings_of
 
 
 @frozen
 class ChunkServerConfig:
-    """``data`` is an absolute path; ``listen`` an endpoint string; ``advertise`` the host:port that others use;
-    ``meta`` the host:port of the metadata servers; ``key`` the cluster key, 32 bytes.  ``reserve``: bytes that
-    writes leave free.  ``scrub_period``: seconds from one reading of every replica to the next, 0 is never;
-    ``quarantine``: seconds that a replica is kept aside before it may be deleted; ``segments``: small replicas are
-    packed, in segments of at most ``segment_size`` bytes; ``compaction``: seconds from one segment whose space is given
-    back to the next; ``short_circuit``: files are passed to readers on this machine; ``all_hash``: DFS_WRITE_HASH;
-    ``versions``: of the protocol, the lowest and the highest that it speaks, what the release knows (S39)."""
+    """One chunk server.  Times are seconds.
+
+    :ivar data: the absolute path of its folder.
+    :ivar listen: an endpoint description; ``advertise`` is the host:port that others use.
+    :ivar meta: host:port of the metadata servers.
+    :ivar key: the cluster key, 32 bytes.
+    :ivar reserve: bytes that writes leave free.
+    :ivar compaction: the pause between two segments whose space is given back.
+    :ivar versions: the lowest and the highest version of the protocol that it speaks.
+    """
 
     node: str
     data: str
@@ -46,22 +30,19 @@ class ChunkServerConfig:
     meta: tuple[str, ...]
     key: bytes
     rack: str = ""
-    durable: bool = True
-    copies: int = 2
+    durable: bool = from_setting(options.DURABILITY, true_for="sync")
+    copies: int = from_setting(options.REPAIR_STREAMS)
     reserve: int = 64 << 20
-    scrub_period: float = 14 * 86400.0
-    quarantine: float = 86400.0
-    segments: bool = True
+    scrub_period: float = from_setting(options.SCRUB_PERIOD)
+    quarantine: float = from_setting(options.QUARANTINE)
+    segments: bool = from_setting(options.SEGMENTS, true_for="on")
     segment_size: int = 64 << 20
     compaction: float = 30.0
-    short_circuit: bool = True
+    short_circuit: bool = from_setting(options.SHORT_CIRCUIT, true_for="on")
     versions: tuple[int, int] = SPOKEN
-    all_hash: bool = False
     probe_interval: float = probe.INTERVAL
+    all_hash: bool = from_setting(options.WRITE_HASH, true_for="all")
 
 
-def shared_settings(
-    flags: Mapping[str, str | None], environment: Mapping[str, str], file_text: str, file_name: str
-) -> Settings:
-    """The values of TABLE.  Raises SettingError with a sentence."""
-    return resolve(TABLE, flags, environment, file_text, file_name, known=SHARED)
+TABLE = (options.META, *settings_of(ChunkServerConfig), options.LOG_FORMAT)
+"""The settings that a chunk server looks at."""

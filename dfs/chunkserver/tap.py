@@ -13,7 +13,7 @@ from typing import Any
 
 from twisted.application.service import IService
 
-from dfs.chunkserver.config import TABLE, ChunkServerConfig, shared_settings
+from dfs.chunkserver.config import TABLE, ChunkServerConfig
 from dfs.chunkserver.errors import RefusedStart
 from dfs.chunkserver.files.identity import open_folder
 from dfs.chunkserver.server import ChunkServer
@@ -25,24 +25,25 @@ from dfs.protocol.security.keys import read_key_file
 from dfs.protocol.values import cluster_id_of
 from dfs.runtime.address import parse_address
 from dfs.runtime.clock import install_monotonic
-from dfs.runtime.daemon import DaemonOptions, check_node_name, check_rack, end_process, spare_garbage_collector
+from dfs.runtime.daemon import (
+    DaemonOptions,
+    check_node_name,
+    check_rack,
+    end_process,
+    setting_flags,
+    spare_garbage_collector,
+)
 from dfs.runtime.errors import SettingError
 from dfs.runtime.listening import check_port_free, everywhere
 from dfs.runtime.logging import choose_log
 from dfs.runtime.options import (
-    DURABILITY,
     LOG_FORMAT,
     META,
-    QUARANTINE,
-    REPAIR_STREAMS,
-    SCRUB_PERIOD,
-    SEGMENTS,
-    SHORT_CIRCUIT,
-    WRITE_HASH,
+    SHARED,
 )
 from dfs.runtime.owners import warn_of_open_key
 from dfs.runtime.real import serving_runtime
-from dfs.runtime.settings import text_of
+from dfs.runtime.settings import resolve, text_of, values_for
 
 MAX_FILE = 1 << 20
 
@@ -61,7 +62,7 @@ class Options(DaemonOptions):
         ["rack", None, "", "Rack of this server, for placement."],
         ["key-file", None, None, "The cluster's key file; DFS_KEY_FILE, or cluster.key beside the data folder."],
         ["config", None, None, "TOML file of settings."],
-        *[[setting.flag.removeprefix("--"), None, None, setting.help] for setting in TABLE],
+        *setting_flags(TABLE),
     ]
 
     def postOptions(self) -> None:
@@ -89,7 +90,7 @@ def config_of(options: Any, environment: dict[str, str], disk: IDisk) -> tuple[C
     file_name = options["config"] or ""
     file_text = read_text(disk, os.path.abspath(file_name)) if file_name else ""
     flags = {setting.key: options[setting.flag.removeprefix("--")] for setting in TABLE}
-    settings = shared_settings(flags, environment, file_text, file_name)
+    settings = resolve(TABLE, flags, environment, file_text, file_name, known=SHARED)
     meta = tuple(str(address) for address in settings[META])
     if not meta:
         raise SettingError("no metadata servers are named: give --meta host:port,... or set DFS_META")
@@ -106,13 +107,7 @@ def config_of(options: Any, environment: dict[str, str], disk: IDisk) -> tuple[C
         meta=meta,
         key=key,
         rack=check_rack(options["rack"] or ""),
-        durable=settings[DURABILITY] == "sync",
-        copies=settings[REPAIR_STREAMS],
-        scrub_period=settings[SCRUB_PERIOD],
-        quarantine=settings[QUARANTINE],
-        segments=settings[SEGMENTS] == "on",
-        short_circuit=settings[SHORT_CIRCUIT] == "on",
-        all_hash=settings[WRITE_HASH] == "all",
+        **values_for(ChunkServerConfig, settings),
     )
     return config, settings[LOG_FORMAT]
 

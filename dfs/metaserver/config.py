@@ -15,7 +15,8 @@ from dfs.protocol.interfaces import SPOKEN
 from dfs.protocol.values import cluster_id_of
 from dfs.raft.config import NodeConfig
 from dfs.raft.storage.identity import FILE_NAME as IDENTITY_NAME
-from dfs.runtime.options import WriteQuorum
+from dfs.runtime import options
+from dfs.runtime.settings import from_setting
 
 OpenTables = Callable[[IDisk, str, str], IStoreFolder]
 
@@ -52,21 +53,21 @@ class MetaConfig:
     cluster_key: bytes = field(repr=False)
     join: bool = False
     advertise: str = ""
-    store: str = "auto"
-    write_quorum: WriteQuorum = field(factory=lambda: WriteQuorum("majority"))
-    heartbeat_interval: float = 3.0
-    suspect_after: float = 10.0
-    dead_after: float = 30.0
-    lease: float = 60.0
-    upload_ttl: float = 86400.0
+    store: str = from_setting(options.STORE)
+    write_quorum: options.WriteQuorum = from_setting(options.WRITE_QUORUM)
+    heartbeat_interval: float = from_setting(options.HEARTBEAT_INTERVAL)
+    suspect_after: float = from_setting(options.SUSPECT_AFTER)
+    dead_after: float = from_setting(options.DEAD_AFTER)
+    lease: float = from_setting(options.LEASE)
+    upload_ttl: float = from_setting(options.UPLOAD_TTL)
     keep_deleted: float = 0.0
     protect: bool = False  # a cluster that it founds refuses guests
-    audit_size: int = 64 << 20
-    audit_reads: bool = False
-    repair_streams: int = 2
-    move_rate: int = 0  # bytes/s that all copies together may take; 0: no limit
-    node_move_rate: int = 100 << 20  # the same of one node
-    settle_after: float = 600.0  # from a node's return until surplus copies are removed because of it
+    audit_size: int = from_setting(options.AUDIT_SIZE)
+    audit_reads: bool = from_setting(options.AUDIT, true_for="all")
+    repair_streams: int = from_setting(options.REPAIR_STREAMS)
+    move_rate: int = from_setting(options.MOVE_RATE)
+    node_move_rate: int = from_setting(options.NODE_MOVE_RATE)
+    settle_after: float = from_setting(options.SETTLE_AFTER)
     jobs_per_answer: int = 64
     probe_interval: float = probe.INTERVAL
     tick: float = 0.05

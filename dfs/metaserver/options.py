@@ -19,48 +19,19 @@ from dfs.runtime.daemon import DaemonOptions, check_node_name, setting_flags
 from dfs.runtime.errors import SettingError
 from dfs.runtime.listening import check_port_free, everywhere
 from dfs.runtime.options import (
-    AUDIT,
-    AUDIT_SIZE,
     DEAD_AFTER,
     HEARTBEAT_INTERVAL,
-    LEASE,
     LOG_FORMAT,
-    MOVE_RATE,
-    NODE_MOVE_RATE,
     PROTECT,
     READ_GRACE,
-    REPAIR_STREAMS,
-    SETTLE_AFTER,
-    STORE,
     SUSPECT_AFTER,
     TRASH,
-    UPLOAD_TTL,
-    WRITE_QUORUM,
 )
 from dfs.runtime.owners import warn_of_open_key
-from dfs.runtime.settings import Settings
+from dfs.runtime.settings import Settings, settings_of, values_for
 
 MEMBERS = (1, 3, 5)
-SETTINGS = (
-    STORE,
-    HEARTBEAT_INTERVAL,
-    SUSPECT_AFTER,
-    DEAD_AFTER,
-    WRITE_QUORUM,
-    LEASE,
-    UPLOAD_TTL,
-    READ_GRACE,
-    TRASH,
-    REPAIR_STREAMS,
-    MOVE_RATE,
-    NODE_MOVE_RATE,
-    SETTLE_AFTER,
-    PROTECT,
-    AUDIT,
-    AUDIT_SIZE,
-    LOG_FORMAT,
-)
-
+SETTINGS = (*settings_of(MetaConfig), READ_GRACE, TRASH, PROTECT, LOG_FORMAT)
 
 _log = Logger()
 
@@ -130,7 +101,7 @@ class Options(DaemonOptions):
                 "as {dead} is {after:g} s, a server reports each {beat:g} s and is suspect after {suspect:g} s",
                 dead=DEAD_AFTER.name, after=times.dead, beat=times.heartbeat, suspect=times.suspect,
             )  # fmt: skip
-        return MetaConfig(
+        config = MetaConfig(
             node=node,
             peers=peers,
             join=join,
@@ -138,22 +109,11 @@ class Options(DaemonOptions):
             listen=self["listen"] or everywhere(parse_address(advertise)),
             folder=os.path.abspath(data),
             cluster_key=read_key(disk, os.path.abspath(key_file)),
-            store=settings[STORE],
-            write_quorum=settings[WRITE_QUORUM],
-            heartbeat_interval=times.heartbeat,
-            suspect_after=times.suspect,
-            dead_after=times.dead,
-            lease=settings[LEASE],
-            upload_ttl=settings[UPLOAD_TTL],
             keep_deleted=max(settings[READ_GRACE], settings[TRASH]),
             protect=settings[PROTECT] == "on",
-            audit_size=settings[AUDIT_SIZE],
-            audit_reads=settings[AUDIT] == "all",
-            repair_streams=settings[REPAIR_STREAMS],
-            move_rate=settings[MOVE_RATE],
-            node_move_rate=settings[NODE_MOVE_RATE],
-            settle_after=settings[SETTLE_AFTER],
+            **values_for(MetaConfig, settings),
         )
+        return evolve(config, heartbeat_interval=times.heartbeat, suspect_after=times.suspect)
 
 
 def parse_peers(text: str, founding: bool = True) -> dict[str, str]:

@@ -1,4 +1,7 @@
-"""The settings that all daemons and the command share: one literal table."""
+"""The settings that all daemons and the command share.
+
+A daemon takes a setting by a field of its configuration that is declared with ``from_setting``; that gives it its flag.
+"""
 
 from __future__ import annotations
 
@@ -240,35 +243,5 @@ AUDIT_SIZE: Setting[int] = Setting(
 )
 LOG_FORMAT: Setting[str] = Setting("DFS_LOG_FORMAT", one_of("text", "json"), "text", "Format of the daemons' logs.")
 
-SHARED: tuple[Setting[Any], ...] = (
-    META,
-    HEARTBEAT_INTERVAL,
-    SUSPECT_AFTER,
-    DEAD_AFTER,
-    CHUNK_SIZE,
-    REPLICATION,
-    WRITE_QUORUM,
-    QUARANTINE,
-    DURABILITY,
-    PATIENCE,
-    UPLOAD_TTL,
-    READ_GRACE,
-    TRASH,
-    LEASE,
-    STORE,
-    PARALLEL,
-    READ_FROM,
-    REPAIR_STREAMS,
-    MOVE_RATE,
-    NODE_MOVE_RATE,
-    SETTLE_AFTER,
-    SCRUB_PERIOD,
-    SEGMENTS,
-    WRITE_HASH,
-    SHORT_CIRCUIT,
-    PROTECT,
-    AUDIT,
-    AUDIT_SIZE,
-    LOG_FORMAT,
-)
-"""All of the above, in the order of doc/configuration.md."""
+SHARED: tuple[Setting[Any], ...] = tuple(each for each in list(globals().values()) if isinstance(each, Setting))
+"""All of the above."""

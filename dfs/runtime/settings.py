@@ -14,7 +14,7 @@ import tomllib
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Generic, TypeVar
 
-from attrs import frozen
+from attrs import field, fields, frozen
 
 from dfs.runtime.errors import SettingError
 
@@ -71,6 +71,29 @@ class Settings:
 
     def origin(self, setting: Setting[Any]) -> Origin:
         return self._origins[setting.name]
+
+
+def from_setting(setting: Setting[Any], true_for: str | None = None) -> Any:
+    """A field of a daemon's configuration that has this setting's value and default.
+
+    :param true_for: the field is a bool that says whether the value is this word.
+    """
+
+    def convert(value: object) -> object:
+        return value if true_for is None else value == true_for
+
+    return field(default=convert(setting.parse(setting.default)), metadata={"setting": setting, "convert": convert})
+
+
+def settings_of(config: type[Any]) -> list[Setting[Any]]:
+    """The settings that the fields of a configuration class take."""
+    return [each.metadata["setting"] for each in fields(config) if each.metadata]
+
+
+def values_for(config: type[Any], settings: Settings) -> dict[str, Any]:
+    """The arguments for those fields."""
+    taken = (each for each in fields(config) if each.metadata)
+    return {each.name: each.metadata["convert"](settings[each.metadata["setting"]]) for each in taken}
 
 
 def resolve(
