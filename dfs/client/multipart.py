@@ -24,7 +24,7 @@ from dfs.client.small.requests import SharedRequests
 from dfs.client.upload.begin import GivenProperties, UploadOptions
 from dfs.client.upload_route import Uploadable, upload_any
 from dfs.protocol import messages as m
-from dfs.protocol.errors import BadRequest, DFSError, PreconditionFailed, UploadGone, has_too_many_rows
+from dfs.protocol.errors import BadRequest, DFSError, PreconditionFailed, TooManyParts, UploadGone
 from dfs.protocol.limits import MAX_PAGE
 from dfs.protocol.messages import FileInfo, MultipartUpload, Part, Source
 from dfs.protocol.messages.multipart import MAX_PARTS, PARTS_AT_ONCE
@@ -165,9 +165,7 @@ class Multipart:
                 FileInfo,
                 repeatable=False,
             )
-        except BadRequest as error:
-            if not has_too_many_rows(error):
-                raise
+        except TooManyParts:
             return await self._compose_in_steps(sources, target, replaces, properties)
         await self._recipes.add(target)
         return file

@@ -24,7 +24,7 @@ from dfs.metaserver.apply.answers import decode_answer
 from dfs.metaserver.apply.commands import Command
 from dfs.metaserver.apply.machine import MetadataMachine
 from dfs.metaserver.apply.table import encode_command
-from dfs.protocol.errors import BadRequest, Busy, DFSError, NotLeader, Unavailable
+from dfs.protocol.errors import BadRequest, Busy, DFSError, NotLeader, NotReady, Unavailable
 from dfs.raft import errors as raft
 
 MAX_WAITING = 10_000  # reads
@@ -180,7 +180,7 @@ def translate(error: Exception, addresses: Mapping[str, str]) -> DFSError:
         case raft.Busy():
             return Busy("the metadata server has too much in progress; nothing was done")
         case raft.OutcomeUnknown():
-            return Unavailable(
+            return NotReady(
                 "leadership moved before the outcome was known", hint="ask again: an operation takes effect only once"
             )
         case raft.ChangeInProgress() | raft.NotCaughtUp() | raft.TransferFailed():

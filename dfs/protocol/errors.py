@@ -32,6 +32,7 @@ class DFSError(Exception):
     code: ClassVar[int] = 0
     advice: ClassVar[Advice] = Advice.FAIL
     exit_code: ClassVar[int] = 1
+    since: ClassVar[int] = 0  # the feature level that introduced the code; an older peer gets that of a base class
 
     def __init__(self, message: str, hint: str = "", nodes: tuple[str, ...] = (), leader: str = "") -> None:
         super().__init__(message)
@@ -44,6 +45,10 @@ class DFSError(Exception):
         self.hint = hint
         self.nodes = nodes
         self.leader = leader
+
+    def code_for(self, level: int) -> int:
+        """The code by which a peer of this feature level knows the error."""
+        return next(cls.code for cls in type(self).__mro__ if issubclass(cls, DFSError) and cls.since <= level)
 
 
 class InternalError(DFSError):
@@ -243,39 +248,52 @@ class FolderNotEmpty(DFSError, OSError):
     exit_code = 4
 
 
-#: The literal table: code -> class.
+class MalformedMessage(BadRequest):
+    """The bytes are not a message that the peer knows; it may be older than one of the fields."""
+
+    code = 28
+    since = 5
+
+
+class TooManyParts(BadRequest):
+    """An append or a composition does not fit into one log entry."""
+
+    code = 29
+    since = 5
+
+
+class NotReady(Unavailable):
+    """The server will be able to answer in a moment; nothing is missing in the cluster."""
+
+    code = 30
+    since = 5
+
+    def __init__(self, message: str, hint: str = "ask again", nodes: tuple[str, ...] = (), leader: str = "") -> None:
+        super().__init__(message, hint, nodes, leader)
+
+
+class NoRoute(Disconnected):
+    """No route leads to the peer's host.  It travels as Disconnected."""
+
+
 BY_CODE: dict[int, type[DFSError]] = {
-    1: InternalError,
-    2: BadRequest,
-    3: FileNotFound,
-    4: FileExists,
-    5: NotLeader,
-    6: Unavailable,
-    7: Busy,
-    8: NoSpace,
-    9: ReplicaCorrupt,
-    10: StaleGeneration,
-    11: StaleEpoch,
-    12: Forbidden,
-    13: WrongCluster,
-    14: VersionMismatch,
-    15: DeadlinePassed,
-    16: Disconnected,
-    17: QuorumFailed,
-    18: SessionExpired,
-    19: UploadGone,
-    20: ReplicaNotFound,
-    21: Cancelled,
-    22: DiskFailed,
-    23: UnknownRequest,
-    24: PreconditionFailed,
-    25: PermissionDenied,
-    26: QuotaExceeded,
-    27: FolderNotEmpty,
+    cls.code: cls
+    for cls in list(globals().values())
+    if isinstance(cls, type) and issubclass(cls, DFSError) and vars(cls).get("code")
 }
 
 
-def has_too_many_rows(error: BadRequest) -> bool:
-    """Whether an append or a composition was too large for one log entry.  Refusals are replicated state, so these two
-    keep the code and the words that released servers give them."""
-    return error.message.endswith(" parts here") or " parts at a time, not " in error.message
+def error_of(code: int, message: str, hint: str = "", nodes: tuple[str, ...] = (), leader: str = "") -> DFSError:
+    """The error that a peer told, or that the tables remember.  An unknown code gives InternalError.
+
+    Before level 5, three errors were told apart by their words only.  Released clients still look for these words and
+    the tables remember them, so they must not change.
+    """
+    cls = BY_CODE.get(code, InternalError)
+    if cls is BadRequest and message.startswith("malformed "):
+        cls = MalformedMessage
+    elif cls is BadRequest and (message.endswith(" parts here") or " parts at a time, not " in message):
+        cls = TooManyParts
+    elif cls is Unavailable and hint.startswith("ask again"):
+        cls = NotReady
+    return cls(message, hint, nodes, leader)

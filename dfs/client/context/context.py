@@ -20,7 +20,14 @@ from dfs.disk.interfaces import IDisk
 from dfs.protocol.connecting.leader import LeaderCaller
 from dfs.protocol.connecting.probes import large_messages_lost
 from dfs.protocol.connecting.tickets import TicketPool
-from dfs.protocol.errors import BadRequest, DeadlinePassed, InternalError, SessionExpired, Unavailable, UnknownRequest
+from dfs.protocol.errors import (
+    DeadlinePassed,
+    InternalError,
+    MalformedMessage,
+    SessionExpired,
+    Unavailable,
+    UnknownRequest,
+)
 from dfs.protocol.interfaces import IConnection
 from dfs.protocol.messages import (
     ChunkInfo,
@@ -170,9 +177,7 @@ class Context:
                 found = await any_member.ask(request, self.patience)
             else:
                 found = await cancellable(self.caller.call(request, patience=self.patience))
-        except (BadRequest, UnknownRequest) as error:
-            if isinstance(error, BadRequest) and not error.message.startswith("malformed "):
-                raise
+        except (MalformedMessage, UnknownRequest) as error:
             plain = without_properties(request)
             if plain != request:
                 self._older.without_properties = self.runtime.reactor.seconds() + UPGRADING

@@ -22,9 +22,9 @@ from dfs.client.download.replicas import ranks
 from dfs.client.errors import Unavailable
 from dfs.client.small.coalesce import Coalescer
 from dfs.codec.record import record
+from dfs.protocol import errors
 from dfs.protocol.blocks import cut_blocks
 from dfs.protocol.errors import (
-    BY_CODE,
     Advice,
     Cancelled,
     DFSError,
@@ -134,7 +134,7 @@ class SmallRead:
 
 def error_of(refusal: Refusal) -> DFSError:
     """The error that refuses one part."""
-    return BY_CODE.get(refusal.code, InternalError)(refusal.message, refusal.hint)
+    return errors.error_of(refusal.code, refusal.message, refusal.hint)
 
 
 class SharedRequests:

@@ -17,7 +17,7 @@ from dfs.client.errors import LocalFileChanged, LocalFileError
 from dfs.client.upload.manifest import Manifest, ManifestFolder, manifest_key
 from dfs.client.upload.send import hash_body
 from dfs.client.upload.sources import BufferedBody, FileBody, PathSource
-from dfs.protocol.errors import BadRequest, FileExists, FileNotFound, InternalError, UploadGone, has_too_many_rows
+from dfs.protocol.errors import FileExists, FileNotFound, InternalError, TooManyParts, UploadGone
 from dfs.protocol.messages import (
     AbortUpload,
     ChunkPage,
@@ -76,8 +76,8 @@ class UploadOptions:
         """Do it; once more where it is an append that needs the file's rows copied first."""
         try:
             return await work()
-        except BadRequest as error:
-            if self.unshare is None or not has_too_many_rows(error):
+        except TooManyParts:
+            if self.unshare is None:
                 raise
             await self.unshare(self.name)
         return await work()

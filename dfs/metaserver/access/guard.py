@@ -22,7 +22,7 @@ from dfs.metaserver.access.user_keys import UserKeys
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables import queries, visible
 from dfs.protocol import messages as m
-from dfs.protocol.errors import DFSError, FileNotFound, Forbidden, NotLeader, PermissionDenied, Unavailable
+from dfs.protocol.errors import DFSError, FileNotFound, Forbidden, NotLeader, NotReady, PermissionDenied
 from dfs.protocol.interfaces import PeerInfo
 from dfs.protocol.messages import Right, User, table
 from dfs.protocol.messages.keys import Claim
@@ -107,7 +107,7 @@ class Guard:
             return answer if user.admin else _visible(answer, user)
         finally:  # an error tells something too
             if machine.accounts is not accounts and self._user(caller) != user:
-                raise Unavailable("the user's rights changed during the request", hint="ask again")
+                raise NotReady("the user's rights changed during the request")
 
     async def _catch_up(self, caller: Caller) -> None:
         try:

@@ -11,7 +11,7 @@ import hmac
 
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables.records import KeyRecord
-from dfs.protocol.errors import PermissionDenied, Unavailable
+from dfs.protocol.errors import NotReady, PermissionDenied
 from dfs.protocol.messages.users import ADMIN, KeyInfo, User
 from dfs.protocol.security.logins import FIRST_USER_KEY, Login, access_key_id, admin_login
 
@@ -65,6 +65,6 @@ class UserKeys:
 
     def _xor(self, data: bytes, number: int, cluster_key: int) -> bytes:
         if cluster_key not in self._ring.secrets:
-            raise Unavailable(f"{self._services.config.node} lacks cluster key {cluster_key}", hint="ask again")
+            raise NotReady(f"{self._services.config.node} lacks cluster key {cluster_key}")
         pad = hmac.digest(self._ring.secrets[cluster_key], b"dfs user key 1" + number.to_bytes(8), "sha256")
         return bytes(a ^ b for a, b in zip(data, pad, strict=True))

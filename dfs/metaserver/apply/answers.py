@@ -13,8 +13,7 @@ from attrs import frozen
 from dfs.codec.compile import Codec, Malformed
 from dfs.codec.fields import U8, U16, U32, U64, Absent, AtMost, Bytes16, Forms, Text
 from dfs.metaserver.tables.records import KeyRecord
-from dfs.protocol.errors import BY_CODE as ERRORS
-from dfs.protocol.errors import DFSError, InternalError
+from dfs.protocol.errors import DFSError, error_of
 from dfs.protocol.messages import (
     CommitOutcomes,
     Completion,
@@ -149,7 +148,7 @@ def decode_answer(data: bytes) -> object:
         raise Malformed("an empty answer")
     if data[0] == 0:
         failure = FAILURE.decode(data, 1)
-        raise ERRORS.get(failure.code, InternalError)(failure.message, failure.hint)
+        raise error_of(failure.code, failure.message, failure.hint)
     if data[0] not in CODECS:
         raise Malformed(f"answer {data[0]} is not known")
     answer: object = CODECS[data[0]].decode(data, 1)

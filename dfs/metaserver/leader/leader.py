@@ -36,7 +36,7 @@ from dfs.metaserver.placement.policy import NodeView
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables import queries
 from dfs.metaserver.tables.records import NodeAdminRecord
-from dfs.protocol.errors import Unavailable
+from dfs.protocol.errors import NotReady
 from dfs.protocol.messages import Job, JobKind
 from dfs.protocol.values import NodeState
 
@@ -92,7 +92,7 @@ class Leader:
     def check(self) -> None:
         """After an await: raises Unavailable where the leadership was lost meanwhile."""
         if not self.active:
-            raise Unavailable("leadership moved while the request was served", hint="ask again")
+            raise NotReady("leadership moved while the request was served")
 
     def now_ms(self) -> int:
         """Cluster time."""

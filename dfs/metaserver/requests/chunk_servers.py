@@ -29,7 +29,7 @@ from dfs.metaserver.requests import job_results
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables import queries, schema
 from dfs.metaserver.tables.records import NodeRecord, Standing
-from dfs.protocol.errors import Forbidden, Unavailable
+from dfs.protocol.errors import Forbidden, NotReady, Unavailable
 from dfs.protocol.interfaces import PeerInfo
 from dfs.protocol.limits import MAX_CHUNK_SERVERS
 from dfs.protocol.messages import Heartbeat, HeartbeatAnswer, Register, Registered
@@ -150,7 +150,7 @@ class ChunkServerRequests:
         """Any member answers, once it has caught up."""
         head = await self._services.database.read(queries.head)
         if head is None or not await self._services.database.look(history.is_begun):  # so long it looks open
-            raise Unavailable("the cluster is not founded yet", hint="ask again")
+            raise NotReady("the cluster is not founded yet")
         return self._protection(head.time_ms)
 
     def _protection(self, time_ms: int) -> Protection:

@@ -13,7 +13,7 @@ from dfs.metaserver.cluster.feature_level import RELEASED, level_of
 from dfs.metaserver.cluster.identity import members as pinned
 from dfs.metaserver.database import not_leader
 from dfs.metaserver.services import Services
-from dfs.protocol.errors import BadRequest, Unavailable
+from dfs.protocol.errors import BadRequest, NotReady
 from dfs.protocol.messages import (
     ChangeMember,
     Done,
@@ -95,7 +95,7 @@ class MemberRequests:
         """A voter's incarnation must be recorded before it votes: if its folder were lost before, it could vote twice
         (R35).  Raises Unavailable."""
         if self._services.members.get(name) is not None and name not in await self._services.database.look(pinned):
-            raise Unavailable(f"{name} is not known well enough yet", hint="ask again in a few seconds")
+            raise NotReady(f"{name} is not known well enough yet", hint="ask again in a few seconds")
 
     async def _check_understands(self, name: str) -> None:
         """A voter that does not know the commands of the others stops at the first one, and the majority may be lost
@@ -112,7 +112,7 @@ class MemberRequests:
         members, now = self._services.members, self._services.seconds()
         others = [each for each in members if each != name]
         if name in members and others and all(now - members.since(each) < TOLD for each in others):
-            raise Unavailable(
+            raise NotReady(
                 f"chunk servers may not have heard of {' and '.join(others)} yet", hint="ask again in a few seconds"
             )
 

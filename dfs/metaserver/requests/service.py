@@ -38,7 +38,7 @@ from dfs.metaserver.requests.users import UserRequests
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables.schema import LEVEL
 from dfs.protocol import messages as m
-from dfs.protocol.errors import BadRequest, Unavailable, UnknownRequest
+from dfs.protocol.errors import BadRequest, NotReady, UnknownRequest
 from dfs.protocol.interfaces import IBlockSink, IConnection, IIncomingStream, IOutgoingStream, IService, PeerInfo
 from dfs.protocol.messages import CommitOutcomes, Done
 from dfs.protocol.messages.users import ADMIN
@@ -89,7 +89,7 @@ class MetaService:
             leader = self._raft.status().leader
             raise not_leader(leader if leader != self.services.config.node else None, self.services.members)
         if not self.leader.loaded:
-            raise Unavailable("the new leader is getting ready", hint="ask again")
+            raise NotReady("the new leader is getting ready")
         return self.leader
 
     # ---- requests that are little more than a command

@@ -14,14 +14,12 @@ from twisted.python.failure import Failure
 
 from dfs.protocol.connection.connection import Connection
 from dfs.protocol.connection.hello import ENTROPY_LENGTH, Handshake
-from dfs.protocol.errors import BadRequest, Cancelled, DeadlinePassed, DFSError, Disconnected
+from dfs.protocol.errors import BadRequest, Cancelled, DeadlinePassed, DFSError, Disconnected, NoRoute
 from dfs.protocol.interfaces import IConnection, Identity, IService
 from dfs.protocol.values import Purpose
 from dfs.runtime.address import Address, endpoint, parse_address
 from dfs.runtime.errors import SettingError
 from dfs.runtime.interfaces import Runtime
-
-NO_ROUTE = "cannot be reached: no route leads there"
 
 
 def no_time() -> int:
@@ -87,7 +85,7 @@ class _Dial:
             sentence = f"{self._address} refuses connections: no server runs there"
             self._fail(Disconnected(sentence, nodes=(self._address,)))
         elif failure.check(NoRouteError) or getattr(failure.value, "osError", 0) == errno.EHOSTUNREACH:
-            self._fail(Disconnected(f"{self._address} {NO_ROUTE}", nodes=(self._address,)))
+            self._fail(NoRoute(f"{self._address} cannot be reached: no route leads there", nodes=(self._address,)))
         elif failure.check(ConnectError):
             self._fail(Disconnected(f"{self._address} cannot be reached: {failure.value}", nodes=(self._address,)))
         else:

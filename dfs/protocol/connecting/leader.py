@@ -19,7 +19,6 @@ from twisted.internet.interfaces import IDelayedCall
 from twisted.python.failure import Failure
 
 from dfs.protocol.connecting.control_pool import ControlConnections
-from dfs.protocol.connecting.dial import NO_ROUTE
 from dfs.protocol.connecting.paths import NEAR
 from dfs.protocol.connecting.probes import large_messages_lost
 from dfs.protocol.errors import (
@@ -30,6 +29,7 @@ from dfs.protocol.errors import (
     DFSError,
     Disconnected,
     Forbidden,
+    NoRoute,
     NotLeader,
     PermissionDenied,
     Unavailable,
@@ -50,8 +50,6 @@ MAX_HINTS = 16  # addresses learned from hints
 MAX_REDIRECTS = 3  # hints followed at once, one after the other; then with a delay
 LEARN_INTERVAL = 5.0  # between questions who the members are, while there is something else to ask
 
-PASSING = "ask again"
-"""So begins the hint of an error that only wants to be waited for, as was done."""
 
 LOOPBACK = ("127.", "[::1]", "localhost:")
 
@@ -139,7 +137,7 @@ class Attempts:
         """``address`` was not reached.  Raises the error when every address that was given refuses us."""
         self._errors[address] = error
         self._route.leave(address)
-        is_silent = isinstance(error, DeadlinePassed) or error.message.endswith(NO_ROUTE)
+        is_silent = isinstance(error, DeadlinePassed | NoRoute)
         (self._heard.discard if is_silent else self._heard.add)(address)
         if isinstance(error, DeadlinePassed):
             self._silent[address] = self._silent.get(address, 0) + 1
@@ -195,7 +193,7 @@ class Attempts:
             if isinstance(error, DeadlinePassed) and self._loses_large(address):
                 return large_messages_lost(address)
         for error in self._errors.values():
-            if type(error) is Unavailable and error.hint and not error.hint.startswith(PASSING):
+            if type(error) is Unavailable and error.hint:
                 return error
         return None
 

@@ -182,6 +182,7 @@ class Connection(Protocol):
         self._decoder.blocks, self._decoder.wanted = bulk, self._slot.wants
         self._decoder.limit = MAX_BODY if established.trusted or self._dialer else MAX_STRANGER_BODY
         self._asked.limit = MAX_BODY if established.trusted or not self._dialer else MAX_STRANGER_BODY
+        self._served.level = self.peer.level
         self._port.configure(BULK_BUFFER if bulk else CONTROL_BUFFER, gathers=theirs.purpose is Purpose.CONTROL)
         if bulk:
             self._port.take_over(self._decoder, self._pump)
@@ -235,7 +236,7 @@ class Connection(Protocol):
             if self._service is None:
                 raise UnknownRequest("this side takes no requests")
         except DFSError as error:
-            self._port.write(encode_failure(request_id, error))
+            self._port.write(encode_failure(request_id, error, self.peer.level))
             return
         if isinstance(request, PutChunk | PutChunks):
             self._slot.put_came(self, self._service, request_id, request, timeout)

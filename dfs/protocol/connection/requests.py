@@ -48,9 +48,9 @@ def decode_request(code: int, body: bytes) -> tuple[float, Any]:
     return _DEADLINE.unpack_from(body)[0] / 1000, message
 
 
-def encode_failure(request_id: int, error: DFSError) -> bytes:
-    """The FAILURE frame."""
-    return encode_frame(FrameType.FAILURE, error.code, request_id, encode_error(error))
+def encode_failure(request_id: int, error: DFSError, level: int = 0) -> bytes:
+    """The FAILURE frame for a peer of this feature level."""
+    return encode_frame(FrameType.FAILURE, error.code_for(level), request_id, encode_error(error))
 
 
 def to_error(failure: Failure) -> DFSError:
@@ -191,6 +191,7 @@ class Served:
     def __init__(self, port: Port) -> None:
         self._port = port
         self._serving: dict[int, _Serving] = {}
+        self.level = 0  # the peer's feature level, once Hello has told it
         self._deadlines = Deadlines(port.reactor, self._expired)
 
     def __len__(self) -> int:
@@ -219,7 +220,7 @@ class Served:
             error = to_error(failure)
             if self._over(request_id, serving):
                 failed(error)
-                self._port.write(encode_failure(request_id, error))
+                self._port.write(encode_failure(request_id, error, self.level))
 
         serving.deferred = deferred.addCallbacks(succeed, fail).addErrback(_not_sent)
         if request_id not in self._serving:

@@ -10,7 +10,7 @@ from typing import Annotated
 from dfs.codec.compile import Codec, Malformed
 from dfs.codec.fields import AtMost
 from dfs.codec.record import record
-from dfs.protocol.errors import BY_CODE, BadRequest, DFSError, InternalError
+from dfs.protocol.errors import BadRequest, DFSError, error_of
 from dfs.protocol.limits import MAX_HINT, MAX_NODES, MAX_SENTENCE, Hint, Sentence
 from dfs.protocol.values import MAX_ADDRESS, MAX_NODE_NAME, Address, NodeName
 
@@ -50,4 +50,4 @@ def decode_error(code: int, body: bytes) -> DFSError:
         failure = _CODEC.decode(body)
     except Malformed as error:
         raise BadRequest(f"malformed error: {error}") from None
-    return BY_CODE.get(code, InternalError)(failure.message, failure.hint, failure.nodes, failure.leader)
+    return error_of(code, failure.message, failure.hint, failure.nodes, failure.leader)

@@ -18,7 +18,7 @@ from attrs import field, frozen
 
 from dfs.codec.compile import Codec, Malformed
 from dfs.protocol import messages as m
-from dfs.protocol.errors import BadRequest, UnknownRequest
+from dfs.protocol.errors import BadRequest, MalformedMessage, UnknownRequest
 from dfs.protocol.limits import MAX_BODY
 from dfs.protocol.messages.rights import (
     ADMIN_CHANGE,
@@ -318,7 +318,7 @@ def decode(code: int, body: bytes) -> Any:
     try:
         return codec.decode(body)
     except Malformed as error:
-        raise BadRequest(f"malformed {TABLE[code].cls.__name__}: {error}") from None
+        raise MalformedMessage(f"malformed {TABLE[code].cls.__name__}: {error}") from None
 
 
 def may_ask(role: Role, purpose: Purpose, code: int) -> bool:

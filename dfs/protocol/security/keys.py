@@ -36,7 +36,7 @@ from dfs.codec.compile import Codec
 from dfs.codec.fields import U8
 from dfs.disk.errors import DiskError
 from dfs.disk.interfaces import IDisk
-from dfs.protocol.errors import Forbidden, Unavailable
+from dfs.protocol.errors import Forbidden, NotReady
 from dfs.protocol.messages.keys import MAX_RING_LENGTH, Claim, ClaimKind
 from dfs.protocol.messages.removal import Removal
 from dfs.protocol.security.credentials import Credential, bound
@@ -223,7 +223,7 @@ class KeyRing:
         """Of a node or a ticket: it fits just this claim.  Raises Forbidden; Unavailable for a key still to come."""
         key = self.derive(b"dfs node 1" if claim.kind is ClaimKind.NODE else b"dfs ticket 1").get(claim.cluster_key)
         if claim.cluster_key > self.ring.newest:
-            raise Unavailable(f"the node has not got cluster key {claim.cluster_key} yet", hint="ask again")
+            raise NotReady(f"the node has not got cluster key {claim.cluster_key} yet")
         if key is None:
             raise Forbidden(f"cluster key {claim.cluster_key} was retired: use the key file that `dfs key` wrote last")
         return _mac(key, _CLAIM.encode(claim))

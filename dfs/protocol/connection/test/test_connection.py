@@ -17,7 +17,11 @@ from dfs.protocol.errors import (
     Disconnected,
     Forbidden,
     InternalError,
+    MalformedMessage,
     NotLeader,
+    NotReady,
+    TooManyParts,
+    Unavailable,
     UnknownRequest,
 )
 from dfs.protocol.interfaces import IConnection, IService
@@ -101,6 +105,16 @@ class RequestTests(SynchronousTestCase):
         for code, cls in BY_CODE.items():
             self.assertIs(type(decode_error(code, encode_error(cls("x")))), cls)
         self.assertIs(type(decode_error(9999, encode_error(BadRequest("x")))), InternalError)
+
+    def test_older_peers_and_newer_errors(self) -> None:
+        """An older peer gets the code of the base class, and the words that it sends stand for the newer class."""
+        for error, old in (
+            (MalformedMessage("malformed GetFile: one byte too many"), BadRequest),
+            (TooManyParts("'log' has more than 1024 parts here"), BadRequest),
+            (NotReady("the new leader is getting ready"), Unavailable),
+        ):
+            self.assertEqual((error.code_for(4), error.code_for(5)), (old.code, error.code))
+            self.assertIs(type(decode_error(old.code, encode_error(error))), type(error))
 
     def test_long_sentences_are_cut(self) -> None:
         """An error that is too long is cut, not lost."""
