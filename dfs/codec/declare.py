@@ -60,7 +60,9 @@ class _Whole(Construct):  # type: ignore[misc]  # construct has no types
     def _parse(self, stream: BytesIO, context: Any, path: str) -> Any:
         context.level, context.late = 0, []
         value = _Field(self._layout)._parse(stream, context, path)
-        end = len(stream.getbuffer())
+        at = stream.tell()
+        end = at + len(stream.read())
+        stream.seek(at)
         while stream.tell() < end and context.late:
             now = _next_level(context)
             for each, field in now:

@@ -2,6 +2,7 @@
 
 ::
 
+    layouts        frames and messages as construct layouts, for other clients and for captures
     connecting     how connections come and stay: dial and listen, pools, the way to the leader
     connection     one open connection: frames, Hello, requests, streams of blocks, transports
     counters       requests, errors and latencies of a server

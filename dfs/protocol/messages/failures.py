@@ -16,14 +16,16 @@ from dfs.protocol.values import MAX_ADDRESS, MAX_NODE_NAME, Address, NodeName
 
 
 @record
-class _Failure:
+class Failure:
+    """The body of a FAILURE or ABORT frame."""
+
     message: Sentence
     hint: Hint
     nodes: Annotated[tuple[NodeName, ...], AtMost(MAX_NODES)]
     leader: Address
 
 
-_CODEC = Codec(_Failure)
+_CODEC = Codec(Failure)
 
 
 def _cut(text: str, limit: int) -> str:
@@ -34,7 +36,7 @@ def _cut(text: str, limit: int) -> str:
 def encode_error(error: DFSError) -> bytes:
     """The body that tells the error."""
     return _CODEC.encode(
-        _Failure(
+        Failure(
             _cut(error.message, MAX_SENTENCE),
             _cut(error.hint, MAX_HINT),
             tuple(_cut(node, MAX_NODE_NAME) for node in error.nodes[:MAX_NODES]),
