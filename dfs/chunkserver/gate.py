@@ -76,7 +76,7 @@ class Gate:
             self._check_read(None, question.ref.file_id, None)
             return
         if not same_mac(proof.mac, proof_of(self.secret_of(proof.ticket), self._node, uid, question.ref)):
-            raise Forbidden("the ticket was not proven")
+            raise Forbidden("the client did not prove that the ticket is its own")
         self._check_read(proof.ticket, question.ref.file_id, proof.grant)
 
     def check_write(self, peer: PeerInfo, grant: Grant, ref: ChunkRef, spread: Spread) -> None:
@@ -106,7 +106,7 @@ class Gate:
         if ticket.key in self._revoked:
             raise Forbidden("the key of this ticket was revoked")
         if clock.latest_ms(self._seconds()) >= ticket.expires_ms:
-            raise Forbidden("the ticket has expired", hint="ask metadata for a new one")
+            raise Forbidden("the ticket has expired", hint="ask the metadata servers for a new one")
 
     def _check_heard(self, has_heard: bool) -> None:
         if not has_heard:

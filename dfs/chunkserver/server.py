@@ -119,7 +119,7 @@ class ChunkServer(Service):
             identity = await self._open()
             await self._build(identity)
         except RefusedStart as error:
-            _log.critical("{node} does not start: {error}", node=self.config.node, error=error)
+            _log.critical("{node} cannot start: {error}", node=self.config.node, error=error)
             self.ready.errback(error)
             if self.on_fatal is not None:
                 self.on_fatal(str(error))
@@ -283,7 +283,7 @@ class ChunkServer(Service):
             raise Unavailable("metadata does not know this node yet")
         judged = await self._ask_leader(JudgeQuarantined(status.number, status.who.incarnation, offers))
         if not isinstance(judged, QuarantineJudged) or len(judged.verdicts) != len(offers):
-            raise InternalError("metadata answered a question about the quarantine with something else")
+            raise InternalError("the leader gave an unexpected answer about the quarantine")
         return judged.verdicts
 
     def _report_damage(self, status: NodeStatus, damage: Damage) -> None:
@@ -334,7 +334,7 @@ class ChunkServer(Service):
             for work in self._upkeep:
                 stopped = Deferred.fromCoroutine(work.stop())
                 await deadline(stopped, DRAIN, self.runtime.reactor, type(work).__name__)
-            await deadline(self.store.disk.idle(), DRAIN, self.runtime.reactor, "the disk's last calls")
+            await deadline(self.store.disk.idle(), DRAIN, self.runtime.reactor, "the last disk operation")
             if self._probing is not None:
                 self.store.disk.watch = None
                 await deadline(self._probing[1].stop(), DRAIN, self.runtime.reactor, "the last probe")
@@ -353,4 +353,4 @@ class ChunkServer(Service):
         try:
             await deadline(service.drain(), DRAIN, self.runtime.reactor, "draining")
         except DeadlineExceeded:
-            _log.info("not all transfers ended within {seconds:g} s: their connections are closed", seconds=DRAIN)
+            _log.info("some transfers did not finish within {seconds:g} s and were cut off", seconds=DRAIN)

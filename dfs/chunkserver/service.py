@@ -109,7 +109,7 @@ class ChunkService:
         if not isinstance(request, VerifyChunk):
             raise UnknownRequest(f"a chunk server does not answer {type(request).__name__}")
         if self._verifies >= MOST_VERIFIES:
-            raise Busy(f"{self._services.node} verifies {MOST_VERIFIES} replicas already")
+            raise Busy(f"{self._services.node} is already verifying {MOST_VERIFIES} replicas")
         self._verifies += 1
         try:
             footer = await self._services.store.verify(ChunkRef(request.file_id, request.index, request.generation))
@@ -139,7 +139,7 @@ class ChunkService:
     def _check_put(self, connection: IConnection, request: PutChunk) -> None:
         self._check_room(request)
         if not 0 < request.limit <= MAX_CHUNK_SIZE or (request.length is not None and request.length > request.limit):
-            raise BadRequest(f"a chunk has at most {MAX_CHUNK_SIZE} bytes, and no more than its limit")
+            raise BadRequest(f"a chunk may have at most {MAX_CHUNK_SIZE} bytes, and must not exceed its own limit")
         self._check_grant(connection, request)
 
     def _check_room(self, request: PutChunk | PutChunks) -> None:
@@ -153,17 +153,17 @@ class ChunkService:
         if self._hanging:  # each more would keep a thread, a file and its buffers, without a bound
             raise Busy(f"the disk of {node} does not answer", nodes=(node,))
         if len(self._puts) >= MOST_PUTS:
-            raise Busy(f"{node} receives {MOST_PUTS} chunks already", nodes=(node,))
+            raise Busy(f"{node} is already receiving {MOST_PUTS} chunks", nodes=(node,))
         self._services.store.disk.check_writable()
 
     def _check_grant(self, connection: IConnection, request: PutChunk) -> None:
         """A copy comes from a chunk server that proved the key; a put from anybody who has a grant from metadata."""
         kind = request.grant.kind
         if request.commit != (kind == GrantKind.PUT and request.position == 0):
-            raise Forbidden("only the primary of a put commits it")
+            raise Forbidden("only the primary of a put may commit it")
         if kind == GrantKind.COPY:
             if not _is_chunk_server(connection):
-                raise Forbidden("a copy comes from a chunk server of this cluster")
+                raise Forbidden("a copy must come from a chunk server of this cluster")
         elif kind != GrantKind.PUT:
             raise Forbidden("this grant is not for writing")
         ref = ChunkRef(request.file_id, request.index, request.generation)
@@ -193,13 +193,13 @@ def _is_chunk_server(connection: IConnection) -> bool:
 def check_batch(request: PutChunks, peer: PeerInfo, gate: Gate) -> None:
     """Raises BadRequest where a limit is broken, Forbidden where a grant is not metadata's for just this chunk."""
     if not request.chunks or sum(chunk.length for chunk in request.chunks) > MAX_BATCH:
-        raise BadRequest(f"a batch has at least one chunk and at most {MAX_BATCH} bytes")
+        raise BadRequest(f"a batch must have at least one chunk and at most {MAX_BATCH} bytes")
     if len({chunk.file_id for chunk in request.chunks}) != len(request.chunks):
         raise BadRequest("a batch names a file twice")
     spread = Spread(request.targets, request.quorum)
     for chunk in request.chunks:
         if not 0 < chunk.length <= MAX_SMALL:
-            raise BadRequest(f"a small chunk has 1 to {MAX_SMALL} bytes, not {chunk.length}")
+            raise BadRequest(f"a small chunk must have 1 to {MAX_SMALL} bytes, not {chunk.length}")
         named = (chunk.file_id, 0, chunk.generation)
         label = Label(chunk.name, chunk.length, request.chunk_size, request.replication)
         grant = Grant(GrantKind.PUT, *named, request.expires_ms, label_evidence(label), chunk.mac)

@@ -57,9 +57,9 @@ def reason_to_refuse(disk: IDisk, folder: str) -> str | None:
             continue
         if name.removeprefix(STEM) in (now, UNKNOWN):
             return (
-                f"a sync failed on the disk of {folder}, and what the system shows of it may not be on it: check the "
-                "disk, reboot the machine, and start again (where it is enough that the file system was mounted anew, "
-                f"remove {folder}/{name} first)"
+                f"a sync failed on the disk of {folder}, so the kernel may show data that is not on the disk: check "
+                "the disk, reboot the machine, and start again (if you remount the file system instead, remove "
+                f"{folder}/{name} first)"
             )
         _log.warn("a sync failed on this disk before the machine was restarted: what is on the disk now is valid")
         disk.unlink(f"{folder}/{name}")

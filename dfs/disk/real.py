@@ -330,7 +330,7 @@ class RealDisk:
                 self.sync_folder(parent)
         for path in paths:
             if not self.stat(path).is_folder:
-                raise Exists(path, "there is a file of that name", errno.EEXIST)
+                raise Exists(path, "a file of that name exists", errno.EEXIST)
 
     def rename(self, source: str, target: str) -> None:
         with translated(source):

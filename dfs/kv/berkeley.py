@@ -149,7 +149,7 @@ class BerkeleyStore:
             return int(count)
         with closing(self._db.cursor()) as cursor:
             if cursor.first() is not None:
-                raise StoreCorrupt(f"{TABLES}: the record that counts the keys is gone")
+                raise StoreCorrupt(f"{TABLES}: the record that counts the keys is missing")
         return 0
 
     def get(self, key: bytes) -> bytes | None:

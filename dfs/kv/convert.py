@@ -29,7 +29,7 @@ def convert(folder: str, engine: str, disk: IDisk | None = None, cache: int = CA
         if place.marker is None:
             raise StoreError(f"{folder}: there is no store here; give the data folder of a metadata server")
         if place.marker.engine == engine:
-            raise StoreError(f"{folder}: is a {engine} store already")
+            raise StoreError(f"{folder} is already a {engine} store")
         source = place.open()
         target = place.begin(engine)
         sent = _copy(source, target)

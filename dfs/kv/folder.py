@@ -193,7 +193,7 @@ class StoreFolder:
             if name.startswith("tables-") and name != keep:
                 if marker is None and self._witness and self._disk.exists(self._witness):
                     raise MarkerLost(
-                        f"{self._path}/{MARKER} is missing beside {name}: restore the file if it was lost; or, where "
-                        f"other metadata servers run, move {self._path} away: this one fetches its tables from them"
+                        f"{self._path}/{MARKER} is missing beside {name}: restore the file; or, if other metadata "
+                        f"servers are running, move {self._path} away so that this one fetches its tables from them"
                     )
                 self._disk.remove_tree(f"{self._path}/{name}")

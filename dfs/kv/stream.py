@@ -149,7 +149,7 @@ class SnapshotLoader:
             raise BadStream(self._failure)
         if self.summary is None or self.header is None or self._store is None:
             self.abort()
-            raise self._bad("the stream ends before its end")
+            raise self._bad("the stream is truncated")
         self._store.sync()
         store, self._store = self._store, None
         return self.header, store
@@ -168,7 +168,7 @@ class SnapshotLoader:
     def _step(self) -> bool:
         """Consume one head or block; False where it is not yet complete."""
         if self.summary is not None and self._buffer:
-            raise self._bad("bytes follow the end")
+            raise self._bad("there are bytes after the end of the stream")
         return self._take_head() if self.header is None else self._take_block()
 
     def _take_head(self) -> bool:
@@ -178,7 +178,7 @@ class SnapshotLoader:
         if len(buffer) < HEAD_SIZE:
             return False
         if bytes(buffer[1:5]) != b"dfsS":
-            raise self._bad("this is no snapshot stream")
+            raise self._bad("this is not a snapshot stream")
         head = HEAD.parse(bytes(buffer[:HEAD_SIZE]))
         if head.length > MAX_HEADER:
             raise self._bad(f"the header claims {head.length} bytes")
@@ -226,7 +226,7 @@ class SnapshotLoader:
         position = 0
         while position < len(payload):
             if len(payload) - position < _PAIR.size:
-                raise self._bad("a pair is cut")
+                raise self._bad("a key-value pair is truncated")
             key_length, length = _PAIR.unpack_from(payload, position)
             start = position + _PAIR.size
             position = start + key_length + length
@@ -239,9 +239,9 @@ class SnapshotLoader:
             raise self._bad("the end has a wrong length")
         trailer = TRAILER.parse(payload)
         if trailer.count != self._count:
-            raise self._bad(f"{self._count} pairs came, {trailer.count} were sent")
+            raise self._bad(f"{self._count} pairs arrived, but {trailer.count} were sent")
         if trailer.digest != self._sha.digest():
-            raise self._bad("the SHA-256 of the whole differs")
+            raise self._bad("the SHA-256 of the stream does not match")
         self.summary = StreamSummary(self._count, bytes(trailer.digest))
 
     def _consume(self, length: int) -> None:

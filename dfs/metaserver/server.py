@@ -136,7 +136,9 @@ class MetaServer(Service):
             founding or self._identities.founding, config.versions,
         )  # fmt: skip
         if not (self._identities.admits(config.node, identity.incarnation) and self._identities.founded(founding)):
-            raise StorageCorrupt(f"{config.folder}/raft was lost or replaced beside the tables that remember another")
+            raise StorageCorrupt(
+                f"{config.folder}/raft was lost or replaced: it does not belong to the tables beside it"
+            )
         await self._own_disk.start(self._disk)
         counted = CountedService(service, service.metrics.counters)
         self._factory = server_factory(self._runtime, identity, counted, self.cluster_time_ms)
@@ -205,9 +207,9 @@ class MetaServer(Service):
         try:
             leader = await raft.transfer()
         except RaftError as error:
-            _log.info("leadership is not handed over: {error}", error=error)
+            _log.info("leadership could not be handed over: {error}", error=error)
         else:
-            _log.info("{leader} leads from here on", leader=leader)
+            _log.info("{leader} is now the leader", leader=leader)
 
     async def _close(self) -> None:
         if self.stopped:

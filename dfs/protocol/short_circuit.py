@@ -87,10 +87,10 @@ def question_length(beginning: bytes) -> int:
 def decode_question(question: bytes) -> Question:
     """Raises BadRequest."""
     if len(question) != question_length(question):
-        raise BadRequest(f"a question of {len(question)} bytes, not {question_length(question)}")
+        raise BadRequest(f"a short-circuit request has {len(question)} bytes, not {question_length(question)}")
     magic, version, file_id, index, generation = _QUESTION.unpack_from(question)
     if magic != MAGIC or version not in (GUEST, WITH_PROOF):
-        raise BadRequest(f"a question of version {version}, or none")
+        raise BadRequest(f"a short-circuit request is malformed or has the unknown version {version}")
     try:
         proof = _PROOF.decode(question[LENGTH + 2 :]) if version == WITH_PROOF else None
     except Malformed as error:

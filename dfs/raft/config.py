@@ -60,7 +60,7 @@ class NodeConfig:
     @piece_length.validator
     def _check_piece(self, _: object, value: int) -> None:
         if not 0 < value <= 1 << 20:
-            raise ValueError(f"a piece of {value} bytes: must be 1 byte to 1 MiB (R40)")
+            raise ValueError(f"a snapshot piece must have 1 byte to 1 MiB, not {value} bytes")
 
     @join.validator
     def _check_join(self, _: object, value: bool) -> None:

@@ -161,7 +161,7 @@ class RaftNode:
     def _serves(self) -> RunLoop:
         """Raises Stopped where this node does not."""
         if self._running is None or not self._running.serving or self._running.stopping:
-            raise Stopped("the node does not serve")
+            raise Stopped("the node is not running")
         return self._running
 
     def receive(self, member: str, payload: bytes) -> None:

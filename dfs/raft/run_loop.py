@@ -156,7 +156,7 @@ class RunLoop:
         try:
             successor = await self.transfer(None)
         except RaftError as error:
-            _log.info("{node} leads, and stops without a successor: {why}", node=self._config.node, why=error)
+            _log.info("the leader {node} stops without a successor: {why}", node=self._config.node, why=error)
         else:
             _log.info("{node} handed over to {successor}", node=self._config.node, successor=successor)
 
@@ -226,7 +226,7 @@ class RunLoop:
             self._transfers.look()
             self._rest()
             if self.core.removed and not self._removal.known:
-                _log.warn("{node} was removed from the cluster for good", node=self._config.node)
+                _log.warn("{node} was permanently removed from the cluster", node=self._config.node)
                 self._removal.learned()
         except Exception:  # noqa: BLE001 - as in _input
             self.fatal(Failure())
@@ -270,7 +270,7 @@ class RunLoop:
         core, config = self.core, self._config
         if self._ticker.late > HELD_UP:
             _log.warn(
-                "the process stood still for {late:.3f} s: the machine is busy, or was paused", late=self._ticker.late
+                "the process stalled for {late:.3f} s: the machine is busy, or was paused", late=self._ticker.late
             )
         slow = self.lane.outstanding() > config.election_timeout
         if slow != self._disk_slow:

@@ -106,7 +106,7 @@ class SnapshotReceiver:
                 self._answer(sender, mark, 0, SnapshotProgress.WANTED)
                 return
             if not self._is_ours(piece.configuration):
-                _log.error("refused a snapshot from {sender}: it is of another cluster", sender=sender)
+                _log.error("refused a snapshot from {sender}: it belongs to another cluster", sender=sender)
                 self._answer(sender, mark, 0, SnapshotProgress.REFUSED)
                 return
             reception = self._begin(sender, mark, piece.configuration)

@@ -155,7 +155,7 @@ class SnapshotSender:
             self._mute.pop(member, None)
             self._core.snapshot_sent(member, transfer.mark)
         elif reply.progress is SnapshotProgress.REFUSED:
-            self._rest(transfer, "it refused the snapshot: its disk is full, or the snapshot came damaged")
+            self._rest(transfer, "it refused the snapshot: its disk is full, or the snapshot arrived damaged")
         else:
             transfer.quiet_ticks = transfer.stuck_ticks = 0
             window = transfer.window
@@ -287,7 +287,7 @@ class SnapshotSender:
         if transfer is self._parked:
             self._drop_parked()
         if transfer is self._transfer:
-            self._rest(transfer, f"it cannot be made: {failure.getErrorMessage()}")
+            self._rest(transfer, f"it cannot be created: {failure.getErrorMessage()}")
 
     def _rest(self, transfer: _Transfer, reason: str) -> None:
         """Give it up, and let some time go by before the next try."""

@@ -79,8 +79,8 @@ async def open_member(
     applied: SnapshotMark = await apply_lane.run(machine.applied)
     if applied.index and not await log_lane.run(disk.exists, f"{folder}/{IDENTITY_NAME}"):
         raise StorageCorrupt(
-            f"{folder} holds no log, and the tables beside it end at entry {applied.index}: the log and its votes were "
-            "lost. This member must not vote again under its name; doc/raft.md tells how to replace it."
+            f"{folder} holds no log, but the tables beside it end at entry {applied.index}: the log and its votes were "
+            "lost. This member must not vote again under its name; see doc/machines.md to replace it."
         )
     cluster = config.cluster_id or config.founding().cluster
     founder = Identity(config.node, cluster, runtime.entropy(16), config.founding_payload())
@@ -151,4 +151,4 @@ def _term(view: LogView, index: int) -> int | None:
 
 
 def _contradiction(reason: str) -> StorageCorrupt:
-    return StorageCorrupt(f"what this member has on disk contradicts itself: {reason}. Keep the folder for inspection.")
+    return StorageCorrupt(f"this member's data on disk contradicts itself: {reason}. Keep the folder for inspection.")

@@ -45,7 +45,7 @@ def parse_address(text: str) -> Address:
     if host.startswith("[") and host.endswith("]"):
         host = host[1:-1]
         if not isIPv6Address(host):
-            raise SettingError(f"{text!r} is not an address: what stands in brackets must be an IPv6 address")
+            raise SettingError(f"{text!r} is not an address: the part in brackets must be an IPv6 address")
     elif ":" in host:
         raise SettingError(f"{text!r} is not an address: write an IPv6 address in brackets, as in [::1]:7000")
     if not colon or not host or re.search(r"[\s/\[\]]", host):

@@ -152,12 +152,16 @@ def check_node_name(name: str) -> str:
     """A node's name; raises SettingError."""
     usable = all(letter.isprintable() and letter not in " =,/" for letter in name)
     if not usable or not 1 <= len(name.encode()) <= MAX_NODE_NAME:
-        raise SettingError(f"{name!r} is no node name: 1 to {MAX_NODE_NAME} bytes without spaces, '=', ',' and '/'")
+        raise SettingError(
+            f"{name!r} is not a valid node name: use 1 to {MAX_NODE_NAME} bytes without spaces, '=', ',' or '/'"
+        )
     return name
 
 
 def check_rack(label: str) -> str:
     """A rack's label, "" for none; raises SettingError."""
     if not label.isprintable() or len(label.encode()) > MAX_NODE_NAME:
-        raise SettingError(f"{label!r} is no rack: up to {MAX_NODE_NAME} bytes without control characters")
+        raise SettingError(
+            f"{label!r} is not a valid rack name: use up to {MAX_NODE_NAME} bytes without control characters"
+        )
     return label

@@ -16,7 +16,7 @@ class ThreadsStopped(Exception):
     """A call was asked of a lane or pool that is stopping or has stopped."""
 
     def __init__(self, name: str) -> None:
-        super().__init__(f"{name} takes no more calls: it was stopped")
+        super().__init__(f"{name} was stopped and accepts no more calls")
         self.name = name
 
 

@@ -50,8 +50,8 @@ def check_port_free(description: str) -> None:
     for failure in failures:
         failure.trap(OSError, OverflowError)
         raise SettingError(
-            f"cannot listen at {description}: {getattr(failure.value, 'strerror', None) or failure.value}; "
-            "stop what uses the port, or choose another --listen"
+            f"cannot listen at {description}: {getattr(failure.value, 'strerror', None) or failure.value}; stop the "
+            "program that uses the port, or choose another --listen"
         )
 
 

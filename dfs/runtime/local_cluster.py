@@ -48,8 +48,8 @@ def check_own(folder: str, nodes: Mapping[str, str]) -> list[str]:
     strangers = [address for name, address in nodes.items() if _is_stranger(folder, name, address)]
     if strangers:
         raise SettingError(
-            f"what runs at {strangers[0]} belongs to another folder than {folder}, which is a copy of it: "
-            "name that folder, or stop the cluster there before you start this one"
+            f"the server at {strangers[0]} belongs to another folder, and {folder} is a copy of that folder: use the "
+            "original, or stop its cluster before you start this one"
         )
     return list(nodes.values())
 

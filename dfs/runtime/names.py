@@ -99,4 +99,4 @@ class Names:
         if host in self._known:
             waiter.callback(self._known[host])
         else:
-            waiter.errback(NameNotFound(host, f"the name servers did not answer within {LOOKUP_TIMEOUT:g} s"))
+            waiter.errback(NameNotFound(host, f"the DNS servers did not answer within {LOOKUP_TIMEOUT:g} s"))

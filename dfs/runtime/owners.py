@@ -27,8 +27,8 @@ def check_owner(folder: str, made_first: str) -> None:
     if os.geteuid() == 0 and owner != 0 and owner_of_new_files(folder) != owner:
         name = name_of(owner)
         raise SettingError(
-            f"{folder} belongs to {name}, who could not use it any more once root has written there: "
-            f"start it as {name}, or give it to root with `chown -R root {shlex.quote(folder)}`"
+            f"{folder} belongs to {name}, who could not use it after root has written there: start the server as "
+            f"{name}, or give the folder to root with `chown -R root {shlex.quote(folder)}`"
         )
 
 

@@ -91,7 +91,7 @@ class Ticker:
             self._body(ticks)
         except Exception:  # noqa: BLE001 - that is what a ticker is for
             self.errors += 1
-            _log.failure("{name}: a tick failed; the next one comes as planned", name=self.name)
+            _log.failure("{name}: one run failed; the next will run as scheduled", name=self.name)
 
     def _tick(self) -> None:
         """A call of the loop, which sets its timer when this is over: by the interval that it has then."""

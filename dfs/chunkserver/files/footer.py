@@ -199,7 +199,9 @@ def decode(tail: bytes, file_length: int) -> Footer:
     """The footer at the end of a file of ``file_length`` bytes whose last bytes are ``tail``
     (MAX_FOOTER of them are always enough).  Raises BadFooter."""
     if file_length < MIN_FOOTER or len(tail) < MIN_FOOTER:
-        raise BadFooter("empty" if file_length == 0 else "truncated", f"{file_length} bytes cannot hold a footer")
+        raise BadFooter(
+            "empty" if file_length == 0 else "truncated", f"{file_length} bytes are too few to hold a footer"
+        )
     magic, whole, checksum = _TRAILER.unpack_from(tail, len(tail) - TRAILER_LENGTH)
     if magic != END_MAGIC or not MIN_FOOTER <= whole <= MAX_FOOTER or whole > len(tail):
         raise BadFooter(_reason_of(tail), "the file does not end in a footer")
@@ -221,7 +223,9 @@ def _decode_body(body: memoryview, file_length: int) -> Footer:
     at = HEAD_LENGTH + 4 * piece_count(length)
     described = bytes(body[at:-TRAILER_LENGTH])
     if file_length != length + len(body) or at + len(described) + TRAILER_LENGTH != len(body):
-        raise BadFooter("truncated", f"the footer tells of {length} bytes, the file has {file_length} with the footer")
+        raise BadFooter(
+            "truncated", f"the footer says {length} bytes, but the file has {file_length} including the footer"
+        )
     if version == NAMELESS and described:
         raise BadFooter("truncated", f"a footer of version 1 has {len(described)} bytes too many")
     table = array("I", bytes(body[HEAD_LENGTH:at]))
@@ -245,7 +249,7 @@ def _decode_body(body: memoryview, file_length: int) -> Footer:
 def _decode_description(content: bytes) -> Description:
     """Raises BadFooter for what no version of this program writes."""
     if len(content) < DESCRIPTION_LENGTH:
-        raise BadFooter("damaged", f"a description of {len(content)} bytes is cut")
+        raise BadFooter("damaged", f"the file description of {len(content)} bytes is truncated")
     flags, replication, length, chunk_size, size, written_ms = _DESCRIPTION.unpack_from(content)
     name = content[DESCRIPTION_LENGTH:]
     if flags & ~(LAST | SIZED) or not 1 <= length <= MAX_NAME or len(name) != length or (size and not flags & SIZED):

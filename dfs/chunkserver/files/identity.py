@@ -64,8 +64,8 @@ def decode(content: bytes, path: str) -> FolderIdentity:
     """Raises RefusedStart with a sentence."""
     if content[1:4] == MAGIC and content[0] not in (VERSION, SEGMENTS_VERSION):
         raise RefusedStart(
-            f"{path} has version {content[0]}, not {VERSION} or {SEGMENTS_VERSION}: use the program that wrote it, or "
-            "newer"
+            f"{path} has version {content[0]}, not {VERSION} or {SEGMENTS_VERSION}: upgrade dfs to the version that "
+            "wrote it"
         )
     if len(content) < 42 or crc32c(content[:-4]).to_bytes(4, "big") != content[-4:] or content[1:4] != MAGIC:
         raise RefusedStart(
@@ -114,7 +114,7 @@ def explain(root: str, error: DiskError) -> str:
             f"{root} cannot be written ({error.reason}): check its owner, its mode and whether it is mounted read-only"
         )
     if isinstance(error, DiskFull):
-        return f"the disk of {root} is full: make room, then start again"
+        return f"the disk of {root} is full: free some space, then start again"
     return f"{root} cannot be used: {error}"
 
 
@@ -128,11 +128,11 @@ def _read(disk: IDisk, root: str, node: str, cluster: bytes) -> FolderIdentity |
     found = read(disk, root)
     if found.cluster != cluster:
         raise RefusedStart(
-            f"{root} belongs to cluster {found.cluster.hex()}, the key is that of {cluster.hex()}: "
-            "choose the folder, or the key file, of this cluster"
+            f"{root} belongs to cluster {found.cluster.hex()}, but the key is for {cluster.hex()}: check --data and "
+            "--key-file"
         )
     if found.node != node:
-        raise RefusedStart(f"{root} belongs to node {found.node}, not {node}: each node has a folder of its own")
+        raise RefusedStart(f"{root} belongs to node {found.node}, not {node}: each node needs its own folder")
     return found
 
 
@@ -164,8 +164,8 @@ def _check_empty(disk: IDisk, root: str) -> None:
             continue
         if files:
             raise RefusedStart(
-                f"{root} holds replicas ({folder}/{files[0]}) and its file identity is missing: restore that file from "
-                "a backup, or choose an empty folder and let the cluster repair"
+                f"{root} holds replicas ({folder}/{files[0]}), but its identity file is missing: restore that file "
+                "from a backup, or choose an empty folder and let the cluster repair"
             )
 
 

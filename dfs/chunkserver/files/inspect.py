@@ -90,7 +90,7 @@ def _records(disk: IDisk, layout: Layout) -> Iterator[FoundReplica]:
         except NotFound:
             continue  # compacted since the folder was listed
         yield from (_record(layout, path, head, "") for head in found.replicas)
-        yield from (_record(layout, path, head, "set aside in its place") for head in found.aside)
+        yield from (_record(layout, path, head, "marked as quarantined, but not moved") for head in found.aside)
         yield from (FoundReplica(None, "", path, at, 0, True, "damaged") for at in found.damaged)
         yield from (FoundReplica(None, "", path, at, 0, True, "unfinished") for at in found.torn)
         yield from (FoundReplica(None, "", path, at, 0, True, reason) for at, reason in found.unreadable)
@@ -114,5 +114,5 @@ def _verified(disk: IDisk, layout: Layout, found: FoundReplica) -> FoundReplica:
     except (ReplicaCorrupt, Unreadable) as error:
         return evolve(found, problem=str(error))
     except NotFound:
-        return evolve(found, problem="gone since it was found")
+        return evolve(found, problem="deleted during this check")
     return found

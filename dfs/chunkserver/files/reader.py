@@ -63,7 +63,7 @@ class ChunkReader:
         try:
             self.footer = read_footer(self._file)
             if self.footer.ref != ref or self.footer.cluster != layout.cluster:
-                raise BadFooter("foreign", "the footer is another chunk's")
+                raise BadFooter("foreign", "the footer belongs to another chunk")
         except BadFooter as error:
             self._file.close()
             raise ReplicaCorrupt(f"the replica's footer is bad: {error}") from error
@@ -173,7 +173,7 @@ def raise_media_error(error: DiskError, offset: int | None) -> None:
     """Raise Unreadable for a media error; any other is the disk's, and proves nothing of the replica."""
     if error.errno in MEDIA_ERRORS:
         where = "" if offset is None else f" at offset {offset}"
-        raise Unreadable(f"the disk does not read the replica{where}: {error.reason}", offset) from error
+        raise Unreadable(f"the disk cannot read the replica{where}: {error.reason}", offset) from error
 
 
 def covering(offset: int, length: int, chunk_length: int) -> tuple[int, int]:

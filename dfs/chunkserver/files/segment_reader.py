@@ -58,7 +58,7 @@ class RecordFile:
         self._file.close()
 
     def _read_only(self) -> DiskError:
-        return ReadOnly(self.path, "a packed replica is only read", errno.EBADF)
+        return ReadOnly(self.path, "a packed replica is read-only", errno.EBADF)
 
 
 def open_record(disk: IDisk, layout: Layout, ref: ChunkRef, place: Place, aside: bool = False) -> RecordFile:
@@ -68,9 +68,9 @@ def open_record(disk: IDisk, layout: Layout, ref: ChunkRef, place: Place, aside:
     try:
         head = segment_format.decode_head(file.pread(BODY, place.offset), place, None)
         if head is None:
-            raise BadFooter("damaged", f"there is no head of a record at offset {place.offset} of {file.path}")
+            raise BadFooter("damaged", f"there is no record header at offset {place.offset} of {file.path}")
         if head.ref != ref:
-            raise BadFooter("foreign", "the record is another chunk's")
+            raise BadFooter("foreign", "the record belongs to another chunk")
         if head.kind != REPLICA and not (aside and head.kind == ASIDE):
             raise NotFound(file.path, "the record was removed", errno.ENOENT)
         return RecordFile(file, head)

@@ -65,7 +65,7 @@ def numbers_of(disk: IDisk, layout: Layout) -> list[int]:
     numbers = [(name, number_of(name)) for name in names if not name.endswith(".sum")]
     for name, number in numbers:
         if number is None:
-            raise RefusedStart(f"{layout.segment(name)} is no segment: move it away, then start again")
+            raise RefusedStart(f"{layout.segment(name)} is not a segment: move it away, then start again")
     return sorted(number for _, number in numbers if number is not None)
 
 
@@ -84,7 +84,7 @@ def scan(disk: IDisk, layout: Layout, number: int, durable: bool, judged: bool =
             file.sync()
         return _Scan(file, layout, number, judged).run()
     except NewerRecord as error:
-        raise RefusedStart(f"{file.path}: {error}; use the program that wrote it, or newer") from error
+        raise RefusedStart(f"{file.path}: {error}; upgrade dfs to the version that wrote it") from error
     finally:
         file.close()
 
@@ -127,8 +127,8 @@ class _Scan:
             return
         if head.cluster != self._layout.cluster:
             raise RefusedStart(
-                f"{self._file.path} is a segment of cluster {head.cluster.hex()}, and the key is that of "
-                f"{self._layout.cluster.hex()}: choose the folder, or the key file, of this cluster"
+                f"{self._file.path} is a segment of cluster {head.cluster.hex()}, but the key is for "
+                f"{self._layout.cluster.hex()}: check --data and --key-file"
             )
         self._nonce = head.nonce
 

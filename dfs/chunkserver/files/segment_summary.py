@@ -128,7 +128,7 @@ def save_if_whole(disk: IDisk, layout: Layout, found: SegmentContent) -> None:
         try:
             save(disk, layout, found)
         except DiskError as error:
-            _log.info("segment {number} gets no summary: {error}", number=found.number, error=error)
+            _log.info("the summary of segment {number} could not be written: {error}", number=found.number, error=error)
 
 
 def _segment(disk: IDisk, layout: Layout, number: int) -> tuple[SegmentHead | None, int]:

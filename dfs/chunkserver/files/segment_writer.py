@@ -57,7 +57,7 @@ class SmallPut:
         if self.crcs and piece_crc(memoryview(self.content)) != self.crcs[0]:
             raise ReplicaCorrupt("the piece at offset 0 does not match its CRC-32C")
         if hashlib.sha256(self.content).digest() != self.sha256:
-            raise ReplicaCorrupt(f"the SHA-256 of the {len(self.content)} bytes received is not the sender's")
+            raise ReplicaCorrupt(f"the SHA-256 of the {len(self.content)} bytes received differs from the sender's")
 
     def held(self, number: int) -> HeldReplica:
         """What the index lists of it under that number."""
@@ -341,7 +341,7 @@ def perform(writer: SegmentWriter, cluster: bytes, work: Sequence[Work]) -> list
                 continue
             size = add.size
             if size > room:
-                outcomes[at] = NoSpace("no space is left on the disk, but for what is kept in reserve")
+                outcomes[at] = NoSpace("no space is left on the disk, apart from the reserve")
                 continue
             added[at], room = add, room - size
         elif isinstance(each, Record):

@@ -108,21 +108,21 @@ def examine(disk: IDisk, layout: Layout, folder: str, name: str) -> Footer:
     """The footer of a file that is what its name and folder say.  Raises BadFooter with the reason, RefusedStart,
     DiskError."""
     if not paths.is_chunk(name):
-        raise BadFooter("name", "this is no name of a replica")
+        raise BadFooter("name", "the file is not named like a replica")
     path = f"{folder}/{name}"
     file = disk.open(path, writable=False)
     try:
         footer = read_footer(file)
     except BadFooter as bad:
         if bad.reason == "version":
-            raise RefusedStart(f"{path}: {bad}; use the program that wrote it, or newer") from bad
+            raise RefusedStart(f"{path}: {bad}; upgrade dfs to the version that wrote it") from bad
         raise
     finally:
         file.close()
     if footer.cluster != layout.cluster:
         raise RefusedStart(
-            f"{path} is a replica of cluster {footer.cluster.hex()}, and the key is that of {layout.cluster.hex()}: "
-            "choose the folder, or the key file, of this cluster"
+            f"{path} is a replica of cluster {footer.cluster.hex()}, but the key is for {layout.cluster.hex()}: check "
+            "--data and --key-file"
         )
     if path != layout.path(footer.ref):
         raise BadFooter("misnamed", "the footer names another chunk")

@@ -137,7 +137,7 @@ class ChunkWriter:
         if length != self._length or (self._expected is not None and length != self._expected):
             raise BadRequest(f"the chunk ended after {self._length} bytes, not {length} or {self._expected}")
         if (self._hashes or length <= SMALL) and self._hash.digest() != sha256:
-            raise ReplicaCorrupt(f"the SHA-256 of the {length} bytes received is not the sender's")
+            raise ReplicaCorrupt(f"the SHA-256 of the {length} bytes received differs from the sender's")
 
     def check(self, blocks: Sequence[Block], length: int, sha256: bytes) -> None:
         """As :meth:`finish`, but the replica is there already: compare, then :meth:`abort`."""
@@ -173,7 +173,8 @@ class ChunkWriter:
             promised = coming(self._under_way)
             if free < self._rules.reserve + promised:
                 raise NoSpace(
-                    f"{free} bytes are free; {self._rules.reserve} of them are kept in reserve, {promised} are to come"
+                    f"{free} bytes are free, of which {self._rules.reserve} are kept in reserve; {promised} more are "
+                    "needed"
                 )
             self._file = self._disk.open(self._temporary, create=True, exclusive=True)
         return self._file

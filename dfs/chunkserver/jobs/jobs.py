@@ -136,10 +136,8 @@ class JobQueue:
         key = key_of(job)
         del self._timers[key]
         self._hanging[key] = self._running.pop(key)
-        _log.error(
-            "job {job} did not end in time and is given up: {kind} of chunk {index} of file {file_id}", **_said(job)
-        )
-        self._finish(job, (failed(job, DeadlinePassed("the job did not end in time; the disk may hang")),))
+        _log.error("job {job} timed out and was abandoned: {kind} of chunk {index} of file {file_id}", **_said(job))
+        self._finish(job, (failed(job, DeadlinePassed("the job timed out; the disk may be hanging")),))
 
     def _finish(self, job: Job, results: tuple[JobResult, ...]) -> None:
         self._results[key_of(job)] = results
@@ -155,7 +153,7 @@ class JobQueue:
             results = (failed(job, error),)
         except Exception:  # noqa: BLE001 - a defect in one job must not end the others
             _log.failure("job {job} failed", job=job.job)
-            results = (failed(job, InternalError("the job failed; the node's log tells how")),)
+            results = (failed(job, InternalError("the job failed; see the node's log")),)
         key = key_of(job)
         if key in self._hanging:
             del self._hanging[key]

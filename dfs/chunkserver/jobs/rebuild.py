@@ -57,9 +57,9 @@ class RebuildRequests:
     async def page(self, request: ListReplicas) -> ReplicaPage:
         """The replicas above a position with what their footers say.  Raises BadRequest, Busy, DiskFailed."""
         if not 0 < request.limit <= MAX_REPLICA_PAGE:
-            raise BadRequest(f"a page has 1 to {MAX_REPLICA_PAGE} replicas")
+            raise BadRequest(f"a page must have 1 to {MAX_REPLICA_PAGE} replicas")
         if self._pages >= MOST_PAGES:
-            raise Busy(f"{self._node} lists its replicas for somebody else")
+            raise Busy(f"{self._node} is busy listing its replicas for another client")
         self._pages += 1
         try:
             return await self._page(request)
@@ -97,8 +97,8 @@ class RebuildRequests:
         silent = None if heard is None else self._seconds() - heard
         if silent is not None and silent < SILENCE:
             raise Forbidden(
-                f"the metadata that {self._node} belongs to is alive: it answered {silent:.0f} s ago",
-                hint="a rebuild is for metadata that is lost; stop its nodes if they are to be given up",
+                f"the metadata servers of {self._node} are alive: they answered {silent:.0f} s ago",
+                hint="a rebuild is for lost metadata; to abandon these metadata servers, stop them first",
             )
         await self._founding.change(request.founding)
         self._end(ENDING, f"{self._node} belongs to the rebuilt cluster now: start it again")

@@ -97,7 +97,7 @@ class Worker:
 
     def _other_bytes(self) -> ReplicaCorrupt:
         """Metadata removes the replica from its record.  The file stays: a wrong order must not move a good replica."""
-        return ReplicaCorrupt(f"{self._node} holds other bytes than were committed", nodes=(self._node,))
+        return ReplicaCorrupt(f"{self._node} holds bytes that differ from the committed ones", nodes=(self._node,))
 
     async def _send(self, job: Job, ref: ChunkRef, reading: ReadHandle, connection: IConnection) -> ChunkWritten:
         assert job.grant is not None
@@ -121,16 +121,18 @@ class Worker:
         try:
             await Sender(self._clock, reading, put, 0, job.length, digest).run()
             if digest.digest() != job.sha256:
-                if await self._store.damage.look_again(ref, "its bytes are not those that were committed") is None:
+                if await self._store.damage.look_again(ref, "its bytes differ from the committed ones") is None:
                     raise self._other_bytes()
-                raise DiskFailed(f"{self._node} read a replica wrongly once", nodes=(self._node,))
+                raise DiskFailed(f"{self._node} had a transient error when it read a replica", nodes=(self._node,))
         except DFSError as error:
             put.abort(error)  # the target leaves nothing behind
             await _first_failure(put.answer, error)
         put.end(job.length, job.sha256)
         written = await put.answer
         if not isinstance(written, ChunkWritten) or written.sha256 != job.sha256:
-            raise ReplicaCorrupt(f"{job.targets[0].name} wrote something else", nodes=(job.targets[0].name,))
+            raise ReplicaCorrupt(
+                f"{job.targets[0].name} wrote bytes that differ from those sent", nodes=(job.targets[0].name,)
+            )
         return written
 
     # ---- verify --------------------------------------------------------------------------

@@ -50,7 +50,7 @@ class CommitBatcher:
     async def commit(self, commit: ChunkCommit) -> None:
         """Returns when it is committed.  Raises StaleGeneration, UploadGone, Busy, or what the call failed with."""
         if len(self._commits) >= WAITING:
-            raise Busy("too many chunks wait for metadata")
+            raise Busy("too many chunks are waiting to be committed")
         done: Deferred[CommitOutcome] = Deferred()
         self._commits.append((commit, done))
         self._kick()
@@ -64,7 +64,7 @@ class CommitBatcher:
         try:
             answer = await self._call(FinishUploads(tuple(commits)))
             if not isinstance(answer, UploadsFinished) or len(answer.outcomes) != len(commits):
-                raise InternalError("metadata answered a commit with something else")
+                raise InternalError("the leader gave an unexpected answer to a commit")
         except Exception as error:  # noqa: BLE001 - as in _send_commits
             return [_error_of(error) for _ in commits]
         return [_refusal(outcome) or outcome == FinishOutcome.FINISHED for outcome in answer.outcomes]
@@ -95,7 +95,7 @@ class CommitBatcher:
         try:
             answer = await self._call(CommitChunks(tuple(commit for commit, _ in batch)))
             if not isinstance(answer, CommitOutcomes) or len(answer.outcomes) != len(batch):
-                raise InternalError("metadata answered a commit with something else")
+                raise InternalError("the leader gave an unexpected answer to a commit")
         except Exception as error:  # noqa: BLE001 - a defect in one batch must not hold up the others
             for _, done in batch:
                 done.errback(_error_of(error))
@@ -109,7 +109,7 @@ class CommitBatcher:
             await self._call(AddReplicas(tuple(batch)))
         except Exception as error:  # noqa: BLE001 - as above
             _log.info(
-                "{count} replicas could not be reported, the next inventory does it: {error}",
+                "{count} replicas could not be reported and wait for the next inventory: {error}",
                 count=len(batch),
                 error=_error_of(error),
             )
@@ -118,7 +118,7 @@ class CommitBatcher:
 def _refusal(outcome: CommitOutcome | FinishOutcome) -> DFSError | None:
     """Why a chunk must not be acknowledged."""
     if outcome == CommitOutcome.STALE:
-        return StaleGeneration("the chunk was placed anew: this write came too late")
+        return StaleGeneration("this write came too late: the chunk was assigned to other servers")
     if outcome == CommitOutcome.GONE:
         return UploadGone("the upload was deleted, aborted or has expired")
     return None
@@ -129,4 +129,4 @@ def _error_of(error: Exception) -> DFSError:
     if isinstance(error, DFSError):
         return error
     _log.failure("a request to metadata failed unexpectedly", Failure(error))
-    return InternalError("the commit could not be sent; the node's log tells why")
+    return InternalError("the commit could not be sent; see the node's log")

@@ -305,7 +305,7 @@ class Reporter:
         try:
             protection = await connection.call(GetProtection(), FIRST_INTERVAL)
         except DFSError as error:  # as long as nobody leads
-            _log.debug("whether the cluster is protected is not known yet: {error}", error=error)
+            _log.debug("could not find out yet whether the cluster is protected: {error}", error=error)
             return
         assert isinstance(protection, Protection)  # nothing else answers this request
         self._status.gate.observe(protection, is_current=True)

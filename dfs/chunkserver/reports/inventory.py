@@ -66,7 +66,7 @@ class InventoryReport:
         request = CompareInventory(self._node, self._incarnation, after, tuple(ranges))
         answer = await self._connection.call(request, CALL_TIMEOUT)
         if not isinstance(answer, InventoryDiffers) or any(at >= len(ranges) for at in answer.ranges):
-            raise Disconnected("metadata answered a comparison with something else")
+            raise Disconnected("the leader gave an unexpected answer to an inventory")
         return [(ends[at], ends[at + 1]) for at in answer.ranges]
 
     async def _list(self, after: bytes, upto: bytes) -> None:

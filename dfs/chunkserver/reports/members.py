@@ -128,7 +128,7 @@ class Reporters:
         for address in [a for a in self._contacts if a not in wanted]:
             name = self._names.get(address)
             if (name is None and address not in self._given) or (name is not None and name not in names - twice):
-                _log.info("{address} is no metadata server any more", address=address)
+                _log.info("{address} is no longer a metadata server", address=address)
                 self._drop(address)
 
     def _add(self, address: str) -> None:

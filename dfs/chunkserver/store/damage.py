@@ -90,7 +90,7 @@ class UnreadableFiles:
         if len(self.paths) > startup.MOST_UNREADABLE:
             path, reason = scanned.unreadable[-1]
             raise RefusedStart(
-                f"the disk of {self._disk.layout.root} cannot read more than {startup.MOST_UNREADABLE} of its files "
+                f"on the disk of {self._disk.layout.root} more than {startup.MOST_UNREADABLE} files cannot be read "
                 f"({path}: {reason}): check the disk and its connection, then start again"
             )
 
@@ -161,7 +161,7 @@ class DamageCheck:
         if self._disk.waited > SLOW:
             return f"its disk has not answered for more than {SLOW:g} s"
         if not self._disk.is_space_known:
-            return "its data folder cannot be found, or its disk does not tell its free space"
+            return "its data folder cannot be found, or its disk does not report its free space"
         if self._disk.refusal:
             return f"its disk has free space and takes no new files ({self._disk.refusal}): see `df -i` and quotas"
         if self.unreadable < TROUBLED:
@@ -182,7 +182,12 @@ class DamageCheck:
                 return None
             try:
                 footer: Footer = await disk.with_files(reader.verify, ref, index.place(ref))
-                _log.warn("{node} read {ref} wrongly once, but it is good: {why}", node=disk.node, ref=ref, why=why)
+                _log.warn(
+                    "{node} failed to read {ref} once, but the replica is intact: {why}",
+                    node=disk.node,
+                    ref=ref,
+                    why=why,
+                )
                 return footer
             except (ReplicaCorrupt, ReplicaNotFound, Unreadable) as error:
                 damage = Damage(held, _kind(error), _offset(error))
@@ -217,7 +222,9 @@ class DamageCheck:
             else:
                 await self.set_aside(ref, place, length, damage.kind.name.lower())
         except DFSError as error:
-            _log.error("{node} cannot set {ref} aside: {error}", node=self._disk.node, ref=ref, error=error)
+            _log.error(
+                "{node} cannot move {ref} to the quarantine: {error}", node=self._disk.node, ref=ref, error=error
+            )
             self._leave(ref, place, length)
         finally:
             self._numbers.settle(number)

@@ -49,7 +49,9 @@ def read_founding(disk: IDisk, root: str) -> bytes:
     except DiskError as error:
         raise RefusedStart(explain(root, error)) from error
     if len(content) != LENGTH or content[:4] != HEAD or crc32c(content[:20]).to_bytes(4, "big") != content[20:]:
-        raise RefusedStart(f"{path} is damaged: make sure that --meta names this server's own cluster, and remove it")
+        raise RefusedStart(
+            f"{path} is damaged: check that --meta names this server's own cluster, then delete the file"
+        )
     return content[4:20]
 
 
@@ -87,8 +89,9 @@ class Founding:
         if self.known and theirs and theirs != self.known:
             connection.close()
             raise WrongCluster(
-                f"{connection.peer.name} belongs to another cluster of this key than the one that let this server in",
-                hint="stop the cluster that is not meant; each cluster has a key of its own",
+                f"{connection.peer.name} belongs to another cluster with the same key, not to the one that this server "
+                "joined",
+                hint="stop the wrong cluster; each cluster needs its own key",
             )
 
     async def change(self, founding: bytes) -> None:
@@ -96,7 +99,7 @@ class Founding:
         try:
             await self._threads.run(write_founding, self._disk, self._root, founding)
         except DiskError as error:
-            raise DiskFailed(f"the founding could not be written: {error}") from error
+            raise DiskFailed(f"the cluster's founding record could not be written: {error}") from error
 
     async def registered(self, connection: IConnection) -> None:
         """A metadata server accepted our registration: stay with its cluster."""
@@ -109,4 +112,6 @@ class Founding:
         try:
             await self._threads.run(write_founding, self._disk, self._root, founding)
         except DiskError as error:
-            _log.warn("the cluster's founding could not be saved; it is asked for again: {error}", error=error)
+            _log.warn(
+                "the cluster's founding record could not be saved and will be fetched again: {error}", error=error
+            )

@@ -59,7 +59,7 @@ class GroupSync:
     def add_all(self, work: Sequence[Work]) -> list[Deferred[Any]]:
         """As :meth:`add` for pieces that wait for one another; Busy is raised for all or none."""
         if self._bytes > WAITING:
-            raise Busy("too many small chunks wait for the disk")
+            raise Busy("too many small chunks are waiting for the disk")
         added: list[tuple[Work, Deferred[Any]]] = [(each, Deferred()) for each in work]
         self._waiting += added
         self._bytes += sum(map(weight, work))

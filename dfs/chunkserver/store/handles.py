@@ -67,7 +67,9 @@ class WriteHandle:
             if there is not None:
                 await disk.run(self._writer.check, blocks, length, sha256)
                 if there.sha256 != sha256:
-                    raise StaleGeneration(f"{disk.node} holds other bytes under this generation", nodes=(disk.node,))
+                    raise StaleGeneration(
+                        f"{disk.node} already holds different bytes for this generation", nodes=(disk.node,)
+                    )
                 return there
             number = await self._numbers.take()
             try:

@@ -29,7 +29,7 @@ class Numbers:
         reserved: int | None = await disk.run(number_files.read_reserved, disk.files, self._path)
         self._range = number_files.first_range(reserved, highest)
         if reserved is None:
-            _log.warn("the file of numbers is damaged: the next numbers are far above all that may have been given")
+            _log.warn("the change counter's file is damaged: counting resumes far above any number used so far")
             await disk.run(number_files.format_numbers, disk.files, self._path, self._range.reserved)
             await disk.run(disk.files.sync_folder, disk.layout.root)
 

@@ -113,9 +113,13 @@ class PackedReplicas:
         if not found.length and found.whole:
             _log.warn("{name} is empty: nothing was written to it", name=name)
         for offset in found.damaged:
-            _log.error("{name} is damaged at offset {offset}: kept, not listed", name=name, offset=offset)
+            _log.error(
+                "{name} is damaged at offset {offset}; that part is kept but not served", name=name, offset=offset
+            )
         for offset in found.torn:
-            _log.warn("{name} has an unfinished write at offset {offset}: kept, not listed", name=name, offset=offset)
+            _log.warn(
+                "{name} has an unfinished write at offset {offset}; it is kept but not served", name=name, offset=offset
+            )
         for offset, reason in found.unreadable:
             _log.error("{name} cannot be read at {offset}: {reason}", name=name, offset=offset, reason=reason)
         return len(found.damaged) + len(found.unreadable)
@@ -244,7 +248,7 @@ class PackedReplicas:
         disk = self._disk
         space: Space = await disk.run(disk.files.space, disk.layout.root)
         if space.free < self._rules.reserve // 2:
-            raise NoSpace(f"{disk.node} has no room to set a small replica aside", nodes=(disk.node,))
+            raise NoSpace(f"{disk.node} has no room to quarantine a small replica", nodes=(disk.node,))
 
     async def set_aside(self, ref: ChunkRef, place: Place, length: int, reason: str) -> None:
         """Into the quarantine, then away from its segment; what the disk does not read is set aside in its place.
@@ -298,7 +302,7 @@ def _compare(again: Sequence[tuple[SmallPut, HeldReplica]], node: str) -> list[H
             outcomes.append(error)
             continue
         same = there.sha256 == small.sha256
-        other = StaleGeneration(f"{node} holds other bytes under this generation", nodes=(node,))
+        other = StaleGeneration(f"{node} already holds different bytes for this generation", nodes=(node,))
         outcomes.append(there if same else other)
     return outcomes
 

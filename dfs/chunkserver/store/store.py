@@ -199,7 +199,7 @@ class ChunkStore:
             self.disk.check_writable()
             there = self.index.get(ref)
             if there is not None and there.number != number:
-                raise Forbidden(f"{self.disk.node} made this replica anew since the order was given")
+                raise Forbidden(f"{self.disk.node} has stored this replica again since the order was given")
             place = self.index.place(ref)
             if place is not None:
                 await self.packed.check_room()

@@ -71,7 +71,7 @@ class OptionsTests(SynchronousTestCase):
         for words, sentence in (
             (["--data", self.folder], "--advertise is needed"),
             (["--frob"], "option --frob not recognized"),
-            (["--data=d", "--listen=tcp:1", "--advertise=h:1", "--node-id=a b"], "is no node name"),
+            (["--data=d", "--listen=tcp:1", "--advertise=h:1", "--node-id=a b"], "is not a valid node name"),
         ):
             refused = self.assertRaises(SystemExit, Options().parseOptions, words)
             self.assertTrue(str(refused.code).startswith("dfs-chunk: "), refused.code)

@@ -76,7 +76,9 @@ class Gets:
         if request.offset + request.length > footer.length:
             reading.close()
             self._leave(host)
-            raise BadRequest(f"bytes up to {request.offset + request.length} of {footer.length} were asked for")
+            raise BadRequest(
+                f"the read ends at byte {request.offset + request.length}, but the chunk has only {footer.length}"
+            )
         start, end = covering(request.offset, request.length, footer.length)
         sha256 = footer.sha256 if (start, end) == (0, footer.length) else b""
         self._clock.callLater(0, self._start, reading, start, end, sha256, stream, host)

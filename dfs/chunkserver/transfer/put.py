@@ -251,7 +251,7 @@ class ChunkPayload:
         if not isinstance(answer, ChunkWritten):
             raise Disconnected(f"{name} answered a put with {type(answer).__name__}")
         if (answer.length, answer.sha256) != end:
-            raise ReplicaCorrupt(f"{name} wrote something else", nodes=(name,))
+            raise ReplicaCorrupt(f"{name} wrote bytes that differ from those sent", nodes=(name,))
         return [answer.replicas]
 
     def commit_of(self, at: int, replicas: Sequence[DurableReplica]) -> ChunkCommit:
@@ -280,7 +280,7 @@ class Put:
     def __init__(self, services: PutServices, payload: Payload, stream: IIncomingStream) -> None:
         self._services, self._payload, self._stream = services, payload, stream
         self._clock = services.runtime.reactor
-        self.answer: Deferred[object] = Deferred(lambda _: self.fail(Cancelled("the sender gave the put up")))
+        self.answer: Deferred[object] = Deferred(lambda _: self.fail(Cancelled("the sender cancelled the put")))
         self.finished: Deferred[None] = Deferred()
         self._blocks = BlockQueue(self._clock, self._flow)
         self._own: Sequence[HeldReplica | DFSError] | None = None
@@ -459,7 +459,7 @@ class Put:
         if busy_since is not None and now - busy_since > PATIENCE:
             self._disk_hangs = True
             node = self._services.node
-            self.fail(DiskFailed(f"the disk of {node} did nothing for {PATIENCE:g} s", nodes=(node,)))
+            self.fail(DiskFailed(f"the disk of {node} made no progress for {PATIENCE:g} s", nodes=(node,)))
             self._close()
         waited = 0.0 if self._enough_since is None else now - self._enough_since
         for group, child in list(self._children.items()):

@@ -74,7 +74,7 @@ class BatchPayload:
 
     def stored_by(self, name: str, answer: object, end: tuple[int, bytes] | None) -> list[tuple[DurableReplica, ...]]:
         if not isinstance(answer, ChunksWritten) or len(answer.outcomes) != self.count:
-            raise BadRequest(f"{name} answered a batch with something else")
+            raise BadRequest(f"{name} gave an unexpected answer to a batch")
         return [outcome.replicas for outcome in answer.outcomes]
 
     def commit_of(self, at: int, replicas: Sequence[DurableReplica]) -> ChunkCommit:

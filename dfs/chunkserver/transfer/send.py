@@ -91,7 +91,7 @@ class Sender:
             if timer.active():
                 timer.cancel()
         if self._late:
-            raise DeadlinePassed(f"the receiver took less than a buffer in {SLOWEST:g} s")
+            raise DeadlinePassed(f"the receiver read less than one buffer in {SLOWEST:g} s")
         if self._stopped:
             raise Cancelled("the receiver is gone")
 

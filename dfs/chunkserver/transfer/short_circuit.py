@@ -156,6 +156,6 @@ def listen(
     try:
         port: IListeningPort = reactor.listenUNIX(socket_name(cluster, node), factory)
     except CannotListenError as error:
-        _log.warn("no short-circuit reads: {error}", error=error.socketError)
+        _log.warn("short-circuit reads are turned off: {error}", error=error.socketError)
         return None
     return port

@@ -19,9 +19,9 @@ from dfs.protocol.values import MAX_REPLICATION, NodeNumber, Target
 def check_tree(targets: Sequence[Target], position: int, quorum: int) -> None:
     """Raises BadRequest unless it is a tree of different nodes, the receiver among them, that can meet the quorum."""
     if not 1 <= len(targets) <= MAX_REPLICATION:
-        raise BadRequest(f"a put has 1 to {MAX_REPLICATION} targets, not {len(targets)}")
+        raise BadRequest(f"a put must have 1 to {MAX_REPLICATION} targets, not {len(targets)}")
     if targets[0].parent != 0 or any(not 0 <= one.parent < at for at, one in enumerate(targets) if at):
-        raise BadRequest("each target's parent comes before it, and the primary is first")
+        raise BadRequest("the primary must be the first target, and each parent must precede its targets")
     if position >= len(targets):
         raise BadRequest(f"there is no position {position} among {len(targets)} targets")
     if len({one.node for one in targets}) != len(targets) or len({one.name for one in targets}) != len(targets):
@@ -126,5 +126,5 @@ class Quorum:
         count, lost = len(self._durable[chunk]), tuple(self.lost)
         if count >= self._needed:
             return None
-        why = f": no answer in time from {', '.join(lost)}, or an error there" if lost else ""
+        why = f": {', '.join(lost)} failed or did not answer in time" if lost else ""
         return QuorumFailed(f"only {count} of the {self._needed} replicas needed became durable{why}", nodes=lost)

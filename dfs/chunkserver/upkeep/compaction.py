@@ -190,7 +190,7 @@ class Compactor:
         try:
             await store.disk.with_files(reader.verify, ref, store.index.place(ref))
         except DFSError as error:
-            _log.warn("{ref} stays in two places: {error}", ref=ref, error=error)
+            _log.warn("{ref} is left in two segments: {error}", ref=ref, error=error)
             return
         await store.packed.mark(head.place, ref, REMOVED)
 

@@ -255,7 +255,7 @@ class QuarantineReview:
     async def _copy(self, reader: ChunkReader, ref: ChunkRef, sha256: bytes) -> HeldReplica:
         length = reader.footer.length
         if reader.footer.sha256 != sha256:
-            raise ReplicaCorrupt(f"{self._node} has other bytes than were committed", nodes=(self._node,))
+            raise ReplicaCorrupt(f"{self._node} has bytes that differ from the committed ones", nodes=(self._node,))
         writing = self._store.begin(ref, max(1, length), length, reader.footer.description)
         try:
             for offset in range(0, length, READ):
@@ -274,7 +274,7 @@ class QuarantineReview:
         for entry in self._store.quarantine.of(ref)[::-1]:
             if await self._look(entry, ref, reading.verify) is not None:
                 return await self.admit(entry, ref, sha256)
-        raise ReplicaNotFound(f"{self._node} has no whole replica to serve again", nodes=(self._node,))
+        raise ReplicaNotFound(f"{self._node} has no intact replica to restore", nodes=(self._node,))
 
     async def garbage(self, file_id: FileId, index: int, bound: Generation) -> None:
         """The file has ended: what is set aside of its chunk goes, or was left where it is, generations of ``bound``'s

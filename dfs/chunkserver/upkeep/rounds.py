@@ -51,7 +51,7 @@ class Rounds:
         try:
             await self._work()
         except DFSError as error:
-            _log.info("the {name} stopped for now and goes on later: {error}", name=self._name, error=error)
+            _log.info("the {name} was interrupted and will continue later: {error}", name=self._name, error=error)
         except Exception:  # noqa: BLE001 - a defect in one round must not end the next ones
             _log.failure("a round of the {name} failed", name=self._name)
         finally:

@@ -190,7 +190,7 @@ class Scrubber:
         try:
             loaded, self._slot = await self._store.disk.run(load, self._store.disk.files, self._path)
         except DFSError as error:
-            _log.warn("the position of the scrub cannot be read, it starts from the beginning: {error}", error=error)
+            _log.warn("the scrub cannot read its saved position, so it starts from the beginning: {error}", error=error)
             loaded = None
         self.state = loaded or ScrubPass(0, 0, 0, self._period, 0).next(self._store.numbers.as_of)
         self._counted = self._saved = self._clock.seconds()

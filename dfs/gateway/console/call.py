@@ -40,7 +40,7 @@ def argument(document: object, key: str, kind: type[T]) -> T:
     """Raises HttpError."""
     value = document.get(key) if isinstance(document, dict) else None
     if not isinstance(value, kind):
-        raise HttpError(400, f"The request needs {key}, of the type {kind.__name__}.")
+        raise HttpError(400, f"The request needs the field {key}, of type {kind.__name__}.")
     return value
 
 

@@ -107,7 +107,7 @@ async def what_if(call: Call) -> Document:
 async def change_node(call: Call) -> Document:
     change = NodeChange.__members__.get(call.text("change").upper())
     if change is None:
-        raise HttpError(400, f"A change is one of {', '.join(NodeChange.__members__).lower()}.")
+        raise HttpError(400, f"The change must be one of {', '.join(NodeChange.__members__).lower()}.")
     seconds = 3600 if change is NodeChange.MAINTENANCE else 0
     answer = await call.fs.operator.change(
         call.text("name"), change, seconds, argument(call.arguments, "dry_run", bool)

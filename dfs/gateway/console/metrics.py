@@ -44,7 +44,7 @@ class Reporter:
         self._name = f"{machine[:58]}:{address.port}"
         self._url = config.external_url or f"{'https' if config.https else 'http'}://{host}:{address.port}"
         running = self._loop.start(INTERVAL, now=False)
-        _ = running.addErrback(lambda failure: _log.failure("the gateway reports no more figures", failure))
+        _ = running.addErrback(lambda failure: _log.failure("the gateway has stopped reporting metrics", failure))
 
     def stop(self) -> None:
         if self._loop.running:

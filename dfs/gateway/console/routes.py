@@ -61,8 +61,8 @@ CALLS: dict[str, Callable[[Call], Coroutine[Any, Any, Document | Response | None
 HINTS: dict[type[DFSError], str] = {  # in place of those that name commands and flags
     PermissionDenied: "ask an admin for the right",
     FileExists: "choose another name",
-    FileNotFound: "load the page again",
-    PreconditionFailed: "load the page again",
+    FileNotFound: "reload the page",
+    PreconditionFailed: "reload the page",
 }
 COUNTED = {"GET file": "ConsoleDownload", "PUT file": "ConsoleUpload"}
 
@@ -135,7 +135,7 @@ class Console:
         if route == "GET health":
             return _json(await self._health.document(signer))
         if route not in CALLS:
-            raise HttpError(404, "The gateway does not know this call. Load the page again.")
+            raise HttpError(404, "The gateway does not know this call. Reload the page.")
         request.exchange.operation = COUNTED.get(route, "")
         arguments = await read_json(request) if request.method == "POST" else request.query
         own = await within(self._services, READ_WAIT, self._services.client())

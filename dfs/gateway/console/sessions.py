@@ -29,7 +29,7 @@ FOR_ADMINS = " Admins can sign in only at a gateway that runs as an admin."
 ENDED = {
     "ticket": "This address was used already or is too old. Run dfs console again.",
     "session": "Sign in first.",
-    "link": "This link has ended or is not complete. Ask for a new one.",
+    "link": "This link has expired or is incomplete. Ask for a new one.",
 }
 
 
@@ -118,7 +118,7 @@ class Sessions:
         session, signer = await self.check(found[1] if found else "", "session")
         sent = request.headers.get("x-dfs-token", "").encode()
         if request.method not in ("GET", "HEAD") and not hmac.compare_digest(sent, header_token(session).encode()):
-            raise HttpError(403, "This page is from an earlier session. Load it again.")
+            raise HttpError(403, "This page is from an earlier session. Reload it.")
         return session, signer
 
     def begin(self, signer: Signer) -> Token:

@@ -27,7 +27,7 @@ EVENTS = {
     EventKind.DRAINED: "{nodes} finished draining",
     EventKind.MAINTENANCE: "{nodes} began maintenance",
     EventKind.MAINTENANCE_ENDED: "{nodes} ended maintenance",
-    EventKind.REMOVED: "{nodes} left for good",
+    EventKind.REMOVED: "{nodes} left the cluster",
     EventKind.COPIED: "Copied {chunks}, {size}",
     EventKind.REPLICA_LOST: "{nodes} lost a copy",
 }
@@ -94,19 +94,22 @@ def away(addresses: Sequence[str], problem: str) -> Verdict:
     """No metadata server answers."""
     start = _start([{"name": each, "address": each} for each in addresses], "meta", "")[0]
     advice = [evolve(start, text="Start the metadata servers."), Advice("If they run, check the network.", problem)]
-    return Verdict("missing", "The cluster does not answer.", "What is stored stays on the disks.", advice)
+    return Verdict("missing", "The cluster does not answer.", "The stored files stay on the disks.", advice)
 
 
 def judge(status: Status, dead_in_ms: int | None, replication: int) -> Verdict:
     """:param status: the document of ``dfs status --json``."""
     if "healing" not in status:
-        detail = "No file can be opened or stored until most of them reach one another. What is stored stays."
+        detail = "No file can be opened or stored until a majority can reach one another. Stored files are kept."
         verdict = Verdict("missing", "The metadata servers have no leader.", detail)
     elif status["debt"]["chunks"]:
         verdict = _short(status)
     else:
         verdict = _in_doubt(status, dead_in_ms) or _whole(status, replication)
-    urgent = [*map(_alarm, status["alarms"]), *_start(_unreachable(status), "meta", "Most of them must run.")]
+    urgent = [
+        *map(_alarm, status["alarms"]),
+        *_start(_unreachable(status), "meta", "A majority of them must be running."),
+    ]
     advice = [*urgent, *verdict.advice, *(() if verdict.tone else _shared_hosts(status))] or [Advice("Nothing.")]
     return evolve(verdict, tone=verdict.tone or ("doubt" if urgent else ""), advice=advice)
 
@@ -117,7 +120,7 @@ def _short(status: Status) -> Verdict:
     cause, reason = _are(dead, "dead") + _are(silent, "silent"), "The copies there count again at once."
     if debt["no_copy"]:
         advice = [*_start(dead, "chunk", reason), Advice("See which files are affected.", command="dfs fsck")]
-        detail = f"{cause}No server that runs has a good copy. Keep the disks of all that do not."
+        detail = f"{cause}No running server has a good copy. Keep the disks of the servers that are down."
         return Verdict("missing", f"{count(debt['no_copy'], 'chunk')} cannot be read now.", detail, advice)
     what = f"{count(debt['chunks'], 'chunk lacks', 'chunks lack')} a copy"
     if debt["single_copy"]:
@@ -132,7 +135,9 @@ def _short(status: Status) -> Verdict:
         return Verdict("missing", f"{what}; no server can take {whom}.", detail, advice)
     advice = [Advice("Wait: it heals by itself."), *_start(dead, "chunk", reason, "Sooner: start")]
     if setting := re.match(r"DFS_\w+", healing["limit"]):
-        advice.append(Advice(f"Or raise {setting[0]}.", "It holds healing back for the sake of other work."))
+        advice.append(
+            Advice(f"Or raise {setting[0]}.", "This setting slows healing down to leave room for other work.")
+        )
     detail = f"{cause}{format_size(debt['bytes'])} are left to copy"
     if healing["seconds_left"] is None:
         return Verdict("missing", f"{what}.", f"{detail}. Limited by: {healing['limit']}.", advice)
@@ -144,13 +149,13 @@ def _in_doubt(status: Status, dead_in_ms: int | None) -> Verdict | None:
     if silent := servers_in(status, "suspect"):
         when = "If that lasts," if dead_in_ms is None else f"In about {rounded(dead_in_ms / 1000)}"
         command = shlex.join(["dfs", "node", "maintenance", silent[0]["name"], "--for", "10m"])
-        advice = [Advice("Wait, or say that it will be back.", "Then nothing is copied meanwhile.", command)]
-        detail = f"The copies there cannot be reached. {when} the cluster starts to make them anew."
+        advice = [Advice("Wait, or announce maintenance.", "Then nothing is copied meanwhile.", command)]
+        detail = f"The copies there cannot be reached. {when} the cluster starts to replace them."
         return Verdict("doubt", _are(silent, "silent").strip(), detail, advice)
     if status["healing"]["counting"]:
         return Verdict("doubt", "The copies are being counted.", "The leader or a server has changed.")
     if resting := servers_in(status, "maintenance"):
-        detail = "The copies there may be out of reach. They are not made anew until the announced time ends."
+        detail = "The copies there may be unreachable. They are not replaced until the maintenance ends."
         return Verdict("doubt", _are(resting, "in maintenance").strip(), detail)
     return None
 
@@ -160,7 +165,7 @@ def _whole(status: Status, replication: int) -> Verdict:
     advice = _start(dead, "chunk", "That gives more room.")
     if dead:
         lines = "\n".join(shlex.join(["dfs", "node", "remove", each["name"]]) for each in dead[:5])
-        advice.append(Advice("Or remove what will not come back.", command=lines))
+        advice.append(Advice("Or remove the servers that will not come back.", command=lines))
     stored = f"{format_size(status['bytes'])} are stored. " if files else ""
     space = f"{stored}There is room for about {format_size(room(status, replication))}."
     if not files:
@@ -177,7 +182,7 @@ def _alarm(sentence: str) -> Advice:
 def _shared_hosts(status: Status) -> list[Advice]:
     servers = [server for server in status["chunk_servers"] if server["state"] != "dead"]
     if len({host_of(server) for server in servers}) == 1:
-        return [Advice("Add other machines.", "All chunk servers run on one: if it is lost, so is every copy.")]
+        return [Advice("Add other machines.", "All chunk servers run on one machine: if it is lost, so is every copy.")]
     return []
 
 

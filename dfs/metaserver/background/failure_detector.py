@@ -22,7 +22,9 @@ async def round(leader: Leader) -> bool:
     services, liveness = leader.services, leader.liveness
     stood_still = liveness.look(services.seconds())
     if stood_still:
-        _log.warn("this process stood still for {seconds:.1f} s; nobody is blamed for that", seconds=stood_still)
+        _log.warn(
+            "this process was paused for {seconds:.1f} s; that time does not count as silence", seconds=stood_still
+        )
     try:
         leader.check_states()
         for number in liveness.newly_dead(services.seconds()):

@@ -104,11 +104,11 @@ class Leadership:
             try:
                 await self._load()
             except (DFSError, RaftError) as error:
-                _log.warn("the new leader could not load what it needs ({error}); it tries again", error=error)
+                _log.warn("the new leader could not load its state ({error}) and will try again", error=error)
             except CancelledError:
                 raise  # leadership was lost meanwhile
             except Exception:  # noqa: BLE001 - a defect must not leave a leadership that silently serves nothing
-                _log.failure("the new leader could not load what it needs; it tries again")
+                _log.failure("the new leader could not load its state and will try again")
             if not leader.loaded:
                 await deferLater(leader.services.runtime.reactor, LOAD_AGAIN)
 
@@ -130,4 +130,4 @@ class Leadership:
 
     def _not_loaded(self, failure: Any) -> None:
         if not failure.check(CancelledError):
-            _log.failure("loading for a new leadership ended", failure)
+            _log.failure("the new leader stopped loading its state", failure)

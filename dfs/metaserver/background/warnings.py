@@ -22,8 +22,8 @@ def _singles(leader: Leader) -> dict[str, str]:
     if not debt.single or not work.unplaceable or work.backlog or work.copying:
         return {}
     return {
-        "singles": f"chunks with a single copy, and no place for another: {debt.single} ({work.reason}); start the"
-        " chunk servers that are down, or add one"
+        "singles": f"chunks with a single copy and no server for another: {debt.single} ({work.reason}); start the "
+        "chunk servers that are down, or add one"
     }
 
 
@@ -38,8 +38,8 @@ def _drains(leader: Leader) -> dict[str, str]:
         if left is not None and left.chunks and leader.state(number) is NodeState.DRAINING:
             name = leader.services.roster.name(number)
             found[f"drain {number}"] = (
-                f"the drain of {name} stands still, {left.chunks} chunks have no other place:"
-                f" {work.reason}; add a chunk server, or `dfs node undrain {name}`"
+                f"the drain of {name} is stuck, because no other server can take {left.chunks} chunks: {work.reason}; "
+                f"add a chunk server, or run `dfs node undrain {name}`"
             )
     return found
 
@@ -48,8 +48,8 @@ def _links(leader: Leader) -> dict[str, str]:
     name, found = leader.services.roster.name, {}
     for source, target in leader.copies.links.reported(leader.services.seconds(), leader.liveness.heard_last):
         found[f"pair {source} {target}"] = (
-            f"{name(source)} does not reach {name(target)}, though both reach us: copies take other ways;"
-            " look at the network between them"
+            f"{name(source)} cannot reach {name(target)}, although both reach the leader: copies use other servers; "
+            "check the network between them"
         )
     return found
 
@@ -59,8 +59,8 @@ def _folders(leader: Leader) -> dict[str, str]:
     found = {}
     for number, record in leader.services.roster.replaced():
         found[f"folder {number}"] = (
-            f"{record.name} was started with another folder (chunks in the former one: {record.chunks}): if the former"
-            f" one's disk is not mounted, stop {record.name}, mount it and start it again; if the folder is lost,"
-            f" `dfs node remove {record.name}/{number}`"
+            f"{record.name} was started with another folder (chunks in the old one: {record.chunks}): if the old disk "
+            f"is not mounted, stop {record.name}, mount it and start it again; if the folder is lost, run `dfs node "
+            f"remove {record.name}/{number}`"
         )
     return found

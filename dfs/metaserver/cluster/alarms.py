@@ -38,7 +38,7 @@ class Alarms:
         sentence = self._sentences.pop(key, None)
         self._servers.pop(key, None)
         if sentence is not None:
-            _log.info("alarm is over: {sentence}", sentence=sentence)
+            _log.info("alarm cleared: {sentence}", sentence=sentence)
 
     def replace(self, group: str, sentences: Mapping[str, str]) -> None:
         """These are all alarms of the group now, by key: the others of it end."""

@@ -48,7 +48,9 @@ class DiskSpace:
         self.is_short = free < ENOUGH * self._spare
         if self.is_short:
             least = LITTLE * self._spare >> 20
-            self._alarms.set(ALARM, f"{self.node}: less than {least} MiB are free in {self._folder}; make room there")
+            self._alarms.set(
+                ALARM, f"{self.node}: less than {least} MiB are free in {self._folder}; free some space there"
+            )
         else:
             self._alarms.clear(ALARM)
 
@@ -77,6 +79,6 @@ class ClusterDiskSpace:
         """Before a new file.  Raises Unavailable."""
         if self._short:
             raise Unavailable(
-                f"there is too little room for new files on the disks of {', '.join(self._short)}",
-                hint="make room there; `dfs status` names the folders",
+                f"the disks of {', '.join(self._short)} are too full to accept new files",
+                hint="free some space there; `dfs status` names the folders",
             )

@@ -52,14 +52,14 @@ class Peers:
     async def ask(self, member: str, request: object, answer: type[Answer]) -> Answer:
         """Its answer.  Raises DFSError."""
         if self._connections is None or member not in self._addresses:
-            raise Unavailable(f"{member} cannot be asked now")
+            raise Unavailable(f"{member} cannot be reached now")
         address = self._addresses[member]
         connection = await self._connections.get(address, TIMEOUT)
         peer = connection.peer
         if not (peer.trusted and peer.role is Role.META and peer.name == member):
-            raise Forbidden(f"{peer.name} is at {address}, where {member} should be")
+            raise Forbidden(f"found {peer.name} at {address}, but expected {member}")
         if not self._admits(member, peer.incarnation):
-            raise Forbidden(f"{member} answers with another folder than the cluster knows")
+            raise Forbidden(f"{member} runs on a data folder that the cluster does not know")
         try:
             found = await connection.call(request, TIMEOUT)
         except DFSError as error:
@@ -83,5 +83,5 @@ class Peers:
         asked = await DeferredList([Deferred.fromCoroutine(one(member)) for member in others], consumeErrors=True)
         for succeeded, result in asked:
             if not succeeded:
-                _log.failure("asking another member failed", result)
+                _log.failure("a request to another metadata server failed", result)
         return found

@@ -129,7 +129,7 @@ class RaftTransport:
         """A one-way message came.  Raises Forbidden where its sender is none whose messages count."""
         peer = connection.peer
         if not peer.trusted or peer.role is not Role.META or peer.name == self._node:
-            raise Forbidden(f"{self._node} takes no messages of Raft from {peer.name}")
+            raise Forbidden(f"{self._node} does not accept Raft messages from {peer.name}")
         self._check_folder(peer.name, peer.incarnation)
         if peer.name in self._guests or len(self._guests) < MAX_GUESTS:
             self._guests[peer.name] = connection
@@ -150,10 +150,10 @@ class RaftTransport:
         self._strangers.add(member)
         self._alarms.set(
             f"folder {member}",
-            f"{member} was started with another folder than the one that it had, and is not listened to: if its disk "
-            "is not mounted, mount it and start it again; if the folder is lost, replace the member",
+            f"{member} was started with another folder than before, so the others ignore it: if its disk is not "
+            "mounted, mount it and start it again; if the folder is lost, replace the member",
         )
-        raise Forbidden(f"{self._node} knows {member} with another folder")
+        raise Forbidden(f"{self._node} knows {member} by another data folder")
 
     def _is_known(self, member: str) -> None:
         self._strangers.discard(member)

@@ -148,11 +148,11 @@ def limit_of(debt: Debt, work: Work, rate: int, limits: Allowed) -> str:
         return "it is still being counted" if debt.scanning else ""
     if work.backlog or work.copying:
         if limits.rate and rate >= NEARLY * limits.rate:
-            return limits.setting + (", less what clients take" if limits.yields else "")
+            return limits.setting + (", minus what clients use" if limits.yields else "")
         return "the chunk servers" + (", which serve clients too" if limits.yields else " and DFS_REPAIR_STREAMS")
     if work.retrying:
         chunks = "1 chunk" if work.retrying == 1 else f"{work.retrying} chunks"
-        return f"copies of {chunks} failed and are tried again"
+        return f"copies of {chunks} failed and will be retried"
     return work.reason
 
 

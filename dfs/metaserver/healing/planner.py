@@ -423,7 +423,7 @@ class Planner:
             copying = ("a copy from ", pending.copy.source, " to ", pending.copy.target, " is under way")
             return HealingState(Healing.COPYING, copying, pending.deadline - now)
         if key in self._retries.times:
-            failed = (f"{self._retries.failures.get(key, 0)} tries failed one after the other",)
+            failed = (f"{self._retries.failures.get(key, 0)} attempts in a row have failed",)
             return HealingState(Healing.BACKING_OFF, failed, self._retries.times[key] - now)
         is_waiting, is_due = key in self._backlog, key in self._looks
         held = self._unplaceable.held.get(key)
@@ -431,9 +431,9 @@ class Planner:
         if reason:
             return HealingState(Healing.ASIDE, (reason,), self._unplaceable.next() - now)
         if is_waiting:
-            wait = "it waits until a node that holds it and one that can take it are free"
+            wait = "it is waiting until a source node and a target node are free"
             return HealingState(Healing.WAITING, (wait,))
         if is_due:
-            return HealingState(Healing.LOOKING, ("it is looked at in the next round",))
-        nothing = "nothing is due" if self._scans.is_over() else "scans are running: it may be found yet"
+            return HealingState(Healing.LOOKING, ("it will be examined in the next round",))
+        nothing = "nothing needs to be done" if self._scans.is_over() else "scans are still running and may yet find it"
         return HealingState(Healing.NOTHING, (nothing,))

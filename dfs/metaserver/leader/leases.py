@@ -60,7 +60,7 @@ class LeaseTable:
         if lease is None:
             raise UploadGone("the upload was deleted, aborted or has expired", hint="start it again")
         if lease.epoch != epoch:
-            raise StaleEpoch("another writer resumed this upload", hint="resume it again to take it back")
+            raise StaleEpoch("another writer resumed this upload", hint="resume the upload again to take it over")
         lease.due_ms = now_ms + self._term_ms
         return self.lease_ms
 

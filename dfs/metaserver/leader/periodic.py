@@ -71,12 +71,12 @@ class Periodic:
                 more = await self.run()
             except (DFSError, RaftError) as error:
                 more = False
-                _log.debug("{job}: {error}; it tries again soon", job=self.name, error=error)
+                _log.debug("{job}: {error}; it will be retried soon", job=self.name, error=error)
             except CancelledError:
                 more = False  # by our stop: then the loop ends; by somebody else: then it goes on
             except Exception:  # noqa: BLE001 - a defect in one round must not end the job
                 more = False
-                _log.failure("{job}: a round failed; the next one comes as planned", job=self.name)
+                _log.failure("{job}: one round failed; the next will run as scheduled", job=self.name)
             if self._running:
                 await self._wait(0.0 if more or self._is_woken else self._pause_length())
 

@@ -25,18 +25,18 @@ from dfs.runtime.units import format_size
 
 HOLDS = {
     NodeState.ALIVE: "holds it",
-    NodeState.SUSPECT: "holds it, read last: not heard of late, or its disk is in trouble (`dfs status` says which)",
-    NodeState.DEAD: "held it when it was last heard; it counts again if the node comes back",
-    NodeState.MAINTENANCE: "holds it; it is away for maintenance, and nothing is copied for that",
-    NodeState.DRAINING: "holds it until copies elsewhere are enough: it is being drained",
-    NodeState.DRAINED: "holds it, drained: its replica does not stay",
+    NodeState.SUSPECT: "holds it, but is read last: it is silent or its disk is failing (`dfs status` says which)",
+    NodeState.DEAD: "held it at its last heartbeat; the replica counts again if the node comes back",
+    NodeState.MAINTENANCE: "holds it; the node is in maintenance, so no new copy is made",
+    NodeState.DRAINING: "holds it until other nodes have enough copies: it is being drained",
+    NodeState.DRAINED: "holds it, but is drained: this replica will be removed",
 }
-FORMER = "has no sound replica; damaged bytes of it, if any, are in `quarantine` of its data folder"
+FORMER = "has no sound replica; a damaged one may be under `quarantine` in its data folder"
 REFUSED = {
-    NodeState.DEAD: "dead: it gets nothing",
-    NodeState.MAINTENANCE: "in maintenance: it gets nothing until that ends",
-    NodeState.DRAINING: "being drained: it gets nothing",
-    NodeState.DRAINED: "drained: it gets nothing",
+    NodeState.DEAD: "dead: it gets no new replicas",
+    NodeState.MAINTENANCE: "in maintenance: it gets no new replicas until that ends",
+    NodeState.DRAINING: "being drained: it gets no new replicas",
+    NodeState.DRAINED: "drained: it gets no new replicas",
 }
 
 
@@ -111,25 +111,22 @@ def _obstacle(view: NodeView, chunk: ChunkCopies) -> str | None:
     if view.state in REFUSED or view.state in LEAVING:
         return REFUSED[view.state]
     if view.number in chunk.retired:
-        return "was told to remove its replica, and may still have it: that one is asked for before any copy"
+        return "was told to remove its replica, but may still have it: restoring it is tried first"
     least = room_for(chunk.length)
     if view.free < least:
-        return f"no room: {format_size(view.free)} free, {format_size(least)} are needed with its reserve"
+        return f"no room: {format_size(view.free)} free, but it needs {format_size(least)} including its reserve"
     return None
 
 
-def _candidate(
-    view: NodeView, chunk: ChunkCopies, near: Sequence[str], best: tuple[int, ...]
-) -> tuple[int, str]:
+def _candidate(view: NodeView, chunk: ChunkCopies, near: Sequence[str], best: tuple[int, ...]) -> tuple[int, str]:
     obstacle = _obstacle(view, chunk)
     if obstacle is not None:
         return 3, obstacle
     if closeness(view.rack, near) > best:
-        return 2, "closer to the replicas, by rack or machine, than another node that has room"
+        return 2, "another node with room is farther from the existing replicas, by rack or machine"
     if view.state is NodeState.SUSPECT:
         return 2, (
-            "not heard of late, or its disk is in trouble (`dfs status` says which): taken only where the others do not"
-            " suffice"
+            "silent, or its disk is failing (`dfs status` says which): used only if there are too few other nodes"
         )
-    busy = f", {view.streams} transfers run there" if view.streams else ""
+    busy = f", {view.streams} transfers in progress" if view.streams else ""
     return 1, f"could take a replica: {format_size(view.free)} free{busy}"

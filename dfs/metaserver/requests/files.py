@@ -32,9 +32,7 @@ class FileRequests:
     :param leader: the same, or None.
     """
 
-    def __init__(
-        self, services: Services, leading: Callable[[], Leader], leader: Callable[[], Leader | None]
-    ) -> None:
+    def __init__(self, services: Services, leading: Callable[[], Leader], leader: Callable[[], Leader | None]) -> None:
         self._services, self._database = services, services.database
         self._leading, self._leader = leading, leader
 
@@ -107,7 +105,7 @@ class FileRequests:
         if index < at_least:
             raise Unavailable(
                 f"{self._services.config.node} is at entry {index}, and the client has seen {at_least}",
-                hint="another member may be further",
+                hint="another metadata server may be more up to date",
             )
         return index, found
 

@@ -102,8 +102,8 @@ class InventoryRequests:
     def _is_behind(self, leader: Leader, node: int, count: int) -> None:
         """Until this leadership ends nothing is deleted, whatever else is found."""
         sentence = (
-            f"{self._services.roster.name(node)} holds {count} replicas that metadata has not issued yet: metadata was "
-            "put back to an older state; nothing is deleted"
+            f"{self._services.roster.name(node)} holds {count} replicas that metadata has not issued yet: the metadata "
+            "was restored from an older state, so nothing is deleted"
         )
         if not leader.inventories.is_behind:
             _log.critical("{sentence}", sentence=sentence)
@@ -116,8 +116,8 @@ class InventoryRequests:
         key, name = f"unknown replicas {node}", self._services.roster.name(node)
         if turn.unknown:
             sentence = (
-                f"{name} holds {turn.unknown} replicas that metadata has no record of; they are kept: if metadata was"
-                " lost or put back to an older state, `dfs rebuild` finds their files"
+                f"{name} holds {turn.unknown} replicas that metadata has no record of; they are kept: if the metadata "
+                "was lost or restored from an older state, `dfs rebuild` finds their files"
             )
             self._services.alarms.set(key, sentence, server=node)
         else:

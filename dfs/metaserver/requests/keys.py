@@ -48,7 +48,7 @@ class KeyRequests:
 
     async def ring(self, peer: PeerInfo, request: m.GetRing) -> m.NewerRing:
         if peer.claim is None:
-            raise Forbidden("keys do not travel on a connection without Noise")
+            raise Forbidden("keys are not sent over an unencrypted connection")
         version = self._keys.version
         if request.version > version:
             self.exchange.wake()
@@ -85,7 +85,7 @@ class KeyRequests:
     def _warn(self) -> None:
         since = self._services.seconds() - ALARM_FOR
         self._shut_out = {name: came for name, came in self._shut_out.items() if came > since}
-        advice = "holds a retired key: copy the key file that `dfs key retire` wrote there, and restart it"
+        advice = "holds a retired key: give it the key file that `dfs key retire` wrote, and restart it"
         self._services.alarms.replace("keys", {f"key of {name}": f"{name} {advice}" for name in self._shut_out})
 
     async def _round(self) -> bool:

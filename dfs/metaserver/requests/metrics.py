@@ -34,7 +34,7 @@ class MetricsRequests:
         self._leading()
         self._forget_silent()
         if report.name not in self._gateways and len(self._gateways) >= MAX_GATEWAYS:
-            raise Busy(f"the figures of {MAX_GATEWAYS} gateways are kept already")
+            raise Busy(f"the limit of {MAX_GATEWAYS} gateways that report metrics is reached")
         self._gateways[report.name] = self._services.seconds(), report
         return Done()
 

@@ -107,12 +107,12 @@ class StatusRequests:
         """Members that need a snapshot and do not get one fall behind, or stop everything: that is an alarm (S33)."""
         raft = self._raft()
         now = {
-            f"snapshot {each.name}": f"{each.name} is behind, and its snapshot fails again and again: {each.trouble}"
+            f"snapshot {each.name}": f"{each.name} is behind, and sending it a snapshot keeps failing: {each.trouble}"
             for each in raft.progress
             if each.trouble
         }
         if raft.lacks_tables:
-            waits = f"{raft.node} lost its tables and waits for one that has them: see that the others run"
+            waits = f"{raft.node} lost its tables and needs a copy: check that the other metadata servers run"
             now[f"snapshot {raft.node}"] = waits
         self._services.alarms.replace("snapshots", now)
 
@@ -125,8 +125,8 @@ class StatusRequests:
         elif now - self._led_at >= UNLED and raft.members:
             self._services.alarms.set(
                 "leader",
-                f"{raft.node}: no metadata server leads, and nothing can be stored: see that a majority of"
-                f" {', '.join(sorted(raft.members))} runs, and that they reach one another",
+                f"{raft.node}: no metadata server leads, so nothing can be stored: check that a majority of "
+                f"{', '.join(sorted(raft.members))} are running and can reach one another",
             )
 
     def _refresh(self) -> None:

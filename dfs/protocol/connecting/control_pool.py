@@ -77,7 +77,9 @@ class ControlConnections:
 
     def _no_answer(self, address: str, _: object, wait: float) -> IConnection:
         if self._runtime.names.is_looking(parse_address(address).host):
-            raise DeadlinePassed(f"{address} is not reached yet: the name servers have not answered", nodes=(address,))
+            raise DeadlinePassed(
+                f"{address} cannot be reached yet: the DNS servers have not answered", nodes=(address,)
+            )
         raise DeadlinePassed(f"{address} did not answer within {wait:g} s", nodes=(address,))
 
     def _opened(self, connection: IConnection, address: str) -> None:

@@ -137,7 +137,7 @@ class Link(Service):
 
     def _reached(self) -> None:
         if self._told:
-            _log.info("{address} is reached again", address=self.address)
+            _log.info("{address} is reachable again", address=self.address)
         self._lost_at, self._told = None, False
 
     def _failed(self, error: DFSError) -> float:
@@ -150,7 +150,7 @@ class Link(Service):
             _log.warn("not connected for {seconds} s: {reason}", seconds=seconds, reason=error.message)
         if isinstance(error, _REFUSALS):
             if self.last_error is None or self.last_error.message != error.message:
-                _log.warn("{address} refuses us: {reason}", address=self.address, reason=error.message)
+                _log.warn("{address} refuses this server: {reason}", address=self.address, reason=error.message)
             self.last_error = error
             self._refused(error)
             self._disconnected(error)

@@ -104,7 +104,7 @@ class ServerFactory(Factory):
         self._refused += 1
         now = self._runtime.reactor.seconds()
         if not self._stopped and now - self._logged_at >= _LOG_INTERVAL:
-            _log.warn("{refused} connections were closed at once: {limit} are open", refused=self._refused,
+            _log.warn("{refused} connections were refused: the limit of {limit} is reached", refused=self._refused,
                       limit=len(self.connections))  # fmt: skip
             self._refused = 0
             self._logged_at = now

@@ -71,7 +71,7 @@ _PREFIX = 4  # the length before a sealed frame
 _COPY_BELOW = 64 << 10  # a shorter frame is sealed and opened faster with a copy
 _MERGE_BELOW = 16 << 10
 _BEHIND = 8 << 10  # room behind a block: for the next one's head, or for all frames of a file of 4 KiB
-_WRONG_SUM = "a frame whose checksum does not match its bytes"
+_WRONG_SUM = "a frame's checksum does not match its bytes"
 
 
 class FrameType(enum.IntEnum):
@@ -146,7 +146,7 @@ def encode_end(request: int, length: int, sha256: bytes) -> bytes:
 def decode_end(body: bytes) -> tuple[int, bytes]:
     """(length, sha256) of an END."""
     if len(body) not in (8, 40):
-        raise BadRequest(f"an END of {len(body)} bytes; 8 or 40 belong there")
+        raise BadRequest(f"an END frame has {len(body)} bytes instead of 8 or 40")
     return _END.unpack_from(body)[0], body[8:]
 
 
@@ -295,7 +295,7 @@ class FrameDecoder:
                 self.receive(self._take(self.unread))
             length = int.from_bytes(self._chunks[0][self._at : self._at + _PREFIX])
             if not 0 <= length - HEADER_LENGTH - TAG_LENGTH <= (MAX_BLOCK_BODY if self.blocks else self.limit):
-                raise BadRequest(f"a sealed frame of {length} bytes")
+                raise BadRequest(f"an encrypted frame has the invalid length {length}")
             if length <= min(self.unread - _PREFIX, _COPY_BELOW):
                 message = self._take(_PREFIX + length)[_PREFIX:]
             else:
@@ -320,7 +320,7 @@ class FrameDecoder:
         if version != VERSION or type not in _TYPES or type == BLOCK_TYPE or length > self.limit:
             self._check_header(header)
         if len(data) != HEADER_LENGTH + length:
-            raise BadRequest(f"a body of {length} bytes in a sealed frame of {len(data)}")
+            raise BadRequest(f"a body of {length} bytes does not match its encrypted frame of {len(data)}")
         end = HEADER_LENGTH + (_head_length(length) if type == BLOCK_TYPE else length)
         if crc32c(data[COVERED_FROM:end]) != checksum:
             raise BadRequest(_WRONG_SUM)
@@ -335,7 +335,7 @@ class FrameDecoder:
         if version != VERSION:
             raise VersionMismatch(
                 f"a frame of version {version}; this node reads version {VERSION}",
-                hint="check that the address is that of a node of the cluster, and upgrade the older of the two nodes",
+                hint="check that the address is a dfs server's; if so, upgrade the older of the two",
             )
         if type not in _TYPES:
             raise BadRequest(f"a frame of the unknown type {type}")
@@ -343,7 +343,7 @@ class FrameDecoder:
             if not self.blocks:
                 raise BadRequest("a BLOCK on a connection that is not for bulk data")
             if not BLOCK_HEAD_LENGTH < length <= MAX_BLOCK_BODY:
-                raise BadRequest(f"a BLOCK of {length} bytes")
+                raise BadRequest(f"a BLOCK frame has the invalid length {length}")
         elif length > self.limit:
             raise BadRequest(f"a frame of {length} bytes is above the limit of {self.limit}")
 
@@ -426,5 +426,5 @@ def _decode_head(head: bytes | memoryview, frame_length: int) -> tuple[int, int,
     offset, length = _BLOCK_HEAD.unpack_from(head)
     count = -(-length // PIECE)
     if not 0 < length <= BLOCK or frame_length != BLOCK_HEAD_LENGTH + 4 * count + length or offset % PIECE:
-        raise BadRequest(f"a BLOCK of {length} bytes from {offset} in a frame of {frame_length}")
+        raise BadRequest(f"a BLOCK of {length} bytes at offset {offset} does not match its frame of {frame_length}")
     return offset, length, struct.unpack_from(f">{count}I", head, BLOCK_HEAD_LENGTH)

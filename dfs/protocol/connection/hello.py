@@ -151,8 +151,8 @@ def check_founding(mine: bytes, theirs: bytes, name: str) -> None:
     """Raises WrongCluster when one key founded two clusters and the two sides belong to different ones (S28)."""
     if UNKNOWN not in (mine, theirs) and mine != theirs:
         raise WrongCluster(
-            f"{name or 'the peer'} belongs to a cluster that was founded by other members under the same key",
-            hint="one key is for one cluster: give all founders one --peers, and stop the cluster that is not meant",
+            f"{name or 'the peer'} belongs to a cluster that was founded by other members with the same key",
+            hint="each cluster needs its own key: give all founders the same --peers, and stop the wrong cluster",
         )
 
 
@@ -176,7 +176,7 @@ def check_listener(purpose: Purpose, theirs: Hello) -> None:
 
 
 def no_logins(claim: Claim) -> bytes:
-    raise PermissionDenied("permission denied: this server takes no logins")
+    raise PermissionDenied("permission denied: this server does not accept logins")
 
 
 class Handshake:
@@ -263,7 +263,7 @@ class Handshake:
             raise decode_error(frame.code, frame.body)
         expected, step = _STEPS[self._dialer, self.state]
         if frame.type is not expected:
-            raise BadRequest(f"{frame.type.name} where Hello wants {expected.name}")
+            raise BadRequest(f"received {frame.type.name} during Hello, but expected {expected.name}")
         try:
             return step(self, frame.body)
         except NotAuthentic:
@@ -301,7 +301,7 @@ class Handshake:
     def _secret(self, claim: Claim) -> bytes:
         if claim.kind is not (ClaimKind.NODE if self._theirs.keyed else _CLIENTS_PROVE.get(self._mine.role)):
             raise WrongCluster(
-                f"{self._mine.name} is a {self._mine.role.name} server, and takes no {claim.kind.name} login",
+                f"{self._mine.name} is a {self._mine.role.name} server and does not accept a {claim.kind.name} login",
                 hint="check the address of each node",
             )
         return self._ring().secret_of(claim) if self._theirs.keyed else self._secret_of(claim)
@@ -328,8 +328,8 @@ class Handshake:
     def _go_on_without_noise(self, welcome: bytes) -> bytes:
         if self._credential is not None and not self._credential.optional:
             raise VersionMismatch(
-                f"{self._theirs.name} cannot check a login: it is of an older release, or an impostor",
-                hint="upgrade it; a client with a login does not go on without one",
+                f"{self._theirs.name} cannot check a login: it runs an older release, or is an impostor",
+                hint="upgrade it; a client with a login refuses servers that cannot check it",
             )
         self.claim = None
         if not self._mine.keyed:
@@ -349,7 +349,7 @@ class Handshake:
 
     def _read(self, body: bytes) -> None:
         if body[:4] != MAGIC:
-            raise BadRequest("this is no node of a dfs cluster, or of a version that cannot be understood")
+            raise BadRequest("the peer is not a dfs server, or runs an incompatible version")
         if len(body) < _VERSIONS.stop:
             raise BadRequest("malformed Hello: it is cut")
         mine = self._mine.min_version, self._mine.max_version
@@ -372,14 +372,14 @@ class Handshake:
 
     def _ring(self) -> KeyRing:
         if self._keys is None:
-            raise Forbidden(f"{self._mine.name} holds no cluster key, so nothing can be proven to it")
+            raise Forbidden(f"{self._mine.name} holds no cluster key, so it cannot authenticate this server")
         return self._keys
 
     def _first_key(self) -> bytes:
         """The only one that releases before Noise can hold."""
         key = self._ring().secrets.get(0)
         if key is None:
-            raise Forbidden(f"{self._theirs.name} holds a retired key", "upgrade it, and give it the present key file")
+            raise Forbidden(f"{self._theirs.name} holds a retired key", "upgrade it, and give it the current key file")
         return key
 
     def _wrong_secret(self) -> DFSError:
@@ -387,9 +387,11 @@ class Handshake:
             sentence = f"{self._theirs.name or 'the peer'} holds another cluster key"
             return Forbidden(sentence, hint="every node of a cluster needs the same key file")
         if self._dialer or self.claim.kind is ClaimKind.TICKET:
-            return Forbidden(f"{self._theirs.name} did not prove the login", hint="check the addresses")
+            return Forbidden(
+                f"{self._theirs.name} did not prove that it holds the login's key", hint="check the addresses"
+            )
         return PermissionDenied(
-            f"permission denied: this login of {self.claim.user!r} does not fit this cluster",
+            f"permission denied: this login of {self.claim.user!r} is not valid in this cluster",
             hint="check the addresses, or run `dfs login` again",
         )
 

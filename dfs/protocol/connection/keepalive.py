@@ -78,9 +78,9 @@ class KeepAlive:
     def _complaint(self, now: float) -> str:
         if self._port.reading:
             if now - max(self._port.last_received, self._port.reading_since) >= SILENCE_TIMEOUT:
-                return f"the peer said nothing for {SILENCE_TIMEOUT:g} s"
+                return f"the peer sent nothing for {SILENCE_TIMEOUT:g} s"
             if now - self.frame_since >= FRAME_TIMEOUT:
                 return f"one frame took more than {FRAME_TIMEOUT:g} s"
         if now - self._taken_since >= STALL_TIMEOUT:
-            return f"the peer took nothing for {STALL_TIMEOUT:g} s"
+            return f"the peer read nothing for {STALL_TIMEOUT:g} s"
         return ""

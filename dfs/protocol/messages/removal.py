@@ -60,9 +60,9 @@ def refusal(removal: Removal, me: NodeNumber, held: int, highest_term: int) -> s
     if removal.node != me:
         return "the order is for another node"
     if removal.term < highest_term:
-        return f"the order is of a former leader, of term {removal.term} where {highest_term} was heard"
+        return f"the order comes from a former leader: its term is {removal.term}, the current one is {highest_term}"
     if removal.number != held:
-        return f"the order is for the replica of number {removal.number}; this one, {held}, was made after it"
+        return f"the order is for replica number {removal.number}, but this is the newer number {held}"
     if removal.kind is RemovalKind.SURPLUS:
         return _surplus(removal)
     return _stale(removal)
@@ -70,11 +70,11 @@ def refusal(removal: Removal, me: NodeNumber, held: int, highest_term: int) -> s
 
 def _surplus(removal: Removal) -> str:
     if removal.generation != removal.committed:
-        return "a surplus replica is one of the committed generation"
+        return "a surplus replica must be of the committed generation"
     if removal.evidence == 0:
-        return "the order does not name the entry that struck the replica off"
+        return "the order does not name the log entry that removed the replica from the metadata"
     if not any(survivor.node != removal.node for survivor in removal.survivors):
-        return "the order names no replica that stays"
+        return "the order names no surviving replica"
     return ""
 
 

@@ -25,4 +25,4 @@ def label_evidence(label: Label) -> int:
 def check_label(grant: Grant, label: Label) -> None:
     """Raises Forbidden unless the grant, whose MAC was checked, is for a file of just this label."""
     if grant.evidence != label_evidence(label):
-        raise Forbidden("the label is not that of the file that the grant is for")
+        raise Forbidden("the label and the grant are for different files")

@@ -51,7 +51,7 @@ class Login:
             login = cls(cluster, found[1], key, secret, tuple(found[3].split(",")) if found[3] else ())
             if login.line() == found[0]:
                 return login
-        raise ValueError("this is no login: give the whole line that `dfs user add` printed (login1:...)")
+        raise ValueError("this is not a login: give the whole line that `dfs user add` printed (login1:...)")
 
     @property
     def access_key_id(self) -> str:
@@ -83,7 +83,7 @@ def access_key_id(key: int) -> str:
 def key_number(access_key: str) -> int:
     """Raises PermissionDenied."""
     if not re.fullmatch(r"DFS0[0-9A-F]{16}", access_key):
-        raise PermissionDenied("permission denied: this is no access key id of dfs", "`dfs login --s3` prints yours")
+        raise PermissionDenied("permission denied: this is not a dfs access key id", "`dfs login --s3` prints yours")
     return int(access_key[3:], 16)
 
 

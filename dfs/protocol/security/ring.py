@@ -52,7 +52,7 @@ class Ring:
         try:
             ring = _CODEC.decode(data[:-4])
         except Malformed:
-            raise Forbidden(f"these {len(data)} bytes are no cluster key") from None
+            raise Forbidden(f"these {len(data)} bytes are not a cluster key") from None
         if ring.current not in (key.number for key in ring.keys) or ring.encode() != data:
             raise Forbidden("the cluster key is damaged")
         return ring
@@ -75,7 +75,7 @@ class Ring:
     def added(self, secret: bytes) -> Ring:
         """Raises BadRequest."""
         if len(self.keys) >= MAX_KEYS:
-            raise BadRequest(f"the cluster holds {MAX_KEYS} keys already", hint="run `dfs key retire` first")
+            raise BadRequest(f"the cluster already holds {MAX_KEYS} keys", hint="run `dfs key retire` first")
         return evolve(self, steps=self.steps + 1, keys=(*self.keys, ClusterKey(self.newest + 1, secret)))
 
     def switched(self) -> Ring:

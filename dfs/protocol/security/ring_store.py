@@ -66,7 +66,7 @@ class RingStore:
         try:
             ring = self._read() if self._disk.exists(self._path) else self.keys.ring
         except (DiskError, Malformed) as error:
-            _log.warn("only the key file counts, not {path}: {error}", path=self._path, error=error)
+            _log.warn("{path} is ignored, and only the key file is used: {error}", path=self._path, error=error)
             return
         if ring.version > self.keys.version:
             self.keys.replace(ring)
@@ -80,7 +80,7 @@ class RingStore:
         for key, copy in product(self._openers, stored.copies):
             with suppress(NotAuthentic):
                 return Ring.decode(_cipher(key, stored.salt).decrypt(copy))
-        raise Malformed("it was written under other keys, or is damaged")
+        raise Malformed("it was written with other keys, or is damaged")
 
     async def take(self, data: bytes) -> None:
         """Use this ring if it is newer, once it is durable; b"" is none.  Raises DFSError."""
@@ -89,7 +89,7 @@ class RingStore:
 
     async def _take(self, ring: Ring) -> None:
         if ring.cluster != self.keys.cluster:
-            raise WrongCluster("these keys are of another cluster")
+            raise WrongCluster("these keys belong to another cluster")
         if ring.version <= self.keys.version:
             return
         held = [key.secret for key in (*self.keys.ring.keys, *ring.keys)]
@@ -102,5 +102,9 @@ class RingStore:
         except DiskError as error:
             raise DiskFailed(f"the new cluster key cannot be stored in {self._path}: {error}") from error
         self.keys.replace(ring)
-        _log.info("cluster keys {held} are held, {current} signs", held=sorted(self.keys.secrets), current=ring.current)
+        _log.info(
+            "this server holds cluster keys {held} and signs with {current}",
+            held=sorted(self.keys.secrets),
+            current=ring.current,
+        )
         self.changed(self.keys.secrets)

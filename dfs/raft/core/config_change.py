@@ -165,11 +165,11 @@ def caught_up(s: State, member: str) -> bool:
 def refuses(s: State) -> tuple[Refusal, str] | None:
     """Why a leader cannot begin any change now (R51)."""
     if not settled(s):
-        return Refusal.CHANGE_IN_PROGRESS, "the change before this one is not finished yet: try again soon"
+        return Refusal.CHANGE_IN_PROGRESS, "the previous change is not finished yet: try again soon"
     if not read_index.own_term_committed(s):
         return Refusal.CHANGE_IN_PROGRESS, "the leader has only just been elected: try again soon"
     if s.transferee is not None:
-        return Refusal.CHANGE_IN_PROGRESS, f"{s.transferee} is taking over as the leader: ask there"
+        return Refusal.CHANGE_IN_PROGRESS, f"{s.transferee} is taking over as the leader: send the request there"
     return None
 
 
@@ -189,7 +189,7 @@ def judge(s: State, change: Change, known: Mapping[str, str]) -> Configuration |
         if not fits(larger):
             return (
                 Refusal.TOO_MANY_MEMBERS,
-                f"there are {len(configuration.voters)} voters already, which is the limit: {name} cannot become one",
+                f"the limit of {len(configuration.voters)} voters is reached: {name} cannot become one",
             )
         return _live(s, larger)
     if name in configuration.removed:
@@ -213,7 +213,7 @@ def _let_in(
         there = configuration.contact(name) or known.get(name, "")
         if contact in (there, configuration.contact(name)):
             return configuration
-        return Refusal.NAME_USED_BEFORE, f"{name} is a member already, at {there}: give the new server another name"
+        return Refusal.NAME_USED_BEFORE, f"{name} is already a member, at {there}: give the new server another name"
     larger = with_contacts(with_learner(configuration, name, contact), known)
     if not fits(larger):
         return Refusal.TOO_MANY_MEMBERS, f"the list of members has no room for {name}"
@@ -233,7 +233,7 @@ def _live(s: State, configuration: Configuration) -> Configuration | tuple[Refus
     if not any(voter == s.me or caught_up(s, voter) for voter in living):
         return (
             Refusal.NOT_CAUGHT_UP,
-            f"none of {', '.join(living)} could lead yet: they still receive data; try again later",
+            f"none of {', '.join(living)} could lead yet, because they are still catching up: try again later",
         )
     return configuration
 
@@ -241,7 +241,7 @@ def _live(s: State, configuration: Configuration) -> Configuration | tuple[Refus
 def taken(s: State, change: Change, known: Mapping[str, str]) -> ChangeTaken | bytes:
     """Decide on a change: an answer, or the payload of the entry to append."""
     if not s.serves:
-        return _refused(s, (Refusal.NOT_LEADER, "this member does not lead"))
+        return _refused(s, (Refusal.NOT_LEADER, "this member is not the leader"))
     wanted = judge(s, change, known)
     if wanted == s.configuration:
         last = s.configurations[-1]

@@ -91,7 +91,7 @@ class RaftCore:
     ) -> None:
         log = Log(log_view, config.cache_bytes)
         if log.last_term > hard_state.term:
-            raise CoreHalted(f"the log ends in term {log.last_term}, beyond the stored term {hard_state.term} (R03)")
+            raise CoreHalted(f"the log ends in term {log.last_term}, beyond the stored term {hard_state.term}")
         self._halted: CoreHalted | None = None
         self._state = State(config, configuration, hard_state, log, rng, trace)
         s = self._state

@@ -26,13 +26,13 @@ REST_TIMEOUTS = 5
 def begin(s: State, to: str | None) -> TransferTaken:
     """Transfer leadership to ``to``, or to the voter with the longest log among those that can lead."""
     if s.role is not Role.LEADER:
-        return TransferTaken(to or "", Refusal.NOT_LEADER, "this member does not lead")
+        return TransferTaken(to or "", Refusal.NOT_LEADER, "this member is not the leader")
     if to == s.me:
         return TransferTaken(to)
     if s.transferee is not None:
         if to in (None, s.transferee):
             return TransferTaken(s.transferee)
-        return TransferTaken(to or "", Refusal.BUSY, f"{s.transferee} is taking over already")
+        return TransferTaken(to or "", Refusal.BUSY, f"{s.transferee} is already taking over")
     if to is not None and to not in s.configuration.voters:
         return TransferTaken(to, Refusal.UNKNOWN_MEMBER, f"{to} is not a voter of this cluster")
     target = to if to is not None else best(s)

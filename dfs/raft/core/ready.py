@@ -173,6 +173,6 @@ def persisted(s: State, number: int) -> None:
 def applied(s: State, index: int) -> None:
     """The state machine has applied up to ``index``."""
     if index > s.handed_apply:
-        raise CoreHalted(f"{index} was applied and only {s.handed_apply} was handed out (R23)")
+        raise CoreHalted(f"{index} was applied, but only {s.handed_apply} was handed out")
     s.applied = max(s.applied, index)
     s.apply_batches = [last for last in s.apply_batches if last > index]

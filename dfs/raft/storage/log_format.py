@@ -65,6 +65,7 @@ _CHECKSUM = struct.Struct(">I")
 _SEGMENT = struct.Struct(">BBHIQ16sQ")
 _BATCH = struct.Struct(">BBHIQQQIII")
 
+
 class BadRecord(Exception):
     """These bytes are not what was written here: torn or corrupt, recovery decides which."""
 
@@ -142,9 +143,7 @@ def encode_batch(
         body_length += len(encoded)
         pieces.append(encoded)
     assert body_length <= MAX_BODY, body_length
-    head = _BATCH.pack(
-        VERSION, BATCH_KIND, 0, len(entries), number, cut, commit, body_length, link, body_checksum
-    )
+    head = _BATCH.pack(VERSION, BATCH_KIND, 0, len(entries), number, cut, commit, body_length, link, body_checksum)
     checksum = crc32c(head, seed)
     pieces[0], pieces[1] = head, _CHECKSUM.pack(checksum)
     length = HEADER_LENGTH + body_length
@@ -178,7 +177,7 @@ def decode_entries(data: memoryview, header: BatchHeader) -> list[Entry]:
         for index in range(header.cut + 1, header.cut + 1 + header.count):
             entry = decode_entry(body, offset)
             if entry.index != index:
-                raise BadRecord(f"entry {entry.index} stands where {index} belongs")
+                raise BadRecord(f"found entry {entry.index} where {index} was expected")
             offset += len(entry.encoded)
             entries.append(entry)
     except CodecError as error:

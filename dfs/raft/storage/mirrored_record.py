@@ -39,6 +39,7 @@ _HEAD = struct.Struct(">BBHQ")
 _CHECKSUM = struct.Struct(">I")
 _HEAD_LENGTH = _HEAD.size + _CHECKSUM.size
 
+
 @frozen
 class Copy:
     """One valid copy."""
@@ -106,8 +107,8 @@ class MirroredRecord:
         if not valid:
             file.close()
             raise StorageCorrupt(
-                f"{path}: both copies fail their checks. This member must not vote again with this folder: keep it for "
-                "inspection; doc/raft.md tells how to bring the member back."
+                f"{path}: both copies fail their checks. This member must not vote again with this folder. Keep it for "
+                "inspection, and see doc/machines.md to replace the member."
             )
         newest = max(valid, key=lambda copy: copy.sequence)
         record = cls(file, kind, newest.sequence, newest.payload)

@@ -106,7 +106,7 @@ def recover(disk: IDisk, folder: str, first_segment: int, base_index: int) -> Re
     log = Recovered(base_index, base_index, base_index)
     sequences = _clean(disk, folder, first_segment)
     if not sequences or sequences != list(range(first_segment, sequences[-1] + 1)):
-        raise corrupt(folder, 0, f"segments are missing: found {sequences}, expected {first_segment} and on")
+        raise corrupt(folder, 0, f"segments are missing: found {sequences}, expected {first_segment} and later")
     last_batch: tuple[int, bytes] | None = None
     for sequence in sequences:
         segment = _open(disk, folder, sequence, is_last=sequence == sequences[-1], is_only=len(sequences) == 1)

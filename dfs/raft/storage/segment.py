@@ -114,7 +114,7 @@ class Segment:
 def corrupt(path: str, offset: int, reason: str) -> StorageCorrupt:
     """The sentence for the operator."""
     return StorageCorrupt(
-        f"{path} at offset {offset}: {reason}. What was durable has been lost, so this member must not vote with this "
-        "folder: stop it, keep the folder for inspection, and check the disk; the other members hold the entries, and "
-        "doc/raft.md tells how to bring the member back."
+        f"{path} at offset {offset}: {reason}. Synced data was lost, so this member must not vote with this folder. "
+        "The other members hold the entries. Keep the folder for inspection, check the disk, and see doc/machines.md "
+        "to replace the member."
     )

@@ -197,7 +197,7 @@ class LogStorage:
     def _guarded(self, function: Callable[..., _Result], *arguments: Any) -> _Result:
         """Call it; the first error that is not NoSpace ends this storage for good (R27)."""
         if self._failed is not None:
-            raise StorageFailed(f"the storage failed before: {self._failed}")
+            raise StorageFailed(f"the storage has already failed: {self._failed}")
         try:
             return function(*arguments)
         except NoSpace:
@@ -260,13 +260,13 @@ def _open(
         log = Log.open(disk, folder, identity.incarnation, segment_length)
     except NotFound as error:
         raise StorageCorrupt(
-            f"{error.path} is missing beside a log that may have voted: this member must not vote with this folder. "
-            "Keep it for inspection; doc/raft.md tells how to bring the member back."
+            f"{error.path} is missing, and this member may have voted, so it must not vote with this folder. Keep it "
+            "for inspection, and see doc/machines.md to replace the member."
         ) from error
     if hard.commit > log.last_index:
         raise StorageCorrupt(
             f"{folder}: entries up to {hard.commit} were durable and committed, but the log ends at {log.last_index}. "
-            "Keep the folder for inspection and bring the member back as doc/raft.md tells."
+            "Keep the folder for inspection, and see doc/machines.md to replace the member."
         )
     has_reserve = _reserve(disk, folder, reserve_length)
     storage = LogStorage(disk, folder, lock, identity, hard, log, reserve_length, spare_length)

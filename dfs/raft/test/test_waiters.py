@@ -65,7 +65,7 @@ class ProposalTests(SynchronousTestCase):
         self.assertEqual([type(each[0]) for each in answers[2:]], [NotLeader, Stopped])
 
     def test_reads_age(self) -> None:
-        """R62: a confirmed read ends after its patience where this member does not lead; a younger one goes on."""
+        """R62: a confirmed read ends after its patience where this member is not the leader; a younger one goes on."""
         reads = Reads(20)
         numbers: list[int] = []
         answers = [outcome(reads.add(lambda number: numbers.append(number), lambda: "b")) for _ in range(2)]

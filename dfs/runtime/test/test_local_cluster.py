@@ -33,7 +33,7 @@ class CopiedFolderTests(SynchronousTestCase):
         with open(self.lock, "w", encoding="utf-8"):
             pass
         error = self.assertRaises(SettingError, self.addresses)
-        self.assertIn(f"{self.address} belongs to another folder than {self.folder}", str(error))
+        self.assertIn(f"{self.address} belongs to another folder, and {self.folder}", str(error))
         self.listener.close()
         self.assertEqual(self.addresses(), [self.address])
 

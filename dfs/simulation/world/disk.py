@@ -351,7 +351,7 @@ class SimulatedDisk:
                 self.tree.sync(parent)
             place = parent.entries[name]
         if not isinstance(place, Folder):
-            raise Exists(path, "there is a file of that name", errno.EEXIST)
+            raise Exists(path, "a file of that name exists", errno.EEXIST)
 
     def rename(self, source: str, target: str) -> None:
         self.begin("rename", source)

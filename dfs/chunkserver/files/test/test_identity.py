@@ -88,7 +88,7 @@ class IdentityTests(SynchronousTestCase):
         for path in (layout.path(REF), layout.set_aside("a", "corrupt", b"12345678")):
             self.disk.open(path, create=True).close()
             error = self.assertRaises(RefusedStart, open_folder, self.disk, self.root, "chunk-1", CLUSTER)
-            self.assertIn("identity is missing", str(error))
+            self.assertIn("identity file is missing", str(error))
             self.disk.unlink(path)
         open_folder(self.disk, self.root, "chunk-1", CLUSTER).lock.release()
 

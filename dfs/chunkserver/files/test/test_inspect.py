@@ -77,7 +77,7 @@ class LookTests(LookingCase):
             (path, 0): "unfinished",
             (odd, 0): "name",
             (self.segment(), self.offset(2) + BODY): "",
-            (self.segment(), place.offset + BODY): "set aside in its place",
+            (self.segment(), place.offset + BODY): "marked as quarantined, but not moved",
             (self.segment(), end): "unfinished",
         })  # fmt: skip
 

@@ -384,7 +384,7 @@ class FailureTests(PutCase):
 
     def test_commit_refused(self) -> None:
         """Metadata refuses the commit: the sender hears why, and no success (S36)."""
-        self.commit_error = StaleGeneration("placed anew")
+        self.commit_error = StaleGeneration("assigned to other servers")
         put = self.put(0, quorum=1)
         self.send(put)
         self.failureResultOf(put.answer, StaleGeneration)

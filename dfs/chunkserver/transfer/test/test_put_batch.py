@@ -197,7 +197,7 @@ class BatchTests(BatchCase):
 
     def test_commit_refuses_a_part(self) -> None:
         """What metadata does not commit is not acknowledged (S36)."""
-        self.refused = {2: StaleGeneration("placed anew")}
+        self.refused = {2: StaleGeneration("assigned to other servers")}
         put = self.put(0, quorum=1)
         self.send(put)
         self.assertEqual(self.codes(put), [0, StaleGeneration.code, 0, 0])

@@ -73,8 +73,8 @@ class FakeClient:
     def __init__(self) -> None:
         self.info = INFO
         self.alarms: tuple[str, ...] = (
-            "the drain of chunk-33 stands still",
-            "the drain of chunk-3 stands still: add a chunk server",
+            "the drain of chunk-33 is stuck",
+            "the drain of chunk-3 is stuck: add a chunk server",
         )
 
     @property
@@ -93,7 +93,7 @@ class FakeClient:
 
 class WaitTests(SynchronousTestCase):
     def test_no_place(self) -> None:
-        """S18: who waits for a drain that stands still is told so once, and what to do."""
+        """S18: who waits for a drain that is stuck is told so once, and what to do."""
         client, clock, printed = FakeClient(), Clock(), StringIO()
         with redirect_stdout(printed):
             options = parse(["node", "drain", "chunk-3", "--wait"])
@@ -102,8 +102,8 @@ class WaitTests(SynchronousTestCase):
             client.info, client.alarms = evolve(INFO, state=NodeState.DRAINED), ()
             clock.advance(node.LOOK_AGAIN)
         self.assertEqual(self.successResultOf(waiting), 0)
-        told = [line for line in printed.getvalue().splitlines() if "stands still" in line]
-        self.assertEqual(told, ["the drain of chunk-3 stands still: add a chunk server"])
+        told = [line for line in printed.getvalue().splitlines() if "is stuck" in line]
+        self.assertEqual(told, ["the drain of chunk-3 is stuck: add a chunk server"])
 
 
 class ShowTests(SynchronousTestCase):

@@ -57,7 +57,7 @@ class WordsTests(SynchronousTestCase):
         self.assertIn("DFS_REPAIR_STREAMS", self.limit(20 * MIB, pace, *nodes))
         self.assertEqual(self.limit(9 * MIB, RateLimit(100 * MIB, 10 * MIB), *nodes), "DFS_MOVE_RATE")
         busy = [view(number, 80 * MIB) for number in range(4)]
-        self.assertIn("clients take", self.limit(99 * MIB, pace, *busy))
+        self.assertIn("clients use", self.limit(99 * MIB, pace, *busy))
         aside = Work(0, 0, 0, 10, 40 * MIB, "no node has room")
         self.assertEqual(self.limit(0, pace, *nodes, work=aside), "no node has room")
         self.assertIn("failed", self.limit(0, pace, *nodes, work=Work(0, 0, 3, 0, 0, "")))
@@ -167,7 +167,7 @@ class ClusterTests(SynchronousTestCase):
         self.assertEqual(drain.node.left_chunks, 1, "not counted yet is not none")
         cluster.world.run(10.0)
         (alarm,) = cluster.status(cluster.leader()).alarms
-        self.assertIn("chunk-1 stands still", alarm)
+        self.assertIn("chunk-1 is stuck", alarm)
         removal = m.ChangeNode("chunk-1", m.NodeChange.REMOVE, 0, False)
         refused = self.assertRaises(BadRequest, cluster.done, removal, m.NodeAnswer)
         self.assertEqual(refused.message, "chunk-1 is still being drained, chunks left: 1")
@@ -192,7 +192,7 @@ class ClusterTests(SynchronousTestCase):
         self.assertEqual(cluster.status(cluster.leader()).alarms, ())
         cluster.world.run(15.0)
         (alarm,) = cluster.status(cluster.leader()).alarms
-        self.assertIn("chunk-1 was started with another folder (chunks in the former one: 1)", alarm)
+        self.assertIn("chunk-1 was started with another folder (chunks in the old one: 1)", alarm)
         former = f"chunk-1/{mounted.node}"
         self.assertIn(f"`dfs node remove {former}`", alarm)
         cluster.done(m.ChangeNode(former, m.NodeChange.REMOVE, 0, False), m.NodeAnswer)
@@ -243,7 +243,7 @@ class ClusterTests(SynchronousTestCase):
         cluster.chunks[0].silent = True
         cluster.world.run(60.0)
         alarms = cluster.status(cluster.leader()).alarms
-        self.assertTrue(any("does not reach" in alarm for alarm in alarms), alarms)
+        self.assertTrue(any("cannot reach" in alarm for alarm in alarms), alarms)
 
     def test_what_was_evened_outlives_the_leader(self) -> None:
         """What rebalancing moved is told from the log of events, whoever leads, and begins anew when it is started."""

@@ -244,7 +244,7 @@ class PlannerTests(SynchronousTestCase):
         self.bench.store_file("a", 1, (1, 2, 3))
         key = (1 << 48 | 1, 0)
         self.begin(view(1, NodeState.DEAD), *(view(n) for n in (2, 3, 4)))
-        self.assertEqual(self.planner.state_of(key, 0.0).words, ("scans are running: it may be found yet",))
+        self.assertEqual(self.planner.state_of(key, 0.0).words, ("scans are still running and may yet find it",))
         (copy,) = self.turn()
         found = self.planner.state_of(key, 1.0)
         self.assertEqual(found.healing, Healing.COPYING)

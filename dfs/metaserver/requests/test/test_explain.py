@@ -47,7 +47,7 @@ class ExplainTests(SynchronousTestCase):
             view(9, NodeState.DEAD, rack="c"),
         )
         said = {
-            1: "holds it", 2: "comes back", 3: "rack", 4: "could take", 5: "not heard", 6: "drained",
+            1: "holds it", 2: "comes back", 3: "rack", 4: "could take", 5: "silent", 6: "drained",
             7: "maintenance", 8: "no room", 9: "dead",
         }  # fmt: skip
         for number, words in said.items():

@@ -287,7 +287,7 @@ class HealthTests(SynchronousTestCase):
         cluster.done(m.DeleteFile(cluster.operation(), "a", None), m.FileInfo)
         cluster.world.run(10.0)
         self.assertEqual(self.jobs(cluster, m.JobKind.DELETE), [])
-        self.assertIn("put back to an older state", " ".join(cluster.status().alarms))
+        self.assertIn("restored from an older state", " ".join(cluster.status().alarms))
         self.flushLoggedErrors()
 
     def test_no_deletion_before_the_inventory(self) -> None:

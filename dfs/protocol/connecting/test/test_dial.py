@@ -169,7 +169,7 @@ class LinkTests(SynchronousTestCase):
         (line,) = told
         self.assertIn(f"{self.room.address} refuses connections", line)
         started._reached()
-        self.assertEqual(told[1:], [f"{self.room.address} is reached again"])
+        self.assertEqual(told[1:], [f"{self.room.address} is reachable again"])
 
     def test_refused(self) -> None:
         """A link that is refused tells why and tries seldom."""
@@ -345,4 +345,4 @@ class NameTests(SynchronousTestCase):
         """Where the name servers answer too late, that is the reason given."""
         caller = LeaderCaller(self.runtime, identity(Role.CLIENT, "client", b"", b""), [f"there.example:{PORT}"])
         error = self.assertRaises(Unavailable, self.room.until, caller.call(ASK, patience=3.0))
-        self.assertIn("the name servers have not answered", error.message)
+        self.assertIn("the DNS servers have not answered", error.message)

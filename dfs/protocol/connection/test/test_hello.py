@@ -128,7 +128,7 @@ class RefusedTests(SynchronousTestCase):
         error = self.refused(
             WrongCluster, attrs.evolve(CHUNK, founding=b"a" * 16), attrs.evolve(META, founding=b"b" * 16)
         )
-        self.assertIn("under the same key", error.message)
+        self.assertIn("with the same key", error.message)
         self.assertIn("--peers", error.hint)
 
     def test_no_key(self) -> None:

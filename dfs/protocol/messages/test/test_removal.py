@@ -34,7 +34,7 @@ class RefusalTests(SynchronousTestCase):
     def test_made_anew(self) -> None:
         """A replica that was made again since has another number: the old order does not mean it (S17)."""
         for removal in (SURPLUS, STALE):
-            self.assertIn("made after it", self.refused(removal, held=21))
+            self.assertIn("the newer number", self.refused(removal, held=21))
 
     def test_former_leader(self) -> None:
         """What a former leader ordered is refused (S16)."""
@@ -47,7 +47,7 @@ class RefusalTests(SynchronousTestCase):
     def test_survivors_are_named(self) -> None:
         """A surplus replica goes only where another node's is named as the one that stays (S16)."""
         for survivors in ((), (Survivor(ME, 20),)):
-            self.assertIn("no replica that stays", self.refused(attrs.evolve(SURPLUS, survivors=survivors)))
+            self.assertIn("no surviving replica", self.refused(attrs.evolve(SURPLUS, survivors=survivors)))
 
     def test_evidence_is_named(self) -> None:
         """A surplus replica goes only by an order that names the log entry which struck it off the record (S16)."""
