@@ -8,8 +8,10 @@ data folder.  And a process may be there before its pid file is, or without it.
 from __future__ import annotations
 
 import contextlib
+import ctypes
 import json
 import os
+import select
 import signal
 import subprocess
 import sys
@@ -20,7 +22,7 @@ from dfs.cli.errors import CommandFailed
 from dfs.runtime.local_cluster import is_free
 
 LOG_TAIL = 64 << 10
-POLL = 0.01
+PIDFD_SEND_SIGNAL, PIDFD_OPEN = 424, 434  # numbers of Linux system calls
 REMOVED = ("it was removed from the cluster", "belongs to a node that was removed")
 """In the last words of a metadata server after `dfs meta remove`, and of a chunk server after `dfs node remove`."""
 TWISTD = "from twisted.scripts.twistd import run; run()"
@@ -181,30 +183,40 @@ def kill(node: Node) -> int:
 
 
 def signal_and_wait(nodes: list[Node], number: signal.Signals, timeout: float) -> list[Node]:
-    """Signal the running nodes and wait for their end. Returns those whose processes outlast ``timeout``."""
-    end = time.monotonic() + timeout
-    waiting: list[tuple[Node, int, int]] = []
-    for node in nodes:
-        pid = running_pid(node)
-        if pid is not None and (born := start_time(pid)) is not None and is_of(node, pid):
-            with contextlib.suppress(ProcessLookupError):
-                os.kill(pid, number)
-            waiting.append((node, pid, born))
-    while (waiting := [each for each in waiting if start_time(each[1]) == each[2]]) and time.monotonic() < end:
-        time.sleep(POLL)
-    return [node for node, _, _ in waiting]
+    """Signal the processes of those that run and wait for their end; the nodes whose processes outlast ``timeout``.
 
-
-def start_time(pid: int) -> int | None:
-    """When a process started, in clock ticks since boot, or None once all its threads have ended.
-
-    The pid and this time name one process for good. A pid file descriptor would too, but some builds of Python, such
-    as conda-forge's, lack ``os.pidfd_open``.
+    A pid file descriptor names one process for good, so neither the signal nor the wait can hit another.
     """
+    end = time.monotonic() + timeout
+    waiting: dict[int, Node] = {}
     try:
-        with open(f"/proc/{pid}/stat", "rb") as file:
-            fields = file.read().rpartition(b")")[2].split()
-    except OSError:
-        return None
-    state, threads, started_at = fields[0], int(fields[17]), int(fields[19])
-    return None if state in (b"Z", b"X") and threads <= 1 else started_at
+        for node in nodes:
+            pid = running_pid(node)
+            with contextlib.suppress(ProcessLookupError):
+                if pid is not None:
+                    descriptor = _system_call(PIDFD_OPEN, pid, 0)
+                    if running_pid(node) != pid:  # it ended before we had hold of it: the number may be another's now
+                        os.close(descriptor)
+                        continue
+                    waiting[descriptor] = node
+                    _system_call(PIDFD_SEND_SIGNAL, descriptor, number, 0, 0)
+        poll = select.poll()
+        for descriptor in waiting:
+            poll.register(descriptor, select.POLLIN)
+        left = dict(waiting)
+        while left and (remaining := end - time.monotonic()) > 0:
+            for descriptor, _ in poll.poll(remaining * 1000):
+                poll.unregister(descriptor)
+                del left[descriptor]
+        return list(left.values())
+    finally:
+        for descriptor in waiting:
+            os.close(descriptor)
+
+
+def _system_call(*words: int) -> int:
+    """Raises OSError. Some builds of Python, such as conda-forge's, lack ``os.pidfd_open``."""
+    result = int(ctypes.CDLL(None, use_errno=True).syscall(*map(ctypes.c_long, words)))
+    if result < 0:
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+    return result
