@@ -8,7 +8,7 @@ import signal
 import sys
 
 from dfs.cli.cluster import config as layouts
-from dfs.cli.cluster.lifecycle import STOP_TIMEOUT, Say, alone, down, start_nodes, up
+from dfs.cli.cluster.lifecycle import STOP_TIMEOUT, Say, alone, down, start_all, start_nodes
 from dfs.cli.cluster.processes import last_words, running_pid, stop
 from dfs.cli.connect import cluster_folder, is_starting
 from dfs.cli.errors import CommandFailed
@@ -27,7 +27,7 @@ async def run(options: argparse.Namespace, runtime: Runtime, say: Say) -> int:
     for number in (signal.SIGINT, signal.SIGTERM):
         signal.signal(number, lambda number, _: signals.append(number))
     try:
-        await up(options, runtime, say, must_be_whole=False)
+        await start_all(options, runtime, say, must_be_whole=False)
     except CommandFailed:
         if not ran_before and (layout := layouts.read(folder)) is not None and not is_starting(folder):
             await runtime.threads.run(stop, list(layout.processes), STOP_TIMEOUT)  # nobody would supervise them

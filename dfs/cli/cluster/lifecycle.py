@@ -151,7 +151,12 @@ def save_logins(layout: Layout) -> None:
     save_admin(login)
 
 
-async def up(options: argparse.Namespace, runtime: Runtime, say: Say, must_be_whole: bool = True) -> int:
+async def up(options: argparse.Namespace, runtime: Runtime, say: Say) -> int:
+    """`dfs cluster up`."""
+    return await start_all(options, runtime, say, must_be_whole=True)
+
+
+async def start_all(options: argparse.Namespace, runtime: Runtime, say: Say, must_be_whole: bool) -> int:
     """Start what does not run and wait until it serves. A server that cannot start keeps no other from starting.
 
     :param must_be_whole: whether such a server makes the command fail in the end, or is only reported.
