@@ -203,6 +203,20 @@ def level_of(kind: Any, value: Any, least: int = 0) -> int:
     return least
 
 
+def at_level(kind: Any, value: Any, level: int) -> Any:
+    """The value as a reader of this level can take it: the fields that later levels added are at their defaults."""
+    if isinstance(kind, Maybe) and value is not None:
+        return at_level(kind.kind, value, level)
+    if isinstance(kind, Items):
+        return tuple(at_level(kind.kind, each, level) for each in value)
+    if not isinstance(kind, Layout):
+        return value
+    return kind.cls(**{
+        field.name: field.default if field.since > level else at_level(field.kind, getattr(value, field.name), level)
+        for field in kind.fields
+    })  # fmt: skip
+
+
 def _packed(fields: list[Field]) -> Iterator[Field]:
     """Each run of neighbouring bits told which byte it shares."""
     for is_bit, run in groupby(fields, key=lambda field: isinstance(field.kind, _Bit)):

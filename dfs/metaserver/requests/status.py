@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
-from attrs import evolve, frozen
+from attrs import frozen
 from twisted.internet.defer import Deferred
 
 from dfs.kv.errors import StoreError
@@ -21,10 +21,8 @@ from dfs.metaserver.requests.members import role_of
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables import queries
 from dfs.metaserver.tables.records import Head, NodeRecord
-from dfs.protocol.interfaces import PeerInfo
 from dfs.protocol.limits import MAX_CHECKPOINTS, MAX_CHUNK_SERVERS
 from dfs.protocol.messages import (
-    DISK_LEVEL,
     Checkpoint,
     Checkpoints,
     ChunkServerInfo,
@@ -162,16 +160,7 @@ class StatusRequests:
         nodes = queries.nodes_page(store, 0, MAX_CHUNK_SERVERS)
         return View(machine.head, machine.state_hash(), tuple(nodes), members(store), free)
 
-    async def status(self, peer: PeerInfo, _: GetStatus) -> Status:
-        """The status, without the disks for a client of an older release."""
-        status = await self._status()
-        if peer.level >= DISK_LEVEL:
-            return status
-        members = tuple(evolve(each, disk=None) for each in status.members)
-        servers = tuple(evolve(each, disk=None) for each in status.chunk_servers)
-        return evolve(status, members=members, chunk_servers=servers)
-
-    async def _status(self) -> Status:
+    async def status(self, _: GetStatus) -> Status:
         if self._view is None or self._services.seconds() - self._read_at > FRESH:
             await self._moment()
         raft, view, services = self._raft(), self._view, self._services

@@ -21,6 +21,7 @@ from dfs.protocol.connection.deadlines import Deadlines
 from dfs.protocol.connection.frames import HEADER_LENGTH, FrameType, encode_frame
 from dfs.protocol.connection.transport import Port
 from dfs.protocol.errors import BadRequest, Busy, Cancelled, DeadlinePassed, DFSError, Disconnected, InternalError
+from dfs.protocol.interfaces import LEVEL
 from dfs.protocol.limits import MAX_BODY, MAX_INCOMING, MAX_OUTGOING
 from dfs.protocol.messages import table as wire
 from dfs.protocol.messages.failures import encode_error
@@ -232,6 +233,8 @@ class Served:
 
     def respond(self, request_id: int, answer: object) -> None:
         """Send an answer; one that breaks a limit becomes a failure."""
+        if self.level < LEVEL:
+            answer = wire.for_level(answer, self.level)
         try:
             frame = encode_frame(FrameType.RESPONSE, wire.code_of(type(answer)), request_id, wire.encode(answer))
         except BadRequest as error:

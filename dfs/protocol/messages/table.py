@@ -17,6 +17,7 @@ from typing import Any
 from attrs import field, frozen
 
 from dfs.codec.compile import Codec, Malformed
+from dfs.codec.fields import at_level
 from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, MalformedMessage, UnknownRequest
 from dfs.protocol.limits import MAX_BODY
@@ -306,6 +307,12 @@ def encode(message: object) -> bytes:
     if len(data) > MAX_MESSAGE:
         raise BadRequest(f"{name} cannot be sent: {len(data)} bytes are above the limit of {MAX_MESSAGE}")
     return data
+
+
+def for_level(answer: object, level: int) -> object:
+    """The answer without the fields that a peer of this feature level does not know.  Fields up to level 4 are only set
+    when the request asks for them.  A handler refuses an older peer itself where a missing field would mislead it."""
+    return at_level(_CODECS[_CODES[type(answer)]].layout, answer, max(level, 4))
 
 
 def decode(code: int, body: bytes) -> Any:

@@ -6,12 +6,12 @@ from typing import Any
 
 import attrs
 from construct import ConstructError
-from hypothesis import given, settings
+from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.codec.declare import declared
-from dfs.codec.fields import layout_of
+from dfs.codec.fields import layout_of, level_of
 from dfs.codec.test.values import values
 from dfs.protocol import messages
 from dfs.protocol.errors import BadRequest, DFSError, UnknownRequest
@@ -101,6 +101,21 @@ class TableTests(SynchronousTestCase):
             self.assertLess(code, 0x100)
             self.assertTrue(entry.answers)
             self.assertLessEqual(set(entry.answers), set(wire.ANSWERS.values()))
+
+    def test_answers_for_released_peers(self) -> None:
+        """An answer loses the fields of level 5 for a peer of a released version, and nothing else."""
+        for cls in wire.ANSWERS.values():
+            self.check_for_level(layout_of(cls))
+
+    def check_for_level(self, layout: Any) -> None:
+        @settings(max_examples=4, deadline=None, derandomize=True, suppress_health_check=list(HealthCheck))
+        @given(values(layout))
+        def check(answer: object) -> None:
+            older = wire.for_level(answer, 4)
+            self.assertLessEqual(level_of(layout, older), 4)
+            self.assertEqual(older == answer, level_of(layout, answer) <= 4)
+
+        check()
 
     def test_strangers(self) -> None:
         """A client may ask for nothing that only nodes may say."""
