@@ -6,5 +6,6 @@ s3/          the S3 API
 console/     the web console and the metrics
 services     what both are given: the configuration and a client of the cluster
 http         HTTP/1.1 that streams both ways
+memory       one bound on the memory of all connections
 certificate  the certificate for HTTPS
 """

@@ -10,7 +10,10 @@ has seen the request.  Changing that takes its private attributes.
 
 from __future__ import annotations
 
+import fcntl
 import ssl
+import sys
+import termios
 from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable
 from email.utils import formatdate
@@ -25,17 +28,20 @@ from twisted.internet.defer import Deferred
 from twisted.logger import Logger
 
 from dfs.client.concurrency import pause
+from dfs.gateway.memory import ALLOWANCE, DEFAULT_MEMORY, Memory, Share, busy
 from dfs.protocol.connection.bulk_transport import PIECES
 from dfs.protocol.connection.transport import rest_of
 from dfs.protocol.errors import DFSError
 from dfs.runtime.interfaces import Runtime
 
-MAX_CONNECTIONS = 1024
 MAX_HEAD = 64 << 10
 PIECE = 256 << 10  # bytes of one read from a socket, and of one write to TLS
 TLS_RECORD = 16 << 10
-HIGH_WATER = 1 << 20  # bytes received and not yet taken at which the sender is paused
+HIGH_WATER = 1 << 20  # bytes received and not yet taken at which the sender of a large body is paused
+LOW_WATER = ALLOWANCE // 2  # the same, and the bytes of one read, while the request has no share of the memory
 IDLE = 60.0  # seconds that a client may take for its headers, or send and take nothing
+STALLED = 10.0  # the same for a client whose request holds memory that another one waits for
+LOOK = 2.0  # seconds between two looks at a client that the gateway waits for
 LINGER = 10.0  # seconds that a refused client may go on sending: closing at once would hide the answer from it
 
 Write = Callable[..., Awaitable[None]]  # of some pieces of bytes
@@ -82,7 +88,8 @@ class Exchange:
 
 @frozen
 class Request:
-    """``headers`` have lower-case names and Latin-1 values; ``body()`` gives the pieces of the body, once."""
+    """``headers`` have lower-case names and Latin-1 values; ``body()`` gives the pieces of the body, once.
+    ``share`` is what the request holds of the gateway's memory."""
 
     method: str
     raw_path: str
@@ -93,7 +100,13 @@ class Request:
     secure: bool
     peer: str
     body: Callable[[], AsyncIterator[bytes]]
+    share: Share
     exchange: Exchange = Factory(Exchange)
+
+    @property
+    def has_length(self) -> bool:
+        """Whether it says how long its body is, or sends it in chunks."""
+        return "content-length" in self.headers or "transfer-encoding" in self.headers
 
     @property
     def length(self) -> int | None:
@@ -120,15 +133,29 @@ def _refusal(status: int, sentence: object) -> Response:
     return Response(status, {"Content-Type": "text/plain; charset=utf-8"}, f"{sentence}\n".encode())
 
 
+def _unacknowledged(socket: Any) -> int:
+    """Bytes that the kernel still holds for the peer; 0 on systems that do not tell."""
+    try:
+        return int.from_bytes(fcntl.ioctl(socket.fileno(), termios.TIOCOUTQ, bytes(4)), sys.byteorder)
+    except (OSError, ValueError):
+        return 0
+
+
 class HttpServer:
-    """The connections of one application.  ``finished`` hears of each request after its last byte."""
+    """The connections of one application.
+
+    :param finished: hears of each request after its last byte.
+    :param memory: bytes that all connections may hold together.
+    """
 
     def __init__(
         self,
         runtime: Runtime,
         respond: Callable[[Request], Awaitable[Response]],
         finished: Callable[[Exchange], None],
+        memory: int = DEFAULT_MEMORY,
     ) -> None:
+        self.memory = Memory(runtime.reactor, memory)
         self.runtime, self.respond, self.finished = runtime, respond, finished
         self.connections: set[HttpConnection] = set()
         self.in_flight = 0
@@ -142,7 +169,7 @@ class HttpServer:
 
     def make_room(self) -> bool:
         """Whether one more connection fits.  At the limit the one that has been idle longest is closed."""
-        if len(self.connections) < min(MAX_CONNECTIONS, self.runtime.descriptors // 2):
+        if len(self.connections) < min(self.memory.connections, self.runtime.descriptors // 2):
             return True
         idle = [each for each in self.connections if each.idle_since is not None]
         if idle:
@@ -163,6 +190,9 @@ class HttpConnection(protocol.Protocol):
         self._parser = h11.Connection(h11.SERVER, MAX_HEAD)
         self._received: deque[bytes] = deque()
         self._unread = 0
+        self._paused = False
+        self._high_water = LOW_WATER
+        self._share = Share(server.memory)
         self._writable = True
         self._gone = False
         self._waiter: Deferred[None] | None = None
@@ -174,7 +204,7 @@ class HttpConnection(protocol.Protocol):
             return
         self._server.connections.add(self)
         self.transport.setTcpNoDelay(True)
-        self.transport.bufferSize = PIECE
+        self.transport.bufferSize = LOW_WATER
         self._peer = self.transport.getPeer().host
         self.transport.registerProducer(self, False)  # a pull producer is resumed whenever the buffer is empty
         _ = Deferred.fromCoroutine(self._serve())
@@ -183,8 +213,17 @@ class HttpConnection(protocol.Protocol):
         self._received.append(data)
         self._unread += len(data)
         self._wake()
-        if self._unread >= HIGH_WATER:
-            self.transport.pauseProducing()
+        self._regulate()
+
+    def _regulate(self) -> None:
+        """Pause the sender while too many of its bytes wait here."""
+        if self._paused != (self._unread >= self._high_water) and not self._gone:
+            self._paused = not self._paused
+            (self.transport.pauseProducing if self._paused else self.transport.resumeProducing)()
+
+    def _allow(self, high_water: int) -> None:
+        self._high_water, self.transport.bufferSize = high_water, min(high_water, PIECE)
+        self._regulate()
 
     def connectionLost(self, reason: object = None) -> None:
         self._server.connections.discard(self)
@@ -245,6 +284,7 @@ class HttpConnection(protocol.Protocol):
             await self._send(response, exchange, began, head_only=request.method == "HEAD")
         finally:
             server.in_flight -= 1
+            self._share.release()
             exchange.seconds = self._reactor.seconds() - began
             server.finished(exchange)
         return self._parser.our_state is h11.DONE and self._parser.their_state is h11.DONE
@@ -259,11 +299,20 @@ class HttpConnection(protocol.Protocol):
         except Exception:  # noqa: BLE001 - it fails this request and nothing else
             _log.failure("{method} {path} failed", method=request.method, path=request.raw_path)
             response = _refusal(500, "the gateway failed; its log tells why")
+        self._allow(LOW_WATER)
         length, waits = request.length, self._parser.they_are_waiting_for_100_continue
         if length == 0 or (length is not None and length <= HIGH_WATER and not waits):
+            await self._continue()  # without it, botocore before 1.45 misreads the next answer on this connection
             while self._parser.their_state is h11.SEND_BODY:  # a short body that nobody read: keep the connection
                 await self._event()
+        if request.method == "GET" and isinstance(response.body, bytes):
+            return response if self._share.for_answer(len(response.body)) else response.refusal(busy())
         return response
+
+    async def _continue(self) -> None:
+        if self._parser.they_are_waiting_for_100_continue:
+            proceed = h11.InformationalResponse(status_code=100, headers=[], reason="Continue")
+            await self._write(self._parser.send(proceed))
 
     # ---- receiving
 
@@ -280,15 +329,18 @@ class HttpConnection(protocol.Protocol):
         exchange = Exchange()
 
         async def body() -> AsyncIterator[bytes]:
-            if self._parser.they_are_waiting_for_100_continue:
-                proceed = h11.InformationalResponse(status_code=100, headers=[], reason="Continue")
-                await self._write(self._parser.send(proceed))
+            await self._share.for_body(
+                None if "transfer-encoding" in headers else int(headers.get("content-length", 0))
+            )
+            if self._share.held:
+                self._allow(HIGH_WATER)
+            await self._continue()
             while self._parser.their_state is h11.SEND_BODY and isinstance(event := await self._event(), h11.Data):
                 exchange.received += len(event.data)
                 yield event.data
 
-        method, secure = head.method.decode(), self._tls is not None
-        return Request(method, raw_path, raw_query, path, query, headers, secure, self._peer, body, exchange)
+        method, secure, share = head.method.decode(), self._tls is not None, self._share
+        return Request(method, raw_path, raw_query, path, query, headers, secure, self._peer, body, share, exchange)
 
     async def _event(self) -> Any:
         end = self._reactor.seconds() + IDLE
@@ -318,9 +370,8 @@ class HttpConnection(protocol.Protocol):
         while not self._received:
             await self._wait(end)
         data = self._received.popleft()
-        if self._unread >= HIGH_WATER > self._unread - len(data) and not self._gone:
-            self.transport.resumeProducing()
         self._unread -= len(data)
+        self._regulate()
         return data
 
     # ---- sending
@@ -363,9 +414,10 @@ class HttpConnection(protocol.Protocol):
     async def _write(self, *pieces: bytes) -> None:
         if self._tls is None:
             return await self._transmit(*pieces)
-        for piece in [b"".join(pieces)] if sum(map(len, pieces)) <= PIECE else pieces:
-            for start in range(0, len(piece), PIECE):
-                self._tls.write(memoryview(piece)[start : start + PIECE])
+        step = PIECE if self._share.held else TLS_RECORD  # TLS keeps a buffer of this size for the connection
+        for piece in [b"".join(pieces)] if sum(map(len, pieces)) <= step else pieces:
+            for start in range(0, len(piece), step):
+                self._tls.write(memoryview(piece)[start : start + step])
                 await self._transmit(self._outgoing.read())
 
     async def _transmit(self, *pieces: bytes) -> None:
@@ -383,17 +435,29 @@ class HttpConnection(protocol.Protocol):
                 sent, self._writable = 1, False
                 self.transport.write(bytes(rest[0][:sent]))
             rest = rest_of(rest, sent)
-            end = self._reactor.seconds() + IDLE
-            while not self._writable:
-                await self._wait(end)
+            if not self._writable:
+                await self._wait_for_room()
+
+    async def _wait_for_room(self) -> None:
+        """Linux reports room only when a third of the socket's buffer is free, which takes a slow reader minutes.  So
+        every byte that the client acknowledges counts as progress."""
+        socket = self.transport.getHandle()
+        end, queued = self._reactor.seconds() + IDLE, _unacknowledged(socket)
+        while not self._writable:
+            await self._wait(end)
+            if not self._writable and (left := _unacknowledged(socket)) < queued:
+                end, queued = self._reactor.seconds() + IDLE, left
 
     # ---- waiting for the client
 
     async def _wait(self, end: float) -> None:
-        """Until something happens on the connection, which is cut at ``end``."""
-        if self._gone:
+        """Until something happens on the connection, or it is time to look again.  Raises ClientGone from ``end``
+        on; sooner where a silent client holds memory that another request waits for."""
+        left = end - self._reactor.seconds()
+        is_in_the_way = self._share.held and self._server.memory.is_wanted and left <= IDLE - STALLED
+        if self._gone or left <= 0 or is_in_the_way:
             raise ClientGone
-        timer = self._reactor.callLater(max(0.0, end - self._reactor.seconds()), self.cut)
+        timer = self._reactor.callLater(left if self.idle_since is not None else min(left, LOOK), self._wake)
         self._waiter = Deferred()
         try:
             await self._waiter

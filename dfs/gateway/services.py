@@ -12,6 +12,7 @@ from dfs.client.recipes import close_queues
 from dfs.disk.errors import DiskError
 from dfs.disk.real import RealDisk
 from dfs.gateway.http import Exchange, HttpServer
+from dfs.gateway.memory import DEFAULT_MEMORY
 from dfs.protocol.errors import DFSError
 from dfs.protocol.security.keys import read_key_file
 from dfs.protocol.security.logins import Login, admin_login
@@ -39,6 +40,7 @@ class GatewayConfig:
     external_url: str = ""
     replication: int = 3
     patience: float = 30.0
+    memory: int = DEFAULT_MEMORY
 
 
 class Services:

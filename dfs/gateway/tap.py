@@ -13,6 +13,7 @@ from twisted.application.service import IService
 from dfs.client import logins
 from dfs.disk.errors import DiskError
 from dfs.gateway import certificate
+from dfs.gateway.memory import DEFAULT_MEMORY, LEAST_MEMORY
 from dfs.gateway.server import Gateway
 from dfs.gateway.services import GatewayConfig, key_login
 from dfs.protocol.errors import DFSError
@@ -20,10 +21,11 @@ from dfs.runtime.clock import install_monotonic
 from dfs.runtime.daemon import DaemonOptions, keep_freed_memory, setting_flags, spare_garbage_collector
 from dfs.runtime.errors import SettingError
 from dfs.runtime.listening import check_port_free
-from dfs.runtime.options import LOG_FORMAT, META, PATIENCE, REPLICATION
+from dfs.runtime.options import LOG_FORMAT, META, PATIENCE, REPLICATION, size
 from dfs.runtime.owners import warn_of_open_key
 from dfs.runtime.real import serving_runtime
 from dfs.runtime.settings import Settings
+from dfs.runtime.units import format_size
 
 DEFAULT_LISTEN = "tcp:9000:interface=127.0.0.1"
 HOST = r"[\w-]{1,63}(\.[\w-]{1,63})*"
@@ -44,6 +46,7 @@ class Options(DaemonOptions):
         ["data", None, None, "Folder for the certificate that the gateway makes."],
         ["domain", None, None, "Serve BUCKET.DOMAIN as well as DOMAIN/BUCKET."],
         ["external-url", None, None, "The address that clients use, where a proxy stands in between."],
+        ["memory", None, format_size(DEFAULT_MEMORY), "Most memory that all transfers may hold together."],
         ["config", None, None, "TOML file of settings."],
         *setting_flags((META, REPLICATION, PATIENCE, LOG_FORMAT)),
     ]
@@ -62,6 +65,7 @@ class Options(DaemonOptions):
             external_url=(self["external-url"] or "").rstrip("/"),
             replication=settings[REPLICATION],
             patience=settings[PATIENCE],
+            memory=self._memory(),
         )
         if config.domain and not re.fullmatch(HOST, config.domain):
             raise SettingError(f"--domain {config.domain} is no host name; write it as in s3.example.org")
@@ -72,6 +76,12 @@ class Options(DaemonOptions):
                 raise SettingError(f"cannot listen at {description}; write it as in {DEFAULT_LISTEN}")
             check_port_free(description)
         self.tls = self._tls(config)
+
+    def _memory(self) -> int:
+        try:
+            return size(LEAST_MEMORY, 1 << 40)(self["memory"])
+        except SettingError as error:
+            raise SettingError(f"--memory: {error}") from None
 
     def _login(self) -> tuple[logins.Login, str]:
         """And the key file, where it follows from one."""

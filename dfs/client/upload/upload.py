@@ -229,9 +229,10 @@ async def upload_path(
 async def upload_stream(
     context: Context, source: ISource, options: UploadOptions, progress: Observer | None
 ) -> UploadResult:
-    """Store what comes from a stream.  It cannot be read twice, so it has no manifest."""
+    """Store what comes from a stream.  It cannot be read twice, so it has no manifest.  Where the source knows its
+    size, an upload that does not fit is refused before the first byte."""
     began = context.runtime.reactor.seconds()
-    granted = await create(context, options, None)
+    granted = await create(context, evolve(options, chunk_size=options.chunk_size_for(None)), source.size)
     return await _upload_once(context, source, granted, options, progress, began)
 
 

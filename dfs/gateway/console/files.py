@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 from contextlib import suppress
+from functools import partial
 from urllib.parse import quote
 
 from dfs.client.api import Client
@@ -18,8 +19,10 @@ from dfs.gateway.console.call import Call, Document, argument, endpoint
 from dfs.gateway.console.tokens import LIFETIMES, SCOPE, Token, day_of
 from dfs.gateway.console.verdict import listed
 from dfs.gateway.http import HttpError, Request, Response
+from dfs.gateway.memory import stream
 from dfs.gateway.s3 import conditions, metadata
 from dfs.gateway.s3.call import is_bucket_name
+from dfs.gateway.s3.errors import S3Error
 from dfs.gateway.s3.payload import Payload
 from dfs.gateway.s3.signature import UNSIGNED, Signature
 from dfs.protocol.messages import FileInfo, Right
@@ -93,6 +96,8 @@ async def check_upload(call: Call) -> None:
 async def upload(call: Call) -> Document:
     """It gets the ETag and the type that it would get through S3."""
     request, services = call.request, call.services
+    if not request.has_length:
+        raise HttpError(411, "An upload needs the header Content-Length.")
     payload = Payload(request, Signature("", "", "", "", UNSIGNED), b"", services.runtime.threads, None)
     properties = metadata.from_headers({"content-type": request.headers.get("content-type", "")})
     result = await call.fs.upload(
@@ -111,6 +116,12 @@ async def download(call: Call) -> Response:
 
 def _send(request: Request, file: RemoteFile) -> Response:
     info = file.info
+    etag = {"ETag": f'"{metadata.etag_of(info)}"'}
+    try:
+        if not conditions.is_wanted(request.headers, info):
+            return Response(304, etag)
+    except S3Error:  # Firefox resumes a download with If-Match
+        raise HttpError(412, "This file was replaced. Download it again from the start.") from None
     wanted = conditions.wanted_range(request.headers, info)
     offset, length = wanted or (0, info.size)
     headers = {
@@ -118,11 +129,11 @@ def _send(request: Request, file: RemoteFile) -> Response:
         "Content-Disposition": f"attachment; filename*=UTF-8''{quote(info.name.rpartition('/')[2])}",
         "Content-Security-Policy": "sandbox",
         "Accept-Ranges": "bytes",
-        "ETag": f'"{metadata.etag_of(info)}"',
+        **etag,
     }
     if wanted:
         headers["Content-Range"] = f"bytes {offset}-{offset + length - 1}/{info.size}"
-    return Response(206 if wanted else 200, headers, lambda write: file.stream_pieces(write, offset, length), length)
+    return Response(206 if wanted else 200, headers, partial(stream, request.share, file, offset, length), length)
 
 
 async def share(call: Call) -> Document:
@@ -156,8 +167,9 @@ def _new_name(call: Call) -> str:
 
 
 async def _check_free(call: Call, folder: str) -> None:
-    if await call.fs.folders.exists(folder):
-        raise HttpError(409, "A folder of this name is there already.")
+    with suppress(PermissionDenied):  # `dfs mkdir` and `dfs mv` need no right to list, so neither does the console
+        if await call.fs.folders.exists(folder):
+            raise HttpError(409, "A folder of this name is there already.")
 
 
 async def make_folder(call: Call) -> Document:
@@ -199,7 +211,19 @@ async def delete(call: Call) -> None:
 
 
 async def restore(call: Call) -> None:
-    await gather(call.services.runtime.reactor, [call.fs.restore(version, name) for name, version in _versions(call)])
+    """As `dfs trash restore`: a file's own name needs the right to write, and any other the rights of a move."""
+
+    async def one(name: str, version: int) -> None:
+        try:
+            await call.fs.restore(version, name)
+        except PermissionDenied:
+            async for each in call.fs.trash():
+                if (each.info.name, each.info.file_id) == (name, version):
+                    await call.fs.restore(version)
+                    return
+            raise
+
+    await gather(call.services.runtime.reactor, [one(*each) for each in _versions(call)])
 
 
 async def retention(call: Call) -> Document:

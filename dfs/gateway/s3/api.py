@@ -14,6 +14,7 @@ from dfs.gateway.s3.buckets import absent, fixed
 from dfs.gateway.s3.call import Buckets, Call
 from dfs.gateway.s3.documents import answer
 from dfs.gateway.s3.errors import S3Error, translate
+from dfs.gateway.s3.headers import check_headers
 from dfs.gateway.s3.metadata import header_value
 from dfs.gateway.s3.signature import read_signature, verify
 from dfs.gateway.services import Services
@@ -77,12 +78,6 @@ MAY_BE_EMPTY = (
     "version-id-marker", "upload-id-marker", "part-number-marker", "versionid", "encoding-type", "response-", "x-",
 )  # fmt: skip
 """Any other parameter without a value is a subresource: ``DELETE /bucket?website`` must not delete the bucket."""
-
-UNSUPPORTED = (
-    "x-amz-server-side-encryption", "x-amz-object-lock-", "x-amz-bucket-object-lock-enabled", "x-amz-if-match-",
-    "x-amz-write-offset-bytes",
-)  # fmt: skip
-"""Headers that are refused: a client that sends them relies on them."""
 
 EMPTY_CRC32 = (f"{checksums.HEADER}crc32", "AAAAAA==")  # SDKs put it into links for bodies that they do not know
 _log = Logger()
@@ -159,9 +154,7 @@ class S3:
         verify(signed, signature, signing_key, "" if self.hosted_bucket(signed) else services.config.external_url)
         if operation is None:
             raise S3Error("NotImplemented", f"dfs does not support {route}")
-        for name, value in request.headers.items():
-            if name.startswith(UNSUPPORTED) and value.lower() not in ("false", "off"):
-                raise S3Error("NotImplemented", f"dfs does not support the header {name}")
+        check_headers(request, request.exchange.operation)
         objects.check_version(request.query.get("versionId"))
         fs = own.acting_as(signature.access_key)
         try:

@@ -9,8 +9,9 @@ from dfs.gateway.http import Response
 from dfs.gateway.s3.call import Call, is_bucket_name
 from dfs.gateway.s3.documents import OWNER, answer, timestamp
 from dfs.gateway.s3.errors import S3Error, number
-from dfs.gateway.s3.metadata import S3, checked
+from dfs.gateway.s3.metadata import S3, with_tags
 from dfs.gateway.s3.signature import REGION
+from dfs.gateway.s3.tags import MAX_BUCKET_TAGS
 from dfs.protocol.errors import Forbidden, UploadGone
 from dfs.protocol.values import Properties
 
@@ -39,13 +40,20 @@ async def list_buckets(call: Call) -> Response:
 
 async def create_bucket(call: Call) -> Response:
     """It succeeds for a bucket that the user has already: rclone and Arrow ask before each write."""
-    location = (await call.document()).findtext("LocationConstraint")
+    document = await call.document()
+    if unknown := {each.tag for each in document} - {"LocationConstraint", "Tags"}:
+        raise S3Error("NotImplemented", f"dfs does not support the element {min(unknown)}; it has no directory buckets")
+    location = document.findtext("LocationConstraint")
+    tags = [(tag.findtext("Key", ""), tag.findtext("Value", "")) for tag in document.iter("Tag")]
+    properties = with_tags(Properties().changed({LOCATION: location or None}), tags, MAX_BUCKET_TAGS)
     if await call.buckets.find(call.bucket) is None:
         if not is_bucket_name(call.bucket):
             raise S3Error("InvalidBucketName", "a bucket is named like a host: 3 to 63 of a-z, 0-9, '.' and '-'")
-        await call.buckets.mark(call.bucket, call.fs, checked(Properties().changed({LOCATION: location or None})))
+        await call.buckets.mark(call.bucket, call.fs, properties)
     elif not (await call.visible())(call.folder):
         raise S3Error("BucketAlreadyExists", f"the bucket exists, and this key has no right in {call.folder}")
+    elif tags:
+        raise S3Error("BucketAlreadyOwnedByYou", "the bucket exists; change its tags with PutBucketTagging")
     return Response()
 
 

@@ -76,5 +76,11 @@ def wanted_range(headers: dict[str, str], info: FileInfo) -> tuple[int, int] | N
             return None
         first, last = max(0, info.size - last), None
     if first >= info.size:
-        raise S3Error("InvalidRange", f"the object has {info.size} bytes", {"Content-Range": f"bytes */{info.size}"})
+        raise S3Error(
+            "InvalidRange",
+            f"the object has {info.size} bytes",
+            {"Content-Range": f"bytes */{info.size}"},
+            RangeRequested=headers["range"],
+            ActualObjectSize=str(info.size),  # Amazon's CRT client learns from it that an object is empty
+        )
     return first, (info.size if last is None else min(last + 1, info.size)) - first

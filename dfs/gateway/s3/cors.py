@@ -61,6 +61,7 @@ def headers_for(request: Request, bucket: Bucket) -> dict[str, str]:
         if all(_allows(rule["AllowedHeader"], name) for name in wanted):
             headers = {
                 "Access-Control-Allow-Origin": "*" if "*" in rule["AllowedOrigin"] else origin,
+                "Access-Control-Allow-Credentials": "" if "*" in rule["AllowedOrigin"] else "true",
                 "Access-Control-Allow-Methods": method,
                 "Access-Control-Allow-Headers": ", ".join(wanted),
                 "Access-Control-Expose-Headers": ", ".join(dict.fromkeys(["ETag", *rule["ExposeHeader"]])),

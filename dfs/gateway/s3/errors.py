@@ -25,6 +25,7 @@ STATUS = {
     "ObjectLockConfigurationNotFoundError": 404,
     "ServerSideEncryptionConfigurationNotFoundError": 404,
     "BucketAlreadyExists": 409,
+    "BucketAlreadyOwnedByYou": 409,
     "BucketNotEmpty": 409,
     "OperationAborted": 409,
     "MissingContentLength": 411,

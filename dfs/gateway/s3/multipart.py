@@ -12,6 +12,7 @@ from urllib.parse import quote
 from xml.etree.ElementTree import Element
 
 from dfs.gateway.http import Response
+from dfs.gateway.memory import PART_CHUNK
 from dfs.gateway.s3 import checksums, conditions, metadata
 from dfs.gateway.s3.call import Call
 from dfs.gateway.s3.checksums import COMPOSITE, FULL_OBJECT
@@ -19,16 +20,15 @@ from dfs.gateway.s3.documents import OWNER, answer, timestamp
 from dfs.gateway.s3.errors import S3Error, number
 from dfs.gateway.s3.listing import encoder
 from dfs.gateway.s3.objects import copy_source
-from dfs.protocol.errors import UploadGone
+from dfs.protocol.errors import FileNotFound, UploadGone
 from dfs.protocol.messages import FileInfo, MultipartUpload, Part, Source
 from dfs.protocol.messages.multipart import MAX_PARTS
-from dfs.protocol.values import CHECKSUM, ETAG, Properties
+from dfs.protocol.values import CHECKSUM, CHUNK_SIZE, ETAG, NOTHING, Properties
 
 MIN_PART = 5 << 20  # bytes of each part but the last
 LAST_ID = (1 << 64) - 1
 WANTED_CHECKSUM = f"{metadata.S3}checksum"  # of an open upload: the algorithm, ":" and the type
 OWNERS = {"Initiator": OWNER, "Owner": OWNER, "StorageClass": "STANDARD"}
-PART_CHUNK = 8 << 20  # the size of the parts and ranges of aws and boto3, so each is one chunk
 FEW_REQUESTS = 16  # beyond them parts get the usual, smaller chunks: each request holds one in memory
 
 
@@ -74,6 +74,10 @@ async def create(call: Call) -> Response:
         properties = properties.changed({WANTED_CHECKSUM: f"{algorithm}:{kind}"})
         headers = {"x-amz-checksum-algorithm": algorithm, "x-amz-checksum-type": kind}
     await call.buckets.get(call.bucket, cached=True)
+    if await conditions.replaceable(call.fs, call.name, call.headers) == NOTHING:  # minio-go sends its condition here
+        with suppress(FileNotFound):
+            await call.fs.stat(call.name)
+            raise conditions.failed()
     upload = await call.fs.multipart.begin(call.name, properties, call.services.config.replication)
     result = {"Bucket": call.bucket, "Key": call.key, "UploadId": _show_id(upload)}
     return answer("InitiateMultipartUploadResult", result, headers)
@@ -82,9 +86,9 @@ async def create(call: Call) -> Response:
 async def upload_part(call: Call) -> Response:
     place, upload = number(call.query.get("partNumber"), "partNumber", 1, MAX_PARTS), await _upload(call)
     payload = call.payload(_wanted_checksum(upload)[0])
-    chunk_size = PART_CHUNK if call.services.in_flight <= FEW_REQUESTS else None
+    chunk_size = PART_CHUNK if call.services.in_flight <= FEW_REQUESTS else CHUNK_SIZE
     await call.fs.multipart.upload_part(
-        upload, place, payload.pieces(), lambda: payload.describe(Properties()), chunk_size=chunk_size
+        upload, place, await payload.stream(chunk_size), lambda: payload.describe(Properties()), chunk_size=chunk_size
     )
     return Response(headers={"ETag": f'"{payload.etag}"', **checksums.as_headers(payload.checksum)})
 
@@ -159,8 +163,14 @@ async def _assemble(call: Call, upload: MultipartUpload, chosen: dict[int, Eleme
 def _whole_checksum(call: Call, upload: MultipartUpload, parts: list[Part]) -> str | None:
     """Raises S3Error where the client claims another."""
     (algorithm, kind), claimed = _wanted_checksum(upload), checksums.claimed(call.headers)
+    named = call.headers.get("x-amz-checksum-type", "").upper()
     if claimed and not algorithm:
-        algorithm, kind = claimed.algorithm, claimed.kind if claimed.algorithm in checksums.CRCS else COMPOSITE
+        algorithm, kind = (
+            claimed.algorithm,
+            (named or claimed.kind) if claimed.algorithm in checksums.CRCS else COMPOSITE,
+        )
+    if algorithm and named and (named != kind or named not in (COMPOSITE, FULL_OBJECT)):
+        raise S3Error("BadDigest", f"the upload's checksum does not have the type {named}")
     if not algorithm:
         return None
     found = checksums.combine(algorithm, kind, [(checksums.stored(part.properties), part.size) for part in parts])

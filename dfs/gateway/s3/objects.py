@@ -12,6 +12,7 @@ from attrs import evolve
 
 from dfs.client.concurrency import gather
 from dfs.gateway.http import Response
+from dfs.gateway.memory import MOST_AHEAD, stream
 from dfs.gateway.s3 import checksums, conditions, metadata
 from dfs.gateway.s3.call import MAX_PAGE, Call
 from dfs.gateway.s3.documents import answer, timestamp
@@ -53,7 +54,7 @@ async def get_object(call: Call) -> Response:
         file, info = None, await call.fs.stat(call.name)
     else:
         hint = None if first is None or last is None else last + 1 - first
-        ahead = max(1, min(4, CHUNKS_AHEAD // call.services.in_flight))
+        ahead = max(1, min(MOST_AHEAD, CHUNKS_AHEAD // call.services.in_flight))
         file = await call.fs.open(call.name, parallel=ahead, offset=first or 0, length=hint)
         info = file.info
     headers = _headers(call, info)
@@ -68,15 +69,15 @@ async def get_object(call: Call) -> Response:
         part = await call.fs.multipart.part_range(info, place)
         if place > max(1, part.count):
             raise S3Error("InvalidPart", f"the object has no part {place}")
+        wanted = (part.offset, part.length) if part.count else (0, info.size)
         if part.count:
-            wanted = part.offset, part.length
             headers["x-amz-mp-parts-count"] = str(part.count)
             kind = {name: value for name, value in checksum.items() if name.endswith("-type")}
             checksum = checksums.as_headers(checksums.stored(part.properties)) | kind
     if call.headers.get("x-amz-checksum-mode", "").upper() == "ENABLED":
         headers |= checksum
     offset, length = wanted or (0, info.size)
-    body = partial(file.stream_pieces, offset=offset, length=length) if file else None
+    body = partial(stream, call.request.share, file, offset, length) if file else None
     response = Response(200, headers, body or b"", length)
     if wanted and length:
         response.status, headers["Content-Range"] = 206, f"bytes {offset}-{offset + length - 1}/{info.size}"
@@ -140,6 +141,10 @@ async def copy_object(call: Call) -> Response:
     old, new = properties_of(source), metadata.from_headers(call.headers)
     if source.name == call.name and not _is_replaced(call, "metadata") and "x-amz-storage-class" not in call.headers:
         raise S3Error("InvalidRequest", "a copy of an object to itself needs x-amz-metadata-directive: REPLACE")
+    algorithm, kept = checksums.known(call.headers.get("x-amz-checksum-algorithm", "")), checksums.stored(old)
+    if algorithm and (kept is None or kept.algorithm != algorithm):
+        sentence = f"a copy reads no bytes, so it cannot get a {algorithm} that its source lacks; ask for no checksum"
+        raise S3Error("NotImplemented", sentence)
     tags = metadata.tags_of(new if _is_replaced(call, "tagging") else old)
     properties = metadata.with_tags(new if _is_replaced(call, "metadata") else old, tags)
     version = await conditions.replaceable(call.fs, call.name, call.headers)
@@ -190,6 +195,8 @@ async def delete_objects(call: Call) -> Response:
         key, version = entry.findtext("Key", ""), entry.findtext("VersionId")
         try:
             check_version(version)
+            if unknown := {each.tag for each in entry} - {"Key", "VersionId", "ETag"}:
+                raise S3Error("NotImplemented", f"a delete may have the ETag as its condition, not {min(unknown)}")
             await _delete(call, key, entry.findtext("ETag"))
         except (S3Error, Forbidden, BadRequest, PreconditionFailed) as error:
             return {"Key": key, "Code": translate(error).code, "Message": str(error)}

@@ -16,13 +16,14 @@ from typing import Any
 
 from twisted.internet.defer import Deferred
 
+from dfs.client.upload.sources import StreamSource, from_iterator
 from dfs.gateway.http import Request
 from dfs.gateway.s3 import checksums
 from dfs.gateway.s3.checksums import Checksum
 from dfs.gateway.s3.errors import S3Error, number
 from dfs.gateway.s3.signature import ALGORITHM, UNSIGNED, ChunkVerifier, Signature
 from dfs.protocol.limits import MAX_SMALL
-from dfs.protocol.values import CHECKSUM, ETAG, Properties
+from dfs.protocol.values import CHECKSUM, CHUNK_SIZE, ETAG, Properties
 from dfs.runtime.interfaces import IThreads
 
 BATCH = 1 << 20  # bytes that are hashed at once
@@ -114,8 +115,8 @@ class Payload:
             raise S3Error("InvalidDigest", "Content-MD5 must be 16 bytes in base64")
         self._trailer = checksums.known(headers.get("x-amz-trailer", "").lower().removeprefix(checksums.HEADER))
         sent = claimed.algorithm if claimed else self._trailer
-        self._algorithm = algorithm or sent
-        wanted = {"MD5", sent, self._trailer, algorithm, self._sha256 and "SHA256"}
+        self._algorithm = algorithm or sent or checksums.known(headers.get("x-amz-sdk-checksum-algorithm", ""))
+        wanted = {"MD5", sent, self._trailer, self._algorithm, self._sha256 and "SHA256"}
         self._hashes = {name: checksums.new(name) for name in wanted if name}
 
     @property
@@ -130,11 +131,19 @@ class Payload:
     def describe(self, properties: Properties) -> Properties:
         return properties.changed({ETAG: self.etag, CHECKSUM: str(self.checksum) if self.checksum else None})
 
-    async def source(self) -> bytes | AsyncIterator[bytes]:
+    async def source(self) -> bytes | StreamSource:
         """For an upload.  A small body is read now, so that it can travel together with others."""
         if self._length is not None and self._length <= MAX_SMALL:
             return b"".join([piece async for piece in self.pieces()])
-        return self.pieces()
+        return await self.stream(CHUNK_SIZE)
+
+    async def stream(self, chunk_size: int) -> StreamSource:
+        """For an upload with chunks of this size, once there is memory for it.  The source tells the announced length,
+        so the cluster refuses what does not fit before the body is asked for."""
+        await self._request.share.for_body(self._request.length, chunk_size)
+        source = from_iterator(self.pieces(), chunk_size)
+        source.size = self._length
+        return source
 
     async def pieces(self) -> AsyncIterator[bytes]:
         """Threads hash one batch while the next is received."""

@@ -7,6 +7,7 @@ from twisted.internet.task import Clock
 from twisted.internet.testing import StringTransportWithDisconnection
 from twisted.trial.unittest import SynchronousTestCase
 
+from dfs.gateway import http
 from dfs.gateway.http import HIGH_WATER, IDLE, HttpServer, Response
 from dfs.protocol.errors import Unavailable
 
@@ -18,6 +19,9 @@ class Socket(StringTransportWithDisconnection):
     """A transport that is its own socket, with ``room`` bytes of buffer."""
 
     room = 1 << 30
+
+    def fileno(self):
+        return -1
 
     def setTcpNoDelay(self, on):
         pass
@@ -71,6 +75,25 @@ class HttpTests(SynchronousTestCase):
         """A client that waits for 100 gets the refusal instead."""
         self.response = Response(403)
         self.assertRegex(self.connect(PUT % 5).value(), rb"(?s)^HTTP/1.1 403 .*Connection: close")
+
+    def test_refusal_of_an_empty_body(self):
+        """It follows a 100, and the connection stays: botocore would misread its next answer otherwise."""
+        self.response = Response(404)
+        socket = self.connect(PUT % 0)
+        self.assertRegex(socket.value(), rb"^HTTP/1.1 100 Continue\r\n\r\nHTTP/1.1 404 ")
+        self.assertTrue(socket.connected)
+
+    def test_acknowledged_bytes_are_progress(self):
+        """A reader stays while the kernel's queue for it shrinks, though the socket never reports room."""
+        queued = [1000]
+        self.patch(http, "_unacknowledged", lambda socket: queued[0])
+        socket = self.connect(GET, room=1)
+        for _ in range(5):
+            queued[0] -= 1
+            self.clock.pump([1] * int(IDLE - 5))
+        self.assertTrue(socket.connected)
+        self.clock.pump([1] * 10)
+        self.assertFalse(socket.connected)
 
     def test_slow_reader(self):
         """The application writes no faster than the client reads, and the bytes keep their order."""

@@ -18,12 +18,12 @@ SCRIPTS = {path.stem.removeprefix("with_"): path for path in sorted(Path(__file_
 TREE = {"empty": 0, "a b+c=d&é.txt": 100, "deep/er/100%.bin": 70_000, "large": 17 << 20}
 
 
-def boto_client(url: str, keys: tuple[str, str]) -> Any:
+def boto_client(url: str, keys: tuple[str, str], signature: str | None = "s3v4") -> Any:
     import boto3
     from botocore.config import Config
 
     os.environ["AWS_EC2_METADATA_DISABLED"] = "true"
-    config = Config(signature_version="s3v4", retries={"total_max_attempts": 1}, proxies={})
+    config = Config(signature_version=signature, retries={"total_max_attempts": 1}, proxies={})
     secrets = {"aws_access_key_id": keys[0], "aws_secret_access_key": keys[1]}
     return boto3.client("s3", REGION, endpoint_url=url, config=config, **secrets)
 

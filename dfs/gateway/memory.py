@@ -1,0 +1,141 @@
+"""One bound on the memory of all connections together.
+
+The bound is divided in three.  A quarter is for the connections themselves: each may hold ALLOWANCE bytes without
+asking, so small requests never wait.  UPLOAD_MEMORY is for the chunks that are on their way to the chunk servers.  The
+rest is a pool, from which a request takes a :class:`Share` until it ends:
+
+- A request with a large body waits for its share before the body is read.  It is refused after PATIENCE.
+- A download never waits.  It takes a part of what is spare, and reads in smaller pieces when that is little.
+  Downloads leave half of the pool to uploads, so readers that stall keep nobody from writing.
+"""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Awaitable, Callable
+from typing import Any
+
+from twisted.internet.defer import Deferred
+
+from dfs.client.context import UPLOAD_MEMORY
+from dfs.client.download.chunk_map import is_composed
+from dfs.client.remote_file import RemoteFile
+from dfs.protocol.errors import Busy
+from dfs.protocol.values import CHUNK_SIZE
+
+DEFAULT_MEMORY = 512 << 20
+LEAST_MEMORY = 128 << 20
+ALLOWANCE = 128 << 10
+BODY_BUFFERS = 3 << 20  # what an upload holds beside its chunk: bytes that were received, and batches for hashing
+PART_CHUNK = 8 << 20  # the size of the parts and ranges of aws and boto3, so each is one chunk
+MOST_AHEAD = 4  # chunks that one download fetches at once
+PATIENCE = 30.0  # seconds that a request waits for its share
+
+
+class Memory:
+    """The pool.  Those who wait are served in the order of asking.
+
+    :ivar connections: how many fit into their quarter.
+    """
+
+    def __init__(self, reactor: Any, bound: int = DEFAULT_MEMORY) -> None:
+        self._reactor = reactor
+        self.connections = bound // 4 // ALLOWANCE
+        self.size = self.free = bound - bound // 4 - UPLOAD_MEMORY
+        self._waiting: deque[tuple[int, Deferred[None]]] = deque()
+
+    @property
+    def is_wanted(self) -> bool:
+        """Whether a request waits for its share."""
+        return bool(self._waiting)
+
+    async def take(self, count: int) -> None:
+        """Wait until so many bytes are free, and take them.  Raises Busy."""
+        if not self._waiting and count <= self.free:
+            self.free -= count
+            return
+        turn: tuple[int, Deferred[None]] = count, Deferred(lambda _: self._forget(turn))
+        self._waiting.append(turn)
+        await turn[1].addTimeout(PATIENCE, self._reactor, _refuse)
+
+    def _forget(self, turn: tuple[int, Deferred[None]]) -> None:
+        self._waiting.remove(turn)
+        self.give_back(0)  # those behind it may ask for less
+
+    def give_back(self, count: int) -> None:
+        self.free += count
+        if self._waiting:
+            self._reactor.callLater(0, self._serve)  # so that one request never runs within another
+
+    def _serve(self) -> None:
+        while self._waiting and self._waiting[0][0] <= self.free:
+            count, waiting = self._waiting.popleft()
+            self.free -= count
+            waiting.callback(None)
+
+
+def busy() -> Busy:
+    return Busy("other transfers take the gateway's memory; try again, or give the gateway more with --memory")
+
+
+def _refuse(*_: object) -> None:
+    raise busy()
+
+
+class Share:
+    """What one request holds of the pool."""
+
+    def __init__(self, memory: Memory) -> None:
+        self._memory = memory
+        self.held = 0
+
+    async def for_body(self, length: int | None, chunk_size: int = CHUNK_SIZE) -> None:
+        """Wait for the memory that a body of this length needs, unless the request has its share.  Raises Busy."""
+        if not self.held and (length is None or length > ALLOWANCE // 2):
+            count = min(chunk_size + BODY_BUFFERS, 3 * (length or chunk_size))
+            await self._memory.take(count)
+            self.held = count
+
+    def for_answer(self, length: int) -> bool:
+        """Count an answer that is in memory already; whether it fits."""
+        if length > ALLOWANCE:
+            if length > self._memory.free:
+                return False
+            self._hold(length)
+        return True
+
+    def for_download(self, wanted: int) -> int:
+        """How many bytes a download may hold now, in place of its former share: all that it wants, or a power of two
+        that is at most a quarter of what downloads may still take."""
+        self.release()
+        spare = 0 if self._memory.is_wanted else (self._memory.free - self._memory.size // 2) // 4
+        if wanted <= ALLOWANCE or spare < 2 * ALLOWANCE:
+            return min(wanted, ALLOWANCE)
+        self._hold(wanted if wanted <= spare else 1 << spare.bit_length() - 1)
+        return self.held
+
+    def _hold(self, count: int) -> None:
+        self._memory.free -= count
+        self.held += count
+
+    def release(self) -> None:
+        held, self.held = self.held, 0
+        if held:
+            self._memory.give_back(held)
+
+
+async def stream(
+    share: Share, file: RemoteFile, offset: int, length: int, write: Callable[..., Awaitable[None]]
+) -> None:
+    """Send a range of a file within the request's share: at full speed where it has enough, else piece by piece."""
+    info, parallel, _, _ = file.state
+    ahead = min(parallel, max(2, parallel * CHUNK_SIZE // info.chunk_size))  # as dfs.client.download does
+    pipeline = ahead * (max(info.chunk_size, PART_CHUNK) if is_composed(info) else info.chunk_size)
+    end = offset + length
+    while offset < end:
+        wanted = min(end - offset, pipeline)
+        granted = share.for_download(wanted)
+        step = end - offset if granted == wanted else granted - offset % granted
+        # Pieces save a copy, but each keeps a whole receive buffer of 1 MiB alive, however short it is.
+        await (file.stream_pieces if granted >= CHUNK_SIZE else file.stream)(write, offset, step)
+        offset += step

@@ -1,0 +1,68 @@
+"""Headers that change what a request means: an operation obeys each of them, or the request is refused.
+
+A test compares these tables with every header in botocore's model of S3, so a new one cannot be overlooked.
+"""
+
+from __future__ import annotations
+
+from dfs.gateway.http import Request
+from dfs.gateway.s3.documents import OWNER
+from dfs.gateway.s3.errors import S3Error
+
+NO_ACLS = "objects have no ACLs; give rights with `dfs user`, or share a presigned link"
+
+UNSUPPORTED = {
+    "x-amz-server-side-encryption": "encrypt the disks, or encrypt in the client",
+    "x-amz-copy-source-server-side-encryption": "encrypt the disks, or encrypt in the client",
+    "x-amz-object-lock-": "objects cannot be locked",
+    "x-amz-bucket-object-lock-enabled": "objects cannot be locked",
+    "x-amz-if-match-": "use If-Match with the ETag",
+    "x-amz-write-offset-bytes": "append with `dfs put --append`",
+    "x-amz-grant-": NO_ACLS,
+    "x-amz-website-redirect-location": "buckets are not served as websites",
+    "x-amz-mfa": "there is no MFA delete",
+}
+"""Beginnings of the headers that no operation obeys, with what to do instead."""
+
+READS = ("GetObject", "HeadObject", "GetObjectAttributes")
+WRITES = ("PutObject", "CopyObject", "CreateMultipartUpload", "CompleteMultipartUpload")
+ONLY_FOR = {
+    "if-match": (*READS, *WRITES, "DeleteObject"),
+    "if-none-match": (*READS, *WRITES),
+    "if-unmodified-since": READS,
+    "content-range": (),
+    "x-amz-copy-source-range": ("UploadPartCopy",),
+}
+"""Headers that only these operations obey.  Any other operation that changes something refuses them."""
+
+STORAGE_CLASSES = (
+    "STANDARD", "REDUCED_REDUNDANCY", "STANDARD_IA", "ONEZONE_IA", "INTELLIGENT_TIERING", "GLACIER", "GLACIER_IR",
+    "DEEP_ARCHIVE", "OUTPOSTS", "SNOW", "EXPRESS_ONEZONE",
+)  # fmt: skip
+CANNED_ACLS = (
+    "private", "public-read", "public-read-write", "authenticated-read", "aws-exec-read", "bucket-owner-read",
+    "bucket-owner-full-control", "log-delivery-write",
+)  # fmt: skip
+VALUES = {
+    "x-amz-storage-class": ("InvalidStorageClass", STORAGE_CLASSES),
+    "x-amz-acl": ("InvalidArgument", CANNED_ACLS),
+    "x-amz-bucket-namespace": ("NotImplemented", ("global",)),
+    "x-amz-expected-bucket-owner": ("AccessDenied", (OWNER["ID"],)),
+    "x-amz-source-expected-bucket-owner": ("AccessDenied", (OWNER["ID"],)),
+}
+"""Headers that may have only these values, and the error for any other."""
+
+
+def check_headers(request: Request, operation: str) -> None:
+    """Raises S3Error for a header that the operation would not obey."""
+    for name, value in request.headers.items():
+        if name.startswith("x-amz-") and value.lower() not in ("false", "off", ""):
+            for start, advice in UNSUPPORTED.items():
+                if name.startswith(start):
+                    raise S3Error("NotImplemented", f"dfs does not support the header {name}: {advice}")
+        if name in ONLY_FOR and operation not in ONLY_FOR[name] and request.method not in ("GET", "HEAD"):
+            raise S3Error("NotImplemented", f"dfs does not support the header {name} in {operation}")
+        if name in VALUES and value and value not in VALUES[name][1]:
+            raise S3Error(VALUES[name][0], f"the header {name} must be {' or '.join(VALUES[name][1])}")
+    if operation in ("PutObject", "UploadPart") and not request.has_length:
+        raise S3Error("MissingContentLength", "send Content-Length; for an empty object, Content-Length: 0")

@@ -1,0 +1,132 @@
+"""A header that changes the meaning of a request is obeyed or refused."""
+
+from pathlib import Path
+
+import botocore.session
+from twisted.trial.unittest import SynchronousTestCase
+
+from dfs.gateway.s3 import api, headers, metadata
+from dfs.gateway.test.simulated import BOX, GatewayCase, outcome
+from dfs.protocol.messages import Right, Rule
+
+WITHOUT_EFFECT = {
+    "x-amz-request-payer": "nobody pays",
+    "x-amz-object-ownership": "objects have no owner",
+    "x-amz-bypass-governance-retention": "nothing is locked",
+    "x-amz-object-annotation-directive": "objects have no annotations",
+    "x-amz-optional-object-attributes": "no object is archived",
+    "x-amz-transition-default-minimum-object-size": "rules with transitions are refused",
+    "x-amz-max-parts": "parts are only counted",
+    "x-amz-part-number-marker": "parts are only counted",
+}
+COMPOSED = ("x-amz-checksum-", "x-amz-copy-source-if-", "x-amz-metadata-directive", "x-amz-tagging-directive")
+"""The operations read these by names that they put together."""
+
+
+class ModelTests(SynchronousTestCase):
+    def test_every_header(self):
+        """Each header that botocore can send for an operation is read, refused, or known to have no effect."""
+        model = botocore.session.get_session().get_service_model("s3")
+        source = "".join(path.read_text() for path in Path(api.__file__).parent.glob("*.py"))
+        known = {*WITHOUT_EFFECT, *map(str.lower, metadata.KEPT), "content-length"}
+        overlooked = {
+            name
+            for operation in {name for name, _ in api.OPERATIONS.values()} & set(model.operation_names)
+            for member in model.operation_model(operation).input_shape.members.values()
+            if member.serialization.get("location") == "header"
+            and (name := member.serialization["name"].lower()) not in known
+            and not name.startswith((*headers.UNSUPPORTED, *COMPOSED))
+            and f'{name}"' not in source.replace("{prefix}", "")
+        }
+        self.assertEqual(overlooked, set())
+
+
+class HeaderTests(GatewayCase):
+    def setUp(self):
+        super().setUp()
+        self.s3.put_object(**BOX, Key="k", Body=b"kept")
+
+    def send(self, method, path, body=b"", **given):
+        given = {name.replace("_", "-"): value for name, value in given.items()}
+        return self.ask(method, path, body, self.signed(method, path, given))
+
+    def test_refused(self):
+        """What would not be obeyed is refused, and changes nothing."""
+        s3, copy = self.s3, {"Key": "k2", "CopySource": "box/k"}
+        for code, call, arguments in [
+            ("NotImplemented", s3.put_object, {"Key": "k", "WebsiteRedirectLocation": "/other"}),
+            ("NotImplemented", s3.put_object, {"Key": "k", "GrantRead": "id=anna"}),
+            ("InvalidStorageClass", s3.put_object, {"Key": "k", "StorageClass": "COLD"}),
+            ("InvalidArgument", s3.put_object, {"Key": "k", "ACL": "secret"}),
+            ("AccessDenied", s3.delete_object, {"Key": "k", "ExpectedBucketOwner": "123456789012"}),
+            ("NotImplemented", s3.delete_object, {"Key": "k", "MFA": "device 123456"}),
+            ("AccessDenied", s3.copy_object, {**copy, "ExpectedSourceBucketOwner": "123456789012"}),
+            ("NotImplemented", s3.copy_object, {**copy, "ChecksumAlgorithm": "SHA256"}),
+            ("NotImplemented", s3.copy_object, {**copy, "CopySourceSSECustomerAlgorithm": "AES256"}),
+        ]:
+            self.assertEqual(outcome(call, **arguments), code, arguments)
+        answer = s3.delete_objects(**BOX, Delete={"Objects": [{"Key": "k", "Size": 99}]})
+        self.assertEqual(answer["Errors"][0]["Code"], "NotImplemented")
+        for answer in (
+            self.send("PUT", "/box/k", b"x", Content_Range="bytes 4-4/5"),
+            self.send("PUT", "/box/k", b"x", If_Unmodified_Since="Sat, 01 Jan 2000 00:00:00 GMT"),
+            self.send("DELETE", "/box/k", If_None_Match="*"),
+            self.send("DELETE", "/box/k?tagging=", If_Match='"other"'),
+            self.send("PUT", "/box/k2", x_amz_copy_source="box/k", x_amz_copy_source_range="bytes=0-1"),
+        ):
+            self.assertEqual(answer.status, 501, answer.content)
+        self.assertEqual(self.send("POST", "/box/k?uploads=", If_None_Match="*").status, 412)
+        self.assertEqual(self.send("PUT", "/box/k").status, 411)
+        self.assertEqual(
+            (self.get("k", ExpectedBucketOwner="dfs"), s3.list_objects_v2(**BOX)["KeyCount"]), (b"kept", 1)
+        )
+
+    def test_obeyed(self):
+        """A new bucket gets its tags, a copy its source's checksum, and a named origin may send credentials."""
+        tags = [{"Key": "team", "Value": "a"}]
+        self.s3.create_bucket(Bucket="new", CreateBucketConfiguration={"Tags": tags})
+        self.assertEqual(self.s3.get_bucket_tagging(Bucket="new")["TagSet"], tags)
+        copy = self.s3.copy_object(**BOX, Key="k2", CopySource="box/k", ChecksumAlgorithm="CRC32")
+        self.assertIn("ChecksumCRC32", copy["CopyObjectResult"])
+        stored = self.send("PUT", "/box/k3", b"x", x_amz_sdk_checksum_algorithm="SHA1")
+        self.assertEqual(stored.getheader("x-amz-checksum-sha1"), "EfatjsUqKYSrqv18O1FlA3hcIHI=")
+        rules = [{"AllowedOrigins": [origin], "AllowedMethods": ["GET"]} for origin in ("https://a.test", "*")]
+        self.s3.put_bucket_cors(**BOX, CORSConfiguration={"CORSRules": rules})
+        answers = [self.send("GET", "/box/k", Origin=origin) for origin in ("https://a.test", "https://b.test")]
+        self.assertEqual([each.getheader("Access-Control-Allow-Credentials") for each in answers], ["true", None])
+
+    def test_sizes_for_the_crt_client(self):
+        """A refused range tells the size, and so does part 1 of an object that has no parts."""
+        self.assertIn(b"<ActualObjectSize>4<", self.send("GET", "/box/k", Range="bytes=4-").content)
+        part = self.send("GET", "/box/k?partNumber=1")
+        self.assertEqual((part.status, part.getheader("Content-Range"), part.content), (206, "bytes 0-3/4", b"kept"))
+
+    def test_announced_size(self):
+        """An object or a part beyond the quota is refused before its body is asked for."""
+        self.cluster.run(self.fs.folders.set_quota("box/", 1 << 20))
+        upload = self.s3.create_multipart_upload(**BOX, Key="big")["UploadId"]
+        announced = {"Content-Length": "50000000", "Expect": "100-continue"}
+        for path in ("/box/big", f"/box/big?partNumber=1&uploadId={upload}"):
+            socket = self.begin("PUT", path, b"", announced | self.signed("PUT", path))
+            self.cluster.run(self.cluster.until(socket.value, 5, "an answer"))
+            self.assertRegex(socket.value(), rb"(?s)^HTTP/1.1 403 .*QuotaExceeded")
+
+    def test_console_resumes_one_version(self):
+        """A download that is resumed with If-Match, as Firefox does it, never joins two versions."""
+        console = self.console(self.keys)
+        resume = {"Range": "bytes=2-", "If-Match": console("GET file?name=box/k").getheader("ETag")}
+        self.assertEqual(console("GET file?name=box/k", headers=resume).content, b"pt")
+        self.s3.put_object(**BOX, Key="k", Body=b"other")
+        self.assertEqual(console("GET file?name=box/k", headers=resume).status, 412)
+        self.assertEqual(console("PUT file?name=box/k&replace=yes").status, 411)
+
+    def test_console_needs_the_rights_of_the_command(self):
+        """Folders are made and moved without the right to list, and a file is restored with the right to write."""
+        mover = self.console(self.user("mover", Rule("box/", Right.READ | Right.WRITE | Right.DELETE)))
+        self.assertEqual(mover("POST folder", {"parent": "box/", "name": "a"}).status, 200)
+        self.assertEqual(mover("POST rename", {"source": "box/a/", "parent": "box/", "name": "b"}).status, 200)
+        version = str(self.cluster.run(self.fs.delete("box/k")).file_id)
+        writer = self.console(self.user("writer", Rule("box/", Right.WRITE | Right.LIST)))
+        self.assertEqual(writer("POST restore", {"files": [{"name": "box/mine", "version": version}]}).status, 403)
+        self.assertEqual(writer("POST restore", {"files": [{"name": "box/k", "version": version}]}).status, 200)
+        self.assertEqual(self.get("k"), b"kept")
