@@ -24,8 +24,9 @@ from dfs.metaserver.cluster.identity import MemberIdentities
 from dfs.metaserver.cluster.members import Members
 from dfs.metaserver.cluster.peers import Peers
 from dfs.metaserver.database import Database
-from dfs.metaserver.tables.schema import LEVEL, pin_of
+from dfs.metaserver.tables.schema import pin_of
 from dfs.protocol.errors import UnknownRequest
+from dfs.protocol.interfaces import LEVEL
 from dfs.protocol.messages import GetUnderstood, Understood
 
 RELEASED = 2

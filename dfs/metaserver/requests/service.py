@@ -36,10 +36,9 @@ from dfs.metaserver.requests.status import StatusRequests
 from dfs.metaserver.requests.uploads import UploadRequests
 from dfs.metaserver.requests.users import UserRequests
 from dfs.metaserver.services import Services
-from dfs.metaserver.tables.schema import LEVEL
 from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, NotReady, UnknownRequest
-from dfs.protocol.interfaces import IBlockSink, IConnection, IIncomingStream, IOutgoingStream, IService, PeerInfo
+from dfs.protocol.interfaces import LEVEL, IBlockSink, IConnection, IIncomingStream, IOutgoingStream, IService, PeerInfo
 from dfs.protocol.messages import CommitOutcomes, Done
 from dfs.protocol.messages.users import ADMIN
 from dfs.protocol.security.ring_store import RingStore

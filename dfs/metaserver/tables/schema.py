@@ -66,9 +66,6 @@ ALL_COUNTED = b"\xff"  # above every name
 LAST_PLACE = b"\xff" * 12  # above every (file id, index)
 _PLACE = struct.Struct(">QI")
 
-LEVEL = 5
-"""The feature level that this version understands: raised with each release that adds commands, fields or rules."""
-
 
 def pin_of(level: int) -> str:
     """The name in MEMBERS under which it is pinned that all members understand a level."""

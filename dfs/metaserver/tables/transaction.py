@@ -28,6 +28,7 @@ from dfs.metaserver.tables.records import (
     UnderReplicated,
 )
 from dfs.metaserver.tables.table import MARK, Record, Table
+from dfs.protocol.interfaces import LEVEL
 
 MAX_EVENTS = 10_000
 Found = TypeVar("Found", covariant=True)
@@ -259,4 +260,4 @@ class Transaction:
 
     def has_level(self, level: int) -> bool:
         """Whether all members apply the rules of this level (dfs.metaserver.cluster.feature_level)."""
-        return any(self.has(schema.MEMBERS, schema.pin_of(each)) for each in range(level, schema.LEVEL + 1))
+        return any(self.has(schema.MEMBERS, schema.pin_of(each)) for each in range(level, LEVEL + 1))

@@ -9,10 +9,10 @@ from twisted.trial.unittest import SynchronousTestCase
 from dfs.metaserver.cluster import feature_level
 from dfs.metaserver.cluster.feature_level import RELEASED
 from dfs.metaserver.requests.service import MetaService
-from dfs.metaserver.tables.schema import LEVEL
 from dfs.metaserver.test.cluster import Cluster, Meta
 from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, SessionExpired, UnknownRequest
+from dfs.protocol.interfaces import LEVEL
 
 NEXT = RELEASED + 1
 
@@ -24,7 +24,7 @@ class FeatureLevelTests(SynchronousTestCase):
         self.older: set[str] = set()
         understood = MetaService.understood
 
-        async def asked(service: MetaService, request: m.GetUnderstood) -> m.Understood:
+        async def asked(service, request: m.GetUnderstood) -> m.Understood:
             is_older = service.services.config.node in self.older
             return m.Understood(RELEASED) if is_older else await understood(service, request)
 
