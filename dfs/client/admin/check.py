@@ -83,12 +83,12 @@ class RecordCheck:
         return found
 
     def _redundancy(self, part: Part, chunk: SurveyedChunk) -> list[Finding]:
-        readable, wanted = len(part.readable(chunk)), part.info.replication
-        if readable >= wanted:
+        readable, scheme = len(part.readable(chunk)), part.scheme(chunk)
+        if scheme.is_whole(readable):
             return []
-        none = Damage.LOST if chunk.nodes else Damage.UNSOUND
-        damage = none if not readable else Damage.SINGLE if readable == 1 else Damage.SHORT
-        sentence = f"{readable} of {wanted} replicas can be read ({len(chunk.nodes)} are recorded)"
+        none, tolerance = Damage.LOST if chunk.nodes else Damage.UNSOUND, scheme.tolerance(readable)
+        damage = none if tolerance < 0 else Damage.SHORT if tolerance else Damage.SINGLE
+        sentence = f"{readable} of {scheme.pieces} replicas can be read ({len(chunk.nodes)} are recorded)"
         return [self._finding(part, chunk.index, damage, sentence)]
 
     def _whole(self, part: Part) -> list[Finding]:

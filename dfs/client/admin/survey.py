@@ -11,6 +11,7 @@ from attrs import frozen
 
 from dfs.client.context import Context
 from dfs.protocol.messages import FileInfo, Survey, SurveyedChunk, SurveyedNode, SurveyPage
+from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import NodeState
 
 ROWS = 500
@@ -27,6 +28,9 @@ class Part:
     chunks: tuple[SurveyedChunk, ...]
     nodes: Mapping[int, SurveyedNode]
     last: bool
+
+    def scheme(self, chunk: SurveyedChunk) -> Scheme:
+        return Scheme.copies(self.info.replication)
 
     def readable(self, chunk: SurveyedChunk) -> list[SurveyedNode]:
         """The nodes that can give the chunk: those recorded whose node is not dead."""

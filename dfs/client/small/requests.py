@@ -99,7 +99,7 @@ class BatchPlacement:
 
 
 @record
-class GrantedUpload:
+class BegunUpload:
     """An upload that was granted: of epoch 1; ``generation`` is 0 where it has no bytes."""
 
     file_id: FileId
@@ -114,7 +114,7 @@ class GrantedUpload:
 
 
 @record
-class SmallPut:
+class BatchedPut:
     """A chunk on its way."""
 
     placement: BatchPlacement
@@ -144,15 +144,15 @@ class SharedRequests:
         self.context = context
         self._ranked: tuple[tuple[Replica, ...], float, list[Replica]] = ((), 0.0, [])
         reactor = context.runtime.reactor
-        self._creates: Coalescer[SmallUpload, GrantedUpload | Refusal] = Coalescer(
+        self._creates: Coalescer[SmallUpload, BegunUpload | Refusal] = Coalescer(
             reactor, self._send_creates, _shape, _upload_bytes, MAX_TOGETHER, ASKED_BYTES
         )
-        self._reserves: Coalescer[SmallUpload, GrantedUpload | None] = Coalescer(
+        self._reserves: Coalescer[SmallUpload, BegunUpload | None] = Coalescer(
             reactor, self._send_reserves, _shape, _upload_bytes, MAX_TOGETHER, ASKED_BYTES
         )
         self._to_ask: set[str] = set()  # chunk servers for which gets have gathered
         self._older_until = 0.0  # the leader does not know ReserveUploads
-        self._puts: Coalescer[SmallPut, ChunkOutcome] = Coalescer(
+        self._puts: Coalescer[BatchedPut, ChunkOutcome] = Coalescer(
             reactor, self._send_puts, lambda part: part.placement, lambda part: part.chunk.length, MAX_TOGETHER,
             MAX_BATCH, PUTS_AT_ONCE,
         )  # fmt: skip
@@ -172,15 +172,15 @@ class SharedRequests:
 
     # ---- what one file asks for
 
-    def reserve(self, file: SmallUpload) -> Deferred[GrantedUpload | None]:
+    def reserve(self, file: SmallUpload) -> Deferred[BegunUpload | None]:
         """Begin an upload without a log entry; None where :meth:`create` has to."""
         return self._reserves.add(file)
 
-    async def create(self, file: SmallUpload) -> GrantedUpload:
+    async def create(self, file: SmallUpload) -> BegunUpload:
         """Begin an upload.  Raises FileExists and all that metadata may say."""
         return await self._until_done(self._creates, file)
 
-    async def put(self, chunk: SmallPut) -> ChunkOutcome:
+    async def put(self, chunk: BatchedPut) -> ChunkOutcome:
         """One try to store a chunk.  Raises DFSError where it is not known to be durable and committed."""
         outcome = await self._puts.add(chunk)
         if outcome.refusal is not None:
@@ -242,7 +242,7 @@ class SharedRequests:
 
     # ---- what goes over the wire
 
-    async def _send_creates(self, parts: Sequence[SmallUpload]) -> Sequence[GrantedUpload | Refusal]:
+    async def _send_creates(self, parts: Sequence[SmallUpload]) -> Sequence[BegunUpload | Refusal]:
         first, uploads = parts[0], tuple(part.upload for part in parts)
 
         def request(operation: Operation) -> CreateUploads:
@@ -252,7 +252,7 @@ class SharedRequests:
         granted = _granted(answer, parts)
         return [each or _refused(outcome.refusal) for each, outcome in zip(granted, answer.outcomes, strict=True)]
 
-    async def _send_reserves(self, parts: Sequence[SmallUpload]) -> Sequence[GrantedUpload | None]:
+    async def _send_reserves(self, parts: Sequence[SmallUpload]) -> Sequence[BegunUpload | None]:
         now = self.context.runtime.reactor.seconds()
         if now >= self._older_until:
             request = ReserveUploads(*_shape(parts[0]), tuple([part.upload for part in parts]))
@@ -278,7 +278,7 @@ class SharedRequests:
         answer = await self.context.ask(OpenFiles(tuple(parts)), FilesOpened)
         return _as_many(answer.files, parts)
 
-    async def _send_puts(self, parts: Sequence[SmallPut]) -> Sequence[ChunkOutcome]:
+    async def _send_puts(self, parts: Sequence[BatchedPut]) -> Sequence[ChunkOutcome]:
         placement = parts[0].placement
         request = PutChunks(
             placement.chunk_size,
@@ -399,10 +399,10 @@ def _shape(part: SmallUpload) -> tuple[int, int]:
     return part.chunk_size, part.replication
 
 
-def _granted(answer: UploadsGranted, parts: Sequence[SmallUpload]) -> list[GrantedUpload | None]:
+def _granted(answer: UploadsGranted, parts: Sequence[SmallUpload]) -> list[BegunUpload | None]:
     placement = BatchPlacement(answer.lease_ms, answer.targets, answer.quorum, answer.expires_ms, *_shape(parts[0]))
     granted = [outcome.granted for outcome in _as_many(answer.outcomes, parts)]
-    return [GrantedUpload(each.file_id, each.generation, each.mac, placement) if each else None for each in granted]
+    return [BegunUpload(each.file_id, each.generation, each.mac, placement) if each else None for each in granted]
 
 
 def _upload_bytes(part: SmallUpload) -> int:

@@ -16,7 +16,7 @@ from zope.interface import implementer
 
 from dfs.client.progress import Meter, Observer
 from dfs.client.results import UploadResult
-from dfs.client.small.requests import BatchPlacement, GrantedUpload, SharedRequests, SmallPut, SmallUpload
+from dfs.client.small.requests import BatchedPut, BatchPlacement, BegunUpload, SharedRequests, SmallUpload
 from dfs.client.upload.begin import GIVING_UP, UploadOptions, abort_upload, committed_file
 from dfs.client.upload.sources import BufferedBody, ISource
 from dfs.client.upload.store_chunk import FINAL
@@ -91,7 +91,7 @@ async def write_granted(
         upload.lease_ms, place.targets, place.quorum, place.grant.expires_ms, upload.chunk_size, upload.replication
     )
     writer, size = SmallWriter(requests, name, content, meter), len(content)
-    await writer.write_created(GrantedUpload(upload.file_id, place.generation, place.grant.mac, batch), alone=False)
+    await writer.write_created(BegunUpload(upload.file_id, place.generation, place.grant.mac, batch), alone=False)
     return UploadResult(name, upload.file_id, size, show_digest(writer.digest), 1, writer.degraded, size, 0, 0.0)
 
 
@@ -108,7 +108,7 @@ class SmallWriter:
         self.digest = file_digest(self._sha256 if content else b"")
         self.degraded = False
 
-    async def write_reserved(self, begun: GrantedUpload) -> bool:
+    async def write_reserved(self, begun: BegunUpload) -> bool:
         """Whether the file appeared.  If not it never will under this id, so another try cannot make it twice (S26)."""
         try:
             if await self._put(begun):
@@ -129,7 +129,7 @@ class SmallWriter:
             raise
         return True
 
-    async def write_created(self, begun: GrantedUpload, alone: bool) -> None:
+    async def write_created(self, begun: BegunUpload, alone: bool) -> None:
         """For an upload that is in the tables.
 
         :param alone: a shared put has failed already.
@@ -141,7 +141,7 @@ class SmallWriter:
             await abort_upload(self._context, _granted(begun, self._name, len(self._content)))
             raise
 
-    async def _store(self, begun: GrantedUpload, alone: bool) -> bool:
+    async def _store(self, begun: BegunUpload, alone: bool) -> bool:
         """Make the chunk durable and committed; whether the file has its name."""
         if not alone:
             try:
@@ -160,16 +160,16 @@ class SmallWriter:
         self.degraded = upload.degraded
         return False
 
-    async def _put(self, begun: GrantedUpload) -> bool:
+    async def _put(self, begun: BegunUpload) -> bool:
         """One try in a batch; whether the file has its name."""
         content, crc = self._content, piece_crc(memoryview(self._content))
         chunk = SmallChunk(begun.file_id, begun.generation, len(content), crc, self._sha256, begun.mac, self._name)
-        outcome = await self._requests.put(SmallPut(begun.placement, chunk, content))
+        outcome = await self._requests.put(BatchedPut(begun.placement, chunk, content))
         self._meter.advance(len(content))
         self.degraded = len(outcome.replicas) < begun.placement.replication
         return outcome.finished
 
-    async def _commit(self, begun: GrantedUpload) -> None:
+    async def _commit(self, begun: BegunUpload) -> None:
         size = len(self._content)
         await self._requests.commit(FinishedUpload(begun.file_id, 1, size, min(size, 1), self.digest))
 
@@ -192,7 +192,7 @@ async def get_small(requests: SharedRequests, info: FileInfo, chunk: ChunkInfo) 
         return None
 
 
-def _granted(begun: GrantedUpload, name: str, size: int) -> UploadGranted:
+def _granted(begun: BegunUpload, name: str, size: int) -> UploadGranted:
     """The same as a single upload is granted."""
     placement = begun.placement
     placements: tuple[Placement, ...] = ()

@@ -75,10 +75,10 @@ class Tally:
 
     def count(self, chunk: ChunkCopies, live: int, by: int = 1) -> None:
         """A chunk with ``live`` copies more, or (``by`` = -1) less."""
-        if live >= chunk.wanted:
+        if chunk.scheme.is_whole(live):
             return
         self.chunks += by
-        self.bytes += by * chunk.length * max(0, chunk.wanted - live)
+        self.bytes += by * chunk.length * (chunk.wanted - live)
         self.single += by * (live == 1)
         self.lost += by * (live == 0)
 

@@ -38,6 +38,7 @@ from dfs.protocol.messages import (
     TrashedFile,
     TrashPage,
 )
+from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import FileId, Generation, NodeState, check_name, chunk_id, length_of
 
 MAX_PAGE = 1000
@@ -74,6 +75,10 @@ class ChunkCopies:
     wanted: int
     retired: tuple[int, ...] = ()
     former: tuple[int, ...] = ()
+
+    @property
+    def scheme(self) -> Scheme:
+        return Scheme.copies(self.wanted)
 
 
 def head(store: IKeyValueStore) -> Head | None:
