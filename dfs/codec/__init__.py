@@ -6,6 +6,7 @@
     record    the decorator of classes of which there are many
     compile   Codec: encodes and decodes a class, by functions that are compiled at its first use
     declare   the same layout for construct, slow and plain: what the tests compare Codec with
+    erasure   Reed-Solomon coding of a chunk into shards
 
 This room knows no class of dfs.
 """

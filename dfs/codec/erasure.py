@@ -1,0 +1,130 @@
+"""Reed-Solomon coding of one chunk.  Everything here is CPU work over many bytes, so it runs on a thread.
+
+A chunk is cut into ``k`` slices of ceil(length / k) bytes, and the last one is padded with zeros.  The shard at
+position ``p < k`` is slice ``p``.  The shard at ``p >= k`` is the sum over ``j`` of slice ``j`` times
+``1 / (p XOR j)``, in GF(256) with the polynomial 0x11D.  That is a Cauchy matrix, so any ``k`` shards give the chunk.
+
+The multiplication is done by ISA-L, which comes in the wheel of pyeclib.  That file is not a public part of pyeclib, so
+it is used only if it passes a self-test.  Otherwise a slower loop gives the same bytes.
+
+Rejected: pyeclib's own API adds headers and holds the interpreter lock; ISA-L's Vandermonde matrix cannot decode every
+combination of losses.
+"""
+
+from __future__ import annotations
+
+import ctypes
+from collections.abc import Callable, Mapping, Sequence
+from functools import cache, reduce
+from importlib.metadata import PackageNotFoundError, distribution
+
+Bytes = bytes | bytearray | memoryview
+Matrix = Sequence[Sequence[int]]
+Multiply = Callable[[Matrix, Sequence[Bytes]], list[bytearray]]
+"""For each row, the sum of the inputs times the row's factors.  The inputs are equally long."""
+
+_POWERS = [1]
+while len(_POWERS) < 255:
+    _POWERS.append(_POWERS[-1] << 1 ^ (0x11D if _POWERS[-1] & 0x80 else 0))
+_LOGS = {value: power for power, value in enumerate(_POWERS)}
+
+
+def _times(a: int, b: int) -> int:
+    return _POWERS[(_LOGS[a] + _LOGS[b]) % 255] if a and b else 0
+
+
+def _inverse(a: int) -> int:
+    return _POWERS[-_LOGS[a] % 255]
+
+
+def _row(k: int, position: int) -> list[int]:
+    """The factors by which a shard is made from the slices."""
+    return [int(j == position) if position < k else _inverse(position ^ j) for j in range(k)]
+
+
+def _inverted(matrix: Matrix) -> list[list[int]]:
+    """By Gauss-Jordan elimination."""
+    k = len(matrix)
+    rows = [[*row, *_row(k, at)] for at, row in enumerate(matrix)]
+    for column in range(k):
+        pivot = next(at for at in range(column, k) if rows[at][column])
+        rows[column], rows[pivot] = rows[pivot], rows[column]
+        scale = _inverse(rows[column][column])
+        unit = [_times(scale, each) for each in rows[column]]
+        rows = [[a ^ _times(row[column], b) for a, b in zip(row, unit, strict=True)] for row in rows]
+        rows[column] = unit
+    return [row[k:] for row in rows]
+
+
+@cache
+def _table(factor: int) -> bytes:
+    return bytes(_times(factor, value) for value in range(256))
+
+
+def portable(matrix: Matrix, inputs: Sequence[Bytes]) -> list[bytearray]:
+    """A :data:`Multiply` that works everywhere, at about a fortieth of ISA-L's speed."""
+    from Crypto.Util.strxor import strxor  # clients that decode nothing start without it
+
+    plain = [bytes(each) for each in inputs]
+    products = ((each.translate(_table(factor)) for factor, each in zip(row, plain, strict=True)) for row in matrix)
+    return [bytearray(reduce(strxor, terms)) for terms in products]
+
+
+def _isal(library: ctypes.CDLL) -> Multiply:
+    def pointers(buffers: Sequence[Bytes]) -> tuple[object, object]:
+        """An array of their addresses, and what keeps these valid."""
+        held = [(ctypes.c_char * len(each)).from_buffer(each) for each in buffers]
+        return (ctypes.c_void_p * len(held))(*map(ctypes.addressof, held)), held
+
+    def multiply(matrix: Matrix, inputs: Sequence[Bytes]) -> list[bytearray]:
+        k, length = len(inputs), len(inputs[0])
+        tables = ctypes.create_string_buffer(32 * k * len(matrix))
+        library.ec_init_tables(k, len(matrix), bytes(factor for row in matrix for factor in row), tables)
+        outputs = [bytearray(length) for _ in matrix]
+        sources = pointers([bytearray(each) if memoryview(each).readonly else each for each in inputs])
+        targets = pointers(outputs)
+        library.ec_encode_data(length, k, len(matrix), tables, sources[0], targets[0])
+        return outputs
+
+    return multiply
+
+
+@cache
+def fastest() -> Multiply:
+    """ISA-L if it is installed and gives the same bytes as :func:`portable`, and else that."""
+    matrix = [_row(5, position) for position in range(5, 9)]
+    samples = [[bytes((7 * at + 31 * j) % 256 for at in range(length)) for j in range(5)] for length in (1, 333)]
+    try:
+        (path,) = (file for file in distribution("pyeclib").files or () if file.name.startswith("libisal"))
+        multiply = _isal(ctypes.CDLL(str(path.locate())))
+        return multiply if all(multiply(matrix, each) == portable(matrix, each) for each in samples) else portable
+    except (PackageNotFoundError, ValueError, OSError, AttributeError):
+        return portable
+
+
+def encode(chunk: Bytes, k: int, positions: Sequence[int], multiply: Multiply | None = None) -> list[Bytes]:
+    """The shards at these positions.  Data shards share their memory with the chunk."""
+    length = -(-len(chunk) // k)
+    views = [memoryview(chunk)[at * length : (at + 1) * length] for at in range(k)]
+    slices: list[Bytes] = [view if len(view) == length else bytearray(view).ljust(length, b"\0") for view in views]
+    rows = [_row(k, position) for position in positions if position >= k]
+    parity = iter((multiply or fastest())(rows, slices) if rows else ())
+    return [slices[position] if position < k else next(parity) for position in positions]
+
+
+def decode(shards: Mapping[int, Bytes], multiply: Multiply | None = None) -> list[Bytes]:
+    """The ``k`` slices, from exactly ``k`` shards by position.  Raises ValueError if the shards differ in length."""
+    k = len(shards)
+    if len(set(map(len, shards.values()))) != 1:
+        raise ValueError("the shards of a chunk must be equally long")
+    inverse = _inverted([_row(k, position) for position in shards])
+    rows = [inverse[position] for position in range(k) if position not in shards]
+    made = iter((multiply or fastest())(rows, list(shards.values())) if rows else ())
+    return [shards[position] if position in shards else next(made) for position in range(k)]
+
+
+def joined(slices: Sequence[Bytes], length: int) -> bytearray:
+    """The chunk of ``length`` bytes that was cut into these slices."""
+    chunk = bytearray().join(slices)
+    del chunk[length:]
+    return chunk

@@ -1,0 +1,40 @@
+"""Reed-Solomon coding."""
+
+import platform
+from itertools import combinations
+from random import Random
+
+from twisted.trial.unittest import SkipTest, SynchronousTestCase
+
+from dfs.codec import erasure
+
+
+class ErasureTests(SynchronousTestCase):
+    def test_golden(self):
+        """The bytes of shards never change: 1/2 is 0x8e, 1/3 is 0xf4, and the padding is zeros."""
+        for multiply in (erasure.portable, erasure.fastest()):
+            shards = erasure.encode(b"\x01\x00\x01\x00\x01", 2, range(4), multiply)
+            self.assertEqual([bytes(each).hex() for each in shards], ["010001", "000100", "8ef48e", "f48ef4"])
+
+    def test_any_k_shards(self):
+        """Any k shards give the chunk, with both implementations, and both make the same shards."""
+        random = Random(1)
+        for k, m in ((2, 1), (2, 2), (3, 3), (4, 2), (7, 3), (12, 4)):
+            chunk = random.randbytes(100 * k + 1)
+            shards = erasure.encode(chunk, k, range(k + m))
+            self.assertEqual(shards, erasure.encode(chunk, k, range(k + m), erasure.portable))
+            choices = list(combinations(range(k + m), k))
+            for kept in random.sample(choices, min(len(choices), 120)):
+                for multiply in (erasure.portable, erasure.fastest()):
+                    slices = erasure.decode({position: shards[position] for position in kept}, multiply)
+                    self.assertEqual(erasure.joined(slices, len(chunk)), chunk)
+
+    def test_unequal_shards(self):
+        """Shards of different lengths never reach the C library."""
+        self.assertRaises(ValueError, erasure.decode, {0: b"ab", 2: b"a"})
+
+    def test_isal_is_used(self):
+        """Where pyeclib has a wheel, its ISA-L passes the self-test."""
+        if platform.machine() not in ("x86_64", "aarch64"):
+            raise SkipTest("pyeclib has no wheel for this machine")
+        self.assertIsNot(erasure.fastest(), erasure.portable)
