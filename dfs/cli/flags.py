@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import argparse
+import os
+import re
 from collections.abc import Callable
 
 from dfs.cli.command import Parser
 from dfs.cli.errors import UsageError
-from dfs.protocol.values import MAX_NAME
 from dfs.runtime.units import parse_duration, parse_size
 
 
@@ -65,12 +66,32 @@ def file_id(text: str) -> int:
 
 def prefix(text: str) -> str:
     """The beginning of a name: UTF-8, no longer than a name."""
+    from dfs.protocol.values import MAX_NAME
+
     try:
         length = len(text.encode("utf-8"))
     except UnicodeEncodeError:
         raise argparse.ArgumentTypeError("a name is UTF-8, and so is its beginning") from None
     if length > MAX_NAME:
         raise argparse.ArgumentTypeError(f"names have at most {MAX_NAME} bytes, not {length}")
+    return text
+
+
+def check_local(path: str) -> None:
+    """Raises UsageError for what other tools read as another machine, so that it never becomes a local folder.
+
+    A time of day, as in ``log-10:30``, is no host, and neither is a plain ``name:`` that exists here already.
+    """
+    first = path.partition("/")[0]
+    is_remote = re.match(r"[A-Za-z][\w+.-]*://|[\w.-]+@[\w.\[-]*:|\[[\da-fA-F:.]+\]:|\d+(\.\d+){3}:", path)
+    if is_remote or (re.match(r"\w[\w.-]*(?!(?<=\d):\d\d):", first) and not os.path.lexists(first)):
+        hint = f"if you mean a path of this machine, write ./{path}"
+        raise UsageError(f"{path!r} looks like a place on another machine, but a local path is needed here", hint)
+
+
+def local_path(text: str) -> str:
+    """A path of this machine that the command may create."""
+    check_local(text)
     return text
 
 

@@ -8,6 +8,7 @@ from collections.abc import Iterable, Sequence
 from dfs import __version__
 from dfs.cli.command import Action, Command, Parser
 from dfs.cli.errors import UsageError
+from dfs.cli.flags import local_path
 from dfs.cli.table import GROUPS, OTHER_COMMANDS, ROWS, Row, load
 
 EPILOGUE = """exit codes: 0 done, 1 failed, 2 usage, 3 not found, 4 already exists, 5 cluster unavailable, 6 corrupt,
@@ -19,7 +20,11 @@ def common(default: object = argparse.SUPPRESS) -> Parser:
     parser = Parser(add_help=False)
     parser.add_argument("--meta", metavar="HOST:PORT[,...]", default=default, help="metadata servers (DFS_META)")
     parser.add_argument(
-        "--dir", metavar="DIR", default=default, help="folder of a local cluster (default ./dfs-cluster)"
+        "--dir",
+        metavar="DIR",
+        type=local_path,
+        default=default,
+        help="folder of a local cluster (default ./dfs-cluster)",
     )
     parser.add_argument("--config", metavar="FILE", default=default, help="settings as TOML")
     parser.add_argument(

@@ -29,12 +29,13 @@ from fsspec.transaction import Transaction
 from fsspec.utils import isfilelike
 
 from dfs.client import api, blocking
-from dfs.client.errors import DFSError, FileExists, FileNotFound
+from dfs.client.errors import DFSError, FileExists, FileNotFound, PermissionDenied
 from dfs.client.folders import Folder, under
 from dfs.client.output_file import LENGTH, OutputFile
 from dfs.client.remote_file import RemoteFile
 from dfs.client.upload.sources import properties_of
 from dfs.disk.real import RealDisk
+from dfs.fsspec.block_file import BlockFile
 from dfs.protocol.values import Properties
 
 PREFIX = "dfs://"
@@ -183,12 +184,17 @@ class DfsFileSystem(AbstractFileSystem):  # type: ignore[misc]
         name = self._strip_protocol(path)
         if not name:
             return _folder("")
-        found = self._client.list(name, limit=1)  # the name itself would be the first of those that begin so
-        if found and found[0].name != name and not found[0].name.startswith(under(name)):
-            found = self._client.list(under(name), limit=1)  # `x.txt` comes before what is in `x/`
-        if not found:
-            raise FileNotFound(f"there is no file or folder {name!r}")
-        return _entry(found[0]) if found[0].name == name else _folder(name)
+        try:
+            return _entry(self._client.stat(name))  # any right on a name shows its size; a listing needs `list`
+        except (FileNotFound, PermissionDenied) as error:
+            may_see = isinstance(error, FileNotFound)
+        try:
+            if self._client.list(under(name), limit=1):
+                return _folder(name)
+        except PermissionDenied:
+            if not may_see:
+                raise
+        raise FileNotFound(f"there is no file or folder {name!r}")
 
     def _type(self, path: str) -> str:
         """That of :meth:`info`, or "" where nothing is.  A cluster that does not answer is an error, not an absence."""
@@ -206,10 +212,19 @@ class DfsFileSystem(AbstractFileSystem):  # type: ignore[misc]
     def isfile(self, path: str) -> bool:
         return self._type(path) == "file"
 
+    def _below(self, name: str, listing: Callable[[str], Sequence[Any]]) -> Sequence[Any]:
+        """What is below a name.  Nothing is below a file, so that needs no right to list."""
+        try:
+            return listing(under(name))
+        except PermissionDenied:
+            if self.isfile(name):
+                return []
+            raise
+
     def ls(self, path: str, detail: bool = True, **kwargs: Any) -> list[Any]:
         """One level of a folder, or the one file."""
         name = self._strip_protocol(path)
-        entries = [_entry(each) for each in self._client.level(under(name)) if each.name != under(name)]
+        entries = [_entry(each) for each in self._below(name, self._client.level) if each.name != under(name)]
         if not entries and (entry := self.info(name))["type"] == "file":
             entries = [entry]
         return entries if detail else [entry["name"] for entry in entries]
@@ -222,7 +237,7 @@ class DfsFileSystem(AbstractFileSystem):  # type: ignore[misc]
             return super().find(path, maxdepth=maxdepth, withdirs=withdirs, detail=detail, **kwargs)
         name = self._strip_protocol(path)
         found: dict[str, dict[str, Any]] = {}
-        for info in self._client.list(under(name)):
+        for info in self._below(name, self._client.list):
             entry = _entry(info)
             if withdirs or entry["type"] == "file":
                 found[entry["name"]] = entry
@@ -283,16 +298,21 @@ class DfsFileSystem(AbstractFileSystem):  # type: ignore[misc]
     def _open(self, path: str, mode: str = "rb", *, autocommit: bool = True, **options: Any) -> Any:
         if mode == "rb":
             try:
-                return self._client.open(path)
+                opened = self._client.open(path)
             except FileNotFound:
                 self._file_info(path)
                 raise
+            is_cached = "size" in options and options.get("cache_type") == "none"  # as blockcache asks
+            return BlockFile(self, path, opened, options.get("block_size")) if is_cached else opened
         if mode not in ("wb", "xb", "ab"):
             raise NotImplementedError(f"bytes of a file never change, so mode {mode!r} is not there: write a new file")
         if mode == "xb" and self.exists(path):
             raise FileExists(f"{path!r} exists already")
         file = self._client.create(path, replace=mode == "wb", append=mode == "ab")
         file.held = not autocommit
+        if mode == "ab":
+            with suppress(FileNotFound):
+                file.offset = self._client.stat(path).size
         return file
 
     def cat_file(self, path: str, start: int | None = None, end: int | None = None, **kwargs: Any) -> bytes:

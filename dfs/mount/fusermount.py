@@ -30,9 +30,9 @@ def prepare(folder: str) -> None:
         raise LocalFileError(f"{folder} is not empty: the mount would hide its files", "name an empty folder")
 
 
-def mount(folder: str, read_only: bool, allow_other: bool) -> int:
-    """The descriptor on which the kernel asks.  Raises LocalFileError."""
-    options = ["fsname=dfs", "subtype=dfs", "default_permissions", "nosuid", "nodev", "noatime"]
+def mount(folder: str, read_only: bool, allow_other: bool, source: str = "dfs") -> int:
+    """The descriptor on which the kernel asks; `df` shows ``source``.  Raises LocalFileError."""
+    options = [f"fsname={source}", "subtype=dfs", "default_permissions", "nosuid", "nodev", "noatime"]
     options += ["ro"] * read_only + ["allow_other"] * allow_other
     ours, theirs = socket.socketpair()
     with ours, theirs:

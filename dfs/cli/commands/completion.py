@@ -129,14 +129,17 @@ def complete(words: Sequence[str]) -> int:
 def remote_names(before: Sequence[str], typed: str) -> list[str]:
     """Names of the cluster; none where it does not answer at once."""
     from dfs.cli.connect import meta_addresses, open_client, settings_of
-    from dfs.cli.errors import CommandFailed
+    from dfs.cli.errors import CommandFailed, UsageError
     from dfs.cli.run import run_command
     from dfs.client.errors import DFSError
     from dfs.runtime.errors import SettingError
     from dfs.runtime.options import META
     from dfs.runtime.real import real_runtime
 
-    options, _ = argparse.ArgumentParser.parse_known_args(common(None), [*before])
+    try:
+        options, _ = argparse.ArgumentParser.parse_known_args(common(None), [*before])
+    except UsageError:
+        return []
     options.patience, options.needs_cluster = PATIENCE, True
     found: list[str] = []
 

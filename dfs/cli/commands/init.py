@@ -10,6 +10,7 @@ from collections.abc import Callable
 
 from attrs import evolve
 
+from dfs.cli import flags
 from dfs.cli.command import Command, Parser
 from dfs.cli.commands.install import META_PORT, address, check_hosts, member_count, write_folders
 from dfs.cli.connect import save_admin
@@ -112,11 +113,15 @@ def prepare(options: argparse.Namespace, say: Callable[[str], None]) -> int:
 
 
 def _init_flags(parser: Parser) -> None:
-    parser.add_argument("--key-file", metavar="PATH", help="where to write the key, readable by its owner only")
+    parser.add_argument(
+        "--key-file", metavar="PATH", type=flags.local_path, help="where to write the key, readable by its owner only"
+    )
     parser.add_argument(
         "--hosts", metavar="HOST,...", help="the machines of the cluster: write systemd units and a script for each"
     )
-    parser.add_argument("--out", metavar="FOLDER", help="with --hosts, where to write them; default: dfs-setup")
+    parser.add_argument(
+        "--out", metavar="FOLDER", type=flags.local_path, help="with --hosts, where to write them; default: dfs-setup"
+    )
 
 
 def _check(options: argparse.Namespace) -> None:

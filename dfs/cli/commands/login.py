@@ -3,14 +3,19 @@
 from __future__ import annotations
 
 import argparse
+import ctypes
 import getpass
 import os
+import select
+import socket
+import stat
 import sys
+from contextlib import suppress
 
 from attrs import evolve
 
 from dfs.cli.command import Command, Parser
-from dfs.cli.commands.user import describe, rights, secrets
+from dfs.cli.commands.user import describe, rights, s3_exports, secrets
 from dfs.cli.connect import folder_login, key_login, meta_addresses, open_client
 from dfs.cli.errors import CommandFailed, UsageError
 from dfs.cli.output import print_json
@@ -20,12 +25,16 @@ from dfs.runtime.interfaces import Runtime
 from dfs.runtime.options import META
 from dfs.runtime.settings import Settings, text_of
 
+PEEK = 32
+STDIN_WAIT = 5.0
+"""Seconds that --s3 and --show wait for a login on a silent pipe.  Under ssh or docker it stays silent for ever."""
+
 
 def new_login(options: argparse.Namespace) -> Login | None:
-    """From the key file, the terminal or stdin; None where the present one is to be shown.  Blocks."""
+    """From the key file, the terminal or stdin; None where the saved one is to be shown.  Blocks."""
     if options.key_file:
         return key_login(options.key_file)
-    if options.show or options.s3:
+    if (options.show or options.s3) and b"login1:" not in peek_stdin():
         return None
     try:
         if sys.stdin.isatty():
@@ -36,23 +45,42 @@ def new_login(options: argparse.Namespace) -> Login | None:
         raise UsageError("this is no login", hint) from None
 
 
+def peek_stdin() -> bytes:
+    """The first bytes of stdin.  They are not consumed, because they may be the rest of a script that calls us."""
+    stdin = sys.stdin.fileno()
+    mode = os.fstat(stdin).st_mode
+    with suppress(OSError):  # stdin is not open for reading
+        if stat.S_ISREG(mode):
+            return os.pread(stdin, PEEK, os.lseek(stdin, 0, os.SEEK_CUR))
+        if stat.S_ISSOCK(mode) and select.select([stdin], [], [], STDIN_WAIT)[0]:
+            with socket.socket(fileno=os.dup(stdin)) as stream:
+                return stream.recv(PEEK, socket.MSG_PEEK)
+        if stat.S_ISFIFO(mode) and select.select([stdin], [], [], STDIN_WAIT)[0]:
+            reading, writing = os.pipe()
+            ctypes.CDLL(None).tee(stdin, writing, ctypes.c_size_t(PEEK), 0)  # see tee(2)
+            os.close(writing)
+            with open(reading, "rb") as copy:
+                return copy.read()
+    return b""
+
+
 async def login(options: argparse.Namespace, settings: Settings, runtime: Runtime) -> int:
-    """A new login is saved only once the cluster has taken it."""
+    """A new login is saved only once the cluster has accepted it.  One on stdin with --show or --s3 is not saved."""
     new: Login | None = options.login
     addresses = meta_addresses(options, settings, META, new)
     async with open_client(addresses, settings, runtime, new or folder_login(options, addresses)) as client:
         access = await client.users.whoami()
     if client.login is None:
         raise CommandFailed("you are not logged in, and the cluster is open", "run `dfs login`", 7)
-    if new is not None:
+    if new is not None and (options.key_file or not (options.show or options.s3)):
         logins.make_default(evolve(new, meta=tuple(addresses)))
         if os.environ.get("DFS_LOGIN"):
             print("dfs: DFS_LOGIN is set, and counts before the saved login", file=sys.stderr)
     if options.json:
         print_json(secrets(client.login) if options.s3 else describe(access.user))
     elif options.s3:
-        print(f"export AWS_ACCESS_KEY_ID={client.login.access_key_id}")
-        print(f"export AWS_SECRET_ACCESS_KEY={client.login.secret_access_key}")
+        print(f"These are the S3 keys of the user {access.user.name}.", file=sys.stderr, flush=True)
+        print(s3_exports(client.login))
     else:
         print(f"logged in as {access.user.name} at {','.join(addresses)}; rights: {rights(access.user)}")
     return 0
@@ -70,8 +98,10 @@ async def logout(options: argparse.Namespace, settings: Settings, runtime: Runti
 
 def _login_flags(parser: Parser) -> None:
     parser.add_argument("--key-file", metavar="PATH", help="log in as admin, by the cluster's key")
-    parser.add_argument("--show", action="store_true", help="say who you are and what you may do")
-    parser.add_argument("--s3", action="store_true", help="print your access key and its secret for S3 clients")
+    parser.add_argument(
+        "--show", action="store_true", help="show the user and rights of your login, or of one on stdin"
+    )
+    parser.add_argument("--s3", action="store_true", help="print the S3 keys of your login, or of one on stdin")
 
 
 def _read_login(options: argparse.Namespace) -> None:

@@ -149,7 +149,9 @@ def _sim_flags(parser: Parser) -> None:
         "--hours", type=flags.positive, metavar="H", help="seeds from the first on, for so much virtual time"
     )
     parser.add_argument("--calm", action="store_true", help="hours with few faults, not half a minute with many")
-    parser.add_argument("--trace", metavar="FILE", help="write every event, so that two runs can be compared")
+    parser.add_argument(
+        "--trace", metavar="FILE", type=flags.local_path, help="write every event, so that two runs can be compared"
+    )
     parser.add_argument("--shrink", action="store_true", help="make the first run that fails as small as can be")
     cut = parser.add_argument_group("a smaller run, as --shrink prints it")
     cut.add_argument("--keep", metavar="N,N,...", help="only these of the seed's faults, by number, or none")

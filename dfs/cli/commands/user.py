@@ -44,6 +44,11 @@ def secrets(login: Login) -> dict[str, str]:
     }
 
 
+def s3_exports(login: Login) -> str:
+    """Its S3 keys, as lines for a shell."""
+    return f"export AWS_ACCESS_KEY_ID={login.access_key_id}\nexport AWS_SECRET_ACCESS_KEY={login.secret_access_key}"
+
+
 async def user(client: Client, options: argparse.Namespace) -> int:
     """`dfs user`."""
     users = client.users
@@ -94,6 +99,7 @@ def _show_login(login: Login, as_json: bool) -> None:
         return
     print(login.line(), flush=True)
     print(f"Give this line to {login.user} for `dfs login`. It is a secret, and is not shown again.", file=sys.stderr)
+    print(f"S3 clients use the same login as these keys:\n{s3_exports(login)}", file=sys.stderr)
 
 
 def _show_accounts(accounts: list[Account], as_json: bool) -> None:

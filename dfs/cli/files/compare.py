@@ -7,20 +7,27 @@ from __future__ import annotations
 
 import os
 import stat as modes
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
-from fnmatch import fnmatchcase
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection
 from typing import Literal
 
 from attrs import evolve, frozen
 
+from dfs.cli.files.exclude import Excludes
 from dfs.cli.files.walk import Skipped, owner_of
 from dfs.client.api import Client
 from dfs.client.download.download import is_partial
 from dfs.client.errors import BadName
 from dfs.client.names import check_name
+from dfs.client.upload.sources import known_properties
 from dfs.disk.real import PERMISSIONS
 from dfs.protocol.messages import FileInfo
 from dfs.protocol.values import LINK, Properties
+
+OTHERS = 0o077
+"""The permissions of a folder that are carried.  Its owner keeps all, or nothing could be written into it."""
+
+USUAL = (0o055, 0o075)
+"""With these a folder needs no marker in the cluster."""
 
 
 @frozen
@@ -61,13 +68,13 @@ class Swap:
 Step = Change | Swap | Skipped
 
 
-def local_level(folder: str) -> Level:
+def local_level(folder: str, mounts: Collection[str]) -> Level:
     """Blocks."""
-    if owner := owner_of(folder):
+    if owner := owner_of(folder, mounts):
         return {"": Entry(skipped=Skipped(folder, f"is {owner} and is left out"))}
     try:
         with os.scandir(folder) as found:
-            itself = Entry(mode=modes.S_IMODE(os.stat(folder).st_mode))
+            itself = Entry(mode=known_properties(0, modes.S_IMODE(os.stat(folder).st_mode)).mode)
             return {"": itself, **dict(_local_entry(each) for each in found if not is_partial(each.name))}
     except OSError as error:
         return {"": _unreadable(folder, error)}
@@ -92,7 +99,8 @@ def _local_entry(found: os.DirEntry[str]) -> tuple[str, Entry]:
     if modes.S_ISDIR(stat.st_mode):
         return f"{found.name}/", Entry()
     if modes.S_ISREG(stat.st_mode):
-        return found.name, Entry(stat.st_size, max(0, stat.st_mtime_ns), modes.S_IMODE(stat.st_mode))
+        known = known_properties(stat.st_mtime_ns, modes.S_IMODE(stat.st_mode))
+        return found.name, Entry(stat.st_size, known.modified_ns, known.mode)
     return found.name, Entry(skipped=Skipped(found.path, "is no regular file"))
 
 
@@ -131,23 +139,25 @@ class Comparison:
     makes_folders: bool
     delete: bool
     checksum: bool
-    exclude: Sequence[str]
+    exclude: Excludes
 
     async def changes(self, folder: str = "", is_new: bool = False, replaces: bool = False) -> AsyncIterator[Step]:
         """What makes the target like the source, in an order in which it can be done.  A folder that ``replaces`` a
         file is made even if all in it is left out."""
         source, target = await self.source(folder), {} if is_new else await self.target(folder)
         is_made = "" in target or "/" in target  # the second may be a file with bytes, named like the marker
-        itself = source.pop("", Entry())
-        if skipped := itself.skipped or target.pop("", Entry()).skipped:
+        itself, made = source.pop("", Entry()), target.pop("", None)
+        if skipped := itself.skipped or (made.skipped if made else None):
             yield skipped
             return
-        is_private = not itself.mode & modes.S_IXOTH  # only a marker can say so
-        if folder and not is_made and (self.makes_folders or replaces or is_private or not source):
+        is_unusual = itself.mode & OTHERS not in USUAL  # only a marker can say so
+        if folder and not is_made and (self.makes_folders or replaces or is_unusual or not source):
             yield Change("copy", folder, Entry(mode=itself.mode))
+        elif folder and made and itself.mode and ((itself.mode ^ made.mode) & OTHERS if made.mode else is_unusual):
+            yield Change("copy", folder, Entry(mode=itself.mode), made)
         for name, entry in sorted(source.items()):
             path, former, twin = folder + name, target.get(name), _twin(name)
-            if self._is_excluded(path):
+            if self.exclude.match(path):
                 continue
             if skipped := entry.skipped or (former.skipped if former else None):
                 yield skipped
@@ -173,6 +183,15 @@ class Comparison:
                 async for removal in self._removals(folder + name, entry):
                     yield removal
 
+    async def would_empty(self) -> bool:
+        """Whether the source has nothing to copy while the target has something to delete.  A disk that is new or not
+        mounted looks like that."""
+
+        def has_any(level: Level) -> bool:
+            return any(name not in ("", "lost+found/") and not self.exclude.match(name) for name in level)
+
+        return not has_any(await self.source("")) and has_any(await self.target(""))
+
     async def _copies(
         self, path: str, entry: Entry, former: Entry | None, replaces: bool = False
     ) -> AsyncIterator[Step]:
@@ -184,7 +203,7 @@ class Comparison:
 
     async def _is_spared(self, path: str, entry: Entry) -> bool:
         """Whether it, or something in it, is never deleted."""
-        if entry.skipped or self._is_excluded(path):
+        if entry.skipped or self.exclude.match(path):
             return True
         for name, each in (await self.target(path)).items() if path.endswith("/") else ():
             if each.skipped or (name and await self._is_spared(path + name, each)):
@@ -193,7 +212,7 @@ class Comparison:
 
     async def _removals(self, path: str, entry: Entry) -> AsyncIterator[Change]:
         """A folder comes after what is in it."""
-        if entry.skipped or self._is_excluded(path):
+        if entry.skipped or self.exclude.match(path):
             return
         if not path.endswith("/"):
             yield Change("delete", path, entry)
@@ -211,14 +230,6 @@ class Comparison:
             return one.link == other.link
         has_mode = not one.mode or not (one.mode ^ other.mode) & PERMISSIONS
         return not self.checksum and has_mode and (one.size, one.modified_ns) == (other.size, other.modified_ns)
-
-    def _is_excluded(self, path: str) -> bool:
-        """A pattern matches the whole path or its end; with a ``/`` at its own end, folders only."""
-        return any(
-            fnmatchcase(f"/{name}", pattern if pattern.startswith("/") else f"*/{pattern}")
-            for pattern in self.exclude
-            for name in (path, path.removesuffix("/"))
-        )
 
 
 def _twin(name: str) -> str:

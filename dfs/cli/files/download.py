@@ -61,6 +61,7 @@ async def meant(client: Client, options: argparse.Namespace, threads: IThreads) 
 async def download(client: Client, options: argparse.Namespace, settings: Settings, bar: Bar, threads: IThreads) -> int:
     """`dfs get`, of old `dfs download`."""
     move = await meant(client, options, threads)
+    await threads.run(flags.check_local, move.target or "")
     name = await sole(client, options, move.sources)
     if name is None:
         return await download_many(client, move, options, settings, bar, threads)

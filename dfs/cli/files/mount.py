@@ -14,6 +14,7 @@ from twisted.internet.defer import Deferred
 
 from dfs.cli import flags
 from dfs.cli.command import Command, Parser
+from dfs.cli.files.walk import mount_source
 from dfs.cli.output import count, print_error, print_json, printable
 from dfs.client.api import Client, default_state_folder
 from dfs.client.errors import LocalFileError
@@ -98,7 +99,8 @@ async def mount(client: Client, options: argparse.Namespace, settings: Settings,
     if left := len(await threads.run(os.listdir, copies)):
         hint = f"unless another mount is writing them, look at them and remove them; see {log_path}"
         print_error(0, f"{copies} holds {count(left, 'file')} written to a mount and not stored", hint, options.json)
-    descriptor = await threads.run(fusermount.mount, folder, options.read_only, options.allow_other)
+    source = mount_source((await client.status()).cluster_id, prefix)
+    descriptor = await threads.run(fusermount.mount, folder, options.read_only, options.allow_other, source)
     for number in SIGNALS:
         signal.signal(number, lambda *_: inodes.reactor.callFromThread(Deferred.fromCoroutine, unmount()))
     if options.json:
@@ -114,7 +116,9 @@ async def mount(client: Client, options: argparse.Namespace, settings: Settings,
 
 
 def _mount_flags(parser: Parser) -> None:
-    parser.add_argument("folder", metavar="FOLDER", help="an empty or new folder of this machine")
+    parser.add_argument(
+        "folder", metavar="FOLDER", type=flags.local_path, help="an empty or new folder of this machine"
+    )
     parser.add_argument("--prefix", default="", metavar="P", type=flags.prefix, help="only this folder of the cluster")
     parser.add_argument("--read-only", action="store_true", help="refuse every change")
     parser.add_argument("--allow-other", action="store_true", help="other users of this machine may use it, as you")

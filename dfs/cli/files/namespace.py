@@ -6,6 +6,7 @@ import argparse
 import sys
 from collections.abc import AsyncIterator
 from fnmatch import fnmatchcase
+from stat import S_IMODE
 from typing import Any
 
 from dfs.cli import flags
@@ -311,7 +312,7 @@ def properties_of(info: FileInfo) -> dict[str, str]:
         return {}
     known = {
         "modified": show_time(found.modified_ns // 1_000_000) if found.modified_ns else "",
-        "mode": f"{found.mode:04o}" if found.mode else "",
+        "mode": f"{S_IMODE(found.mode):04o}" if found.mode else "",
         "type": found.content_type,
     }
     return {**{key: value for key, value in known.items() if value}, **{each.key: each.value for each in found.own}}

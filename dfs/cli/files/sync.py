@@ -1,9 +1,11 @@
 """`dfs sync`: make a folder like another, one of them in the cluster.
 
-The folders are compared up to three times, so that no list of all files is kept: to count the bytes, to copy, and to
+The folders are compared several times, so that no list of all files is kept: to count the bytes, to copy, and to
 delete.  Files whose size, time or permissions differ go the way of ``--recursive --skip-same --force``, which compares
 their bytes.  What the source lacks is deleted last, and only if nothing failed.  It must have been lacking from the
-start: a file that was moved during the run may not have been copied, and a disk may have been unmounted.
+start: a file that was moved during the run may not have been copied, and a disk may have been unmounted.  A folder
+that is moved while the folders are compared can hide from that comparison, but not from the next.  So nothing is
+deleted before two comparisons in a row have had their new files copied.
 A file in a folder's place, or the reverse, goes when all of its replacement is there.
 """
 
@@ -14,6 +16,8 @@ import errno
 import os
 import shutil
 from collections.abc import AsyncIterator, Awaitable
+from contextlib import nullcontext, suppress
+from stat import S_IMODE
 from typing import TypeVar
 
 from attrs import evolve, frozen
@@ -21,11 +25,12 @@ from attrs import evolve, frozen
 from dfs.cli import flags
 from dfs.cli.command import Command, Parser
 from dfs.cli.errors import CommandFailed, UsageError
-from dfs.cli.files.compare import Change, Comparison, Level, Step, Swap, local_level, stored_level
+from dfs.cli.files.compare import OTHERS, Change, Comparison, Level, Step, Swap, local_level, stored_level
+from dfs.cli.files.exclude import Excludes
 from dfs.cli.files.find import is_file, nothing_below
 from dfs.cli.files.names import line, local_kind
 from dfs.cli.files.tally import DELETED, Tally, at_once
-from dfs.cli.files.walk import Skipped
+from dfs.cli.files.walk import Skipped, mounts_of
 from dfs.cli.output import Bar, print_error, print_json, printable
 from dfs.client.api import Client
 from dfs.client.concurrency import gather
@@ -58,9 +63,10 @@ class Sides:
     runtime: Runtime
     folder: str
     prefix: str
+    mounts: frozenset[str]
 
     async def local(self, path: str) -> Level:
-        level: Level = await self.runtime.threads.run(local_level, os.path.join(self.folder, path))
+        level: Level = await self.runtime.threads.run(local_level, os.path.join(self.folder, path), self.mounts)
         return level
 
     async def stored(self, path: str) -> Level:
@@ -81,6 +87,8 @@ class ToCluster(Sides):
     async def make(self, change: Change) -> None:
         """A folder, or a link.  Its target is its content too, for programs that know no links."""
         link = change.entry.link
+        if change.former and change.path.endswith("/"):
+            return await self.touch(change)
         await self.client.upload(
             link.encode(), self.prefix + change.path, replication=self.settings[REPLICATION], replace=True,
             properties=Properties().changed({LINK: link}) if link else Properties(mode=change.entry.mode),
@@ -146,7 +154,12 @@ class FromCluster(Sides):
     def _make(self, change: Change) -> None:
         path = self._path(change.path)
         if not change.entry.link:
-            os.mkdir(path, (change.entry.mode or 0o777) & 0o777 | 0o700)
+            mode = (change.entry.mode or 0o777) & OTHERS
+            if not change.former:
+                os.mkdir(path, mode | 0o700)
+            if change.entry.mode:  # whatever the umask is
+                with suppress(PermissionError) if not change.former else nullcontext():  # FAT has no permissions
+                    os.chmod(path, S_IMODE(os.stat(path).st_mode) & ~OTHERS | mode)
             return
         partial = partial_path(path, int.from_bytes(self.runtime.entropy(8)))
         os.symlink(change.entry.link, partial)
@@ -182,8 +195,10 @@ class Sync:
         actions = await self._survey(self._comparison.changes(is_new=is_new))
         if options.dry_run:
             return tally.code()
-        if "copy" in actions:
+        if actions:
             await self._copy(self._sides, self._comparison.changes())
+        if {"add", "delete"} <= actions and not tally.code():
+            await self._copy(self._sides, _additions(self._comparison.changes()))
         if "delete" in actions and tally.code():
             self._bar.end()
             print_error(0, "what the source lacks was not deleted, because of the failures above", "", options.json)
@@ -198,15 +213,15 @@ class Sync:
                 self._skip(change)
             elif isinstance(change, Swap):
                 await self._survey(change.removals)
-                actions |= {"copy", *await self._survey(change.copies)}
+                actions |= {"add", *await self._survey(change.copies)}
             elif change.action == "same":
                 self._tally.ended(Ended(change.path, "", change.entry.size, True, None))
             else:
-                actions.add(change.action)
                 if change.action == "delete":
                     self._lacking.add(hash(change.path))
                 self._total += change.entry.size if change.action == "copy" else 0
                 action = "delete" if change.action != "copy" else "update" if change.former else "add"
+                actions.add(action)
                 if options.dry_run and options.json:
                     print_json({"action": action, "name": change.path, "size": change.entry.size})
                 elif options.dry_run:
@@ -321,6 +336,12 @@ def _remove_folder(path: str) -> None:
     os.rmdir(path)
 
 
+async def _additions(steps: AsyncIterator[Step]) -> AsyncIterator[Step]:
+    async for step in steps:
+        if not isinstance(step, Change) or step.former is None:
+            yield step
+
+
 async def _each(*items: T) -> AsyncIterator[T]:
     for item in items:
         yield item
@@ -328,6 +349,9 @@ async def _each(*items: T) -> AsyncIterator[T]:
 
 def meant(source: str, target: str) -> tuple[str, str]:
     """The local folder and the prefix.  Raises UsageError."""
+    for side in (source, target):
+        if not side.startswith(SCHEME):
+            flags.check_local(side)
     if source.startswith(SCHEME) and target.startswith(SCHEME):
         raise UsageError("both folders are in the cluster", "`dfs cp --recursive` copies there")
     folder, stored = (target, source) if source.startswith(SCHEME) else (source, target)
@@ -340,6 +364,16 @@ def meant(source: str, target: str) -> tuple[str, str]:
     if prefix:
         check_name(prefix)
     return folder, prefix
+
+
+def _check_apart(given: str, folder: str, prefix: str, mounts: dict[str, str | None]) -> None:
+    """A folder within a mount is a folder of the cluster too.  Raises UsageError if it overlaps ``prefix``."""
+    for mount, shown in mounts.items():
+        if shown is not None and under(folder).startswith(under(mount)):
+            same = shown + under(folder).removeprefix(under(mount))
+            if same.startswith(prefix) or prefix.startswith(same):
+                message = f"{given} is {SCHEME}{same} through a mount, so one of the two folders contains the other"
+                raise UsageError(message, "choose folders that lie side by side")
 
 
 async def sync(client: Client, options: argparse.Namespace, settings: Settings, runtime: Runtime, bar: Bar) -> int:
@@ -355,9 +389,13 @@ async def sync(client: Client, options: argparse.Namespace, settings: Settings, 
             raise CommandFailed(f"{prefix[:-1]!r} is a file in the cluster", "name a folder")
         if fetches:
             raise nothing_below(prefix)
-    sides = (FromCluster if fetches else ToCluster)(client, options, settings, runtime, folder, prefix)
+    mounts = await runtime.threads.run(mounts_of, (await client.status()).cluster_id)
+    _check_apart(given, folder, prefix, mounts)
+    below = frozenset(mounts) - {folder}
+    sides = (FromCluster if fetches else ToCluster)(client, options, settings, runtime, folder, prefix, below)
     source, target = (sides.stored, sides.local) if fetches else (sides.local, sides.stored)
-    if options.delete and not any(await source("")) and any(await target("")):  # a disk that is not mounted, say
+    comparison = Comparison(source, target, fetches, options.delete, options.checksum, Excludes(options.exclude))
+    if options.delete and await comparison.would_empty():
         raise CommandFailed(
             f"nothing was found in {options.source}, so --delete would remove everything in {options.target}",
             "check the name; if you mean it, remove the files with `rm` or `dfs rm`",
@@ -367,7 +405,6 @@ async def sync(client: Client, options: argparse.Namespace, settings: Settings, 
             await runtime.threads.run(os.makedirs, folder)
         except OSError as error:
             raise LocalFileError(f"cannot make the folder {given}: {error.strerror}", "choose another one") from error
-    comparison = Comparison(source, target, fetches, options.delete, options.checksum, options.exclude)
     return await Sync(sides, comparison, bar).run(is_new=not kind)
 
 

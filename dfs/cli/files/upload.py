@@ -19,8 +19,8 @@ from dfs.cli.files import names
 from dfs.cli.files.find import is_folder
 from dfs.cli.files.names import Move, line, within
 from dfs.cli.files.tally import EMPTY, Tally, at_once, or_how_to_go_on
-from dfs.cli.files.walk import Skipped, Walk
-from dfs.cli.output import Bar, count, print_json, printable, speed
+from dfs.cli.files.walk import Skipped, Walk, mounts_of
+from dfs.cli.output import Bar, count, print_error, print_json, printable, speed
 from dfs.client.api import Client
 from dfs.client.errors import FileExists, LocalFileError
 from dfs.client.folders import under
@@ -130,9 +130,10 @@ async def upload(client: Client, options: argparse.Namespace, settings: Settings
     if result.resumed:
         print(f"  {format_size(result.resumed)} of it were stored already and not sent again")
     if result.degraded:
-        print("  degraded: fewer copies than asked for; the rest follows when chunk servers are there")
+        hint = "the missing copies are made as soon as enough chunk servers are available"
+        print_error(0, f"{name} is degraded: it has fewer copies than you asked for", hint, False)
     if result.warning:
-        print(f"  {result.warning}")
+        print_error(0, result.warning, "", False)
     return 0
 
 
@@ -175,7 +176,7 @@ async def upload_many(
             taken.add(name_of(path))
             kind = await threads.run(names.local_kind, path)
             if options.recursive and kind == "folder":
-                async for pair in below(path, name_of(path), tally, empty, threads):
+                async for pair in below(client, path, name_of(path), tally, empty, threads):
                     yield pair
             elif (problem := await threads.run(unfit, path)) is not None:
                 tally.failed(path, problem)
@@ -212,10 +213,13 @@ def unfit(path: str) -> LocalFileError | None:
     return None
 
 
-async def below(folder: str, prefix: str, tally: Tally, empty: list[int], threads: IThreads) -> AsyncIterator[Pair]:
+async def below(
+    client: Client, folder: str, prefix: str, tally: Tally, empty: list[int], threads: IThreads
+) -> AsyncIterator[Pair]:
     """The files of a folder, with names that begin with ``prefix``."""
     skipped: list[Skipped] = []
-    walk = Walk(folder, skipped.append)
+    mounts = await threads.run(mounts_of, (await client.status()).cluster_id)
+    walk = await threads.run(Walk, folder, skipped.append, mounts)
     while True:
         paths = await threads.run(walk.page)
         while skipped:

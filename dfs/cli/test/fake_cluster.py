@@ -130,6 +130,9 @@ class FakeClient:
     async def rename(self, name: str, target: str, replace: bool = False) -> m.FileInfo:
         return await self._cluster.rename_file(name, target, replace)
 
+    async def status(self) -> Any:
+        return SimpleNamespace(cluster_id=bytes(16))
+
 
 class FakeTrees:
     """Whole folders: removed and renamed by the real code."""

@@ -4,8 +4,10 @@ line that does."""
 from __future__ import annotations
 
 import io
+import os
 import sys
 
+from dfs.cli.files.upload import EMPTY_PIPE
 from dfs.cli.test.fake_cluster import CommandCase
 
 WORKS = (
@@ -99,7 +101,9 @@ class HabitTests(CommandCase):
             self.cluster.files = dict(self.files)
             self.patch(sys, "stdin", io.TextIOWrapper(io.BytesIO(b"piped")))
             code, out, err = self.dfs(*words)
-            self.assertEqual((code, err), (0, ""), words)
+            self.assertEqual(
+                (code, err.removeprefix(f"dfs: {EMPTY_PIPE}\n") if "piped" in words else err), (0, ""), words
+            )
             self.assertTrue(out, words)
 
     def test_answered(self) -> None:
@@ -119,3 +123,34 @@ class HabitTests(CommandCase):
             self.assertEqual(code, 4)
             self.assertNotIn("delete", err)
             self.assertIn("--force", err)
+
+
+class RemoteTests(CommandCase):
+    """Places on other machines, as scp, rsync and rclone write them."""
+
+    def test_no_local_folder(self) -> None:
+        """No command makes a local file or folder of a URL or of host:path, and ./ says that one is meant."""
+        self.cluster.files["f"] = b"text"
+        for place in (
+            "s3://b/p/",
+            "me@nas:/srv/",
+            "me@10:30",
+            "nas:/srv/",
+            "nas:b",
+            "nas1:",
+            "10.0.0.1:2024/",
+        ):
+            for words in (
+                "get f",
+                "get -r f --out",
+                "mount",
+                "cluster up --dir",
+                "init --hosts h --out",
+                "sim --trace",
+            ):
+                code, _, error = self.dfs(*words.split(), place)
+                self.assertEqual((code, f"./{place}" in error, os.listdir()), (2, True, []), (words, place))
+        os.mkdir("old:copies")
+        for place in ("./nas:b", "log-10:30", "old:copies/"):
+            self.assertEqual(self.dfs("get", "f", place)[0], 0, place)
+        self.assertEqual(sorted(self.there()), ["log-10:30", "nas:b", "old:copies/f"])

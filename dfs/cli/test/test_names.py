@@ -103,9 +103,9 @@ class PutTests(CommandCase):
         """A pipe needs a name.  If nothing comes through it the file is stored, with a warning."""
         for content, warns in ((b"dump", False), (b"", True)):
             self.patch(sys, "stdin", io.TextIOWrapper(io.BytesIO(content)))
-            code, out, _ = self.dfs("put", "-", "shop.sql")
+            code, out, error = self.dfs("put", "-", "shop.sql")
             self.assertEqual((code, self.cluster.files.pop("shop.sql")), (0, content))
-            self.assertEqual("has probably failed" in out, warns)
+            self.assertEqual(("has probably failed" in error, "has probably failed" in out), (warns, False))
         for words in (["-"], ["-", "x/"], ["--file", "-"]):
             code, _, err = self.dfs("put", *words)
             self.assertEqual((code, self.cluster.files), (2, {}))

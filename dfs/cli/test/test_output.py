@@ -119,10 +119,11 @@ class FilesTests(SynchronousTestCase):
         path = self.mktemp()
         with open(path, "wb"):
             pass
+        self.patch(sys, "stderr", warnings := io.StringIO())
         said = self.upload("--file", path, "--name", "a\x1b[2J")
         self.assertIn("a\\x1b[2J: 5 B in 1 chunk,", said)
         self.assertIn("2 B of it were stored already", said)
-        self.assertIn("degraded", said)
+        self.assertIn("degraded", warnings.getvalue())
 
     def test_upload_of_streams(self) -> None:
         """stdin needs a name; a pipe is a stream, for its length tells nothing; a missing file is a sentence."""

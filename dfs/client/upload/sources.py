@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator, Callable
 from io import BytesIO
+from stat import S_IFREG
 from typing import Any, BinaryIO, Protocol
 
 from attrs import frozen
@@ -99,8 +100,13 @@ class BufferedBody:
 
 def properties_of(stat: FileStat) -> Properties | None:
     """The time and the permissions of a local file, for whoever fetches it again."""
-    known = 0 < stat.modified_ns < 1 << 64
-    return Properties(modified_ns=stat.modified_ns, mode=stat.mode) if known else None
+    return known_properties(stat.modified_ns, stat.mode) if stat.modified_ns or stat.mode else None
+
+
+def known_properties(modified_ns: int, mode: int) -> Properties:
+    """In properties 0 means "unknown".  So the time 0, and any before it, is kept as 1 ns, and a mode without any
+    permission keeps the bit of a regular file."""
+    return Properties(min(max(1, modified_ns), (1 << 63) - 1), mode or S_IFREG)
 
 
 def not_regular(path: str) -> LocalFileError:

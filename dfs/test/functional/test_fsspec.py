@@ -34,6 +34,22 @@ for mode in ("wb", "ab"):
         file.write(mode.encode())
 fs.copy("log", "log-copy")
 assert fs.cat("log") == fs.cat("log-copy") == b"wbab"
+with fs.open("log", "ab") as file:
+    assert (file.tell(), file.write(b"+"), file.tell()) == (4, 1, 5)
+for _ in range(2):
+    with fsspec.open("blockcache::dfs://log", blockcache={"cache_storage": "cache"}) as file:
+        assert (file.seek(2), file.read()) == (2, b"ab+")
+
+reader = fsspec.filesystem("dfs", login=sys.argv[1])
+assert reader.size("t/a.parquet") == fs.size("t/a.parquet") and not reader.exists("t/none")
+assert reader.ls("t/a.parquet", detail=False) == reader.find("t/a.parquet") == ["t/a.parquet"]
+reader.get("t/a.parquet", "fetched", recursive=True)
+assert len(pandas.read_parquet("fetched")) == 1000
+for call, name in ((reader.ls, "t/parts"), (reader.exists, "log")):
+    try:
+        sys.exit(f"a user who may only read t/ got {call(name)}")
+    except PermissionError:
+        pass
 print(fs.find("t"))
 """
 
@@ -45,7 +61,7 @@ class FsspecTests(RealClusterCase):
         """fsspec's own tests for file systems pass, and pandas, pyarrow and DuckDB read and write."""
         self.up(meta=1, chunks=3)
         self.environment["DFS_META"] = self.nodes()["meta-1"]["address"]
-        found = self.python(PROGRAM)
+        found = self.python(PROGRAM, self.dfs("user", "add", "anna", "--allow", "t/:read").strip())
         self.assertEqual(found, "['t/a.csv.gz', 't/a.parquet', 't/b.parquet', 't/parts/part-0.parquet']\n")
         tests = ROOT / "dfs" / "fsspec" / "test" / "abstract.py"
         done = subprocess.run(

@@ -32,6 +32,7 @@ class UserTests(RealClusterCase):
 
         line = self.dfs("user", "add", "reader", "--allow", "reports/:read,list")
         self.assertEqual(self.other("ls", DFS_LOGIN=line), "reports/a\n")
+        self.keys_of_the_one_meant(line)
         self.other("login", data=line[:40].encode(), code=2)
         self.assertIn("logged in as reader", self.other("login", data=line.encode()))
         self.assertEqual(self.other("ls", "--meta", meta.replace("127.0.0.1", "localhost")), "reports/a\n")
@@ -59,6 +60,22 @@ class UserTests(RealClusterCase):
         self.assertIn("secret/b", self.other("ls"))
         self.other("logout")
         self.other("ls", "--meta", meta, code=7)
+
+    def keys_of_the_one_meant(self, line):
+        """A login on stdin counts before the saved one and does not replace it.  Other input is left unread."""
+        Path(self.folder, "reader.login").write_text(line)
+        with open(os.path.join(self.folder, "reader.login"), "rb") as file:
+            self.assertEqual(json.loads(self.ends(self.begin("login", "--s3", "--json", stdin=file)))["user"], "reader")
+        self.assertEqual(self.document("login", "--show", data=line.encode())["user"], "reader")
+        self.dfs("login", "--s3", data=line[:40].encode(), code=2)
+        reading, writing = os.pipe()
+        with open(reading, "rb", 0) as rest, open(writing, "wb", 0) as script:
+            script.write(b"echo next\n")
+            self.assertEqual(json.loads(self.ends(self.begin("login", "--s3", "--json", stdin=rest)))["user"], "admin")
+            script.close()
+            self.assertEqual(rest.read(), b"echo next\n")
+        added = self.run_dfs("user", "key", "reader", "--dir", self.dir)
+        self.assertIn(self.dfs("login", "--s3", data=added.stdout), added.stderr.decode())
 
     def test_open(self):
         """With --open nobody needs a login."""

@@ -7,6 +7,7 @@ import json
 import os
 import sys
 from collections.abc import AsyncIterator
+from types import SimpleNamespace
 from typing import Any, cast
 
 from twisted.internet.defer import Deferred
@@ -138,6 +139,9 @@ class Nowhere:
 
     def __init__(self) -> None:
         self.trees = self
+
+    async def status(self) -> Any:
+        return SimpleNamespace(cluster_id=bytes(16))
 
     async def upload(self, pairs: AsyncIterator[Any], told: Any, **options: Any) -> None:
         async for pair in pairs:

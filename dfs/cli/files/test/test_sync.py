@@ -4,9 +4,12 @@ import os
 import shutil
 from pathlib import Path
 
+from dfs.cli.files import sync
+from dfs.cli.files.compare import local_level
 from dfs.cli.files.sync import ToCluster
 from dfs.client.errors import LocalFileError
 from dfs.client.many import DownloadMany
+from dfs.mount import fusermount
 from dfs.test.functional.cluster import RealClusterCase
 
 STORE = """
@@ -32,6 +35,8 @@ class SyncTests(RealClusterCase):
         self.up(meta=1, chunks=1, DFS_REPLICATION="1")
         self.a, self.b, self.outside = (Path(self.folder, name) for name in ("a", "b", "outside"))
         for step in (self.there_and_back, self.changes, self.refusals, self.obstacles, self.spared, self.ends_of_files):
+            step()
+        for step in (self.modes_and_zeros, self.moved_meanwhile, self.own_mount):
             step()
 
     def both_ways(self, *flags):
@@ -81,6 +86,7 @@ class SyncTests(RealClusterCase):
         self.assertIn("remove everything", self.dfs("sync", "a/empty/too", "dfs:t", "--delete", code=1))
         self.dfs("sync", "dfs:typo", "b", "--delete", code=3)
         self.dfs("sync", "a", "b", code=2)
+        self.assertIn("another machine", self.dfs("sync", "dfs:t", "me@nas:/srv", code=2))
         self.dfs("put", "a/one", "--name", "t/../outside/kept")
         (self.b / "extra").touch()
         self.assertIn("was not deleted", self.dfs("sync", "dfs:t", "b", "--delete", code=1))
@@ -95,12 +101,13 @@ class SyncTests(RealClusterCase):
 
         async def transfer_and_move(*arguments):
             await transfer(*arguments)
-            (source / "moved").rename(source / "not copied")
+            if (source / "moved").exists():
+                (source / "moved").rename(source / "later")
 
         self.patch(ToCluster, "transfer", transfer_and_move)  # commands are forks of this process
         self.dfs("sync", "c", "dfs:c", "--delete")
-        self.assertTrue((source / "not copied").exists())
-        self.assertEqual(self.dfs("ls", "c/").split(), ["c/full/", "c/moved"])
+        self.assertTrue((source / "later").exists())
+        self.assertEqual(self.dfs("ls", "c/").split(), ["c/full/", "c/later", "c/moved"])
         self.assertEqual(self.document("stat", "--name", "c/full/")["size"], 4)
 
     def obstacles(self):
@@ -136,6 +143,66 @@ class SyncTests(RealClusterCase):
         self.dfs("put", "d/link", "--name", "t4/y")
         self.dfs("sync", "d/in", "dfs:t4", "--delete", "--exclude", "z")
         self.assertEqual(sorted(self.dfs("ls", "t4/").split()), ["t4/x", "t4/y/"])
+
+    def modes_and_zeros(self):
+        """A folder's new mode arrives on both sides, and the time 0 and the mode 000 are kept."""
+        source, copy = Path(self.folder, "m"), Path(self.folder, "n")
+        for folder in ("empty", "full"):
+            (source / folder).mkdir(0o755, parents=True)
+        for name, time in (("full/zero", 0), ("old", -(10**8))):
+            (source / name).touch(0o600)
+            os.utime(source / name, (time, time))
+        if not os.geteuid():  # nobody else can read it
+            (source / "old").chmod(0)
+        for mode in (0o755, 0o700, 0o711, 0o755):
+            for folder in ("empty", "full"):
+                (source / folder).chmod(mode)
+            for sides in (("m", "dfs:m"), ("dfs:m", "n")):
+                self.dfs("sync", *sides)
+                self.assertEqual(self.dfs("sync", *sides, "--dry-run"), "")
+            for name in ("empty", "full", "full/zero", "old"):
+                self.assertEqual((copy / name).stat().st_mode, (source / name).stat().st_mode, name)
+        self.assertEqual([int((copy / name).stat().st_mtime) for name in ("full/zero", "old")], [0, 0])
+        Path(self.folder, "new disk/lost+found").mkdir(parents=True)
+        Path(self.folder, "new disk/x.tmp").touch()
+        self.assertIn("remove everything", self.dfs("sync", "new disk", "dfs:m", "--delete", "--exclude=*.tmp", code=1))
+
+    def moved_meanwhile(self):
+        """A folder moves behind the back of the first comparison, or moved earlier and hides from the second."""
+        for number, origin in ((1, "z"), (2, "y")):
+            source = Path(self.folder, f"moving{number}")
+            for name in ("a/f", "m/f", "y/f", "z/f", "z/thesis/text"):
+                (source / name).parent.mkdir(parents=True, exist_ok=True)
+                (source / name).touch()
+            self.dfs("sync", source.name, f"dfs:{source.name}")
+            (source / "z/thesis").rename(source / origin / "thesis")
+            visits = []
+
+            def level_and_move(folder, *more, source=source, number=number, origin=origin, visits=visits):
+                visits.append(folder)
+                if folder == f"{source}/m/" and visits.count(folder) == number:
+                    (source / origin / "thesis").rename(source / "a/thesis")
+                return local_level(folder, *more)
+
+            patch = self.patch(sync, "local_level", level_and_move)
+            self.dfs("sync", source.name, f"dfs:{source.name}", "--delete")
+            patch.restore()
+            self.assertIn("a/thesis/text", self.dfs("ls", "--recursive", source.name))
+
+    def own_mount(self):
+        """A mount of the cluster is neither stored in the cluster nor emptied by --delete."""
+        if not shutil.which("fusermount3") or not os.access("/dev/fuse", os.W_OK):
+            return
+        self.dfs("mount", "my home/files", "--prefix", "m")
+        try:
+            Path(self.folder, "my home/a").touch()
+            self.assertEqual(self.document("sync", "my home", "dfs:home")["passed_over"], 1)
+            self.assertEqual(self.document("put", "--recursive", "my home")["files"], 1)
+            self.assertEqual(self.document("sync", "dfs:home", "my home", "--delete")["deleted"], 0)
+            self.assertIn("through a mount", self.dfs("sync", "my home/files/full", "dfs:m/full/copy", code=2))
+            self.assertEqual(self.document("sync", "my home/files", "dfs:beside")["files"], 2)
+        finally:
+            fusermount.unmount(f"{self.folder}/my home/files")
 
     def ends_of_files(self):
         lines = [f"{number}\n" for number in range(40000)]
