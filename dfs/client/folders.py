@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import suppress
 from fnmatch import translate
 
 from attrs import frozen
@@ -16,6 +17,7 @@ from twisted.internet.task import deferLater
 from dfs.client.context import Context
 from dfs.client.names import check_name
 from dfs.protocol import messages as m
+from dfs.protocol.errors import FileExists, UnknownRequest
 from dfs.protocol.messages import ExpiryRule, FileInfo, FilePage, FolderRename, ListFiles, Usage
 from dfs.protocol.values import Properties
 
@@ -104,12 +106,36 @@ class Folders:
         """Whether it has a marker, or any name lies below it."""
         return bool((await self.page(under(folder), delimiter="", limit=1)).files)
 
+    async def info(self, folder: str) -> m.FolderInfo:
+        """Whether a top folder exists, and its settings."""
+        try:
+            return await self._context.ask(m.GetFolder(under(folder)), m.FolderInfo)
+        except UnknownRequest:  # older servers know only the marker
+            first = next(iter((await self.page(under(folder), delimiter="", limit=1)).files), None)
+            marker = first if first and first.name == under(folder) else None
+            settings = m.FolderSettings((marker.properties if marker else None) or Properties())
+            return m.FolderInfo(first is not None, marker is not None, first.created_ms if first else 0, settings)
+
+    async def set_properties(self, folder: str, properties: Properties, former: Properties) -> None:
+        """Replace the properties of a top folder, which hold a bucket's CORS rules and tags.
+
+        Raises FileNotFound, and PreconditionFailed where it has others than ``former``."""
+        name = under(folder)
+        try:
+            await self._change(m.SetFolderProperties, name, properties, former)
+        except UnknownRequest:  # older servers keep them on the marker
+            with suppress(FileExists):
+                await self.make(name)
+            await self._context.mutate(
+                lambda operation: m.SetProperties(operation, name, 0, properties, former), FileInfo, repeatable=False
+            )
+
     async def make(self, folder: str, properties: Properties | None = None) -> None:
         """Create an empty folder, by storing its marker.  Raises FileExists."""
         await self._upload(b"", under(folder), properties=properties)
 
     async def remove(self, folder: str) -> None:
-        """Remove an empty folder.  Raises FolderNotEmpty, FileNotFound."""
+        """Remove an empty folder, and end its settings.  Raises FolderNotEmpty, FileNotFound."""
         check_name(folder)
         await self._change(m.RemoveFolder, under(folder))
 
@@ -125,6 +151,7 @@ class Folders:
         """Move all its names, 256 in one step.  Once this has begun the cluster finishes it, even without this client.
 
         A file is ``left`` where its new name is taken (unless ``replace``) or too long, or a quota forbids it.
+        A top folder takes its settings along, if the target is a top folder that holds nothing.
         With ``exclusive`` the target must be missing or empty, so only one of several renames to it succeeds.
         Raises FileNotFound, FolderNotEmpty.
         """

@@ -517,8 +517,11 @@ class _Writer(_Source):
 
     def block(self, kind: Any, value: str) -> None:
         self._depth += 1
+        lines = len(self._lines)
         self.write(kind, value)
         self.flush()
+        if len(self._lines) == lines:  # a class without fields
+            self.line("pass")
         self._depth -= 1
 
     def items(self, kind: Items, name: str) -> None:

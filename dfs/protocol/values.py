@@ -78,11 +78,22 @@ class Properties:
         return evolve(self, own=tuple(OwnProperty(key, value) for key, value in merged.items() if value is not None))
 
 
+@frozen
+class FileSpec:
+    """What a writer asks the cluster to guarantee for a new file.  It travels whole from the request to the record.
+
+    Unlike Properties it is never left out for an older server, and no later request replaces it."""
+
+
+Spec = Annotated[FileSpec | None, Since(5)]
+
+
 # Own keys with a meaning.  They are no fields, so that released clients can list the files that have them.
 LINK = "dfs.link"  # the file is a symbolic link to this target
 SPECIAL = "dfs.special"  # "type:device" of a pipe, socket or device, the type as in st_mode
 ETAG = "dfs.etag"  # the MD5 in hex; of a multipart upload the MD5 of the parts' MD5s, "-" and their count
 CHECKSUM = "dfs.checksum"  # another checksum that the writer computed
+TAG = "dfs.s3.tag."  # the keys of S3 tags begin so
 S3_DIGESTS = ("md5chksum", "s3cmd-attrs")  # where rclone and s3cmd note the MD5
 S3_TIME = "mtime"  # where rclone notes the time by which it finds changes
 
@@ -99,6 +110,12 @@ def for_other_bytes(properties: Properties) -> Properties:
     not store, S3_TIME may be the user's own key."""
     outdated = (LINK, SPECIAL, ETAG, CHECKSUM, *S3_DIGESTS, *([S3_TIME] if properties.get(ETAG) else []))
     return properties.changed(dict.fromkeys(outdated))
+
+
+def without_tags(properties: Properties | None) -> Properties:
+    """The same without S3 tags."""
+    given = properties or Properties()
+    return evolve(given, own=tuple(each for each in given.own if not each.key.startswith(TAG)))
 
 
 def length_of(properties: Properties | None) -> int:

@@ -67,7 +67,7 @@ async def upload_small(
     """Store a small file; when it returns the file is durable and visible.  Raises what an upload raises."""
     context, size = requests.context, len(content)
     began = context.runtime.reactor.seconds()
-    upload = NewUpload(options.name, size, options.replaces, options.properties)
+    upload = NewUpload(options.name, size, options.replaces, options.properties, options.spec)
     file = SmallUpload(upload, options.chunk_size_for(size), options.replication)
     writer = SmallWriter(requests, options.name, content, Meter(context.runtime.reactor.seconds, size, progress))
     begun = reserved = await requests.reserve(file) if content else None

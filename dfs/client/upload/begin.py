@@ -32,7 +32,17 @@ from dfs.protocol.messages import (
     Status,
     UploadGranted,
 )
-from dfs.protocol.values import ANYTHING, CHUNK_SIZE, NOTHING, FileId, PartKey, Properties, file_digest, with_checksums
+from dfs.protocol.values import (
+    ANYTHING,
+    CHUNK_SIZE,
+    NOTHING,
+    FileId,
+    FileSpec,
+    PartKey,
+    Properties,
+    file_digest,
+    with_checksums,
+)
 
 _log = Logger()
 
@@ -69,6 +79,7 @@ class UploadOptions:
     properties: Properties | None = None
     final_properties: Callable[[], Properties] | None = None
     part: PartKey | None = None
+    spec: FileSpec | None = None
     committed: Callable[[FileInfo], None] | None = None  # is told what the commit answered
     unshare: Callable[[str], Awaitable[None]] | None = None  # see dfs.client.multipart.Multipart.unshare
 
@@ -110,6 +121,7 @@ async def create(context: Context, options: UploadOptions, size: int | None) -> 
             options.replaces,
             options.properties,
             part=options.part,
+            spec=options.spec,
         ),
         UploadGranted,
     )

@@ -18,7 +18,7 @@ from dfs.gateway.s3.payload import Payload
 from dfs.gateway.s3.signature import Signature
 from dfs.gateway.services import Services
 from dfs.protocol.errors import FileExists, PreconditionFailed
-from dfs.protocol.messages import FileInfo
+from dfs.protocol.messages.folders import FolderSettings
 from dfs.protocol.values import Properties
 
 MAX_PAGE = 1000
@@ -35,11 +35,15 @@ def is_bucket_name(name: str) -> bool:
 
 @frozen
 class Bucket:
-    """A top folder.  Its settings are the properties of its marker, which it lacks if `dfs put` made it."""
+    """A top folder.  It has no marker if `dfs put` made it."""
 
     created_ms: int
     has_marker: bool
-    properties: Properties
+    settings: FolderSettings
+
+    @property
+    def properties(self) -> Properties:
+        return self.settings.properties or Properties()
 
 
 class Buckets:
@@ -53,13 +57,11 @@ class Buckets:
         now = self._services.runtime.reactor.seconds()
         if cached and name in self._seen and now < self._seen[name][0] + FRESH:
             return self._seen[name][1]
-        page = await (await self._services.client()).folders.page(f"{name}/", delimiter="", limit=1)
+        info = await (await self._services.client()).folders.info(f"{name}/")
         self.forget(name)
-        if not page.files:
+        if not info.exists:
             return None
-        first = page.files[0]
-        has_marker = first.name == f"{name}/"
-        bucket = Bucket(first.created_ms, has_marker, properties_of(first) if has_marker else Properties())
+        bucket = Bucket(info.created_ms, info.has_marker, info.settings)
         if len(self._seen) >= MAX_SEEN:
             self._seen.clear()
         self._seen[name] = now, bucket
@@ -138,16 +140,16 @@ class Call:
             raise S3Error("AccessDenied", f"this key has no right in {self.folder}")
         return await self.buckets.get(self.bucket)
 
-    async def change_properties(self, change: Callable[[Properties], Properties]) -> FileInfo:
+    async def change_properties(self, change: Callable[[Properties], Properties]) -> None:
         """Of the object or the bucket, without losing what another changes at the same time."""
-        if not self.key and not (await self.own_bucket()).has_marker:
-            await self.buckets.mark(self.bucket, self.fs)
-        reader = self.fs if self.key else await self.services.client()
         for _ in range(TRIES):
-            info = await reader.stat(self.name)
-            former = properties_of(info)
             with suppress(PreconditionFailed):
-                info = await self.fs.set_properties(self.name, change(former), if_version=info.file_id, former=former)
-                self.buckets.forget(self.bucket)
-                return info
+                if self.key:
+                    former = properties_of(info := await self.fs.stat(self.name))
+                    await self.fs.set_properties(self.name, change(former), if_version=info.file_id, former=former)
+                else:
+                    former = (await self.own_bucket()).properties
+                    await self.fs.folders.set_properties(self.folder, change(former), former)
+                    self.buckets.forget(self.bucket)
+                return
         raise S3Error("OperationAborted", "others are changing it at the same time; try again")

@@ -31,7 +31,7 @@ def _seconds(date: str | None) -> int | None:
 
 def is_wanted(headers: dict[str, str], info: FileInfo, prefix: str = "") -> bool:
     """False where the reader has this file already.  Raises S3Error where it asks for another."""
-    modified = info.created_ms // 1000
+    modified = info.last_change_ms // 1000
     if (etags := headers.get(f"{prefix}if-match")) is not None:
         if not matches(etags, info):
             raise failed()
@@ -69,7 +69,7 @@ def wanted_range(headers: dict[str, str], info: FileInfo) -> tuple[int, int] | N
     """Offset and length, None for the whole file.  Raises S3Error."""
     first, last = parse_range(headers.get("range", ""))
     known = headers.get("if-range")
-    if known is not None and not matches(known, info) and _seconds(known) != info.created_ms // 1000:
+    if known is not None and not matches(known, info) and _seconds(known) != info.last_change_ms // 1000:
         return None
     if first is None:
         if last is None:

@@ -1,4 +1,4 @@
-"""CORS: which web pages may use a bucket.  Its marker keeps the rules, each as a query string."""
+"""CORS: which web pages may use a bucket.  The folder's properties keep the rules, each as a query string."""
 
 from __future__ import annotations
 

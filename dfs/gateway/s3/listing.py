@@ -38,7 +38,7 @@ async def _page(call: Call, after: str, more: str) -> tuple[dict[str, Any], str 
         page = FilePage((), b"")
     objects = [
         Markup(
-            f"<Key>{escape(encode(info.name[cut:]))}</Key><LastModified>{timestamp(info.created_ms)}</LastModified>"
+            f"<Key>{escape(encode(info.name[cut:]))}</Key><LastModified>{timestamp(info.last_change_ms)}</LastModified>"
             f"<ETag>&quot;{escape(etag_of(info))}&quot;</ETag><Size>{info.size}</Size>"
             f"<StorageClass>STANDARD</StorageClass>{more}"
         )

@@ -15,10 +15,10 @@ from urllib.parse import parse_qsl
 
 from dfs.gateway.s3.errors import S3Error
 from dfs.protocol.messages import FileInfo
-from dfs.protocol.values import ETAG, MAX_OWN, MAX_PROPERTIES, Properties, length_of
+from dfs.protocol.values import ETAG, MAX_OWN, MAX_PROPERTIES, TAG, Properties, length_of
 
 META = "x-amz-meta-"
-RESERVED, S3, TAG = "dfs.", "dfs.s3.", "dfs.s3.tag."
+RESERVED, S3 = "dfs.", "dfs.s3."
 KEPT = ("Cache-Control", "Content-Disposition", "Content-Encoding", "Content-Language", "Expires")
 DEFAULT_TYPE = "binary/octet-stream"
 MAX_TAGS = 10
@@ -55,7 +55,7 @@ def to_headers(info: FileInfo) -> dict[str, str]:
     guessed = None if properties.get(ETAG) else mimetypes.types_map.get(splitext(info.name)[1].lower())
     headers = {
         "ETag": f'"{etag_of(info)}"',
-        "Last-Modified": formatdate(info.created_ms // 1000, usegmt=True),
+        "Last-Modified": formatdate(info.last_change_ms // 1000, usegmt=True),
         "Content-Type": properties.content_type or guessed or DEFAULT_TYPE,
     }
     own = {each.key: each.value for each in properties.own}

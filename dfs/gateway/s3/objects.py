@@ -156,7 +156,7 @@ async def copy_object(call: Call) -> Response:
             raise S3Error("SlowDown", "the source was replaced during the copy; try again") from None
         raise
     info = evolve(info, properties=source.properties)  # the answer has none, and a copy keeps the checksums
-    result = {"ETag": f'"{etag_of(info)}"', "LastModified": timestamp(info.created_ms)}
+    result = {"ETag": f'"{etag_of(info)}"', "LastModified": timestamp(info.last_change_ms)}
     return answer("CopyObjectResult", result | checksums.as_elements(checksums.stored(info.properties)))
 
 

@@ -12,6 +12,13 @@
 
 The rules, by what they are about; each gets a Transaction and a command, and returns an answer or refuses::
 
-    uploads   chunks   files   folders   extents   batches   nodes   garbage   trims   events   history   rebuild
-    ranges   multipart   users
+    uploads commit batches ranges multipart   how a file is written
+    files rename trash folders                copies and properties; renames; deletes and restores; removal and expiry
+    names past extents                        the one place where names change; files without a name; shared bytes
+    quota settings                            what holds for a top folder
+    chunks trims garbage                      replicas
+    nodes users events clock history rebuild  the cluster
+
+The sentence of a refusal is remembered in the tables.  Other words would give other members another state hash, so a
+sentence that was released stays as it is.
 """

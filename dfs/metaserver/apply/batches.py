@@ -15,13 +15,13 @@ from collections.abc import Callable, Container
 from functools import partial
 from typing import TypeVar
 
-from dfs.metaserver.apply import chunks, commands, files, quota, ranges, uploads
+from dfs.metaserver.apply import chunks, commands, files, names, quota, ranges, trash, uploads
 from dfs.metaserver.apply.answers import LEASE_MS
 from dfs.metaserver.apply.commands import CommitFiles, CreateFiles, CreateUploads, FinishUploads, ReservedUpload
-from dfs.metaserver.apply.names import link
+from dfs.metaserver.apply.commit import commit as commit_file
 from dfs.metaserver.apply.uploads import NO_HASH
 from dfs.metaserver.tables import schema
-from dfs.metaserver.tables.records import ChunkRecord, FileRecord, ReplicaRecord, Standing
+from dfs.metaserver.tables.records import ChunkRecord, ReplicaRecord, Standing
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest, DFSError
 from dfs.protocol.limits import MAX_HINT, MAX_SENTENCE, MAX_SMALL
@@ -68,6 +68,7 @@ def create(state: Transaction, command: CreateUploads) -> UploadsGranted:
             placements=(command.nodes,),
             replaces=part.replaces,
             properties=part.properties,
+            spec=part.spec,
         )
         granted = uploads.create(state, single)
         generation = granted.placements[0].generation if granted.placements else Generation(0)
@@ -93,7 +94,7 @@ def commit(state: Transaction, command: CommitFiles) -> FilesCommitted:
             digest=part.digest,
             wall_ms=command.wall_ms,
         )
-        files.commit(state, single)
+        commit_file(state, single)
 
     outcomes = []
     for part in command.files:
@@ -122,7 +123,7 @@ def delete(state: Transaction, command: DeleteFiles) -> FilesDeleted:
     """End them."""
     outcomes = []
     for part in command.files:
-        info, refusal = _alone(state, partial(files.remove, state, part.name, part.file_id))
+        info, refusal = _alone(state, partial(trash.remove, state, part.name, part.file_id))
         outcomes.append(DeletedFile(info, refusal))
     return FilesDeleted(tuple(outcomes))
 
@@ -144,7 +145,7 @@ def _finish(state: Transaction, item: ChunkCommit, wall_ms: int) -> None:
     assert holder is not None  # it is whole
     operation = Operation(bytes(16), 0, 0)  # none is remembered: said again it finds the same file
     digest = file_digest(item.sha256)
-    files.commit(
+    commit_file(
         state, commands.CommitFile(operation, item.file_id, holder.epoch, item.length, 1, digest, wall_ms)
     )  # fmt: skip
 
@@ -220,21 +221,12 @@ def add_ordinary(
         return False
     tried = tuple([node for node in reserved.nodes if node not in nodes])
     chunk = ChunkRecord(item.generation, 1, True, item.length, item.sha256, nodes, tried)
-    file = FileRecord(
-        name=upload.name,
-        size=item.length,
-        digest=file_digest(item.sha256),
-        replication=reserved.replication,
-        chunk_size=reserved.chunk_size,
-        count=1,
-        created_ms=wall_ms,
-        epoch=1,
-        properties=upload.properties,
-    )
+    stored = files.Stored(item.length, file_digest(item.sha256), reserved.replication, reserved.chunk_size, 1)
     state.add(schema.CHUNKS, item.file_id, 0, chunk)
     for replica in item.replicas:
         state.add(schema.REPLICAS, replica.node, item.file_id, 0, ReplicaRecord(replica.number, item.length))
+    file = files.new_file(upload, stored, wall_ms)
     state.add(schema.FILES, item.file_id, file)
-    link(state, item.file_id, file)
+    names.link(state, item.file_id, file)
     state.head.chunks += 1
     return True

@@ -22,7 +22,7 @@ from dfs.protocol.limits import MAX_COMMITS, MAX_PLACEMENTS, MAX_TOGETHER, Sente
 from dfs.protocol.messages import ChunkCommit, FinishedUpload, NewUpload, Operation
 from dfs.protocol.messages.chunks import DurableReplicas
 from dfs.protocol.messages.users import User, UserName
-from dfs.protocol.values import MAX_REPLICATION, NOTHING, Name, PartKey, Properties, Replaces
+from dfs.protocol.values import MAX_REPLICATION, NOTHING, Name, PartKey, Properties, Replaces, Spec
 
 Command = object
 """An instance of a class in the table."""
@@ -48,6 +48,7 @@ class CreateUpload:
     replaces: Replaces = NOTHING
     properties: Annotated[Properties | None, Since(3)] = None
     part: Annotated[PartKey | None, Since(4)] = None
+    spec: Spec = None
 
 
 @frozen
@@ -227,6 +228,13 @@ class AdvanceTime:
 
 
 @frozen
+class SetClock:
+    """The leader's wall time at this entry."""
+
+    wall_ms: U64
+
+
+@frozen
 class RaiseIncarnation:
     """After a restore or rebuild: ids issued from now on were never issued before."""
 
@@ -383,6 +391,7 @@ class ComposeFile(messages.ComposeFile):
     """The request, and when it came."""
 
     wall_ms: U64
+    spec: Spec = None  # declared again, so that it stays the last argument
 
 
 @frozen
@@ -428,6 +437,7 @@ class BeginMultipart(messages.BeginMultipart):
     """The request, and when it came."""
 
     wall_ms: U64
+    spec: Spec = None  # declared again, so that it stays the last argument
 
 
 @frozen

@@ -16,7 +16,15 @@ from dfs.metaserver.apply.commands import EndExtents
 from dfs.metaserver.apply.quoting import quoted
 from dfs.metaserver.apply.uploads import RECOVERED, mark_garbage, named_file, new_id, open_multipart
 from dfs.metaserver.tables import schema
-from dfs.metaserver.tables.records import KEPT, ExtentList, ExtentRecord, FileRecord, NumberRecord, PartRecord
+from dfs.metaserver.tables.records import (
+    KEPT,
+    ExtentList,
+    ExtentRecord,
+    FileRecord,
+    FileState,
+    NumberRecord,
+    PartRecord,
+)
 from dfs.metaserver.tables.table import MARK
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest, FileNotFound
@@ -114,7 +122,7 @@ def refer(state: Transaction, content: int, step: int) -> None:
     """One row or part more, or less, needs the content.  Without any it is garbage, unless it is a file itself."""
     count = (state.number(schema.REFERENCES, content) or 0) + step
     state.put(schema.REFERENCES, content, NumberRecord(count) if count else None)
-    if not count and (file := state.file(content)) is not None and file.ends_ms == KEPT:
+    if not count and (file := state.file(content)) is not None and file.state is FileState.CONTENT:
         _mark_garbage(state, content, file)
 
 

@@ -15,7 +15,7 @@ from dfs.metaserver.apply.commands import BeginMultipart, CompleteMultipart, Cop
 from dfs.metaserver.apply.uploads import check_shape, new_id, open_multipart
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.multipart import describe, describe_part, known
-from dfs.metaserver.tables.records import Assembly, FileRecord, MultipartRecord, PartRecord
+from dfs.metaserver.tables.records import Assembly, MultipartRecord, PartRecord
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest, PreconditionFailed
 from dfs.protocol.messages import AbortMultipart, Completion, Done, MultipartUpload, Part
@@ -29,7 +29,7 @@ def begin(state: Transaction, command: BeginMultipart) -> MultipartUpload:
     check_shape(None, CHUNK_SIZE, command.replication, 1)
     upload_id = new_id(state)
     record = MultipartRecord(command.name, command.replication, command.properties, command.wall_ms, state.head.time_ms)
-    state.put_multipart(upload_id, record)
+    state.put_multipart(upload_id, evolve(record, spec=command.spec))
     return describe(upload_id, record)
 
 
@@ -73,14 +73,13 @@ def _step(state: Transaction, command: CompleteMultipart, record: MultipartRecor
     record = evolve(record, choice=command.choice, assembly=assembly)
     if assembly.place < command.count:
         return record
-    file = FileRecord(
-        record.name, size, assembly.digest, record.replication, CHUNK_SIZE, 0,
-        command.wall_ms, 1, properties=command.properties or record.properties, extents=assembly.extents,
-    )  # fmt: skip
-    if not file.size:
+    stored = files.Stored(size, assembly.digest, record.replication, CHUNK_SIZE, extents=assembly.extents)
+    if not size:
         extents.hold(state, assembly.extents, -1)
-        file = evolve(file, digest=file_digest(b""), extents=0)
-    file_id = files.take_name(state, record.name, file).file_id
+        stored = stored._replace(digest=file_digest(b""), extents=0)
+    described = evolve(record, properties=command.properties or record.properties)
+    file_id = files.take_name(state, files.new_file(described, stored, command.wall_ms)).file_id
+    file = state.file(file_id)
     return evolve(record, is_open=False, active_ms=0, assembly=None, file_id=file_id, file=file)
 
 

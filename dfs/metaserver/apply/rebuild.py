@@ -16,14 +16,13 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from dfs.metaserver.apply import extents, files
+from dfs.metaserver.apply import commit, extents, files, names
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import CommitFile
-from dfs.metaserver.apply.names import link, unlink
 from dfs.metaserver.apply.quoting import quoted
 from dfs.metaserver.apply.uploads import RECOVERED, check_shape
 from dfs.metaserver.tables import schema
-from dfs.metaserver.tables.records import KEPT, ChunkRecord, FileRecord, RebuildRecord, UploadRecord
+from dfs.metaserver.tables.records import ChunkRecord, FileRecord, FileState, RebuildRecord, UploadRecord
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest, FileExists, FileNotFound, Forbidden
 from dfs.protocol.messages import BeginRebuild, CommittedChunk, Operation, Recipe, RecoverFile, RecoverRecipe
@@ -74,7 +73,7 @@ def recover(state: Transaction, command: RecoverFile) -> Changed:
     if command.first_index + len(command.chunks) < command.count:
         return Changed(new)
     fields = (file_id, RECOVERED, command.size, command.count, command.digest, command.created_ms)
-    files.publish(state, CommitFile(NOBODY, *fields), upload)
+    commit.publish(state, CommitFile(NOBODY, *fields), upload)
     return Changed(new + 1)
 
 
@@ -207,18 +206,13 @@ def _put_composed(state: Transaction, recipe: Recipe, name: str) -> None:
         raise BadRequest(f"the parts of {quoted(name)} do not give its size")
     if state.name(name) is not None:
         raise FileExists(f"{quoted(name)} belongs to another file")
-    file = FileRecord(
-        name, info.size, info.digest, info.replication, info.chunk_size, 0, info.created_ms, RECOVERED,
-        properties=info.properties, extents=recipe.extents,
-    )  # fmt: skip
+    stored = files.Stored(info.size, info.digest, info.replication, info.chunk_size, 0, RECOVERED, recipe.extents)
     extents.hold(state, recipe.extents, 1)
-    state.put_file(info.file_id, file)
-    link(state, info.file_id, file)
+    names.link(state, info.file_id, files.new_file(evolve(info, name=name), stored, info.created_ms))
 
 
 def _hide(state: Transaction, file_id: int) -> None:
     """Content that a composed file holds leaves lost+found."""
     file, place = _content(state, file_id), f"{LOST}/{file_id:016x}"
-    if not file.ends_ms and file.name.startswith(place):
-        unlink(state, file)
-        state.put_file(file_id, evolve(file, name=file.name[len(place) + 1 :] or place, ends_ms=KEPT))
+    if file.state is FileState.LIVE and file.name.startswith(place):
+        names.hide(state, file_id, file, file.name[len(place) + 1 :] or place)

@@ -120,6 +120,7 @@ def enter(
         created_ms=wall_ms,
         replaces=part.replaces,
         properties=part.properties,
+        spec=part.spec,
     )
     state.add(schema.UPLOADS, file_id, upload)
     state.tell(UploadBegan(file_id, upload.epoch))
@@ -130,10 +131,9 @@ def named_file(state: Transaction, name: str, version: int = 0) -> tuple[int, Fi
     """The file that has the name, with its id; of this version unless that is 0.  Raises FileNotFound,
     PreconditionFailed, BadRequest."""
     check_name(name)
-    file_id = state.name(name)
-    file = None if file_id is None else state.file(file_id)
-    if file_id is None or file is None:
+    if (found := state.named_file(name)) is None:
         raise FileNotFound(f"there is no file named {quoted(name)}")
+    file_id, file = found
     if version not in (0, file_id):
         raise PreconditionFailed(f"{quoted(name)} is not version {version} any more")
     return file_id, file

@@ -15,6 +15,7 @@ from dfs.metaserver.apply.commands import (
     EndMultipart,
     ExpireUpload,
     PurgeTrash,
+    SetClock,
     SetTrashTime,
 )
 from dfs.metaserver.leader.leader import Leader
@@ -25,6 +26,7 @@ MAX_EXPIRED = 100  # uploads in one round
 MAX_LISTS = 64  # lists of extents that are taken apart in one round
 MAX_ENDED = 256  # deleted files whose waiting ends in one round
 SHORT = 20  # a disk runs short when less than one part in so many of it is free
+MAX_DRIFT_MS = 500
 MAX_LAG_MS = 2_000  # of the applied time behind the leader's clock: more is worth a log entry
 
 
@@ -72,7 +74,7 @@ async def close_ranges(leader: Leader) -> bool:
     return True
 
 
-async def end_waiting(leader: Leader) -> bool:
+async def purge_trash(leader: Leader) -> bool:
     """Deleted files wait for their readers, and for whoever wants them back, until their time is over.  Lists of
     extents that no file shows any more are taken apart."""
     services = leader.services
@@ -118,6 +120,22 @@ async def advance_time(leader: Leader) -> bool:
         if leader.now_ms() - head.time_ms >= MAX_LAG_MS:
             await leader.services.database.propose(AdvanceTime(), Changed)
     return False
+
+
+async def set_clock(leader: Leader) -> bool:
+    """Tell the tables the wall time, when it is more than MAX_DRIFT_MS from what they reckon."""
+    head, command = await leader.head.look(), SetClock(leader.services.wall_ms())
+    if head is not None and leader.active and leader.feature_level.allows(command):
+        offset_ms = max(1, command.wall_ms - leader.now_ms())
+        if not head.wall_offset_ms or abs(offset_ms - head.wall_offset_ms) > MAX_DRIFT_MS:
+            await leader.services.database.propose(command, Changed)
+    return False
+
+
+async def agree_on_level(leader: Leader) -> bool:
+    """The rules of the newest level need the wall time from their first entry on."""
+    await leader.feature_level.ask()
+    return await set_clock(leader)
 
 
 async def record_events(leader: Leader) -> bool:

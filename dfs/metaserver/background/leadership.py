@@ -58,7 +58,7 @@ JOBS: dict[str, tuple[float, Round]] = {
     "expired uploads": (1.0, housekeeping.expire_uploads),
     "multipart uploads": (5.0, housekeeping.end_multiparts),
     "reserved ids": (5.0, housekeeping.close_ranges),
-    "deleted files": (1.0, housekeeping.end_waiting),
+    "deleted files": (1.0, housekeeping.purge_trash),
     "usage": (10.0, folders.count_names),
     "folder renames": (10.0, folders.continue_renames),
     "expired files": (10.0, folders.expire_files),
@@ -66,7 +66,7 @@ JOBS: dict[str, tuple[float, Round]] = {
     "user keys": (2.0, user_keys.round),
     "cluster time": (1.0, housekeeping.advance_time),
     "member identities": (2.0, lambda leader: leader.services.identities.pin(leader.services.database)),
-    "feature level": (1.0, lambda leader: leader.feature_level.ask()),
+    "feature level": (1.0, housekeeping.agree_on_level),
     "state check": (5.0, lambda leader: leader.state_check.compare()),
     "disk space": (5.0, lambda leader: leader.disk_space.ask()),
 }
@@ -121,6 +121,7 @@ class Leadership:
         if not await database.look(history.is_begun):
             await database.propose(history.draw(services.runtime.entropy, services.config.protect), Changed)
         services.identities.read(await database.look(pinned_members))
+        await housekeeping.set_clock(leader)
         await table_changes.load(leader)
         if leader.active:
             leader.loaded = True

@@ -37,22 +37,18 @@ class FileRequests:
         self._leading, self._leader = leading, leader
 
     def get_file(self, request: m.GetFile) -> Awaitable[FileInfo]:
-        """See GetFile."""
         self._leading()
         return self._database.read(queries.get_file, request.name, request.file_id, request.properties)
 
     def list_files(self, request: m.ListFiles, user: m.User) -> Awaitable[FilePage]:
-        """See ListFiles."""
         self._leading()
         return self._database.read(within, user, queries.list_files, *_names(request))
 
     def list_extents(self, request: m.ListExtents) -> Awaitable[m.ExtentPage]:
-        """See ListExtents."""
         self._leading()
         return self._database.read(queries.list_extents, request.file_id, request.offset, request.limit)
 
     def list_trash(self, request: m.ListTrash) -> Awaitable[m.TrashPage]:
-        """See ListTrash."""
         self._leading()
         return self._database.read(queries.deleted_files, request.token, request.limit)
 
@@ -78,13 +74,11 @@ class FileRequests:
     # ---- answered by any member
 
     async def get_file_at(self, request: m.GetFileAt) -> m.FileAt:
-        """See GetFileAt."""
         asked = request.request
         names = asked.name, asked.file_id, asked.properties
         return m.FileAt(*await self._read_at(request.at_least, queries.get_file, *names))
 
     async def list_files_at(self, request: m.ListFilesAt, user: m.User) -> m.FilePageAt:
-        """See ListFilesAt."""
         arguments = user, queries.list_files, *_names(request.request)
         return m.FilePageAt(*await self._read_at(request.at_least, within, *arguments))
 

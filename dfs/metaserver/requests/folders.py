@@ -18,44 +18,42 @@ class FolderRequests:
     def __init__(self, services: Services, leading: Callable[[], Leader]) -> None:
         self._services, self._database, self._leading = services, services.database, leading
 
-    async def remove(self, request: m.RemoveFolder) -> m.Done:
-        """See RemoveFolder."""
+    async def get(self, request: m.GetFolder) -> m.FolderInfo:
+        self._leading()
+        return await self._database.read(folders.get_folder, request.folder)
+
+    async def change(self, request: m.RemoveFolder | m.SetFolderProperties) -> m.Done:
+        """The request is the command."""
         self._leading()
         return await self._database.propose(request, m.Done)
 
     async def rename(self, request: m.RenameFolder) -> m.FolderRename:
-        """See RenameFolder."""
         leader = self._leading()
         progress = await self._database.propose(request, m.FolderRename)
         leader.wake("folder renames")
         return progress
 
     async def rename_progress(self, request: m.GetFolderRename) -> m.FolderRename:
-        """See GetFolderRename."""
         self._leading()
         return await self._database.read(folders.rename_progress, request.folder, request.number)
 
     async def usage(self, request: m.ListUsage, user: m.User) -> m.UsagePage:
-        """See ListUsage."""
         leader = self._leading()
         await leader.feature_level.check(commands.CountNames())
         await leader.run("usage")
         return await self._database.read(within, user, folders.list_usage, request.prefix, request.token)
 
     async def set_quota(self, request: m.SetQuota) -> m.Done:
-        """See SetQuota."""
         leader = self._leading()
         await leader.feature_level.check(request)
         await leader.run("usage")
         return await self._database.propose(request, m.Done)
 
     async def expiry(self, request: m.GetExpiry) -> m.Expiry:
-        """See GetExpiry."""
         self._leading()
         return await self._database.read(folders.get_expiry, request.folder)
 
     async def set_expiry(self, request: m.SetExpiry) -> m.Done:
-        """See SetExpiry."""
         leader = self._leading()
         command = commands.SetExpiry(
             request.operation, request.folder, request.expiry, request.former, self._services.wall_ms()

@@ -26,44 +26,35 @@ class MultipartRequests:
         self._leading = leading
 
     async def begin(self, request: m.BeginMultipart) -> m.MultipartUpload:
-        """See BeginMultipart."""
         return await self._propose(commands.BeginMultipart, request, m.MultipartUpload)
 
     async def copy_part(self, request: m.CopyPart) -> m.Part:
-        """See CopyPart."""
         return await self._propose(commands.CopyPart, request, m.Part)
 
     async def complete(self, request: m.CompleteMultipart) -> m.Completion:
-        """See CompleteMultipart."""
         return await self._propose(commands.CompleteMultipart, request, m.Completion)
 
     async def abort(self, request: m.AbortMultipart) -> m.Done:
-        """See AbortMultipart."""
         self._leading()
         return await self._database.propose(request, m.Done)
 
     async def list_parts(self, request: m.ListParts) -> m.PartPage:
-        """See ListParts."""
         self._leading()
         return await self._database.read(multipart.list_parts, request)
 
     async def list_uploads(self, request: m.ListMultiparts, user: m.User) -> m.MultipartPage:
-        """See ListMultiparts."""
         self._leading()
         return await self._database.read(within, user, multipart.list_uploads, request)
 
     async def locate_part(self, request: m.LocatePart) -> m.PartRange:
-        """See LocatePart."""
         self._leading()
         return await self._database.read(multipart.locate_part, request)
 
     async def get_recipe(self, request: m.GetRecipe) -> m.Recipe | m.Done:
-        """See GetRecipe."""
         self._leading()
         return await self._database.read(multipart.next_recipe, request.name)
 
     async def recover_recipe(self, request: m.RecoverRecipe) -> m.Recovered:
-        """See RecoverRecipe."""
         self._leading()
         return m.Recovered((await self._database.propose(request, Changed)).count > 0)
 

@@ -67,7 +67,6 @@ class UploadRequests:
         self._reserving = DeferredLock()  # requests that need a new range at the same time share one
 
     async def create(self, request: m.CreateUpload) -> UploadGranted:
-        """See CreateUpload."""
         leader = self._leading()
         leader.disk_space.check()
         check_replication(request.replication)
@@ -90,12 +89,12 @@ class UploadRequests:
             replaces=request.replaces,
             properties=request.properties,
             part=request.part,
+            spec=request.spec,
         )
         granted = await self._placed(reservation, command, UploadGranted)
         return self._granted(leader, label_name(request.name, request.part), granted)
 
     async def resume(self, request: m.ResumeUpload) -> UploadGranted:
-        """See ResumeUpload."""
         leader = self._leading()
         upload = await self._upload(request.file_id)
         leader.check()
@@ -109,7 +108,6 @@ class UploadRequests:
         return self._granted(leader, _label(upload or await self._existing(request.file_id)).name, granted)
 
     async def allocate(self, request: m.AllocateChunks) -> Placements:
-        """See AllocateChunks."""
         leader = self._leading()
         upload = await self._existing(request.file_id)
         leader.check()
@@ -125,7 +123,6 @@ class UploadRequests:
         return leader.grants.placed(request.file_id, _label(upload), placed)
 
     async def replace(self, request: m.ReplaceChunk) -> Placements:
-        """See ReplaceChunk."""
         leader = self._leading()
         upload = await self._existing(request.file_id)
         leader.check()
@@ -156,7 +153,6 @@ class UploadRequests:
         return Lease(leader.leases.renew(request.file_id, request.epoch, leader.now_ms()))
 
     async def commit(self, request: m.CommitFile) -> FileInfo:
-        """See CommitFile."""
         leader = self._leading()
         command = commands.CommitFile(
             operation=request.operation,
@@ -173,48 +169,41 @@ class UploadRequests:
         return file
 
     async def abort(self, request: m.AbortUpload) -> Done:
-        """See AbortUpload."""
         leader = self._leading()
         done = await self._database.propose(request, Done)
         leader.leases.ended(request.file_id)
         return done
 
     async def delete(self, request: m.DeleteFile) -> FileInfo:
-        """See DeleteFile."""
         leader = self._leading()
         file = await self._database.propose(request, FileInfo)
         leader.leases.ended(file.file_id)
         return file
 
     async def rename(self, request: m.RenameFile) -> FileInfo:
-        """See RenameFile."""
         self._leading()
         return await self._database.propose(request, FileInfo)
 
     async def compose(self, request: m.ComposeFile) -> FileInfo:
-        """See ComposeFile."""
         leader = self._leading()
         leader.disk_space.check()
         command = commands.ComposeFile(
             request.operation, request.target, request.sources, request.replaces, request.properties,
-            self._services.wall_ms(),
+            self._services.wall_ms(), request.spec,
         )  # fmt: skip
         return await self._database.propose(command, FileInfo)
 
     async def set_properties(self, request: m.SetProperties) -> FileInfo:
-        """See SetProperties."""
         self._leading()
         return await self._database.propose(request, FileInfo)
 
     async def restore(self, request: m.RestoreFile) -> FileInfo:
-        """See RestoreFile."""
         self._leading()
         return await self._database.propose(request, FileInfo)
 
     # ---- many small files at once
 
     async def create_batch(self, request: m.CreateUploads) -> UploadsGranted:
-        """See CreateUploads."""
         leader = self._leading()
         leader.disk_space.check()
         check_replication(request.replication)
@@ -245,7 +234,6 @@ class UploadRequests:
         return leader.grants.uploads(request, evolve(granted, lease_ms=leader.leases.lease_ms))
 
     async def reserve_batch(self, request: m.ReserveUploads) -> UploadsGranted:
-        """See ReserveUploads."""
         leader, config = self._leading(), self._services.config
         leader.disk_space.check()
         check_replication(request.replication)
@@ -289,7 +277,6 @@ class UploadRequests:
             return reserved.take(count, above, leader.now_ms())
 
     async def abort_reserved(self, request: m.AbortReserved) -> m.ReservedAborted:
-        """See AbortReserved."""
         leader = self._leading()
         if any(each.upload.name != request.name for each in leader.reserved_ids.pending([request.file_id])):
             raise BadRequest("this id was granted for another name")  # rights were checked for the name in the request
@@ -297,7 +284,6 @@ class UploadRequests:
         return await self._database.propose(request, m.ReservedAborted)
 
     async def commit_batch(self, request: m.CommitFiles) -> FilesCommitted:
-        """See CommitFiles."""
         leader = self._leading()
         command = commands.CommitFiles(request.operation, self._services.wall_ms(), request.files)
         committed = await self._database.propose(command, FilesCommitted)
@@ -307,7 +293,6 @@ class UploadRequests:
         return committed
 
     async def finish_batch(self, request: m.FinishUploads) -> UploadsFinished:
-        """See FinishUploads."""
         leader = self._leading()
         command = commands.FinishUploads(self._services.wall_ms(), request.commits)
         if reserved := leader.reserved_ids.pending([commit.file_id for commit in request.commits]):
@@ -320,7 +305,6 @@ class UploadRequests:
         return finished
 
     async def delete_batch(self, request: m.DeleteFiles) -> FilesDeleted:
-        """See DeleteFiles."""
         leader = self._leading()
         deleted = await self._database.propose(request, FilesDeleted)
         for outcome in deleted.outcomes:

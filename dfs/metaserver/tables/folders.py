@@ -1,12 +1,16 @@
-"""Reads of what is kept about folders: usage, renames in progress and rules of expiry."""
+"""Reads of what is kept about folders: settings, usage, renames in progress and rules of expiry."""
 
 from __future__ import annotations
 
+from attrs import evolve
+
 from dfs.kv.interfaces import IKeyValueStore
-from dfs.metaserver.tables import schema
-from dfs.metaserver.tables.records import ExpiryRecord, FileRecord
-from dfs.protocol.errors import FileNotFound, Unavailable
+from dfs.metaserver.tables import queries, schema
+from dfs.metaserver.tables.records import ExpiryRecord, FileRecord, FolderRecord
+from dfs.protocol.errors import BadRequest, FileNotFound, Unavailable
 from dfs.protocol.messages import Expiry, FileInfo, FolderRename, Usage, UsagePage
+from dfs.protocol.messages.folders import FolderInfo, top_folder
+from dfs.protocol.values import Properties
 
 STEP = 256  # names that one log entry renames, counts or expires
 PAGE = 200  # folders; with the longest names a page still fits a frame
@@ -14,6 +18,22 @@ MAX_RENAMES = 64  # records of renames; the oldest that is over makes room
 CATCH_UP = 10
 """Files age at most so many times faster than cluster time passes.  So a leader whose clock is years ahead deletes
 nothing at once, and a cluster that was switched off catches up."""
+
+
+def folder_properties(record: FolderRecord, marker: FileRecord | FileInfo | None) -> Properties:
+    """Those of its marker count until others are set: that is where released versions keep them."""
+    return record.settings.properties or (marker.properties if marker else None) or Properties()
+
+
+def get_folder(store: IKeyValueStore, folder: str) -> FolderInfo:
+    """Raises BadRequest."""
+    if folder != top_folder(folder):
+        raise BadRequest(f"{folder!r} is not a top folder", hint=f"name {top_folder(folder + '/')!r}")
+    record = schema.FOLDERS.get(store, folder) or FolderRecord()
+    first = next(iter(queries.list_files(store, folder, b"", 1, with_properties=True).files), None)
+    marker = first if first and first.name == folder else None
+    settings = evolve(record.settings, properties=folder_properties(record, marker))
+    return FolderInfo(first is not None, marker is not None, first.created_ms if first else 0, settings)
 
 
 def is_counted(store: IKeyValueStore) -> bool:

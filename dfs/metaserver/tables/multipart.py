@@ -5,14 +5,19 @@ from __future__ import annotations
 import hashlib
 from bisect import bisect_right
 
+from attrs import astuple
+
 from dfs.kv.interfaces import IKeyValueStore, prefix_end
 from dfs.metaserver.tables import queries, schema
 from dfs.metaserver.tables.queries import MAX_PAGE, PAGE_BYTES, ROW_BYTES
-from dfs.metaserver.tables.records import KEPT, MultipartRecord, PartRecord
+from dfs.metaserver.tables.records import FileState, MultipartRecord, PartRecord
 from dfs.protocol import messages as m
 from dfs.protocol.errors import FileNotFound, PreconditionFailed, UploadGone
 from dfs.protocol.messages.recipes import RECIPE_ROWS, recipe_codec
 from dfs.protocol.values import FileId, PartKey, length_of, with_checksums
+
+RECIPE_FIELDS = 9
+"""Of FileInfo.  Released clients store recipes too, and their bytes must be those that the leader vouches for."""
 
 
 def known(record: MultipartRecord | None, name: str) -> MultipartRecord:
@@ -115,7 +120,8 @@ def check_recipe(store: IKeyValueStore, name: str, key: PartKey) -> None:
 def _recipe(store: IKeyValueStore, file_id: int, first_row: int | None) -> m.Recipe | None:
     """From this row on, or from the first that no stored recipe has; None for a plain file."""
     file = queries.readable_file(store, file_id)
-    info, list_id = queries.describe(file_id, file, True), file.extents
+    info = m.FileInfo(*astuple(queries.describe(file_id, file, True), recurse=False)[:RECIPE_FIELDS])
+    list_id = file.extents
     if not list_id:
         return None
     extents = queries.extent_list(store, list_id)
@@ -124,6 +130,6 @@ def _recipe(store: IKeyValueStore, file_id: int, first_row: int | None) -> m.Rec
     rows = []
     for number in range(first, min(count, first + RECIPE_ROWS)):
         row = queries.extent(store, list_id, number)
-        nameless = queries.readable_file(store, row.content).ends_ms == KEPT
+        nameless = queries.readable_file(store, row.content).state is FileState.CONTENT
         rows.append(m.RecipeRow(FileId(row.content), row.offset, row.length, row.part, nameless))
     return m.Recipe(info, list_id, extents.parts, count, first, tuple(rows))

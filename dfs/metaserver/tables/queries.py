@@ -12,11 +12,11 @@ from attrs import frozen
 from dfs.kv.interfaces import IKeyValueStore, prefix_end
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.records import (
-    KEPT,
     ChunkRecord,
     ExtentList,
     ExtentRecord,
     FileRecord,
+    FileState,
     GarbageRecord,
     Head,
     NodeAdminRecord,
@@ -48,7 +48,7 @@ LEVEL_SCAN = 64
 AFTER_ALL = b"\xff"
 """No name has this byte, which is greater than each that one has: a page after ``reports/`` and this is after all names
 below ``reports/``."""
-ROW_BYTES = 160  # of a row besides its names, at most
+ROW_BYTES = 200  # of a row besides its names, at most
 
 Key = tuple[int, int]  # of a chunk: file id, index
 
@@ -135,6 +135,8 @@ def describe(file_id: int, file: FileRecord, with_properties: bool = False) -> F
         count=file.count,
         created_ms=file.created_ms,
         properties=file.properties if with_properties else None,
+        changed_ms=file.changed_ms,
+        spec=file.spec,
     )
 
 
@@ -146,7 +148,7 @@ def get_file(store: IKeyValueStore, name: str | None, file_id: int | None, with_
         check_name(name)
         file_id = named(store, name)
     file = None if file_id is None else schema.FILES.get(store, file_id)
-    if file is None or file_id is None or 0 < file.ends_ms < KEPT:
+    if file is None or file_id is None or file.state is FileState.TRASHED:
         what = f"named {name!r}" if name is not None else f"with id {file_id}"
         raise FileNotFound(f"there is no file {what}")
     return describe(file_id, file, with_properties)

@@ -15,12 +15,12 @@ from attrs import define, fields, frozen
 from dfs.codec.fields import U8, U16, U32, U64, AtMost, Bytes16, Bytes32, Raw, Since, Text
 from dfs.codec.record import record
 from dfs.protocol.limits import Sentence
-from dfs.protocol.messages import Expiry, FolderRename
+from dfs.protocol.messages import Expiry, FolderRename, FolderSettings
 from dfs.protocol.messages.users import MAX_KEYS, KeyInfo, User
-from dfs.protocol.values import NOTHING, Name, PartKey, Properties, Replaces
+from dfs.protocol.values import NOTHING, Name, PartKey, Properties, Replaces, Spec
 
 MAX_NODES_OF_A_CHUNK = 64  # replicas and tried targets together
-KEPT = (1 << 64) - 1  # the end of content that other files show
+KEPT = (1 << 64) - 1  # the ends_ms of content that other files show
 RANGE_IDS = 1024  # ids that a leader reserves at once
 MAX_REVOKED = 64  # keys that chunk servers are told of
 MAX_ANSWERS = 64  # remembered answers of one session
@@ -28,11 +28,22 @@ MAX_ANSWERS = 64  # remembered answers of one session
 Short = Annotated[str, Text(255)]  # a node's name, address or rack
 
 
+class FileState(enum.Enum):
+    """What a file record stands for."""
+
+    LIVE = "it has its name"
+    TRASHED = "it was deleted or replaced; it can still be read and restored"
+    CONTENT = "it has ended, and other files show its bytes"
+
+
 @record
 class FileRecord:
-    """A committed file.  Once it was deleted or replaced it waits until ``ends_ms`` of cluster time, without its name:
-    who has it open reads on, and it can be restored.  At KEPT it is content that other files show.  ``extents``: the
-    list whose first ``size`` bytes it shows, 0 where it has chunks of its own."""
+    """A committed file.
+
+    :ivar ends_ms: holds its :attr:`state`.  In the trash it is the cluster time at which the file is purged.
+    :ivar extents: the list whose first ``size`` bytes it shows, 0 where it has chunks of its own.
+    :ivar changed_ms: see FileInfo.
+    """
 
     name: Name
     size: U64
@@ -45,6 +56,28 @@ class FileRecord:
     ends_ms: Annotated[U64, Since(3)] = 0
     properties: Annotated[Properties | None, Since(3)] = None
     extents: Annotated[U64, Since(3)] = 0
+    changed_ms: Annotated[U64, Since(5)] = 0
+    spec: Spec = None
+
+    @property
+    def state(self) -> FileState:
+        return FileState.LIVE if not self.ends_ms else FileState.CONTENT if self.ends_ms == KEPT else FileState.TRASHED
+
+    @property
+    def last_change_ms(self) -> int:
+        return self.changed_ms or self.created_ms
+
+
+@frozen
+class FolderRecord:
+    """The settings of a top folder.  Its quota lies beside its usage, and its rules of expiry beside their progress;
+    dfs.metaserver.apply.settings moves and ends all three together.
+
+    :ivar is_closing: its marker was removed, so the folder ends with its last name.
+    """
+
+    settings: FolderSettings = FolderSettings()
+    is_closing: bool = False
 
 
 @record
@@ -65,6 +98,7 @@ class RenameRecord:
     replace: bool
     after: Name
     progress: FolderRename
+    has_own_quota: Annotated[bool, Since(5)] = False  # the quota came along, so it refuses none of the files
 
 
 @frozen
@@ -139,6 +173,7 @@ class MultipartRecord:
     assembly: Assembly | None = None
     file_id: U64 = 0
     file: FileRecord | None = None
+    spec: Spec = None
 
 
 @record
@@ -160,6 +195,7 @@ class UploadRecord:
     replaces: Replaces = NOTHING
     properties: Annotated[Properties | None, Since(3)] = None
     part: Annotated[PartKey | None, Since(4)] = None
+    spec: Spec = None
 
 
 @record
@@ -401,6 +437,7 @@ class Head:
     waiting: Annotated[U64, Since(3)] = 0
     waiting_bytes: Annotated[U64, Since(3)] = 0
     reserved: Annotated[U64, Since(4)] = 0  # odd values of file_counter up to here belong to ranges
+    wall_offset_ms: Annotated[U64, Since(5)] = 0  # wall time minus cluster time, as a leader last told it
 
     def copied(self) -> Head:
         """As it is now; once for each command, so without ``copy``, which takes ten times as long."""

@@ -31,6 +31,7 @@ PARTS = Table(b"z", "QI", r.PartRecord)
 its latest recipe (number 0), and a list the recipe that ends with each row.  One counter issues all their ids."""
 
 # ---- top folders
+FOLDERS = Table(b"d", "n", r.FolderRecord)  # top folder
 USAGE = Table(b"q", "n", r.UsageRecord)  # top folder
 COUNTED = Table(b"c", "", bytes)  # the last name that the usage covers, or ALL_COUNTED
 EXPIRY = Table(b"l", "n", r.ExpiryRecord)  # top folder

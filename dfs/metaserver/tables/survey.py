@@ -10,7 +10,7 @@ from __future__ import annotations
 from dfs.kv.interfaces import IKeyValueStore, prefix_end
 from dfs.metaserver.tables import queries, schema
 from dfs.metaserver.tables.queries import describe
-from dfs.metaserver.tables.records import KEPT, ChunkRecord, Standing
+from dfs.metaserver.tables.records import ChunkRecord, FileState, Standing
 from dfs.protocol.errors import BadRequest
 from dfs.protocol.messages import SurveyedChunk, SurveyedFile, SurveyedNode, SurveyPage
 from dfs.protocol.values import FileId, Generation, NodeState
@@ -40,7 +40,7 @@ class _Page:
     def take(self, file_id: int, raw: bytes, first_index: int) -> bool:
         """Add a file's chunks from an index on, as far as there is room; whether all of them are in."""
         record = schema.FILES.codec.decode(raw)
-        if 0 < record.ends_ms < KEPT or record.extents:  # its bytes are content, which is shown by itself
+        if record.state is FileState.TRASHED or record.extents:  # its bytes are content, which is shown by itself
             self.at = schema.place(file_id, LAST_INDEX)
             self._left -= 1  # it was looked at: a page that is not full is the last one
             return True

@@ -19,6 +19,8 @@ from dfs.metaserver.tables.records import (
     AccessRecord,
     EventsAndBalance,
     ExtentList,
+    FileRecord,
+    FolderRecord,
     Head,
     MultipartRecord,
     NodeAdminRecord,
@@ -29,8 +31,11 @@ from dfs.metaserver.tables.records import (
 )
 from dfs.metaserver.tables.table import MARK, Record, Table
 from dfs.protocol.interfaces import LEVEL
+from dfs.protocol.messages.folders import top_folder
 
 MAX_EVENTS = 10_000
+MOST_MS = 1 << 62  # of a time that others are added to
+_NO_SETTINGS = FolderRecord()
 Found = TypeVar("Found", covariant=True)
 
 
@@ -177,6 +182,23 @@ class Transaction:
     def names(self, prefix: str, after: str, limit: int) -> list[str]:
         """The first names with a prefix; behind ``after``, which has it too, unless that is ""."""
         return [name for (name,) in self.keys(schema.NAMES, limit, prefix, after=(after,) if after else ())]
+
+    def named_file(self, name: str) -> tuple[int, FileRecord] | None:
+        """The file that has the name, with its id."""
+        file_id = self.name(name)
+        file = None if file_id is None else self.file(file_id)
+        return None if file_id is None or file is None else (file_id, file)
+
+    def folder(self, name: str) -> FolderRecord:
+        """The record of the top folder that a name lies in."""
+        return self.get(schema.FOLDERS, top_folder(name)) or _NO_SETTINGS
+
+    def put_folder(self, folder: str, record: FolderRecord) -> None:
+        self.put(schema.FOLDERS, folder, None if record == _NO_SETTINGS else record)
+
+    def wall_ms(self) -> int:
+        """Wall time, for a command that carries none.  Until a leader has told it, this is far in the past."""
+        return min(self.head.time_ms + self.head.wall_offset_ms, MOST_MS)
 
     def extent_list(self, extents: int) -> ExtentList:
         return self.get(schema.EXTENT_LISTS, extents) or ExtentList(0, 0, 0)

@@ -7,7 +7,7 @@ from typing import Any, TypeVar
 
 from dfs.kv.interfaces import IKeyValueStore, prefix_end
 from dfs.metaserver.tables import queries, schema
-from dfs.metaserver.tables.records import KEPT, FileRecord
+from dfs.metaserver.tables.records import FileRecord, FileState
 from dfs.protocol.errors import FileNotFound
 from dfs.protocol.messages import Right, User
 from dfs.protocol.messages.rights import Chunks, Need
@@ -34,7 +34,7 @@ def _name(store: IKeyValueStore, file_id: int, right: Right) -> str | None:
     """Content keeps the name under which it was stored, wherever the files that show it have moved.  So that name gives
     no right to read it, except to the version that a reader opened before an append."""
     record = schema.FILES.get(store, file_id) or queries.upload(store, file_id)
-    if isinstance(record, FileRecord) and record.ends_ms == KEPT and right is Right.READ:
+    if isinstance(record, FileRecord) and record.state is FileState.CONTENT and right is Right.READ:
         return record.name if _begins_with(store, record.name, file_id) else None
     return None if record is None else record.name
 

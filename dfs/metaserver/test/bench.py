@@ -11,7 +11,9 @@ from dfs.metaserver.apply import commands, table
 from dfs.metaserver.apply.answers import NodeRegistered, decode_answer
 from dfs.metaserver.apply.machine import MetadataMachine
 from dfs.metaserver.apply.sessions import MAX_SESSIONS
+from dfs.metaserver.tables.schema import pin_of
 from dfs.metaserver.tables.snapshot import MemoryFolder
+from dfs.protocol.interfaces import LEVEL
 from dfs.protocol.messages import (
     ChunkCommit,
     CommitOutcome,
@@ -65,6 +67,10 @@ class Bench:
         return decode_answer(self.raw(command))
 
     # ---- shorthands
+
+    def upgrade(self) -> None:
+        """From now on the rules of this version apply."""
+        self.do(commands.PinMember(pin_of(LEVEL), bytes(16)))
 
     def node(self, name: str) -> int:
         answer = self.do(commands.RegisterNode(name, name.encode().ljust(16, b"."), f"{name}:1", ""))

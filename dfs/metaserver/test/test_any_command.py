@@ -11,8 +11,10 @@ from dfs.codec.compile import Malformed
 from dfs.codec.fields import Absent, Flag, Items, Layout, Maybe, Number, Raw, Text
 from dfs.metaserver.apply import commands, table
 from dfs.metaserver.apply.answers import decode_answer
+from dfs.metaserver.tables.schema import pin_of
 from dfs.metaserver.test.bench import CHUNK, Bench, sha
 from dfs.protocol.errors import DFSError
+from dfs.protocol.interfaces import LEVEL
 from dfs.protocol.messages import BeginRebuild, Operation
 from dfs.protocol.values import HISTORY_SHIFT, FileId, Generation
 from dfs.raft.interfaces import Command
@@ -51,6 +53,8 @@ class Strange:
         self.accepted = 0
         if self.random.random() < 0.5:
             self.apply(BeginRebuild(FileId(FILE), Generation(GENERATION)))
+        if seed % 3:
+            self.apply(commands.PinMember(pin_of(LEVEL), bytes(16)))
         for name in ("one", "two", "three"):
             self.apply(commands.RegisterNode(name, name.encode().ljust(16, b"."), f"{name}:1", ""))
 

@@ -26,6 +26,7 @@ from dfs.protocol.values import (
     Readable,
     Replaces,
     Sha256,
+    Spec,
     Targets,
 )
 
@@ -47,6 +48,7 @@ class NewUpload:
     size: U32
     replaces: Replaces = NOTHING
     properties: Annotated[Properties | None, Since(3)] = None
+    spec: Spec = None
 
 
 @record

@@ -27,6 +27,7 @@ from dfs.protocol.values import (
     Readable,
     Replaces,
     Sha256,
+    Spec,
     Targets,
 )
 
@@ -54,6 +55,7 @@ class CreateUpload:
     replaces: Replaces = NOTHING
     properties: Annotated[Properties | None, Since(3)] = None
     part: Annotated[PartKey | None, Since(4)] = None
+    spec: Spec = None
 
 
 @record
@@ -179,7 +181,10 @@ class AbortUpload:
 
 @record
 class FileInfo:
-    """A committed file.  ``created_ms`` is wall time, for display only."""
+    """A committed file.  Its times are wall times.
+
+    ``created_ms`` is when its bytes were stored.  ``changed_ms`` is when it last got its name or other properties, or
+    0 if that was the same moment; use :attr:`last_change_ms`."""
 
     name: Name
     file_id: FileId
@@ -190,6 +195,13 @@ class FileInfo:
     count: U32
     created_ms: U64
     properties: Annotated[Properties | None, Since(3)] = None
+    changed_ms: Annotated[U64, Since(5)] = 0
+    spec: Spec = None
+
+    @property
+    def last_change_ms(self) -> int:
+        """When the name last changed.  It does not go back when another file takes the name."""
+        return self.changed_ms or self.created_ms
 
 
 @record
@@ -301,6 +313,7 @@ class ComposeFile:
     sources: Annotated[tuple[Source, ...], AtMost(256)]
     replaces: U64
     properties: Properties | None
+    spec: Spec = None
 
 
 @record

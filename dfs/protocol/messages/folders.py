@@ -11,7 +11,7 @@ from dfs.codec.fields import U64, AtMost, Since, Text
 from dfs.codec.record import record
 from dfs.protocol.limits import MAX_PAGE, Token
 from dfs.protocol.messages.files import Operation
-from dfs.protocol.values import Name
+from dfs.protocol.values import Name, Properties
 
 MAX_RULES = 100  # of one top folder
 
@@ -22,8 +22,44 @@ def top_folder(name: str) -> str:
 
 
 @record
+class FolderSettings:
+    """What is set for a top folder, besides its quota and its rules of expiry.
+
+    ``properties`` hold the CORS rules, tags and region of a bucket."""
+
+    properties: Properties | None = None
+
+
+@record
+class GetFolder:
+    folder: Name
+
+
+@record
+class FolderInfo:
+    """A top folder.  It ``exists`` while any name lies in it, but it can have settings before that.
+
+    ``created_ms`` is the wall time of its marker, or of its first file if it has no marker."""
+
+    exists: bool
+    has_marker: bool
+    created_ms: U64
+    settings: FolderSettings
+
+
+@record
+class SetFolderProperties:
+    """Replace the properties of a top folder.  Refused where it has others than ``former``."""
+
+    operation: Operation
+    folder: Name
+    properties: Properties
+    former: Properties
+
+
+@record
 class RemoveFolder:
-    """Delete the folder's marker, unless other names lie below it."""
+    """Delete the folder's marker and end its settings, unless other names lie below it."""
 
     operation: Operation
     folder: Name

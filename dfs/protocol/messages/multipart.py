@@ -12,7 +12,7 @@ from dfs.codec.fields import U8, U16, U64, AtMost
 from dfs.codec.record import record
 from dfs.protocol.limits import MAX_PAGE
 from dfs.protocol.messages.files import FileInfo, Operation, Source
-from dfs.protocol.values import FileId, Name, PartKey, Properties, Sha256
+from dfs.protocol.values import FileId, Name, PartKey, Properties, Sha256, Spec
 
 MAX_PARTS = 10_000
 PARTS_AT_ONCE = 256  # in one CompleteMultipart
@@ -26,6 +26,7 @@ class BeginMultipart:
     name: Name
     replication: U8
     properties: Properties | None
+    spec: Spec = None
 
 
 @record

@@ -148,6 +148,8 @@ REQUESTS: dict[int, Entry] = {
     ),
     # folders
     0x50: _client(m.RemoveFolder, m.Done, changes(lambda r: [(DELETE, r.folder)])),
+    0x70: _client(m.GetFolder, m.FolderInfo, needs(lambda r: [(ANY, Below(r.folder))])),
+    0x71: _client(m.SetFolderProperties, m.Done, changes(lambda r: [(WRITE, r.folder)])),
     0x51: _client(m.RenameFolder, m.FolderRename, changes(lambda r: to_move(r.folder, r.target, r.replace))),
     0x52: _client(m.GetFolderRename, m.FolderRename, needs(lambda r: [(DELETE, r.folder)])),
     0x53: _client(m.ListUsage, m.UsagePage, needs(lambda r: [(LIST, Below(r.prefix))])),
@@ -213,6 +215,7 @@ REQUESTS: dict[int, Entry] = {
 
 ANSWERS: dict[int, type[Any]] = {
     0x80: m.Done,
+    0x110: m.FolderInfo,
     0x81: m.UploadGranted,
     0x82: m.Placements,
     0x83: m.Lease,

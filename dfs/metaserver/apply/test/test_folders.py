@@ -8,14 +8,15 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.kv import guard
 from dfs.metaserver.apply import commands as c
-from dfs.metaserver.apply import folders as rules
 from dfs.metaserver.apply import machine, quota
+from dfs.metaserver.apply import rename as rules
 from dfs.metaserver.tables import folders, queries
+from dfs.metaserver.tables.records import KeyRecord
 from dfs.metaserver.test.bench import CHUNK, Bench
 from dfs.protocol import errors
 from dfs.protocol import messages as m
 from dfs.protocol.messages.folders import top_folder
-from dfs.protocol.values import ANYTHING, APPEND
+from dfs.protocol.values import ANYTHING, APPEND, TAG, Properties
 
 DAY = 86_400_000
 
@@ -199,3 +200,97 @@ class ExpiryTests(FolderCase):
         """A rule reaches no name outside of its folder."""
         rules = m.Expiry((m.ExpiryRule("", DAY),))
         self.assertRaises(errors.BadRequest, self.do, c.SetExpiry, "a/", rules, None, 1)
+
+
+class SettingsTests(FolderCase):
+    """The top folder a/ has a marker, two files, a quota, a rule and properties."""
+
+    PROPERTIES = Properties().changed({"dfs.s3.cors": "new"})
+
+    def setUp(self):
+        super().setUp()
+        self.bench.upgrade()
+        self.store("a/", "a/1", "a/2")
+        self.count()
+        self.do(m.SetQuota, "a/", 1)
+        self.do(c.SetExpiry, "a/", m.Expiry((m.ExpiryRule("a/x", DAY),)), None, 8)
+        self.do(m.SetFolderProperties, "a/", self.PROPERTIES, Properties())
+
+    def settings(self, folder):
+        quotas = [each.quota for each in folders.list_usage(self.tables, folder, b"").folders if each.quota]
+        prefixes = [rule.prefix for rule in folders.get_expiry(self.tables, folder).rules]
+        return quotas, prefixes, folders.get_folder(self.tables, folder).settings.properties == self.PROPERTIES
+
+    def delete(self, *names):
+        for name in names:
+            self.do(m.DeleteFile, name, None)
+
+    def test_end_with_the_folder(self):
+        """Settings end when the marker and the last file are gone, in whatever order."""
+        self.delete("a/", "a/1")
+        self.assertEqual(self.settings("a/"), ([1], ["a/x"], True))
+        self.delete("a/2")
+        self.assertEqual(self.settings("a/"), ([], [], False))
+
+    def test_marker_replaced_or_back(self):
+        """A marker that is replaced, or made again in time, ends nothing."""
+        self.delete("a/")
+        self.store("a/")
+        self.delete("a/1", "a/2")
+        self.copy("a/", "a/")
+        self.assertEqual(self.settings("a/"), ([1], ["a/x"], True))
+
+    def test_without_marker(self):
+        """A folder that never had a marker keeps its settings while it is empty, until it is removed."""
+        self.store("b/1")
+        self.do(m.SetQuota, "b/", 5)
+        self.delete("b/1")
+        self.assertEqual(self.settings("b/")[0], [5])
+        self.do(m.RemoveFolder, "b/")
+        self.assertEqual(self.settings("b/")[0], [])
+
+    def test_go_with_a_rename(self):
+        """All settings arrive at the new name, with every file, even above the quota; none stays behind."""
+        self.bench.do(c.ContinueRename(self.do(m.RenameFolder, "a/", "b/", False).number))
+        self.assertEqual(self.names(), ["b/", "b/1", "b/2"])
+        self.assertEqual((self.settings("a/"), self.settings("b/")), (([], [], False), ([1], ["b/x"], True)))
+
+    def test_merging_brings_no_rules(self):
+        """A folder that has files of its own does not get rules that would delete them."""
+        self.store("b/x")
+        self.bench.do(c.ContinueRename(self.do(m.RenameFolder, "a/", "b/", False).number))
+        self.assertEqual((self.settings("a/"), self.settings("b/")), (([], [], False), ([], [], False)))
+
+    def test_quota_of_a_user(self):
+        """A user cannot lift the quota of their folder by removing it."""
+        key = KeyRecord(m.KeyInfo(1, 0, 0), 0, bytes(32))
+        self.do(c.AddKey, m.User("anna", (m.Rule("a/", m.Right.ALL),)), True, key)
+        self.delete("a/", "a/1", "a/2")
+        self.assertEqual(self.settings("a/"), ([1], [], False))
+
+    def test_released_marker(self):
+        """The properties of a marker are those of its folder until others are set; then the marker has no say."""
+        self.store("b/")
+        self.do(m.SetProperties, "b/", 0, self.PROPERTIES, None)
+        self.assertTrue(self.settings("b/")[2])
+        self.assertRaises(errors.PreconditionFailed, self.do, m.SetFolderProperties, "b/", Properties(), Properties())
+        self.do(m.SetFolderProperties, "b/", Properties(), self.PROPERTIES)
+        self.assertFalse(self.settings("b/")[2])
+
+
+class LastChangeTests(FolderCase):
+    def test_never_goes_back(self):
+        """Rename, new properties and restore move a name's time forward; tags do not, and a slow clock not back."""
+        self.bench.upgrade()
+        self.bench.do(c.SetTrashTime(DAY))
+        first, _ = self.store("a", "b")
+        self.bench.do(c.SetClock(5_000))
+        self.assertEqual(self.do(m.RenameFile, "a", "b", True).last_change_ms, 5_000)
+        self.bench.time_ms += 100
+        tagged = Properties().changed({TAG + "k": "v"})
+        self.assertEqual(self.do(m.SetProperties, "b", 0, tagged, None).last_change_ms, 5_000)
+        self.assertEqual(self.do(m.SetProperties, "b", 0, Properties(mode=1), None).last_change_ms, 5_100)
+        self.do(m.DeleteFile, "b", None)
+        self.bench.time_ms += 100
+        self.assertEqual(self.do(m.RestoreFile, first, "").last_change_ms, 5_200)
+        self.assertEqual((self.copy("b", "b").created_ms, self.files()[0].last_change_ms), (8, 5_201))

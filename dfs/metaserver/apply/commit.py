@@ -1,0 +1,109 @@
+"""The rules of the commit, by which an upload becomes a file, a part, or the new end of a file.
+
+A name appears whole, by one entry, or not at all; an upload that was ended never appears.
+"""
+
+from __future__ import annotations
+
+from attrs import evolve
+
+from dfs.metaserver.apply import extents, names
+from dfs.metaserver.apply.commands import CommitFile
+from dfs.metaserver.apply.files import Stored, changed_bytes, new_file, take_name
+from dfs.metaserver.apply.quoting import quoted
+from dfs.metaserver.apply.uploads import check_version, named_file, writer
+from dfs.metaserver.tables.queries import describe
+from dfs.metaserver.tables.records import KEPT, FileRecord, FileState, PartRecord, UploadRecord
+from dfs.metaserver.tables.transaction import Transaction, UploadCommitted
+from dfs.protocol.errors import BadRequest, FileExists
+from dfs.protocol.messages.files import FileInfo
+from dfs.protocol.values import APPEND, NOTHING, PartKey, check_properties
+
+
+def commit(state: Transaction, command: CommitFile) -> FileInfo:
+    """O(1): count and bytes were kept by the commits of the chunks (S37)."""
+    done = state.file(command.file_id)
+    if done is not None and (done.epoch, done.size, done.digest) == (command.epoch, command.size, command.digest):
+        there = state.name(done.name) if done.state is FileState.CONTENT else None  # what was appended shows there
+        file = None if there is None else state.file(there)
+        if there is not None and file is not None:
+            return describe(there, file)
+        return describe(command.file_id, done)  # said again beyond the session's memory
+    return publish(state, command, writer(state, command.file_id, command.epoch))
+
+
+def publish(state: Transaction, command: CommitFile, upload: UploadRecord) -> FileInfo:
+    """The upload becomes a file, if it is whole and may have its name.  What had the name ends in the same entry."""
+    _check_whole(state, command, upload)
+    if command.properties is not None:
+        check_properties(command.properties)
+        upload = evolve(upload, properties=command.properties)
+    if upload.part is not None:
+        return _keep_part(state, command, upload, upload.part)
+    check_version(state, upload.name, upload.replaces)
+    if state.name(upload.name) is not None:
+        if upload.replaces == NOTHING:
+            raise FileExists(
+                f"{quoted(upload.name)} was created by somebody else meanwhile", hint="choose another name"
+            )
+        if upload.replaces == APPEND:
+            return _append(state, command, upload)
+    return describe(command.file_id, names.link(state, command.file_id, _end_upload(state, command, upload)))
+
+
+def _end_upload(state: Transaction, command: CommitFile, upload: UploadRecord) -> FileRecord:
+    """The upload is over; the caller stores the file that it has become."""
+    state.put_upload(command.file_id, None)
+    state.head.uploads -= 1
+    state.tell(UploadCommitted(command.file_id))
+    stored = Stored(command.size, command.digest, upload.replication, upload.chunk_size, command.count, upload.epoch)
+    return new_file(upload, stored, command.wall_ms)
+
+
+def _keep_content(state: Transaction, command: CommitFile, upload: UploadRecord) -> FileRecord:
+    """What was uploaded becomes content without a name; the caller gives it an owner."""
+    file = _end_upload(state, command, upload)
+    content = evolve(file, ends_ms=KEPT, properties=upload.properties if upload.part else None)
+    state.put_file(command.file_id, content)
+    return content
+
+
+def _keep_part(state: Transaction, command: CommitFile, upload: UploadRecord, key: PartKey) -> FileInfo:
+    content = _keep_content(state, command, upload)
+    part = PartRecord(command.file_id, command.file_id, 0, 0, command.size, command.wall_ms, upload.properties)
+    if key.number:
+        extents.keep_part(state, upload.name, key, part)
+    else:
+        extents.keep_recipe(state, upload.name, key, command.file_id)
+    return describe(command.file_id, content, True)
+
+
+def _append(state: Transaction, command: CommitFile, upload: UploadRecord) -> FileInfo:
+    """What was uploaded becomes content of the file that has the name, behind what is there."""
+    file_id, file = named_file(state, upload.name)
+    content = _keep_content(state, command, upload)
+    row = extents.Row(command.file_id, 0, command.size)
+    grown = extents.appended(state, file_id, file, [row] if command.size else [])
+    if not command.size:
+        extents.release(state, command.file_id, content)
+    given_ns = upload.properties.modified_ns if upload.properties else 0
+    properties = changed_bytes(state, file.properties, given_ns or command.wall_ms * 1_000_000)
+    return take_name(state, new_file(evolve(upload, properties=properties), Stored.of(grown), command.wall_ms))
+
+
+def _check_whole(state: Transaction, command: CommitFile, upload: UploadRecord) -> None:
+    """Every chunk is at most chunk_size long, so if the last one has what is left and the sum is right, each other one
+    is full."""
+    if (command.count, command.count) != (upload.count, upload.extent) or command.size != upload.bytes:
+        raise BadRequest(
+            f"{upload.count} chunks with {upload.bytes} bytes are committed, the last at {upload.extent - 1}; "
+            f"{command.count} with {command.size} were named",
+            hint="upload the missing chunks, then commit the file again",
+        )
+    if upload.size is not None and upload.size != command.size:
+        raise BadRequest(f"the upload was begun for {upload.size} bytes, not {command.size}")
+    if command.count:
+        last = state.chunk(command.file_id, command.count - 1)
+        rest = command.size - (command.count - 1) * upload.chunk_size
+        if last is None or last.length != rest:
+            raise BadRequest("a chunk before the last one is not full")

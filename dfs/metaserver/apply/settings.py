@@ -1,0 +1,97 @@
+"""The settings of a top folder: they go along when it is renamed, and end when it is removed.
+
+A folder is removed when its marker and all its names are gone, in any order and by any command.  A folder that never
+had a marker may be empty for a while, as a spool is, so only RemoveFolder or a rename ends its settings.
+"""
+
+from __future__ import annotations
+
+from typing import Any
+
+from attrs import evolve, fields
+
+from dfs.metaserver.apply import quota
+from dfs.metaserver.apply.quoting import quoted
+from dfs.metaserver.tables.folders import folder_properties
+from dfs.metaserver.tables.records import FolderRecord
+from dfs.metaserver.tables.schema import EXPIRY, NAMES, USERS
+from dfs.metaserver.tables.transaction import Transaction
+from dfs.protocol.errors import FileNotFound, PreconditionFailed
+from dfs.protocol.messages import Done
+from dfs.protocol.messages.folders import Expiry, FolderSettings, SetFolderProperties, top_folder
+from dfs.protocol.messages.users import MAX_USERS
+from dfs.protocol.values import MAX_NAME, check_name, check_properties
+
+
+def change(state: Transaction, folder: str, **changes: Any) -> None:
+    """Set some fields of the folder's FolderSettings.  Raises BadRequest unless it is a top folder, or ""."""
+    quota.check_top(folder)
+    check_name(folder or "/")
+    record = state.folder(folder)
+    state.put_folder(folder, evolve(record, settings=evolve(record.settings, **changes)))
+
+
+def set_properties(state: Transaction, command: SetFolderProperties) -> Done:
+    check_properties(command.properties)
+    if state.first(NAMES, command.folder) is None:
+        raise FileNotFound(f"there is no folder named {quoted(command.folder)}")
+    marker = state.named_file(command.folder)
+    if command.former != folder_properties(state.folder(command.folder), marker and marker[1]):
+        raise PreconditionFailed(f"somebody else changed the properties of {quoted(command.folder)}", hint="try again")
+    change(state, command.folder, properties=command.properties)
+    return Done()
+
+
+def copy(state: Transaction, folder: str, target: str) -> bool:
+    """A folder is renamed to one that holds nothing.  The target gets the settings that it does not have yet.
+
+    Returns whether a quota is among them."""
+    if folder != top_folder(folder) or target != top_folder(target) or not state.has_level(5):
+        return False
+    ours, theirs, unset = state.folder(folder).settings, state.folder(target).settings, FolderSettings()
+    names = [each.name for each in fields(FolderSettings) if getattr(theirs, each.name) == getattr(unset, each.name)]
+    change(state, target, **{name: getattr(ours, name) for name in names})
+    if (record := state.get(EXPIRY, folder)) is not None and not state.has(EXPIRY, target):
+        rules = [evolve(rule, prefix=target + rule.prefix.removeprefix(folder)) for rule in record.expiry.rules]
+        fitting = tuple(rule for rule in rules if len(rule.prefix.encode()) <= MAX_NAME)
+        state.put(EXPIRY, target, evolve(record, expiry=Expiry(fitting)))
+    limit, usage = quota.usage(state, folder).quota, quota.usage(state, target)
+    if limit is None or usage.quota is not None:
+        return False
+    quota.put_usage(state, target, evolve(usage, quota=limit))
+    return True
+
+
+def name_came(state: Transaction, name: str) -> None:
+    if name == top_folder(name) and (record := state.folder(name)).is_closing:
+        state.put_folder(name, evolve(record, is_closing=False))
+
+
+def name_left(state: Transaction, name: str) -> None:
+    """The name was deleted or renamed, and no other file took it."""
+    folder, record = top_folder(name), state.folder(name)
+    if name == folder and state.has_level(5):
+        state.put_folder(folder, evolve(record, is_closing=True))
+    if name == folder or record.is_closing:
+        end_if_empty(state, folder)
+
+
+def end_if_empty(state: Transaction, folder: str) -> bool:
+    """End the settings of a top folder that has no name left.  Returns whether it had any."""
+    if folder != top_folder(folder) or not state.has_level(5) or state.first(NAMES, folder) is not None:
+        return False
+    usage, record = quota.usage(state, folder), state.folder(folder)
+    ends_quota = usage.quota is not None and not _is_granted(state, folder)
+    had_any = ends_quota or state.has(EXPIRY, folder) or record != FolderRecord()
+    state.put_folder(folder, FolderRecord())
+    state.put(EXPIRY, folder, None)
+    if ends_quota:
+        quota.put_usage(state, folder, evolve(usage, quota=None))
+    return had_any
+
+
+def _is_granted(state: Transaction, folder: str) -> bool:
+    """Whether a user's rights name the folder.  Its quota then stays, or the user could lift it by removing the folder
+    and making it again."""
+    accounts = (state.account(name) for (name,) in state.keys(USERS, MAX_USERS + 1))
+    return any(rule.prefix.startswith(folder) for account in accounts if account for rule in account.user.rules)

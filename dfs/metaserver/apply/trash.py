@@ -1,0 +1,86 @@
+"""The rules of deleting files, and of the trash, where they wait for their readers and can be restored."""
+
+from __future__ import annotations
+
+from attrs import evolve
+
+from dfs.metaserver.apply import names, past
+from dfs.metaserver.apply.answers import Changed
+from dfs.metaserver.apply.commands import PurgeTrash, SetTrashTime
+from dfs.metaserver.apply.quoting import quoted
+from dfs.metaserver.apply.uploads import RECOVERED, end_upload, named_file
+from dfs.metaserver.tables import schema
+from dfs.metaserver.tables.queries import describe
+from dfs.metaserver.tables.records import FileState, NumberRecord
+from dfs.metaserver.tables.transaction import Transaction
+from dfs.protocol.errors import BadRequest, FileExists, FileNotFound
+from dfs.protocol.messages.files import DeleteFile, FileInfo, RestoreFile
+from dfs.protocol.values import FileId, check_name
+
+
+def delete(state: Transaction, command: DeleteFile) -> FileInfo:
+    if command.version:
+        named_file(state, command.name or "", command.version)
+    return remove(state, command.name, command.file_id)
+
+
+def remove(state: Transaction, name: str | None, file_id: int | None) -> FileInfo:
+    """By its id this also ends an upload, or purges a file from the trash.  The chunks follow in bounded commands."""
+    if (name is None) == (file_id is None):
+        raise BadRequest("exactly one of name and file id is needed")
+    file_id = file_id if name is None else named_file(state, name)[0]
+    assert file_id is not None
+    file = state.file(file_id)
+    if file is None:
+        return _delete_upload(state, file_id)
+    if file.state is FileState.CONTENT:
+        raise FileNotFound(f"there is no file with id {file_id}")
+    (names.unlink if file.state is FileState.LIVE else past.purge)(state, file_id, file)
+    return describe(file_id, file)
+
+
+def set_time(state: Transaction, command: SetTrashTime) -> Changed:
+    state.head.keep_ms = command.keep_ms
+    return Changed(1)
+
+
+def purge(state: Transaction, command: PurgeTrash) -> Changed:
+    """Files that were restored meanwhile, or wait for longer, are left alone."""
+    count = 0
+    for file_id in command.files:
+        file = state.file(file_id)
+        if file and file.state is FileState.TRASHED and (command.early or file.ends_ms <= state.head.time_ms):
+            past.purge(state, file_id, file)
+            count += 1
+    return Changed(count)
+
+
+def restore(state: Transaction, command: RestoreFile) -> FileInfo:
+    """It gets its name again, or another one."""
+    file = state.file(command.file_id)
+    if file is None or file.state is not FileState.TRASHED:
+        raise FileNotFound(f"no deleted file has the id {command.file_id}", hint="`dfs trash list` shows them")
+    name = command.name or file.name
+    check_name(name)
+    if state.name(name) is not None:
+        raise FileExists(f"there is a file named {quoted(name)} already", hint="restore it under another name")
+    return describe(command.file_id, names.relink(state, command.file_id, file, evolve(file, name=name), True))
+
+
+def _delete_upload(state: Transaction, file_id: int) -> FileInfo:
+    upload = state.upload(file_id)
+    if upload is None:
+        raise FileNotFound(f"there is no file with id {file_id}")
+    if upload.epoch == RECOVERED:
+        state.put(schema.DELETED, file_id, NumberRecord(state.index))
+    end_upload(state, file_id)
+    return FileInfo(
+        name=upload.name,
+        file_id=FileId(file_id),
+        size=upload.bytes,
+        digest=bytes(32),
+        replication=upload.replication,
+        chunk_size=upload.chunk_size,
+        count=upload.count,
+        created_ms=upload.created_ms,
+    )
