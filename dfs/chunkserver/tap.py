@@ -55,12 +55,12 @@ class Options(DaemonOptions):
     synopsis = "[options]"
     longdesc = "A chunk server: stores replicas of chunks in one folder and serves them."
     optParameters = [
-        ["data", None, None, "Folder of the replicas; made if it is missing."],
+        ["data", None, None, "Folder for the replicas; created if it is missing."],
         ["listen", None, None, "Where to listen, as in tcp:7100:interface=127.0.0.1; default: the advertised port."],
-        ["advertise", None, None, "host:port by which others reach this server."],
-        ["node-id", None, None, "Name of this node, as in chunk-1; it stays with the folder."],
+        ["advertise", None, None, "host:port at which others reach this server."],
+        ["node-id", None, None, "This server's name, such as chunk-1. It is stored in the data folder."],
         ["rack", None, "", "Rack of this server, for placement."],
-        ["key-file", None, None, "The cluster's key file; DFS_KEY_FILE, or cluster.key beside the data folder."],
+        ["key-file", None, None, "The cluster key; default: DFS_KEY_FILE, or cluster.key beside the data folder."],
         ["config", None, None, "TOML file of settings."],
         *setting_flags(TABLE),
     ]
@@ -118,7 +118,7 @@ def read_text(disk: IDisk, path: str) -> str:
     try:
         return text_of(file.pread(MAX_FILE, 0))
     except UnicodeDecodeError as error:
-        raise SettingError(f"{path} is no text; save it as UTF-8: {error}") from error
+        raise SettingError(f"{path} is not a text file; save it as UTF-8: {error}") from error
     finally:
         file.close()
 

@@ -87,7 +87,7 @@ class Database:
     async def read(self, question: Callable[..., Result], *arguments: Any) -> Result:
         """``question(store, *arguments)`` on a state as new as this call.  Raises DFSError (NotLeader, Busy, ...)."""
         if self._waiting >= MAX_WAITING:
-            raise Busy(f"{MAX_WAITING} reads are waiting; nothing was done")
+            raise Busy(f"{MAX_WAITING} reads are already waiting; nothing was done")
         self._waiting += 1
         try:
             # One wait for both steps: each wait resumes every coroutine of the request.
@@ -167,8 +167,8 @@ class Cached(Generic[Result]):
 def not_leader(leader: str | None, addresses: Mapping[str, str]) -> NotLeader:
     """``leader`` is a member's name; the hint that travels is its address."""
     if leader is None or leader not in addresses:
-        return NotLeader("this metadata server does not lead, and no leader is known at the moment")
-    return NotLeader(f"this metadata server does not lead; {leader} does", leader=addresses[leader])
+        return NotLeader("this metadata server is not the leader, and no leader is known at the moment")
+    return NotLeader(f"this metadata server is not the leader; {leader} is", leader=addresses[leader])
 
 
 def translate(error: Exception, addresses: Mapping[str, str]) -> DFSError:
@@ -178,10 +178,11 @@ def translate(error: Exception, addresses: Mapping[str, str]) -> DFSError:
         case raft.NotLeader():
             return not_leader(error.leader, addresses)
         case raft.Busy():
-            return Busy("the metadata server has too much in progress; nothing was done")
+            return Busy("the metadata server is too busy; nothing was done")
         case raft.OutcomeUnknown():
             return NotReady(
-                "leadership moved before the outcome was known", hint="ask again: an operation takes effect only once"
+                "the leader changed before the outcome was known",
+                hint="try again: a repeated operation takes effect only once",
             )
         case raft.ChangeInProgress() | raft.NotCaughtUp() | raft.TransferFailed():
             return Unavailable(str(error), hint="`dfs meta list` shows the members; try again")
@@ -190,5 +191,5 @@ def translate(error: Exception, addresses: Mapping[str, str]) -> DFSError:
         case raft.RaftError():
             return Unavailable("this metadata server is starting or stopping")
         case Malformed():
-            return BadRequest(f"the request breaks a limit: {error}")
+            return BadRequest(f"the request exceeds a limit: {error}")
     raise error

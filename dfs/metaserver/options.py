@@ -56,21 +56,21 @@ class Options(DaemonOptions):
 
     program = "dfs-meta"
     synopsis = "[options]"
-    longdesc = "A metadata server: one of the 1, 3 or 5 that keep names, chunks, places and node health through Raft."
+    longdesc = "A metadata server. A group of 1, 3 or 5 keeps the file names and the locations of chunks, using Raft."
     optParameters = [
-        ["data", "d", None, "Folder of this node's log and tables; made if it is new."],
+        ["data", "d", None, "Folder for this server's log and tables; created if it is missing."],
         ["listen", "l", None, "Where to listen, as in tcp:7000:interface=127.0.0.1; default: the advertised port."],
-        ["advertise", "a", None, "host:port at which others reach this node; default: its address among --peers."],
-        ["node-id", "n", None, "This node's name, one of --peers unless it joins."],
-        ["peers", "p", None, "All founders, this node included: meta-1=host:port,meta-2=host:port,..."],
+        ["advertise", "a", None, "host:port at which others reach this server; default: its address in --peers."],
+        ["node-id", "n", None, "This server's name. Without --join it must be one of --peers."],
+        ["peers", "p", None, "The cluster's first metadata servers, including this one: meta-1=host:port,..."],
         ["key-file", "k", None, "The cluster's key (dfs init makes one)."],
         ["config", "c", None, "A TOML file with settings."],
         *setting_flags(SETTINGS),
     ]
 
     optFlags = [
-        ["join", "j", "Found no cluster: wait to be let in by `dfs meta add`; --peers then names who is there already. "
-         "A folder that holds a member already is that member, with or without this flag."],
+        ["join", "j", "Join a running cluster: wait for `dfs meta add`, and give its current members as --peers. "
+         "The flag has no effect if the folder already belongs to a member."],
     ]  # fmt: skip
 
     def check(self, settings: Settings) -> None:
@@ -89,16 +89,16 @@ class Options(DaemonOptions):
         peers = parse_peers(peers_text, founding=not join)
         advertise = self["advertise"] or peers.get(check_node_name(node), "")
         if node not in peers and not join:
-            raise SettingError(f"--node-id {node} is none of --peers ({', '.join(peers)})")
+            raise SettingError(f"--node-id {node} is not among --peers ({', '.join(peers)})")
         if not advertise:
-            raise SettingError(f"--advertise is needed: where the others reach {node}, as host:port")
+            raise SettingError(f"--advertise is needed: give the host:port at which the others reach {node}")
         if str(parse_address(advertise)) != peers.get(node, advertise):
             raise SettingError(f"--advertise {advertise} is not the address of {node} in --peers, {peers[node]}")
         asked = Times(settings[HEARTBEAT_INTERVAL], settings[SUSPECT_AFTER], settings[DEAD_AFTER])
         times = asked.effective()
         if times != asked:
             _log.info(
-                "as {dead} is {after:g} s, a server reports each {beat:g} s and is suspect after {suspect:g} s",
+                "because {dead} is {after:g} s, a server reports every {beat:g} s and is suspect after {suspect:g} s",
                 dead=DEAD_AFTER.name, after=times.dead, beat=times.heartbeat, suspect=times.suspect,
             )  # fmt: skip
         config = MetaConfig(
@@ -127,7 +127,7 @@ def parse_peers(text: str, founding: bool = True) -> dict[str, str]:
             raise SettingError(f"--peers: {name} is named twice")
         peers[name] = str(parse_address(address))
     if not peers:
-        raise SettingError("--peers names nobody")
+        raise SettingError("--peers names no server")
     if founding and len(peers) not in MEMBERS:
         raise SettingError(f"--peers: a cluster is founded with 1, 3 or 5 metadata servers, not {len(peers)}")
     if len(set(peers.values())) < len(peers):

@@ -41,17 +41,17 @@ class FolderGone(Exception):
 
 #: First match wins: the class, and what to do about it.
 ADVICE: tuple[tuple[type[BaseException], str], ...] = (
-    (Removed, "its folder is of no more use; to have a member here again, give it a new name and an empty folder"),
+    (Removed, "its folder cannot be used again; to rejoin, give it a new name and an empty folder"),
     (OtherFolder, "mount its disk and start it again; if the folder is lost, see doc/troubleshooting.md"),
     (FolderGone, "mount its disk and start the server again; if the folder is lost, see doc/troubleshooting.md"),
-    (CannotListenError, "stop what uses the port, or choose another --listen"),
+    (CannotListenError, "stop the program that uses the port, or choose another --listen"),
     (Locked, "stop it, or choose another --data"),
     (ReadOnly, "make the folder writable for this user, or choose another --data"),
     (WrongCluster, "check --key-file, --node-id, --peers and --data"),
     (StorageCorrupt, "the other members go on without it; see doc/machines.md for how to replace it"),
-    (StorageFailed, "check the disk, then start the server again: what it acknowledged is at a majority"),
+    (StorageFailed, "check the disk, then start the server again; a majority has what it acknowledged"),
     (StoreCorrupt, "the other members go on without it; see doc/machines.md for how to replace it"),
-    (StoreFailed, "check the disk, then start the server again: what it acknowledged is at a majority"),
+    (StoreFailed, "check the disk, then start the server again; a majority has what it acknowledged"),
     (StoreError, "see doc/troubleshooting.md"),
     (DiskError, "check the disk and the folder's permissions, then start the server again"),
     (NotUnderstood, "upgrade this server to the version of the others"),
@@ -143,7 +143,9 @@ def _check_foreign(disk: IDisk, folder: str) -> None:
     """A chunk server's folder, or somebody's home, is no place for a new member.  Raises SettingError, DiskError."""
     names = set(disk.list_folder(folder)) - {"LOCK"} if disk.exists(folder) else set()
     if names and not names & {"raft", "tables"}:
-        raise SettingError(f"{folder} is not empty ({min(names)}) and holds no member: choose an empty folder")
+        raise SettingError(
+            f"{folder} is not empty ({min(names)}) and is not a metadata server's folder: choose an empty folder"
+        )
 
 
 def _check_log(config: MetaConfig, disk: IDisk) -> None:

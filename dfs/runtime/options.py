@@ -72,7 +72,7 @@ def size(least: int, most: int, step: int = 1) -> Callable[[str], int]:
         if not least <= found <= most:
             raise SettingError(f"{text!r} must be from {format_size(least)} to {format_size(most)}")
         if found % step:
-            raise SettingError(f"{text!r} is not a multiple of {format_size(step)}; 1 MB is 1,000,000, 1 MiB is more")
+            raise SettingError(f"{text!r} is not a multiple of {format_size(step)}; did you mean MiB instead of MB?")
         return found
 
     return parse
@@ -105,17 +105,17 @@ HEARTBEAT_INTERVAL: Setting[float] = Setting(
     "seconds",
 )
 SUSPECT_AFTER: Setting[float] = Setting(
-    "DFS_SUSPECT_AFTER", positive_duration, "10", "Silence after which a chunk server gets no new chunks.", "seconds"
+    "DFS_SUSPECT_AFTER", positive_duration, "10", "A chunk server silent for this long gets no new chunks.", "seconds"
 )
 DEAD_AFTER: Setting[float] = Setting(
-    "DFS_DEAD_AFTER", positive_duration, "30", "Silence after which its chunks are copied elsewhere.", "seconds"
+    "DFS_DEAD_AFTER", positive_duration, "30", "A chunk server silent for this long has its chunks copied.", "seconds"
 )
 CHUNK_SIZE: Setting[int | None] = Setting(
     "DFS_CHUNK_SIZE",
     or_none(size(64 * 1024, 64 * 1024 * 1024, 64 * 1024)),
     "",
-    "Size of the chunks of new files, a multiple of 64 KiB; where it is not set 16 MiB for files of 256 MiB or more, "
-    "4 MiB for others and for streams.",
+    "Chunk size of new files, a multiple of 64 KiB. By default it is 16 MiB for files of 256 MiB or more, and 4 MiB "
+    "for other files and for streams.",
     "bytes",
 )
 REPLICATION: Setting[int] = Setting("DFS_REPLICATION", count(1, 15), "3", "Copies of each chunk of new files.")
@@ -129,7 +129,7 @@ QUARANTINE: Setting[float] = Setting(
     "DFS_QUARANTINE",
     parse_duration,
     "86400",
-    "How long a replica that is to be deleted is kept aside first.",
+    "How long a damaged or surplus replica stays in quarantine before it is deleted.",
     "seconds",
 )
 DURABILITY: Setting[str] = Setting(
@@ -152,7 +152,7 @@ READ_GRACE: Setting[float] = Setting(
     "DFS_READ_GRACE",
     parse_duration,
     "600",
-    "How long a deleted or replaced file can still be read by who has it open; less where a disk runs short.",
+    "How long a deleted or replaced file stays readable for programs that have it open; less if space is short.",
     "seconds",
 )
 TRASH: Setting[float] = Setting(
@@ -173,13 +173,13 @@ STORE: Setting[str] = Setting(
     "DFS_STORE",
     one_of("auto", "berkeleydb", "semidbm"),
     "auto",
-    "Engine of the tables; auto takes Berkeley DB where it is installed.",
+    "Storage engine of the metadata; auto uses Berkeley DB if it is installed.",
 )
 PARALLEL: Setting[int | None] = Setting(
     "DFS_PARALLEL",
     or_none(count(1, 64)),
     "",
-    "Chunks in flight at once in an upload or download; where it is not set 8 up and 4 down.",
+    "Chunks in flight at once; by default 8 in an upload and 4 in a download.",
 )
 REPAIR_STREAMS: Setting[int] = Setting(
     "DFS_REPAIR_STREAMS", count(1, 64), "2", "Repair copies in flight at once on each chunk server."
@@ -188,19 +188,19 @@ READ_FROM: Setting[str] = Setting(
     "DFS_READ_FROM",
     one_of("leader", "any"),
     "leader",
-    "Metadata servers that answer reads of names and places: the leader or any; both see all that was acknowledged.",
+    "Which metadata servers answer reads: leader or any. Either way a read sees every acknowledged change.",
 )
 MOVE_RATE: Setting[int] = Setting(
-    "DFS_MOVE_RATE", size(0, 1 << 50), "0", "Bytes a second that all copies between chunk servers take; 0 is no limit."
+    "DFS_MOVE_RATE", size(0, 1 << 50), "0", "Bytes per second for all repairs and moves together; 0 is no limit."
 )
 NODE_MOVE_RATE: Setting[int] = Setting(
-    "DFS_NODE_MOVE_RATE", size(0, 1 << 50), "100MiB", "The same of one chunk server, sent and received; 0 is no limit."
+    "DFS_NODE_MOVE_RATE", size(0, 1 << 50), "100MiB", "Bytes per second that one server may copy; 0 is no limit."
 )
 SETTLE_AFTER: Setting[float] = Setting(
     "DFS_SETTLE_AFTER",
     parse_duration,
     "10m",
-    "How long after a chunk server came back from the dead nothing is trimmed because of it.",
+    "How long to wait after a dead chunk server returns before removing surplus replicas.",
 )
 SCRUB_PERIOD: Setting[float] = Setting(
     "DFS_SCRUB_PERIOD",
@@ -212,7 +212,7 @@ SEGMENTS: Setting[str] = Setting(
     "DFS_SEGMENTS",
     one_of("on", "off"),
     "on",
-    "on: a chunk server packs chunks of up to 64 KiB into segment files, many to one sync; off: each gets its file.",
+    "on: chunks of up to 64 KiB are packed into segment files and share syncs; off: each gets its own file.",
 )
 WRITE_HASH: Setting[str] = Setting(
     "DFS_WRITE_HASH",
@@ -230,16 +230,16 @@ PROTECT: Setting[str] = Setting(
     "DFS_PROTECT",
     one_of("on", "off"),
     "on",
-    "on: a new cluster refuses whoever has no login. It counts at the founding only; later `dfs protect` decides.",
+    "on: a new cluster requires a login. To change an existing cluster, use `dfs protect`.",
 )
 AUDIT: Setting[str] = Setting(
     "DFS_AUDIT",
     one_of("changes", "all"),
     "changes",
-    "What the audit log of a metadata server tells: logins, refusals and changes, or with all reads too.",
+    "What the audit log records. changes: logins, refusals and changes; all: reads too.",
 )
 AUDIT_SIZE: Setting[int] = Setting(
-    "DFS_AUDIT_SIZE", size(0, 1 << 40), "64MiB", "Space of the audit log on each metadata server; 0 is no log."
+    "DFS_AUDIT_SIZE", size(0, 1 << 40), "64MiB", "Size of each metadata server's audit log; 0 turns it off."
 )
 LOG_FORMAT: Setting[str] = Setting("DFS_LOG_FORMAT", one_of("text", "json"), "text", "Format of the daemons' logs.")
 

@@ -90,7 +90,9 @@ async def check_upload(call: Call) -> None:
             async for usage in call.fs.folders.usage(name[: name.index("/") + 1]):
                 if usage.quota is not None and usage.bytes + needed > usage.quota:
                     left = format_size(max(0, usage.quota - usage.bytes))
-                    raise HttpError(403, f"The bucket's quota leaves {left}. Delete files, or have it raised.")
+                    raise HttpError(
+                        403, f"The bucket's quota leaves only {left}. Delete files, or ask an admin to raise it."
+                    )
 
 
 async def upload(call: Call) -> Document:
@@ -140,7 +142,7 @@ async def share(call: Call) -> Document:
     """A link names one version, so it never gives away what is stored under that name later."""
     seconds, now = argument(call.arguments, "seconds", int), call.services.runtime.wall_time()
     if not 1 <= seconds <= LIFETIMES["link"]:
-        raise HttpError(400, "A link lasts from a second to seven days.")
+        raise HttpError(400, "A link must last between one second and seven days.")
     info = (await call.fs.open(call.text("name"))).info  # only who may read may share
     key = await (await call.services.client()).users.signing_key(call.access_key, day_of(now), *SCOPE)
     token = Token(call.access_key, day_of(now), int(now) + seconds, info.file_id).signed(key, "link")
@@ -169,13 +171,15 @@ def _new_name(call: Call) -> str:
 async def _check_free(call: Call, folder: str) -> None:
     with suppress(PermissionDenied):  # `dfs mkdir` and `dfs mv` need no right to list, so neither does the console
         if await call.fs.folders.exists(folder):
-            raise HttpError(409, "A folder of this name is there already.")
+            raise HttpError(409, "A folder with this name already exists.")
 
 
 async def make_folder(call: Call) -> Document:
     name = _new_name(call)
     if not call.text("parent") and not is_bucket_name(name):
-        raise HttpError(400, "S3 programs need a name of 3 to 63 small letters, digits and dashes, as in photos-2026.")
+        raise HttpError(
+            400, "S3 programs need a name of 3 to 63 lowercase letters, digits and dashes, as in photos-2026."
+        )
     await _check_free(call, name)
     await call.fs.folders.make(name)
     return {"folder": f"{name}/"}

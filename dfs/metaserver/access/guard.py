@@ -60,7 +60,7 @@ class Guard:
             self._leading()
         login = self._keys.login(claim.key)
         if login.user != claim.user:
-            raise PermissionDenied(f"permission denied: this is no key of {claim.user!r}", LOG_IN)
+            raise PermissionDenied(f"permission denied: this key does not belong to {claim.user!r}", LOG_IN)
         return login.secret
 
     def note_refused(self, claim: Claim, address: str) -> None:
@@ -120,7 +120,7 @@ class Guard:
         """Who asks, and the request as the handler is to get it.  Raises PermissionDenied."""
         user = self._user(caller)
         if row.login and None in (caller.key, (caller.gateway or caller).key):
-            raise PermissionDenied("permission denied: this needs a login, also while the cluster is open", LOG_IN)
+            raise PermissionDenied("permission denied: this needs a login, even in an open cluster", LOG_IN)
         if user.admin:
             return user, request
         _check_rank(user, row.rank)
@@ -167,7 +167,7 @@ def _check_rank(user: User, rank: Rank) -> None:
     if user is GUEST:
         raise PermissionDenied("permission denied: this cluster is protected, and you are not logged in", LOG_IN)
     if not (rank is Rank.USER or (rank is Rank.GATEWAY and user.gateway)):
-        raise PermissionDenied(f"permission denied: {user.name} is no {rank.name.lower()}", ASK_ADMIN)
+        raise PermissionDenied(f"permission denied: {user.name} does not have {rank.name.lower()} rights", ASK_ADMIN)
 
 
 def _has(user: User, need: Need) -> bool:

@@ -65,6 +65,6 @@ class UserKeys:
 
     def _xor(self, data: bytes, number: int, cluster_key: int) -> bytes:
         if cluster_key not in self._ring.secrets:
-            raise NotReady(f"{self._services.config.node} lacks cluster key {cluster_key}")
+            raise NotReady(f"{self._services.config.node} does not have cluster key {cluster_key}")
         pad = hmac.digest(self._ring.secrets[cluster_key], b"dfs user key 1" + number.to_bytes(8), "sha256")
         return bytes(a ^ b for a, b in zip(data, pad, strict=True))

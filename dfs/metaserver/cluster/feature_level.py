@@ -66,8 +66,8 @@ class FeatureLevel:
             await self.ask()
         if not self.has(level):
             raise UnknownRequest(
-                "not every metadata server is known to understand this request",
-                hint="start those that are down, and upgrade those of an older version",
+                "this request needs a feature that not every metadata server is known to support",
+                hint="start the metadata servers that are down, and upgrade the older ones",
             )
 
     async def ask(self) -> bool:

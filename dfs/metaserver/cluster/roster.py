@@ -107,7 +107,7 @@ class Roster:
         entry = self._entries.get(number)
         is_other = entry is not None and entry.record.incarnation != incarnation
         if peer.incarnation != incarnation or is_other:
-            raise Forbidden(f"{peer.name} speaks for another node's folder")
+            raise Forbidden(f"{peer.name} sent a report for another node's folder")
         if entry is not None:
             entry.outdated = peer.level < NOISE_LEVEL
 

@@ -92,7 +92,7 @@ class Leader:
     def check(self) -> None:
         """After an await: raises Unavailable where the leadership was lost meanwhile."""
         if not self.active:
-            raise NotReady("leadership moved while the request was served")
+            raise NotReady("the leader changed during the request")
 
     def now_ms(self) -> int:
         """Cluster time."""
@@ -170,7 +170,7 @@ class Leader:
         for each in (number, *self.services.roster.neighbours(number)):  # whose place it may have changed
             self.copies.node(self.view(each))
         if former is not None and state is not former:
-            _log.info("{node} is {state} now", node=entry.record.name, state=state.name.lower())
+            _log.info("{node} is now {state}", node=entry.record.name, state=state.name.lower())
         if state is NodeState.DEAD and former is not NodeState.DEAD:
             self._node_gone(number)
             self.wake("repair")

@@ -63,9 +63,9 @@ class ChunkServerRequests:
         """See Register.  Raises Forbidden, Unavailable."""
         leader, services = self._leading(), self._services
         if (peer.name, peer.incarnation) != (request.name, request.incarnation):
-            raise Forbidden("a node registers under the name and folder that it named in Hello")
+            raise Forbidden("a node must register with the name and folder that it gave in Hello")
         if self._is_shut_out(peer):
-            raise Forbidden(f"this cluster is protected, and {peer.name} would check no logins", hint="upgrade it")
+            raise Forbidden(f"this cluster is protected, and {peer.name} is too old to check logins", hint="upgrade it")
         known = await services.database.look(_known, request.incarnation)
         leader.check()
         if known is not None:
@@ -92,12 +92,12 @@ class ChunkServerRequests:
             return
         since = leader.liveness.claim(number, request.boot, services.seconds())
         sentence = (
-            f"the folder of {request.name} is in use at {known.record.address} and was started at "
-            f"{request.address} as well"
+            f"the folder of {request.name} is in use at {known.record.address} and was also started at "
+            f"{request.address}"
         )
         entry = services.roster.entry(number)
         if entry is None or entry.heard is None or entry.heard <= since:
-            raise Unavailable(sentence, hint="a node that moved is let in once the former process is silent")
+            raise Unavailable(sentence, hint="a node that moved is accepted once its old process has stopped")
         services.alarms.set(f"clone {number}", sentence, server=number)
         raise Forbidden(sentence, hint="stop one of the two, and give each node a folder of its own")
 
@@ -108,16 +108,18 @@ class ChunkServerRequests:
             self._services.alarms.clear(key)
             return
         sentence = (
-            f"the folder of {request.name} counts to {request.number}, but number {highest} was recorded of it: "
+            f"the folder of {request.name} ends at change {request.number}, but the cluster has seen change {highest}: "
             "it was restored from an older copy"
         )
         self._services.alarms.set(key, sentence, server=known.number)
-        raise Unavailable(sentence, hint="start it with an empty folder and keep this one; the cluster copies anew")
+        raise Unavailable(
+            sentence, hint="start it with an empty folder and keep this one; the cluster makes new copies"
+        )
 
     async def _record(self, leader: Leader, request: Register) -> int:
         roster, database = self._services.roster, self._services.database
         if len(roster.numbers()) >= MAX_CHUNK_SERVERS:
-            raise Forbidden(f"there are {MAX_CHUNK_SERVERS} chunk servers already")
+            raise Forbidden(f"the limit of {MAX_CHUNK_SERVERS} chunk servers is reached")
         command = RegisterNode(request.name, request.incarnation, request.address, request.rack)
         registered = await database.propose(command, NodeRegistered)
         record = await database.look(queries.node, registered.node)
@@ -150,7 +152,7 @@ class ChunkServerRequests:
         """Any member answers, once it has caught up."""
         head = await self._services.database.read(queries.head)
         if head is None or not await self._services.database.look(history.is_begun):  # so long it looks open
-            raise NotReady("the cluster is not founded yet")
+            raise NotReady("the cluster is still being created")
         return self._protection(head.time_ms)
 
     def _protection(self, time_ms: int) -> Protection:
@@ -173,9 +175,9 @@ class ChunkServerRequests:
         if heard is Beat.REGISTER or node not in services.roster or self._is_shut_out(peer):
             return self._answer(leader, register=True)
         if heard is Beat.CONFLICT:
-            sentence = f"the folder of {peer.name} is run by two processes at once, one of them at {peer.address}"
+            sentence = f"the folder of {peer.name} is used by two processes at once, one of them at {peer.address}"
             services.alarms.set(f"clone {node}", sentence, server=node)
-            raise Forbidden(sentence, hint="stop one of the two at once")
+            raise Forbidden(sentence, hint="stop one of the two immediately")
         if heard is Beat.RETURNED:
             await services.database.propose(NodeReturned(node), Changed)
             leader.check()
@@ -234,7 +236,9 @@ def _check_rack(request: Register) -> None:
     """Raises Forbidden.  Only a label that is new is checked: no server is shut out for one that was accepted
     before."""
     if not request.rack.isprintable():
-        raise Forbidden(f"{request.rack!r} is no rack", hint="start it with a --rack without control characters")
+        raise Forbidden(
+            f"{request.rack!r} is not a valid rack name", hint="start it with a --rack that has no control characters"
+        )
 
 
 def _is_recorded(record: NodeRecord, request: Register) -> bool:

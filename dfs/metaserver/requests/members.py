@@ -95,7 +95,7 @@ class MemberRequests:
         """A voter's incarnation must be recorded before it votes: if its folder were lost before, it could vote twice
         (R35).  Raises Unavailable."""
         if self._services.members.get(name) is not None and name not in await self._services.database.look(pinned):
-            raise NotReady(f"{name} is not known well enough yet", hint="ask again in a few seconds")
+            raise NotReady(f"the version of {name} is not known yet", hint="try again in a few seconds")
 
     async def _check_understands(self, name: str) -> None:
         """A voter that does not know the commands of the others stops at the first one, and the majority may be lost
@@ -104,7 +104,7 @@ class MemberRequests:
         if needed <= RELEASED or self._services.members.get(name) is None:
             return
         if (await self._services.peers.ask(name, GetUnderstood(), Understood)).level < needed:
-            raise BadRequest(f"{name} is of an older version than the others", hint="upgrade it, then promote it")
+            raise BadRequest(f"{name} runs an older version than the others", hint="upgrade it, then promote it")
 
     def _check_told(self, name: str) -> None:
         """Chunk servers and clients ask now and then who the members are.  If the last one that they know is removed
@@ -113,7 +113,7 @@ class MemberRequests:
         others = [each for each in members if each != name]
         if name in members and others and all(now - members.since(each) < TOLD for each in others):
             raise NotReady(
-                f"chunk servers may not have heard of {' and '.join(others)} yet", hint="ask again in a few seconds"
+                f"chunk servers may not have heard of {' and '.join(others)} yet", hint="try again in a few seconds"
             )
 
     def _check_address(self, name: str, address: str) -> None:

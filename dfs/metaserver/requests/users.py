@@ -48,7 +48,7 @@ class UserRequests:
         """The request is the command."""
         self._leading()
         if isinstance(request, m.Protect) and request.on and (outdated := self._services.roster.outdated()):
-            sentence = f"an older release, which checks no logins, runs on {', '.join(outdated[:8])}"
+            sentence = f"an older release, which cannot check logins, runs on {', '.join(outdated[:8])}"
             raise VersionMismatch(sentence, hint="upgrade all chunk servers first")
         return await self._database.propose(request, m.Done)
 
@@ -63,11 +63,11 @@ class UserRequests:
         await self._accounts()
         if request.service != "s3" and self._keys.owner(request.key).admin and not user.admin:
             # with the console's key it could sign in as that admin at another gateway
-            raise PermissionDenied(f"permission denied: {user.name} is no admin, and gets only S3 keys of admins")
+            raise PermissionDenied(f"permission denied: {user.name} is not an admin, so cannot get an admin's S3 key")
         login = self._keys.login(request.key)
         today = datetime.fromtimestamp(self._services.runtime.wall_time(), UTC)
         if request.day not in [f"{today + timedelta(days):%Y%m%d}" for days in SIGNING_DAYS]:
-            raise BadRequest(f"{request.day!r} is no day of the last week", hint="check the clock of whoever signed")
+            raise BadRequest(f"the date {request.day!r} is not within the last week", hint="check the client's clock")
         return m.SigningKey(login.signing_key(request.day, request.region, request.service))
 
     async def _accounts(self) -> Accounts:

@@ -60,7 +60,7 @@ class OptionsTests(SynchronousTestCase):
     def test_foreign_folder(self) -> None:
         """A folder that holds something else, such as a chunk server's, is no new member's (S19)."""
         os.makedirs(f"{self.folder}/data/chunks")
-        self.assertIn("is not empty (chunks) and holds no member", self.refusal())
+        self.assertIn("is not empty (chunks) and is not a metadata server", self.refusal())
         os.rmdir(f"{self.folder}/data/chunks")
         self.assertEqual(os.listdir(f"{self.folder}/data"), [], "nothing is left in what was refused")
         self.parse()
@@ -78,7 +78,7 @@ class OptionsTests(SynchronousTestCase):
         for words, changed in (
             ("--data is needed", {"data": None}),
             ("--key-file", {"key_file": "/nonexistent/key"}),
-            ("none of --peers", {"node_id": "meta-7"}),
+            ("not among --peers", {"node_id": "meta-7"}),
             ("1, 3 or 5", {"peers": f"meta-1=127.0.0.1:{self.port},meta-2=h:1"}),
             ("host:port", {"peers": "meta-1=nowhere"}),
             ("Unknown endpoint", {"listen": "nonsense:1"}),
@@ -100,7 +100,7 @@ class OptionsTests(SynchronousTestCase):
         self.assertEqual(config.raft().founding_payload(), b"")
         for missing, arguments in (
             ("--advertise is needed", self.arguments(peers="meta-1=h:1", node_id="meta-4")),
-            ("names nobody", self.arguments(peers=",", node_id="meta-4", advertise="h:4")),
+            ("names no server", self.arguments(peers=",", node_id="meta-4", advertise="h:4")),
             ("is not the address of meta-1", self.arguments(peers="meta-1=h:1", advertise="h:4")),
         ):
             refused = self.assertRaises(SystemExit, Options().parseOptions, [*arguments, "--join"])

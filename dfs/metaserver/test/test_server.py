@@ -237,13 +237,13 @@ class LifeTests(SynchronousTestCase):
         self.fill(leader)
         cluster.world.run(16.0)
         (alarm,) = cluster.status(leader).alarms
-        self.assertIn("less than 256 MiB are free in /data; make room there", alarm)
+        self.assertIn("less than 256 MiB are free in /data; free some space there", alarm)
         file = cluster.store("a")
         self.fill(other)
         cluster.world.run(16.0)
         create = m.CreateUpload(cluster.operation(), "b", 1, CHUNK_SIZE, 3, 1)
         refused = self.assertRaises(Unavailable, cluster.ask, cluster.leader(), create)
-        self.assertIn(f"on the disks of {', '.join(sorted((leader.name, other.name)))}", refused.message)
+        self.assertIn(f"the disks of {', '.join(sorted((leader.name, other.name)))}", refused.message)
         self.assertEqual(cluster.done(m.DeleteFile(cluster.operation(), "a", None), m.FileInfo), file)
         leader.host.disk.capacity += 64 << 20  # a segment of the log that comes and goes changes nothing
         cluster.world.run(16.0)

@@ -173,11 +173,11 @@ class Attempts:
         """The error that names what was tried, or what the one that leads lacks."""
         if (lack := self._lack()) is not None:
             return Unavailable(f"{lack.message} (after {patience:g} s)", lack.hint, tuple(self._errors))
-        hint = "check `dfs status`, that a majority of the metadata servers run, and the addresses given"
+        hint = "run `dfs status`; check the addresses, and that a majority of the metadata servers run"
         if not self._heard and not any(each.startswith(LOOPBACK) for each in self._errors):
             hint = "all are silent: check this machine's own network first (cable, VPN, firewall), then the addresses"
         return Unavailable(
-            f"no metadata server did it within {patience:g} s ({self._tried() or 'none was reached'})",
+            f"no metadata server handled the request within {patience:g} s ({self._tried() or 'none was reached'})",
             hint=hint,
             nodes=tuple(self._errors),
         )
@@ -278,7 +278,7 @@ class LeaderCaller:
         of the answer when its advice is to fail, else with Unavailable after ``patience`` seconds.  Cancelling gives up
         (Cancelled)."""
         if self._stopped:
-            return fail(Disconnected("the caller of the metadata servers was stopped"))
+            return fail(Disconnected("the connection to the metadata servers was stopped"))
         if self._fan_out is None and not any(each.startswith(LOOPBACK) for each in self._addresses):
             self._fan_out = self._runtime.reactor.callLater(2 * NEAR, self._connect_to_all)
         attempts = Attempts(self._route, self._addresses, self._connections.probes.loses_large)
@@ -315,9 +315,7 @@ class LeaderCaller:
             running.cancel()
         return self._connections.stop()
 
-    async def _try(
-        self, attempts: Attempts, request: object, timeout: float, patience: float, anyone: bool
-    ) -> object:
+    async def _try(self, attempts: Attempts, request: object, timeout: float, patience: float, anyone: bool) -> object:
         seconds = self._runtime.reactor.seconds
         deadline = seconds() + patience
         pauses = count()

@@ -234,7 +234,7 @@ class Connection(Protocol):
                 asked = f"{type(request).__name__} on a {purpose.name} connection"
                 raise Forbidden(f"a {role.name} may not ask for {asked}")
             if self._service is None:
-                raise UnknownRequest("this side takes no requests")
+                raise UnknownRequest("this end of the connection does not accept requests")
         except DFSError as error:
             self._port.write(encode_failure(request_id, error, self.peer.level))
             return
@@ -273,7 +273,7 @@ class Connection(Protocol):
 
     def _message_came(self, frame: Frame) -> None:
         if self.peer.purpose not in (Purpose.RAFT, Purpose.SNAPSHOT) or not self.peer.trusted:
-            raise BadRequest("a one-way message on a connection that is not for them")
+            raise BadRequest("a one-way message arrived on a connection for requests")
         if self._service is not None:
             self._service.message_received(self, frame.body)
 
@@ -304,9 +304,7 @@ class Connection(Protocol):
     def open_put(self, request: object, timeout: float) -> IPut:
         return self._slot.open_put(request, timeout)
 
-    def open_get(
-        self, request: object, sink: IBlockSink, timeout: float
-    ) -> Deferred[tuple[object, IIncomingStream]]:
+    def open_get(self, request: object, sink: IBlockSink, timeout: float) -> Deferred[tuple[object, IIncomingStream]]:
         return self._slot.open_get(request, sink, timeout)
 
     def send(self, payload: bytes) -> None:

@@ -60,9 +60,9 @@ def to_error(failure: Failure) -> DFSError:
     if isinstance(error, DFSError):
         return error
     if isinstance(error, CancelledError):
-        return Cancelled("the request was given up")
-    _log.failure("a request failed in a way that was not foreseen", failure)
-    return InternalError("the node failed in a way it did not foresee", hint="its log has the details")
+        return Cancelled("the request was cancelled")
+    _log.failure("a request failed unexpectedly", failure)
+    return InternalError("the server had an internal error", hint="its log has the details")
 
 
 @define(eq=False)
@@ -124,7 +124,7 @@ class Asked:
         """Send a request.  ``opened`` makes the result of the answer, before any later frame is looked at;
         ``limited`` False: whoever asks watches the time."""
         if len(self._waiting) >= MAX_OUTGOING:
-            raise Busy(f"{MAX_OUTGOING} requests wait for this node already")
+            raise Busy(f"{MAX_OUTGOING} requests are already waiting for this server")
         frame = encode_request(request_id, request, timeout)
         if len(frame) - HEADER_LENGTH > self.limit:  # the peer would end the connection, and all calls on it
             raise BadRequest(f"a request of {len(frame)} bytes is above the limit of {self.limit}")

@@ -180,7 +180,7 @@ class OutgoingStream:
 
     def _check_opened(self) -> None:
         if not self.opened:
-            raise RuntimeError("a stream is written to before its head was answered")
+            raise RuntimeError("a stream was written to before its request was accepted")
 
     def _ended(self) -> None:
         self.finish()
@@ -353,9 +353,7 @@ class StreamSlot:
         put.start(asked, lambda error: self._asked.failed(put.stream_id, error), timeout)
         return put
 
-    def open_get(
-        self, request: object, sink: IBlockSink, timeout: float
-    ) -> Deferred[tuple[object, IIncomingStream]]:
+    def open_get(self, request: object, sink: IBlockSink, timeout: float) -> Deferred[tuple[object, IIncomingStream]]:
         """Ask for a GetChunk."""
 
         def opened(head: object) -> tuple[object, IncomingStream]:

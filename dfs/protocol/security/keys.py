@@ -223,7 +223,7 @@ class KeyRing:
         """Of a node or a ticket: it fits just this claim.  Raises Forbidden; Unavailable for a key still to come."""
         key = self.derive(b"dfs node 1" if claim.kind is ClaimKind.NODE else b"dfs ticket 1").get(claim.cluster_key)
         if claim.cluster_key > self.ring.newest:
-            raise NotReady(f"the node has not got cluster key {claim.cluster_key} yet")
+            raise NotReady(f"this server does not have cluster key {claim.cluster_key} yet")
         if key is None:
             raise Forbidden(f"cluster key {claim.cluster_key} was retired: use the key file that `dfs key` wrote last")
         return _mac(key, _CLAIM.encode(claim))
@@ -234,9 +234,9 @@ class KeyRing:
     def check_read(self, grant: ReadGrant, session: bytes, file_id: FileId, now_ms: int) -> None:
         """Raises Forbidden unless metadata signed it for this session and file and it has not expired."""
         if not self._is_signed(_READS, _READ.pack(session, file_id, grant.expires_ms), grant.mac):
-            raise Forbidden("the grant to read was not signed by this cluster, or for another file or session")
+            raise Forbidden("the grant to read was not signed by this cluster, or is for another file or session")
         if now_ms >= grant.expires_ms:
-            raise Forbidden("the grant to read has expired", hint="ask metadata for a new one")
+            raise Forbidden("the grant to read has expired", hint="ask the metadata servers for a new one")
 
     def sign(
         self,
@@ -268,12 +268,12 @@ class KeyRing:
         """Raises Forbidden unless metadata of this cluster signed exactly this, for anybody or for ``session``, and it
         has not expired."""
         if len(grant.mac) != MAC_LENGTH or not self._is_signed(_GRANTS, _grant_text(grant, spread), grant.mac, session):
-            raise Forbidden("the grant was not signed by this cluster, or for other targets or another session")
+            raise Forbidden("the grant was not signed by this cluster, or is for other targets or another session")
         named = (grant.kind, grant.file_id, grant.index, grant.generation)
         if named != (kind, file_id, index, generation):
             raise Forbidden("the grant is for another operation or chunk")
         if now_ms >= grant.expires_ms:
-            raise Forbidden("the grant has expired", hint="ask metadata for a new one")
+            raise Forbidden("the grant has expired", hint="ask the metadata servers for a new one")
 
     def sign_removal(self, removal: Removal) -> Removal:
         """The same with its MAC."""
@@ -286,4 +286,4 @@ class KeyRing:
         if (removal.file_id, removal.index, removal.generation) != (file_id, index, generation):
             raise Forbidden("the order to remove is for another replica")
         if now_ms >= removal.expires_ms:
-            raise Forbidden("the order to remove has expired", hint="metadata gives a new one")
+            raise Forbidden("the order to remove has expired", hint="the leader will send a new one")

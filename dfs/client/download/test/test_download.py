@@ -363,7 +363,7 @@ class ReplicaTests(DownloadCase):
     def test_a_node_that_gives_up_by_itself(self) -> None:
         """A Cancelled that a node tells (it goes down) is not our own giving up: the next replica is read."""
         for node in ("chunk-1", "chunk-2"):
-            self.cluster.servers[node].down = Cancelled("the request was given up")
+            self.cluster.servers[node].down = Cancelled("the request was cancelled")
         self.download()
         self.assertEqual(self.out(), DATA)
 

@@ -95,7 +95,7 @@ class BrowserTests(RealClusterCase):
         self.press("Store a first file", "link")
         self.press("New bucket")
         self.answer("Name", "My Family", "Create")
-        self.sees("dialog", "small letters")
+        self.sees("dialog", "lowercase letters")
         self.answer("Name", "family", "Create")
         self.sees("h1", "Files / family")
         self.drag(FILES)

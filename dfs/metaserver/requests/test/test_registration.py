@@ -34,11 +34,11 @@ class RegistrationTests(SynchronousTestCase):
         clone = self.clone(cluster, original)
         cluster.world.run(8.0)
         self.assertEqual(clone.node, 0)
-        self.assertIn("was started at", clone.refused[0].message)
+        self.assertIn("was also started at", clone.refused[0].message)
         self.assertEqual(original.refused, [])
         status = cluster.status()
         self.assertIn(original.address, {server.address for server in status.chunk_servers})
-        self.assertIn("was started at", " ".join(status.alarms))
+        self.assertIn("was also started at", " ".join(status.alarms))
 
     def test_a_node_that_moved_is_let_in(self) -> None:
         """A folder that moved to another host for good is the same node, once the former process is silent."""
@@ -83,7 +83,7 @@ class RegistrationTests(SynchronousTestCase):
         chunk.rack = "r1\x1b"
         chunk.start()
         cluster.world.run(2.0)
-        self.assertIn("is no rack", chunk.refused[0].message)
+        self.assertIn("is not a valid rack name", chunk.refused[0].message)
         self.assertEqual(len(cluster.status().chunk_servers), 1)
 
     def test_two_processes_at_one_address(self) -> None:

@@ -287,7 +287,7 @@ class RouteTests(SynchronousTestCase):
         """What the leader lacks is told with what helps, not as if nobody had led; what passes by itself is not."""
         attempts = Attempts(Route(["a:1", "b:1"], 0), ["a:1", "b:1"])
         attempts.failed("a:1", NotReady("getting ready"))
-        self.assertIn("no metadata server did it within 30 s (a:1: getting ready)", attempts.give_up(30.0).message)
+        self.assertIn("handled the request within 30 s (a:1: getting ready)", attempts.give_up(30.0).message)
         attempts.failed("a:1", Unavailable("1 chunk servers can take it", hint="start more"))
         attempts.failed("b:1", NotLeader("no", leader="a:1"))
         error = attempts.give_up(30.0)
