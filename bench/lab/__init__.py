@@ -3,7 +3,9 @@
     network.py         the hosts, which are network namespaces without a way out, and their links
     switch.c           the switch between them
     cluster.py         the servers on them, and their client
+    disks.py           a local cluster with one server on a loop device, and what can happen to that disk
     transfer.py        one timed transfer, by dfs or by a plain socket, run on a host
     __main__.py        `python -m bench.lab`: the table of figures
     test_accidents.py  `make lab`: the accidents as tests
+    test_disks.py      `make lab`: disks that are shut down, unmounted, read-only, frozen or full
 """

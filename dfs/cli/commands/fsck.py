@@ -7,13 +7,17 @@ from __future__ import annotations
 
 import argparse
 import sys
+from typing import Any
 
 from dfs.cli import flags
 from dfs.cli.command import Command, Parser
+from dfs.cli.commands.status import disk_line
 from dfs.cli.output import Bar, count, print_json, printable
 from dfs.client.admin.check import Damage, Finding
 from dfs.client.admin.fsck import CORRUPT, Report
+from dfs.client.admin.status import bad_disks
 from dfs.client.api import Client
+from dfs.client.errors import DFSError
 from dfs.runtime.units import format_size
 
 PARALLEL = 4
@@ -42,11 +46,21 @@ async def fsck(client: Client, options: argparse.Namespace) -> int:
         progress=lambda report: bar.show(lambda: f"{count(report.files, 'file')}, {format_size(report.bytes)}"),
     )
     bar.end()
+    disks = await _bad_disks(client)
     if options.json:
-        print_json({"summary": summary(report)})
+        print_json({"summary": summary(report) | {"disks": disks}})
     else:
-        print(closing(report, options.prefix, options.repair))
+        print(*map(disk_line, disks), closing(report, options.prefix, options.repair), sep="\n")
     return report.exit_code
+
+
+async def _bad_disks(client: Client) -> list[dict[str, Any]]:
+    """The disks that are not sound.  The findings stand also if the cluster has stopped answering by now."""
+    try:
+        return bad_disks((await client.status()).chunk_servers)
+    except DFSError as error:
+        print(f"dfs: the state of the disks is not known: {error}", file=sys.stderr)
+        return []
 
 
 def document(finding: Finding) -> dict[str, object]:
@@ -69,6 +83,7 @@ def summary(report: Report) -> dict[str, object]:
         "bytes": report.bytes,
         "replicas_read": report.replicas,
         "affected": report.affected,
+        "silent": dict(report.silent),
         "damages": {damage.value: report.damages[damage] for damage in Damage if report.damages[damage]},
     }
 
@@ -78,6 +93,9 @@ def closing(report: Report, prefix: str, repaired: bool) -> str:
     looked = f"{count(report.files, 'file')}, {count(report.chunks, 'chunk')}, {format_size(report.bytes)}"
     if report.replicas:
         looked += f", {report.replicas} replicas read"
+    if report.silent and not report.damages:
+        replicas, names = count(report.silent.total(), "replica"), ", ".join(sorted(report.silent))
+        return f"{looked}: no damage is known, but {replicas} on {names} cannot be reached now; see `dfs status`"
     if not report.damages:
         return f"{looked}: all whole"
     counted = ", ".join(f"{report.damages[damage]} {damage.value}" for damage in Damage if report.damages[damage])
@@ -104,7 +122,7 @@ def advice(report: Report, prefix: str, repaired: bool) -> str:
         return f"next: dfs fsck --repair{chosen}"
     if CORRUPT.intersection(damages):
         return "next: keep the metadata servers' folders as they are, and report this: the record contradicts itself"
-    return "next: `dfs status` shows whether repairs go on; start the servers that are dead"
+    return "next: `dfs status` shows whether repairs go on; start the servers that are dead, replace failed disks"
 
 
 def _fsck_flags(parser: Parser) -> None:

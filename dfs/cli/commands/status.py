@@ -7,7 +7,8 @@ from typing import Any
 
 from dfs.cli.command import Command
 from dfs.cli.connect import folder_login
-from dfs.cli.output import count, print_json, table
+from dfs.cli.output import count, print_json, printable, table
+from dfs.client.admin.status import disk_state
 from dfs.client.admin.status import status as status
 from dfs.client.logins import Login
 from dfs.runtime.interfaces import Runtime
@@ -20,6 +21,8 @@ def repair(document: dict[str, Any]) -> str:
     """How many copies are missing, and how fast they are made, in one line."""
     debt, healing = document["debt"], document.get("healing")
     if not debt["chunks"]:
+        if any(disk_state(each) == "failed" and each["state"] != "dead" for each in document.get("chunk_servers", ())):
+            return "not begun: a disk has failed, and may still come back"
         is_counting = healing is not None and healing["counting"]
         return "nothing to do as far as known, still counting" if is_counting else "nothing to do"
     chunks = f"{count(debt['chunks'], 'chunk')} ({format_size(debt['bytes'])})"
@@ -66,6 +69,22 @@ def shared_machines(document: dict[str, Any]) -> str:
     return ""
 
 
+def disk_line(disk: dict[str, Any]) -> str:
+    """One line about a disk that is not sound; ``disk`` is an item of dfs.client.admin.status.bad_disks."""
+    what = "has failed" if disk["state"] == "failed" else "takes no more writes"
+    return f"{disk['node']}: the disk of {printable(disk['folder'])} {what}; `dfs status` says what to do"
+
+
+def _folder(server: dict[str, Any]) -> str:
+    """The last column: the data folder, and what is wrong with its disk."""
+    if not server.get("disk"):
+        return "-"
+    state = disk_state(server)
+    if state == "sound":
+        state = "full" if server.get("free") == 0 else ""
+    return printable(server["disk"]["folder"]) + (f" ({state.upper()})" if state else "")
+
+
 def show(document: dict[str, Any]) -> str:
     """The same for people."""
     lines = [
@@ -78,18 +97,18 @@ def show(document: dict[str, Any]) -> str:
     if doubtful := silent(document):
         lines.append(f"silent  {doubtful}")
     lines += [f"waiting {sentence}" for sentence in document.get("healing", {}).get("paused", ())]
-    lines += [f"ALARM   {alarm}" for alarm in document["alarms"]]
-    meta: list[tuple[str, ...]] = [("metadata", "address", "role", "applied")]
+    lines += [f"ALARM   {printable(alarm)}" for alarm in document["alarms"]]
+    meta: list[tuple[str, ...]] = [("metadata", "address", "role", "applied", "folder")]
     meta += [
-        (m["name"], m["address"], m["role"], "-" if m["applied"] is None else str(m["applied"]))
+        (m["name"], m["address"], m["role"], "-" if m["applied"] is None else str(m["applied"]), _folder(m))
         for m in document["meta"]
     ]
     lines += ["", table(meta)]
     lines += [f"{m['name']} is unreachable: {m['problem']}" for m in document["meta"] if "problem" in m]
-    servers: list[tuple[str, ...]] = [("chunk server", "address", "state", "rack", "used", "free", "chunks")]
+    servers: list[tuple[str, ...]] = [("chunk server", "address", "state", "rack", "used", "free", "chunks", "folder")]
     for s in document["chunk_servers"]:
-        used, free = format_size(s["used"]), format_size(s["free"])
-        servers.append((s["name"], s["address"], s["state"], s["rack"] or "-", used, free, str(s["chunks"])))
+        amounts = format_size(s["used"]), format_size(s["free"]), str(s["chunks"])
+        servers.append((s["name"], s["address"], s["state"], s["rack"] or "-", *amounts, _folder(s)))
     lines += ["", table(servers)]
     if warning := shared_machines(document):
         lines.append(warning)

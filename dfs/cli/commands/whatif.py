@@ -1,20 +1,22 @@
 """`dfs whatif`: what the loss of nodes would cost, worked out from the record; nothing is touched.
 
-A lost node is one whose disks never come back.  Nodes that are dead now are not counted on.
+A lost node is one whose disks never come back.  Nodes that are dead, or whose disks have failed, are not counted on.
 """
 
 from __future__ import annotations
 
 import argparse
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from typing import Any
 
 from attrs import asdict
 
 from dfs.cli import flags
 from dfs.cli.command import Command, Parser
+from dfs.cli.commands.status import disk_line
 from dfs.cli.errors import CommandFailed
 from dfs.cli.output import count, print_json, printable, table
+from dfs.client.admin.status import bad_disks, failed_servers
 from dfs.client.admin.whatif import AllLosses, Pair, WhatIf
 from dfs.client.api import Client
 from dfs.protocol.messages import ChunkServerInfo, SurveyedNode
@@ -31,17 +33,18 @@ PLACES = (NodeState.ALIVE, NodeState.SUSPECT, NodeState.MAINTENANCE)
 
 async def whatif(client: Client, options: argparse.Namespace, settings: Settings) -> int:
     """One question, or all single nodes and pairs; exit code 0 whatever the answer."""
-    if options.survey:
-        return await _survey(client, options)
-    loses, what = _losing(options)
     servers = (await client.status()).chunk_servers
+    if options.survey:
+        return await _survey(client, options, servers)
+    loses, what = _losing(options, servers)
     lost = [server for server in servers if loses(server)]
-    _check_named(options, {server.name for server in servers}, lost)
-    places = sum(not loses(server) and server.state in PLACES for server in servers)
+    _check_named(options, {name for server in servers for name in _names_of(server)}, lost)
+    sound = [server for server in servers if not loses(server) and not bad_disks([server])]
+    places, failed = sum(server.state in PLACES for server in sound), failed_servers(servers)
     fold = WhatIf(loses, places, drains=bool(options.drain))
     async for part in client.survey():
-        fold.take(part)
-    left = [server for server in servers if not loses(server) and server.state is NodeState.ALIVE]
+        fold.take(part.without(failed) if failed else part)
+    left = [server for server in sound if server.state is NodeState.ALIVE]
     rate, rate_is = await _rate(client, options.rate)
     document = {
         "question": what,
@@ -52,6 +55,7 @@ async def whatif(client: Client, options: argparse.Namespace, settings: Settings
         "rate_is": rate_is,
         "free": sum(server.free for server in left),
         "uploads": _uploads(len(left), settings[REPLICATION]),
+        "disks": bad_disks(servers),
     }
     if options.json:
         print_json(document)
@@ -86,10 +90,17 @@ def _uploads(left: int, replication: int) -> str:
     return "degraded" if left > replication // 2 else "refused"
 
 
-def _losing(options: argparse.Namespace) -> tuple[Callable[[SurveyedNode | ChunkServerInfo], bool], str]:
+def _names_of(server: ChunkServerInfo) -> set[str]:
+    """What a question may call a server: its name, its host, or its data folder."""
+    return {server.name, server.address.rpartition(":")[0], *([server.disk.folder] if server.disk else [])}
+
+
+def _losing(
+    options: argparse.Namespace, servers: Sequence[ChunkServerInfo]
+) -> tuple[Callable[[SurveyedNode | ChunkServerInfo], bool], str]:
     """Which nodes the question takes away, and its words."""
-    names = frozenset(options.lose or options.drain or ())
-    if names:
+    if asked := frozenset(options.lose or options.drain or ()):
+        names = {server.name for server in servers if asked & _names_of(server)}
         verb = "drain" if options.drain else "lose"
         return lambda node: node.name in names, f"{verb} {', '.join(sorted(names))}"
     rack = options.lose_rack
@@ -118,14 +129,14 @@ def show(document: dict[str, Any], drain: bool) -> str:
     lines.append(f"  new uploads     {UPLOADS[document['uploads']]}")
     if document["already_lost"]:
         lines.append(f"  unreadable now  {count(document['already_lost'], 'chunk')}, whatever happens: see dfs fsck")
-    return "\n".join(lines)
+    return "\n".join([*lines, *map(disk_line, document.get("disks", ()))])
 
 
-async def _survey(client: Client, options: argparse.Namespace) -> int:
-    fold = AllLosses()
+async def _survey(client: Client, options: argparse.Namespace, servers: Sequence[ChunkServerInfo]) -> int:
+    fold, failed = AllLosses(), failed_servers(servers)
     async for part in client.survey():
-        fold.take(part)
-    document = survey_document(fold)
+        fold.take(part.without(failed) if failed else part)
+    document = survey_document(fold) | {"disks": bad_disks(servers)}
     if options.json:
         print_json(document)
         return 0
@@ -143,6 +154,8 @@ async def _survey(client: Client, options: argparse.Namespace) -> int:
         print("no pair of nodes holds the only two copies of a chunk")
     if document["already_lost"]:
         print(f"{document['already_lost']} chunks cannot be read now: see dfs fsck")
+    for disk in document["disks"]:
+        print(disk_line(disk))
     return 0
 
 
@@ -184,15 +197,16 @@ def _nodes(text: str) -> list[str]:
 def _whatif_flags(parser: Parser) -> None:
     what = parser.add_mutually_exclusive_group(required=True)
     what.add_argument(
-        "--lose", action="extend", metavar="NODE[,NODE...]", type=_nodes, help="their disks never come back"
+        "--lose", action="extend", metavar="NODE[,NODE...]", type=_nodes,
+        help="lose these chunk servers for good; give names, hosts or data folders",
     )
-    what.add_argument("--lose-rack", metavar="RACK", help="a rack and all below it")
+    what.add_argument("--lose-rack", metavar="RACK", help="lose this rack and all racks below it")
     what.add_argument(
-        "--drain", action="extend", metavar="NODE[,NODE...]", type=_nodes, help="what emptying them would move"
+        "--drain", action="extend", metavar="NODE[,NODE...]", type=_nodes, help="empty these chunk servers"
     )
-    what.add_argument("--survey", action="store_true", help="each single node and each pair")
+    what.add_argument("--survey", action="store_true", help="lose each server, and each pair of servers")
     parser.add_argument(
-        "--rate", type=flags.size, metavar="SIZE", help="bytes a second that repair copies, for the time"
+        "--rate", type=flags.size, metavar="SIZE", help="estimate the time with this many bytes a second"
     )
 
 

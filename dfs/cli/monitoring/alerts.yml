@@ -26,6 +26,11 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations: {summary: "The cluster needs an operator. dfs status says what to do."}
+      - alert: DfsDisk
+        expr: dfs_disk_state{state!="sound"} == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations: {summary: "The disk of {{ $labels.node }} at {{ $labels.folder }} is {{ $labels.state }}. See dfs status."}
       - alert: DfsServerDead
         expr: dfs_chunk_server_state{state="dead"} == 1
         for: 10m

@@ -20,7 +20,7 @@ from dfs.client.download.replicas import ChunkRange, open_replica
 from dfs.client.errors import DFSError
 from dfs.protocol.errors import FileNotFound, Forbidden, ReplicaCorrupt, ReplicaNotFound, StaleGeneration
 from dfs.protocol.messages import ChunkInfo, ChunkPage, ListChunks, Replica, ReportCorrupt, SurveyedChunk, SurveyedNode
-from dfs.protocol.values import FileId, chunk_id
+from dfs.protocol.values import FileId, NodeState, chunk_id
 
 
 class Damage(enum.StrEnum):
@@ -107,6 +107,18 @@ class RecordCheck:
 
     def _finding(self, part: Part, index: int | None, damage: Damage, sentence: str) -> Finding:
         return Finding(part.info.name, part.info.file_id, index, damage, "", sentence)
+
+
+def on_suspect_servers(part: Part) -> list[Finding]:
+    """The replicas on suspect servers that their chunks cannot do without."""
+    found, info = [], part.info
+    for chunk in part.chunks:
+        nodes = part.readable(chunk)
+        suspect = [node.name for node in nodes if node.state is NodeState.SUSPECT]
+        if len(nodes) - len(suspect) < info.replication:
+            where = info.name, info.file_id, chunk.index
+            found += [Finding(*where, Damage.UNREACHABLE, name, "its disk has failed") for name in suspect]
+    return found
 
 
 class DeepCheck:

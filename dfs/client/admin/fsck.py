@@ -11,11 +11,12 @@ from collections.abc import Callable
 
 from attrs import define, field
 
-from dfs.client.admin.check import Damage, DeepCheck, Finding, RecordCheck
+from dfs.client.admin.check import Damage, DeepCheck, Finding, RecordCheck, on_suspect_servers
+from dfs.client.admin.status import failed_servers
 from dfs.client.admin.survey import Part, parts
 from dfs.client.context import Context
 from dfs.protocol.errors import FileNotFound
-from dfs.protocol.messages import ChunkPage, FileInfo, GetFile, ListChunks
+from dfs.protocol.messages import ChunkPage, FileInfo, GetFile, GetStatus, ListChunks, Status
 from dfs.protocol.values import FileId
 
 CORRUPT = frozenset((Damage.UNSOUND, Damage.LOST, Damage.BROKEN, Damage.CORRUPT, Damage.MISSING))
@@ -24,7 +25,8 @@ CORRUPT = frozenset((Damage.UNSOUND, Damage.LOST, Damage.BROKEN, Damage.CORRUPT,
 
 @define
 class Report:
-    """All together.  ``replicas`` were read, 0 without ``deep``; ``affected`` counts files with a finding."""
+    """All together.  ``replicas`` were read, 0 without ``deep``; ``affected`` counts files with a finding.
+    ``silent`` counts, by server, replicas that were not read and whose server is silent.  They are no findings."""
 
     files: int = 0
     chunks: int = 0
@@ -32,6 +34,7 @@ class Report:
     replicas: int = 0
     affected: int = 0
     damages: Counter[Damage] = field(factory=Counter)
+    silent: Counter[str] = field(factory=Counter)
 
     @property
     def exit_code(self) -> int:
@@ -59,10 +62,19 @@ async def check_files(
     """
     record, replicas, report = RecordCheck(), DeepCheck(context, parallel, repair), Report()
     last_affected = None
+    has_failed: dict[str, bool] = {}  # the disks of suspect servers
     async for part in parts(context, prefix):
         findings = record.take(part)
         if deep:
             findings += await replicas.take(part)
+        for finding in [] if deep else on_suspect_servers(part):
+            if finding.node not in has_failed:
+                servers = (await context.ask(GetStatus(), Status)).chunk_servers
+                has_failed[finding.node] = finding.node in failed_servers(servers)
+            if has_failed[finding.node]:
+                findings.append(finding)
+            else:
+                report.silent[finding.node] += 1
         for finding in findings:
             if not await _still(context, part, finding):
                 continue

@@ -94,6 +94,7 @@ def exposition(snapshot: Snapshot | None) -> str:
     if snapshot is not None:
         document = snapshot.status
         families += [*_cluster(document), *_members(document["meta"]), *_servers(document["chunk_servers"])]
+        families.append(_disks(document))
         families += _buckets(snapshot.buckets)
         for role, servers in snapshot.servers.items():
             families += _data_path(role, servers)
@@ -134,6 +135,19 @@ def _servers(servers: Iterable[Mapping[str, Any]]) -> Iterable[Family]:
     yield Family("chunk_server_state", "1 for the state that the chunk server is in.", states)
     for key, name, text in NODE_FIGURES:
         yield Family(f"chunk_server_{name}", text, tuple((labels, float(server[key])) for labels, server in labelled))
+
+
+def _disks(document: Mapping[str, Any]) -> Family:
+    """Of several servers with one name the living one counts, as in :func:`_servers`."""
+    servers = sorted(document["chunk_servers"], key=lambda server: server["state"] != "dead")
+    disks = {server["name"]: server.get("disk") for server in (*document["meta"], *servers)}
+    samples = tuple(
+        ({"node": name, "folder": disk["folder"], "state": state}, float(disk["state"] == state))
+        for name, disk in disks.items()
+        if disk is not None
+        for state in ("sound", "read-only", "failed")
+    )
+    return Family("disk_state", "1 for the state that the server's disk is in.", samples)
 
 
 def _buckets(buckets: Sequence[Usage]) -> Iterable[Family]:

@@ -7,7 +7,7 @@ nodes last knew.
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from types import MappingProxyType
 from typing import Any, TypeVar, cast
 
@@ -21,9 +21,18 @@ from dfs.protocol.connecting.dial import connect
 from dfs.protocol.connecting.leader import LeaderCaller
 from dfs.protocol.errors import InternalError, UnknownRequest
 from dfs.protocol.interfaces import Identity
-from dfs.protocol.messages import Access, DiskInfo, GetAccess, GetRedundancy, GetStatus, Redundancy, Status
+from dfs.protocol.messages import (
+    Access,
+    ChunkServerInfo,
+    DiskInfo,
+    GetAccess,
+    GetRedundancy,
+    GetStatus,
+    Redundancy,
+    Status,
+)
 from dfs.protocol.security.logins import Login
-from dfs.protocol.values import Purpose, Role
+from dfs.protocol.values import NodeState, Purpose, Role
 from dfs.runtime.address import parse_address
 from dfs.runtime.errors import SettingError
 from dfs.runtime.interfaces import Runtime
@@ -187,6 +196,18 @@ def _disk(disk: DiskInfo | None) -> dict[str, Any] | None:
         return None
     state = disk.state.name.lower().replace("_", "-")
     return {"folder": disk.folder, "device": disk.device, "state": state, "reason": disk.reason}
+
+
+def bad_disks(servers: Iterable[ChunkServerInfo]) -> list[dict[str, Any]]:
+    """The disks that are not sound, each with the name of its server as ``node``."""
+    disks = [(server.name, _disk(server.disk)) for server in sorted(servers, key=lambda each: in_order(each.name))]
+    return [{"node": name, **disk} for name, disk in disks if disk is not None and disk["state"] != "sound"]
+
+
+def failed_servers(servers: Iterable[ChunkServerInfo]) -> set[str]:
+    """The names of the servers whose disks have failed and whose replicas still count, because they are not dead."""
+    living = (server for server in servers if server.state is not NodeState.DEAD)
+    return {disk["node"] for disk in bad_disks(living) if disk["state"] == "failed"}
 
 
 def disk_state(server: Mapping[str, Any]) -> str:

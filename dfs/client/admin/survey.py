@@ -5,9 +5,9 @@ A long file comes in several parts, one after the other; nothing here keeps more
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Mapping
+from collections.abc import AsyncIterator, Container, Mapping
 
-from attrs import frozen
+from attrs import evolve, frozen
 
 from dfs.client.context import Context
 from dfs.protocol.messages import FileInfo, Survey, SurveyedChunk, SurveyedNode, SurveyPage
@@ -31,6 +31,11 @@ class Part:
 
     def scheme(self, chunk: SurveyedChunk) -> Scheme:
         return Scheme.copies(self.info.replication)
+
+    def without(self, names: Container[str]) -> Part:
+        """The same part as if these servers were dead."""
+        dead = {n: evolve(node, state=NodeState.DEAD) for n, node in self.nodes.items() if node.name in names}
+        return evolve(self, nodes={**self.nodes, **dead})
 
     def readable(self, chunk: SurveyedChunk) -> list[SurveyedNode]:
         """The nodes that can give the chunk: those recorded whose node is not dead."""

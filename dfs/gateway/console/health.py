@@ -8,6 +8,7 @@ from contextlib import suppress
 from attrs import asdict
 from twisted.internet.defer import DeferredLock
 
+from dfs.client.admin.status import failed_servers
 from dfs.client.admin.whatif import WhatIf
 from dfs.client.concurrency import locked
 from dfs.gateway.console import picture, verdict
@@ -88,8 +89,9 @@ async def what_if(call: Call) -> Document:
         command = shlex.join(["dfs", "whatif", "--lose", ",".join(sorted(names))])
         return {"headline": "Counting so many chunks takes a while", "detail": "Use the command:", "command": command}
     fold, chunks = WhatIf(lambda node: node.name in names, places=0), 0
+    failed = failed_servers((await call.fs.status()).chunk_servers)
     async for part in call.fs.survey():
-        fold.take(part)
+        fold.take(part.without(failed) if failed else part)
         chunks += len(part.chunks)
     losses = fold.losses
     lost, single = losses.chunks_lost + losses.already_lost, losses.chunks_single

@@ -5,11 +5,13 @@ The lines are made of *bands*: all chunks, sorted by how many copies they have.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Sequence
 from typing import Any
 
 from attrs import frozen
 
+from dfs.client.admin.status import disk_state
 from dfs.protocol.messages import Overview
 
 LINES = 3
@@ -77,6 +79,8 @@ def machines(status: Status) -> list[dict[str, Any]]:
     return [
         {
             **{key: server[key] for key in ("name", "address", "state", "chunks")},
+            "folder": (server.get("disk") or {}).get("folder", ""),
+            "disk": disk_state(server),
             "group": server["rack"] or (host if share_hosts else ""),
             "used": round(server["used"] * owed) if server["state"] == "dead" else server["used"],
             "total": server["used"] + server["free"],
@@ -85,11 +89,17 @@ def machines(status: Status) -> list[dict[str, Any]]:
     ]
 
 
+def _device(server: Server) -> tuple[str, object]:
+    """Equal for servers on one disk.  Local servers that do not report their disk are taken to share one."""
+    if server.get("disk"):
+        return host_of(server), server["disk"]["device"]
+    return "", None if is_local(server) else server["name"]
+
+
 def room(status: Status, copies: int) -> int:
-    """Bytes of files that still fit, each copy on a server of its own.  Those of a local cluster share one disk."""
+    """Bytes of files that still fit, each copy on a server of its own.  Servers on one disk share its free space."""
     alive = servers_in(status, "alive")
-    free: list[int] = sorted((server["free"] for server in alive), reverse=True)
+    sharing = Counter(map(_device, alive))
+    free: list[int] = sorted((server["free"] // sharing[_device(server)] for server in alive), reverse=True)
     copies = min(copies, len(free))
-    if alive and all(map(is_local, alive)):
-        return free[0] // copies
     return min((sum(free[largest:]) // (copies - largest) for largest in range(copies)), default=0)

@@ -12,7 +12,7 @@ from collections.abc import Iterable, Sequence
 
 from attrs import evolve, frozen
 
-from dfs.client.admin.status import in_order
+from dfs.client.admin.status import disk_state, in_order
 from dfs.gateway.console.picture import Server, Status, host_of, is_local, room, servers_in
 from dfs.protocol.messages import Event, EventKind
 from dfs.runtime.units import format_size
@@ -77,8 +77,19 @@ def _are(servers: Sequence[Server], what: str) -> str:
     return f"{_names(servers)} {'is' if len(servers) == 1 else 'are'} {what}. " if servers else ""
 
 
+def _bad_disks(status: Status) -> str:
+    """A sentence for each of the first disks that are not sound."""
+    words = {"failed": "has failed", "read-only": "takes no more writes"}
+    bad = [each for each in (*status["chunk_servers"], *status["meta"]) if disk_state(each) in words]
+    return "".join(
+        f"The disk of {each['name']} ({each['disk']['folder']}) {words[disk_state(each)]}. " for each in bad[:3]
+    )
+
+
 def _start(servers: Sequence[Server], unit: str, reason: str, verb: str = "Start") -> list[Advice]:
-    """Names and addresses are quoted: people paste these lines into a shell."""
+    """Names and addresses are quoted: people paste these lines into a shell.  To start a server whose disk has failed
+    would not help; its alarm says what does."""
+    servers = [each for each in servers if disk_state(each) != "failed"]
     lines = dict.fromkeys(
         "dfs cluster up" if is_local(each) else f"ssh {shlex.quote(host_of(each))} sudo systemctl start dfs-{unit}"
         for each in servers[:5]
@@ -111,7 +122,8 @@ def judge(status: Status, dead_in_ms: int | None, replication: int) -> Verdict:
         *_start(_unreachable(status), "meta", "A majority of them must be running."),
     ]
     advice = [*urgent, *verdict.advice, *(() if verdict.tone else _shared_hosts(status))] or [Advice("Nothing.")]
-    return evolve(verdict, tone=verdict.tone or ("doubt" if urgent else ""), advice=advice)
+    tone = verdict.tone or ("doubt" if urgent else "")
+    return evolve(verdict, tone=tone, detail=_bad_disks(status) + verdict.detail, advice=advice)
 
 
 def _short(status: Status) -> Verdict:
@@ -146,8 +158,11 @@ def _short(status: Status) -> Verdict:
 
 
 def _in_doubt(status: Status, dead_in_ms: int | None) -> Verdict | None:
+    when = "If that lasts," if dead_in_ms is None else f"In about {rounded(dead_in_ms / 1000)}"
+    if failed := [each for each in status["chunk_servers"] if disk_state(each) == "failed" and each["state"] != "dead"]:
+        detail = f"The copies there cannot be read. {when} the cluster starts to make them anew."
+        return Verdict("missing", f"{count(len(failed), 'disk has', 'disks have')} failed.", detail)
     if silent := servers_in(status, "suspect"):
-        when = "If that lasts," if dead_in_ms is None else f"In about {rounded(dead_in_ms / 1000)}"
         command = shlex.join(["dfs", "node", "maintenance", silent[0]["name"], "--for", "10m"])
         advice = [Advice("Wait, or announce maintenance.", "Then nothing is copied meanwhile.", command)]
         detail = f"The copies there cannot be reached. {when} the cluster starts to replace them."

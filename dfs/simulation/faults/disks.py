@@ -73,6 +73,50 @@ def replace(context: FaultContext, node: SimulatedNode) -> None:
     context.start(node)
 
 
+def dead_disk(context: FaultContext, rot_map: RotMap) -> None:
+    """Every operation fails until the machine is restarted (S49)."""
+    node = context.any_node()
+    context.note("dead disk", node.name)
+    node.host.disk.shut_down()
+    rot_map.unread[node.name] = context.excused[node.name] = context.broken[node.name] = None
+    context.later(1.0, 8.0, lambda: replace(context, node))
+
+
+def unmounted_disk(context: FaultContext, rot_map: RotMap) -> None:
+    """The data folder is gone for a while (S49).  A metadata server ends because of it."""
+    node = context.any_node()
+    context.note("unmounted disk", node.name)
+    node.host.disk.unmount(DATA)
+    _for_a_while(context, node, lambda: node.host.disk.unmount(""))
+
+
+def frozen_disk(context: FaultContext, rot_map: RotMap) -> None:
+    """The disk answers nothing for a while (S49)."""
+    node = context.any_node()
+    context.note("frozen disk", node.name)
+    node.host.disk.freeze()
+    context.later(0.5, 9.0, node.host.disk.thaw)
+
+
+def read_only_disk(context: FaultContext, rot_map: RotMap) -> None:
+    """The disk refuses writes for a while (S50).  A metadata server may end because of it."""
+    node = context.any_node()
+    context.note("read-only disk", node.name)
+    node.host.disk.read_only = True
+    _for_a_while(context, node, lambda: setattr(node.host.disk, "read_only", False))
+
+
+def _for_a_while(context: FaultContext, node: SimulatedNode, mend: Callable[[], None]) -> None:
+    """Later the disk is mended, and the server is started if it has ended."""
+    context.excused[node.name] = None
+
+    def end() -> None:
+        mend()
+        context.start(node)
+
+    context.later(0.5, 8.0, end)
+
+
 def read_error(context: FaultContext, rot_map: RotMap) -> None:
     """A few reads fail, and succeed when tried again."""
     node = context.any_node()
@@ -154,6 +198,10 @@ KINDS: dict[str, tuple[Kind, float]] = {
     "full_disk": (full_disk, 1.0),
     "failed_sync": (failed_sync, 1.0),
     "failed_change": (failed_change, 1.0),
+    "dead_disk": (dead_disk, 0.5),
+    "unmounted_disk": (unmounted_disk, 0.5),
+    "frozen_disk": (frozen_disk, 0.5),
+    "read_only_disk": (read_only_disk, 0.5),
     "read_error": (read_error, 1.0),
     "rot": (rot, 1.5),
     "misdirected": (misdirected, 0.7),

@@ -8,6 +8,7 @@
     collection.py    bytes of deleted files and unfinished uploads go away
     moves.py         drains, trims, racks, balance (S03 to S20)
     damage.py        disks that hold something else than was written (S07, S09, S10, S30)
+    failing_disks.py disks that fail as a whole, refuse writes, or only have a bad sector (S49 to S51)
     obstacles.py     full disks, slow and unreachable servers, strangers (S13 to S23, S33, S43, S44)
     networks.py      links that are slow, far, silent, or lose large packets (S22, S23)
     consensus.py     metadata and consensus (S24 to S31, S34, S35)
@@ -27,6 +28,7 @@ from dfs.simulation.scenarios import (
     collection,
     consensus,
     damage,
+    failing_disks,
     keys,
     membership,
     metadata,
@@ -47,6 +49,7 @@ ALL: tuple[Scenario, ...] = (
     *collection.SCENARIOS,
     *moves.SCENARIOS,
     *damage.SCENARIOS,
+    *failing_disks.SCENARIOS,
     *obstacles.SCENARIOS,
     *networks.SCENARIOS,
     *consensus.SCENARIOS,

@@ -88,6 +88,7 @@ SETTINGS = ClusterSettings(
     heartbeat_interval=3.0,
     suspect_after=10.0,
     dead_after=30.0,
+    probe_interval=5.0,
     lease=10.0,
     upload_ttl=30.0,
     settle_after=10.0,

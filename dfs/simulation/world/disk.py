@@ -6,7 +6,8 @@ It provides :class:`dfs.disk.interfaces.IDisk` and runs the servers' code unmodi
   (bytes torn at 512-byte sectors: ``inode``; names: ``folders``).  ``crash_at(n)`` raises
   SimulatedCrash in the place of the n-th operation from now: with it a test tries every step (S09).
 - **Faults**: :meth:`inject` makes operations on some paths fail, ``capacity`` bounds the bytes, ``flip_bits`` rots
-  them.
+  them.  The whole disk can be shut down, unmounted, frozen or made read-only; these behave as ext4 does in
+  ``bench/lab/test_disks.py``, except that a frozen disk holds reads too.
 - **Time**: each operation adds its cost in seconds; the simulated threads take the sum and turn it into delay.
 
 Every operation of disk and files counts, reading ones too.
@@ -23,10 +24,10 @@ from weakref import WeakKeyDictionary
 from attrs import define, frozen
 from zope.interface import implementer
 
-from dfs.disk.errors import DiskError, DiskFull, Exists, Locked, NotFound, SyncFailed
+from dfs.disk.errors import DiskError, DiskFull, Exists, Locked, NotFound, ReadOnly, SyncFailed
 from dfs.disk.interfaces import FileStat, IDisk, IDiskFile, IDiskLock, Space
 from dfs.simulation.world.folders import Folder, Tree, split
-from dfs.simulation.world.inode import Inode
+from dfs.simulation.world.inode import SECTOR, Inode
 
 
 @frozen
@@ -49,6 +50,10 @@ class Fault:
     number: int
     count: int | None
     area: tuple[int, int] | None
+
+
+CHANGES = frozenset(("pwrite", "allocate", "truncate", "make_folders", "rename", "unlink", "remove_tree"))
+"""The operations that a read-only disk refuses, besides opening a file for writing."""
 
 
 class SimulatedCrash(BaseException):
@@ -87,6 +92,8 @@ class SimulatedFile:
 
     def pread(self, length: int, offset: int) -> bytes:
         self._begin("pread", length, offset=offset)
+        if any(offset < bad + SECTOR and bad < offset + length for bad in self._disk.bad_sectors.get(self._inode, ())):
+            raise DiskError(self.path, os.strerror(errno.EIO), errno.EIO)
         return bytes(self._inode.content[offset : offset + length])
 
     def pwrite(self, pieces: Sequence[bytes | memoryview | bytearray], offset: int) -> int:
@@ -162,6 +169,8 @@ class SimulatedDisk:
     :param capacity: bytes that fit on it.
     :param now: wall time for ``modified``.
     :ivar slowness: factor on all costs: 1000 makes a sync take 0.4 s (S23).
+    :ivar read_only: it refuses every change.
+    :ivar held: while it is frozen, what the threads will go on with when it thaws; else None.
     :ivar tree: the names, for the simulator's own eyes (:mod:`dfs.simulation.cluster.disk_view`).
     :ivar operations: how many operations there were.
     :ivar boot: how many crashes there were; open files of an earlier one are useless.
@@ -173,6 +182,10 @@ class SimulatedDisk:
         self.capacity = capacity
         self.costs = costs if costs is not None else Costs()
         self.slowness = 1.0
+        self.read_only = self._is_shut_down = False
+        self.held: list[Callable[[], None]] | None = None
+        self.bad_sectors: WeakKeyDictionary[Inode, set[int]] = WeakKeyDictionary()
+        self._unmounted = ""
         self.operations = 0
         self.boot = 0
         self.locks: dict[str, SimulatedLock] = {}
@@ -235,8 +248,36 @@ class SimulatedDisk:
         return fault
 
     def recover(self, fault: Fault | None = None) -> None:
-        """End one fault, or all."""
+        """End one fault, or all that the disk has."""
         self._faults = [found for found in self._faults if fault is not None and found is not fault]
+        if fault is None:
+            self.read_only = self._is_shut_down = False
+            self._unmounted = ""
+            self.bad_sectors.clear()
+            self.thaw()
+
+    def shut_down(self) -> None:
+        """Fail every operation with EIO, but for ``space``, which the kernel answers from memory."""
+        self._is_shut_down = True
+
+    def unmount(self, folder: str) -> None:
+        """No path into the folder is found any more; "" mounts it again.  Files that are open go on working."""
+        self._unmounted = folder
+
+    def freeze(self) -> None:
+        """Let no call on a thread of this machine begin."""
+        self.held = self.held or []
+
+    def thaw(self) -> None:
+        held, self.held = self.held or [], None
+        for resume in held:
+            resume()
+
+    def bad_sector(self, path: str, offset: int) -> None:
+        """The sector at this offset cannot be read.  It stays with the file: a new one of that name has others."""
+        inode = self._find(path)
+        assert isinstance(inode, Inode), path
+        self.bad_sectors.setdefault(inode, set()).add(offset - offset % SECTOR)
 
     def flip_bits(self, path: str, offset: int, mask: int = 1, hidden: bool = False) -> None:
         """Damage the byte at ``offset`` on the disk itself; no operation reports it.
@@ -273,6 +314,10 @@ class SimulatedDisk:
         self._cost += costs.operation + length / costs.bandwidth
         if operation in ("sync", "sync_folder"):
             self._cost += costs.sync
+        if self._is_shut_down and operation != "space":
+            raise DiskError(path, os.strerror(errno.EIO), errno.EIO)
+        if operation in CHANGES:
+            self._check_writable(path)
         for fault in self._faults:
             if fault.operation == operation and path.startswith(fault.prefix):
                 if fault.area is not None and not (offset < fault.area[1] and fault.area[0] < offset + length):
@@ -282,6 +327,22 @@ class SimulatedDisk:
                     if not fault.count:
                         self._faults.remove(fault)
                 raise fault.error(path, os.strerror(fault.number), fault.number)
+
+    def _check_writable(self, path: str) -> None:
+        if self.read_only:
+            raise ReadOnly(path, os.strerror(errno.EROFS), errno.EROFS)
+
+    def _is_unmounted(self, path: str) -> bool:
+        return bool(self._unmounted) and f"{path}/".startswith(f"{self._unmounted}/")
+
+    def _begin_at(self, operation: str, path: str) -> None:
+        """Begin an operation that looks a path up."""
+        self._check_mounted(path)
+        self.begin(operation, path)
+
+    def _check_mounted(self, path: str) -> None:
+        if self._is_unmounted(path):
+            raise NotFound(path, "No such file or directory", errno.ENOENT)
 
     def fit(self, inode: Inode, length: int) -> int:
         """How long a file may get, at most ``length``."""
@@ -305,7 +366,9 @@ class SimulatedDisk:
     # IDisk
 
     def open(self, path: str, create: bool = False, exclusive: bool = False, writable: bool = True) -> SimulatedFile:
-        self.begin("open", path)
+        self._begin_at("open", path)
+        if writable or create or exclusive:
+            self._check_writable(path)
         place = self.tree.find(path)
         if isinstance(place, Folder):
             raise DiskError(path, "Is a directory", errno.EISDIR)
@@ -321,22 +384,22 @@ class SimulatedDisk:
         return SimulatedFile(self, path, place, writable)
 
     def stat(self, path: str) -> FileStat:
-        self.begin("stat", path)
+        self._begin_at("stat", path)
         place = self._find(path)
         length = 0 if isinstance(place, Folder) else len(place.content)
         return FileStat(length, place.modified, place.is_folder, inode=place.number)
 
     def exists(self, path: str) -> bool:
         self.begin("exists", path)
-        return self.tree.find(path) is not None
+        return self.tree.find(path) is not None and not self._is_unmounted(path)
 
     def list_folder(self, path: str) -> list[str]:
-        self.begin("list_folder", path)
+        self._begin_at("list_folder", path)
         return sorted(self.tree.folder(path).entries)
 
     def make_folders(self, *paths: str, private: bool = True) -> None:
         for path in paths:
-            self.begin("make_folders", path)
+            self._begin_at("make_folders", path)
             self._make(path)
 
     def _make(self, path: str) -> None:
@@ -354,7 +417,7 @@ class SimulatedDisk:
             raise Exists(path, "a file of that name exists", errno.EEXIST)
 
     def rename(self, source: str, target: str) -> None:
-        self.begin("rename", source)
+        self._begin_at("rename", source)
         replaced = self.tree.rename(source, target)
         if isinstance(replaced, Inode):
             self._unlinked(replaced)
@@ -363,7 +426,7 @@ class SimulatedDisk:
         """Times and permissions matter to nobody here."""
 
     def unlink(self, path: str) -> None:
-        self.begin("unlink", path)
+        self._begin_at("unlink", path)
         place = self._find(path)
         if isinstance(place, Folder):
             raise DiskError(path, "Is a directory", errno.EISDIR)
@@ -371,7 +434,7 @@ class SimulatedDisk:
         self._unlinked(place)
 
     def remove_tree(self, path: str) -> None:
-        self.begin("remove_tree", path)
+        self._begin_at("remove_tree", path)
         place = self.tree.find(path)
         if place is None:
             return
@@ -386,6 +449,7 @@ class SimulatedDisk:
         self.tree.remove(path)
 
     def sync_folder(self, path: str) -> None:
+        self._check_mounted(path)
         try:
             self.begin("sync_folder", path)
         except DiskError as error:
@@ -394,7 +458,7 @@ class SimulatedDisk:
         self.tree.sync(self.tree.folder(path))
 
     def space(self, path: str) -> Space:
-        self.begin("space", path)
+        self._begin_at("space", path)
         self._find(path)
         return Space(self.capacity, max(0, self.capacity - self._used))
 

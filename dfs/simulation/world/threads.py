@@ -15,6 +15,7 @@ from __future__ import annotations
 import random
 from collections import deque
 from collections.abc import Callable
+from functools import partial
 from typing import Any
 
 from twisted.internet.defer import Deferred, fail, gatherResults
@@ -75,6 +76,9 @@ class SimulatedWorkers:
             self._threads.later(self._threads.wait(), self._execute, *self._calls.popleft())
 
     def _execute(self, function: Callable[..., Any], arguments: tuple[Any, ...], done: Deferred[Any]) -> None:
+        if (held := self._threads.disk.held) is not None:
+            held.append(partial(self._threads.later, 0.0, self._execute, function, arguments, done))
+            return
         try:
             result = function(*arguments)
         except SimulatedCrash as crash:
@@ -116,7 +120,7 @@ class SimulatedThreads:
         self.crashed = crashed
         self.later = reactor.post
         self._cost = disk.take_cost
-        self._disk = disk
+        self.disk = disk
         self._draw = random.random
         self._pool = SimulatedWorkers("pool", size, self)
         self._lanes: list[SimulatedWorkers] = []
@@ -125,7 +129,7 @@ class SimulatedThreads:
     def wait(self) -> float:
         """Seconds until a thread gets its turn, and then until the disk gets to what it asks, up to a sync's time: a
         crash may come before it."""
-        disk, draw = self._disk, self._draw
+        disk, draw = self.disk, self._draw
         return draw() * SWITCH + draw() * disk.costs.sync * disk.slowness
 
     def rest(self) -> float:

@@ -42,6 +42,15 @@ class StatusTests(SynchronousTestCase):
         other.kill()
         self.assertEqual(self.roles(address), ["follower", "leader", "unreachable"])
 
+    def test_failed_disk(self) -> None:
+        """The table has each server's folder and marks a failed disk; the repair line does not say "nothing to do"."""
+        self.cluster.chunks["chunk-2"].host.disk.shut_down()
+        self.world.run_until(self.cluster.sleep(1.5))
+        document = self.world.run_until(status(self.reader.runtime, list(self.cluster.peers.values()), self.login))
+        assert document is not None
+        for line in ("repair  not begun.*", "meta-3 .* /data", r"chunk-2 .* /data \(FAILED\)"):
+            self.assertRegex(show(document), f"(?m)^{line}$")
+
     def test_leader_without_address(self) -> None:
         """A leader whose name cannot be looked up here is named all the same, with the reason: it is no election."""
         leader = self.cluster.leader()

@@ -8,7 +8,7 @@ from typing import Any
 from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.cli.commands.fsck import advice
+from dfs.cli.commands.fsck import advice, closing
 from dfs.client.admin.check import Damage, Finding
 from dfs.client.admin.fsck import Report
 from dfs.client.test.fakes import CHUNK, FakeCluster, sample
@@ -76,7 +76,9 @@ class RecordTests(FsckCase):
     def test_suspect_nodes_count(self) -> None:
         """A node that is only suspect, or in maintenance, still holds what it holds."""
         self.metadata.states = {"chunk-1": NodeState.SUSPECT, "chunk-2": NodeState.MAINTENANCE}
-        self.assertEqual(self.check().exit_code, 0)
+        report = self.check()
+        self.assertEqual((report.exit_code, report.silent), (0, {"chunk-1": 6}))
+        self.assertIn("6 replicas on chunk-1 cannot be reached", closing(report, "", repaired=False))
 
     def test_record_contradicts_itself(self) -> None:
         """A missing chunk, another length or another hash is found from the record alone, and is exit code 6."""

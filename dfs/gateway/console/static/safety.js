@@ -8,6 +8,8 @@ import {
 
 const STATES =
   { suspect: "silent", dead: "dead", maintenance: "maintenance", draining: "draining", drained: "drained" };
+const DISKS = { failed: "disk failed", "read-only": "read-only" };
+const condition = (machine) => DISKS[machine.disk] ?? STATES[machine.state];
 const CROWD = 8;
 const MAX_ARCS = 6;
 const chosen = new Set();
@@ -80,24 +82,25 @@ function machines({ machines: all, routes }) {
   const largest = Math.max(1, ...all.map((each) => each.total));
   const groups = [...new Set(all.map((each) => each.group))];
 
-  function machine({ name, state, used, total }) {
+  function machine(each) {
+    const { name, folder, used, total } = each, state = each.disk === "failed" ? "dead" : each.state;
     const tall = Math.round(height * Math.max(0.25, total / largest));
     const amount = state !== "dead" ? `${size(used)} of ${size(total)}` : used ? `${size(used)} to copy` : "";
-    const title = [name, STATES[state], amount].filter(Boolean).join(", ");
+    const title = [name, folder, condition(each), amount].filter(Boolean).join(", ");
     return h(`button.machine.${state}.${routes.some((route) => route.target === name) ? "receiving" : ""}`,
       { name, title, "aria-pressed": String(chosen.has(name)), onclick: () => choose([name]) },
       h("span.disk", { style: { height: `${tall}px`, marginTop: `${height - tall}px` } },
         h("i", { style: { height: used ? `max(4px, ${Math.min(100, (100 * used) / total)}%)` : 0 } })),
       h("b", {}, named(name)),
-        h(state === "dead" ? "small.error" : "small", {}, STATES[state]), h("small", {}, amount));
+        h(state === "dead" || DISKS[each.disk] ? "small.error" : "small", {}, condition(each)), h("small", {}, amount));
   }
 
   const members = (group) => health.picture.machines.filter((each) => each.group === group);
-  const unwell = crowded ? all.filter((each) => STATES[each.state]) : [];
+  const unwell = crowded ? all.filter(condition) : [];
   return h("div", {}, h(`div.machines.${crowded ? "crowd" : ""}`, {}, groups.map((group) =>
     h("div.group", { style: { flexGrow: members(group).length } }, h("div", {}, members(group).map(machine)),
       groups.length > 1 && group && button(group, () => choose(members(group).map((each) => each.name)), "bare")))),
-    h("p.error", {}, unwell.map((each) => `${each.name}: ${STATES[each.state]}`).join(", ")));
+    h("p.error", {}, unwell.map((each) => `${each.name}: ${condition(each)}`).join(", ")));
 }
 
 function svg(tag, attributes) {
@@ -148,7 +151,7 @@ function about(all) {
     h("div", {}, h("h2", {}, whatIf.headline), h("p", {}, whatIf.detail)),
     whatIf.command && copyable(whatIf.command),
     facts([["Holds", count(sum(picked.map((each) => each.chunks)), "chunk")],
-      ...(one ? [["Address", one.address]] : [])]),
+      ...(one ? [["Address", one.address]] : []), ...(one.folder ? [["Folder", one.folder]] : [])]),
     h("div.row", {}, changes.map(([verb, change]) => button(verb, () => changeNode(verb, change))),
       button("Back to now", () => choose([...chosen]), "bare")),
   ];

@@ -45,6 +45,24 @@ class VerdictTests(SynchronousTestCase):
         for document in (status("dead", "suspect", chunks=5), status("dead", chunks=5, counting=True)):
             self.assertNotIn("can be read", judge(document, None, 3).detail)
 
+    def test_failed_disk(self):
+        """A failed disk is named with its folder, and nobody is told to start a server that runs."""
+        for state, headline in (("suspect", "1 disk has failed."), ("dead", "Every file has all its copies.")):
+            document = status(state) | {"alarms": ["a: the disk of /mnt/a has failed"]}
+            document["chunk_servers"][0]["disk"] = {"folder": "/mnt/a", "device": 1, "state": "failed"}
+            found = judge(document, None, 3)
+            self.assertEqual(found.headline, headline)
+            self.assertIn("The disk of a (/mnt/a) has failed.", found.detail)
+            self.assertNotIn("systemctl start", repr(found.advice))
+
+    def test_shared_disks(self):
+        """Free space counts once for each disk, however many servers of one machine use it."""
+        for devices, expected in (((1, 1, 1, 1), 40), ((1, 2, 3, 4), 160)):
+            document = status(free=(120,) * 4)
+            for server, device in zip(document["chunk_servers"], devices, strict=True):
+                server |= {"address": "127.0.0.1:1", "disk": {"device": device}}
+            self.assertEqual(room(document, 3), expected)
+
     def test_no_leader(self):
         """It names the members to start."""
         document = status() | {"meta": [{"name": "m", "address": "nas:7000", "role": "unreachable"}]}

@@ -1,0 +1,111 @@
+"""A local cluster with default settings, in which one server's data folder lies on ext4 on a loop device."""
+
+from __future__ import annotations
+
+import fcntl
+import json
+import os
+import shutil
+import struct
+import subprocess
+import sys
+from contextlib import ExitStack
+from pathlib import Path
+from typing import Any
+
+from bench.chaos.places import NotPermitted
+
+SIZE = 600 << 20
+EXT4_IOC_SHUTDOWN = 0x8004587D
+NO_LOG_FLUSH = 2
+
+
+def run(*words: str | Path) -> str:
+    """The output of a command.  Raises CalledProcessError."""
+    return subprocess.run(words, check=True, capture_output=True, text=True).stdout.strip()
+
+
+class LoopDisk:
+    """A new file system, mounted at ``path`` until ``cleanup`` ends.  Raises NotPermitted."""
+
+    def __init__(self, folder: Path, name: str, cleanup: ExitStack) -> None:
+        self.path, self.image = folder / name, folder / f"{name}.img"
+        self.path.mkdir()
+        self.image.touch()
+        os.truncate(self.image, SIZE)
+        try:
+            run("mkfs.ext4", "-q", "-m", "0", self.image)
+            self.device = run("losetup", "--find", "--show", self.image)
+        except (OSError, subprocess.CalledProcessError) as error:
+            raise NotPermitted(f"a loop device needs root, losetup and mkfs.ext4: {error}") from error
+        cleanup.callback(run, "losetup", "--detach", self.device)
+        self._is_mounted = self._is_frozen = False
+        self.mount()
+        cleanup.callback(self.unmount)
+
+    def mount(self) -> None:
+        run("mount", "-o", "errors=remount-ro", self.device, self.path)
+        self._is_mounted = True
+
+    def unmount(self) -> None:
+        """Also while files are open on it."""
+        if self._is_mounted:
+            run("umount", "--lazy", self.path)
+            self._is_mounted = False
+
+    def shut_down(self) -> None:
+        """Every read and write fails with EIO from now on."""
+        assert self._is_mounted  # or it would hit the file system of the mount point
+        descriptor = os.open(self.path, os.O_RDONLY)
+        try:
+            fcntl.ioctl(descriptor, EXT4_IOC_SHUTDOWN, struct.pack("I", NO_LOG_FLUSH))
+        finally:
+            os.close(descriptor)
+
+    def make_read_only(self) -> None:
+        """As the kernel does after an error.  `mount -o remount,ro` is refused while a file is open for writing."""
+        Path("/sys/fs/ext4", Path(self.device).name, "trigger_fs_error").write_text("a test")
+
+    def freeze(self) -> None:
+        """Every write waits until :meth:`thaw`."""
+        assert self._is_mounted
+        run("fsfreeze", "--freeze", self.path)
+        self._is_frozen = True
+
+    def thaw(self) -> None:
+        if self._is_frozen:
+            run("fsfreeze", "--unfreeze", self.path)
+            self._is_frozen = False
+
+    def fill(self) -> Path:
+        """Take all free space; returns the file that has it."""
+        filler = self.path / "filler"
+        subprocess.run(["fallocate", "--length", str(SIZE), filler], check=False, capture_output=True)  # what fits
+        return filler
+
+
+class DiskCluster:
+    """Four chunk servers and ``members`` metadata servers; the folder of ``node`` is on ``disk``."""
+
+    def __init__(self, folder: Path, node: str, members: int, cleanup: ExitStack) -> None:
+        self.folder, self.disk = folder, LoopDisk(folder, "disk", cleanup)
+        self._environment = {name: value for name, value in os.environ.items() if not name.startswith("DFS_")}
+        self._environment |= {"DFS_STATE": str(folder / "state"), "XDG_CONFIG_HOME": str(folder / "config")}
+        cleanup.callback(self.dfs, "cluster", "down")
+        cleanup.callback(self.disk.thaw)
+        self.dfs("cluster", "up", "-m", str(members), "-s", "4", "--no-gateway").check_returncode()
+        self.dfs("cluster", "down").check_returncode()
+        self.data = folder / "cluster" / node / "data"
+        shutil.move(self.data, self.disk.path)
+        self.data.symlink_to(self.disk.path / "data")
+        self.dfs("cluster", "up").check_returncode()
+
+    def dfs(self, *words: str) -> subprocess.CompletedProcess[str]:
+        command = [str(Path(sys.executable).with_name("dfs")), "--dir", str(self.folder / "cluster"), *words]
+        return subprocess.run(
+            command, cwd=self.folder, env=self._environment, capture_output=True, text=True, timeout=300, check=False
+        )
+
+    def status(self) -> dict[str, Any]:
+        document: dict[str, Any] = json.loads(self.dfs("status", "--json").stdout)
+        return document

@@ -1,0 +1,167 @@
+"""Real disks that fail under a running cluster with default settings.  No client reads or writes meanwhile."""
+
+import atexit
+import filecmp
+import os
+import tempfile
+import time
+from contextlib import ExitStack
+from pathlib import Path
+
+from twisted.trial.unittest import SkipTest, SynchronousTestCase
+
+from bench.chaos.places import NotPermitted
+from bench.lab.cluster import wait_until
+from bench.lab.disks import DiskCluster, LoopDisk, run
+
+FILES = 20
+LENGTH = 200_000
+
+
+class DiskCase(SynchronousTestCase):
+    node, members = "chunk-2", 1
+
+    def setUp(self):
+        self.cleanup = ExitStack()
+        self.addCleanup(self.cleanup.close)
+        atexit.register(self.cleanup.close)  # trial runs no cleanups when it is interrupted
+        self.folder = Path(self.cleanup.enter_context(tempfile.TemporaryDirectory(prefix="dfs-lab-")))
+        try:
+            self.cluster = DiskCluster(self.folder, self.node, self.members, self.cleanup)
+        except NotPermitted as error:
+            raise SkipTest(str(error)) from error
+        self.disk, self.dfs = self.cluster.disk, self.cluster.dfs
+        (self.folder / "files").mkdir()
+        for number in range(FILES):
+            (self.folder / "files" / str(number)).write_bytes(os.urandom(LENGTH))
+        self.dfs("sync", "files", "dfs:files").check_returncode()
+
+    def server(self):
+        status = self.cluster.status()
+        return next(each for each in status["chunk_servers"] + status["meta"] if each["name"] == self.node)
+
+    def alarms(self):
+        return "\n".join(self.cluster.status()["alarms"])
+
+    def wait_for_alarm(self, words):
+        wait_until(lambda: f"{self.node}: the disk of {self.cluster.data} {words}" in self.alarms(), 1.0)
+
+    def copies_elsewhere(self):
+        return sum(len(list(self.folder.glob(f"cluster/chunk-{n}/data/chunks/*/*/*.chunk"))) for n in (1, 3, 4))
+
+    def assert_readable(self):
+        self.dfs("sync", "dfs:files", "back").check_returncode()
+        names = [str(number) for number in range(FILES)]
+        self.assertEqual(filecmp.cmpfiles(self.folder / "files", self.folder / "back", names, shallow=False)[0], names)
+
+
+class ChunkServerTests(DiskCase):
+    def assert_healed_after(self, accident):
+        before, began = self.copies_elsewhere(), time.monotonic()
+        self.assertLess(before, 3 * FILES)
+        accident()
+        self.wait_for_alarm("has failed")
+        alarmed = time.monotonic() - began
+        fsck = self.dfs("fsck")
+        self.assertEqual(fsck.returncode, 1)
+        for output in (fsck.stdout, self.dfs("whatif", "--lose", "chunk-1").stdout):
+            self.assertIn(f"chunk-2: the disk of {self.cluster.data} has failed", output)
+        self.assertIn(f'folder="{self.cluster.data}",state="failed"}} 1', self.dfs("metrics").stdout)
+        wait_until(lambda: self.copies_elsewhere() > before)
+        healing = time.monotonic() - began
+        print(f"alarm after {alarmed:.0f} s, first copy after {healing:.0f} s ", end="")
+        self.assertTrue(alarmed < 30 and healing < 60, (alarmed, healing))
+        wait_until(lambda: self.copies_elsewhere() == 3 * FILES and not self.dfs("fsck").returncode)
+        self.assert_readable()
+
+    def assert_returns(self):
+        wait_until(lambda: self.server()["state"] == "alive" and not self.alarms(), 1.0)
+        self.dfs("put", "--replication", "4", "files/0", "four").check_returncode()
+        wait_until(lambda: not self.dfs("fsck", "--deep").returncode)
+
+    def test_shut_down(self):
+        """A disk that fails every call is healed, and an empty one takes its place."""
+        self.assert_healed_after(self.disk.shut_down)
+        self.dfs("cluster", "kill", self.node).check_returncode()
+        self.disk.unmount()
+        run("mkfs.ext4", "-q", "-F", self.disk.device)
+        self.disk.mount()
+        (self.disk.path / "data").mkdir()
+        self.dfs("cluster", "restart", self.node).check_returncode()
+        wait_until(lambda: "has failed" not in self.alarms() and "another folder" in self.alarms(), 1.0)
+
+    def test_unmounted(self):
+        """A disk that is gone is healed, nothing is written to its mount point, and it counts again when it is back."""
+        self.assert_healed_after(self.disk.unmount)
+        self.assertEqual(list(self.disk.path.iterdir()), [])
+        self.disk.mount()
+        self.assert_returns()
+
+    def test_frozen(self):
+        """A disk that hangs is healed, and counts again when it answers."""
+        self.assert_healed_after(self.disk.freeze)
+        self.disk.thaw()
+        self.assert_returns()
+
+    def test_plugged_in_again(self):
+        """If the folder comes back on another device, the server ends, and the next start counts again."""
+        other = LoopDisk(self.folder, "other", self.cleanup)
+        run("cp", "-a", self.disk.path / "data", other.path)
+        self.cleanup.callback(self.dfs, "cluster", "down")
+        self.cluster.data.unlink()
+        self.cluster.data.symlink_to(other.path / "data")
+        wait_until(lambda: "was mounted again" in "".join(map(Path.read_text, self.cluster.data.parent.glob("*.log"))))
+        self.dfs("cluster", "restart", self.node).check_returncode()
+        self.assert_returns()
+
+    def test_read_only(self):
+        """A disk that the kernel has made read-only is emptied, and its server stays alive."""
+        self.disk.make_read_only()
+        self.wait_for_alarm("takes no more writes")
+        wait_until(lambda: self.copies_elsewhere() == 3 * FILES)
+        self.assertEqual(self.server()["state"], "alive")
+        self.assert_readable()
+
+    def test_filled(self):
+        """A full disk is sound: it is shown as full, uploads go elsewhere, and nothing is copied away."""
+        before, filler = self.copies_elsewhere(), self.disk.fill()
+        wait_until(lambda: f"{self.cluster.data} (FULL)" in self.dfs("status").stdout, 1.0)
+        probe = self.cluster.data / "probe"
+        for _ in range(2):
+            written = probe.read_bytes()
+            wait_until(lambda written=written: probe.read_bytes() != written)
+        self.assertEqual((self.server()["disk"]["state"], self.copies_elsewhere()), ("sound", before))
+        self.dfs("put", "files/0", "more").check_returncode()
+        filler.unlink()
+        wait_until(lambda: self.server()["free"], 1.0)
+        self.assert_returns()
+
+
+class MetadataServerTests(DiskCase):
+    node, members = "meta-2", 3
+
+    def assert_others_go_on(self):
+        wait_until(lambda: self.cluster.status()["leader"] not in (None, self.node), 1.0)
+        self.dfs("put", "files/0", "more").check_returncode()
+        self.assert_readable()
+
+    def test_shut_down(self):
+        """A member whose disk fails is named in an alarm, or has stopped at a write."""
+        self.disk.shut_down()
+        wait_until(lambda: "meta-2: the disk of" in self.alarms() or self.server()["role"] == "unreachable", 1.0)
+        self.assert_others_go_on()
+
+    def test_frozen_leader(self):
+        """A leader whose disk hangs says so and lets another member lead."""
+        self.dfs("meta", "transfer-leader", "--name", self.node).check_returncode()
+        self.disk.freeze()
+        self.wait_for_alarm("has failed")
+        self.assert_others_go_on()
+        self.disk.thaw()
+        wait_until(lambda: not self.alarms(), 1.0)
+
+    def test_unmounted(self):
+        """A member whose folder is gone stops."""
+        self.disk.unmount()
+        wait_until(lambda: self.server()["role"] == "unreachable", 1.0)
+        self.assert_others_go_on()
