@@ -93,18 +93,23 @@ class DiskCluster:
         self._environment |= {"DFS_STATE": str(folder / "state"), "XDG_CONFIG_HOME": str(folder / "config")}
         cleanup.callback(self.dfs, "cluster", "down")
         cleanup.callback(self.disk.thaw)
-        self.dfs("cluster", "up", "-m", str(members), "-s", "4", "--no-gateway").check_returncode()
-        self.dfs("cluster", "down").check_returncode()
+        self.must("cluster", "up", "-m", str(members), "-s", "4", "--no-gateway")
+        self.must("cluster", "down")
         self.data = folder / "cluster" / node / "data"
         shutil.move(self.data, self.disk.path)
         self.data.symlink_to(self.disk.path / "data")
-        self.dfs("cluster", "up").check_returncode()
+        self.must("cluster", "up")
 
     def dfs(self, *words: str) -> subprocess.CompletedProcess[str]:
         command = [str(Path(sys.executable).with_name("dfs")), "--dir", str(self.folder / "cluster"), *words]
         return subprocess.run(
             command, cwd=self.folder, env=self._environment, capture_output=True, text=True, timeout=300, check=False
         )
+
+    def must(self, *words: str) -> None:
+        """Raises AssertionError with the command's message if it fails."""
+        done = self.dfs(*words)
+        assert not done.returncode, done.stderr
 
     def status(self) -> dict[str, Any]:
         document: dict[str, Any] = json.loads(self.dfs("status", "--json").stdout)

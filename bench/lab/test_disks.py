@@ -30,11 +30,11 @@ class DiskCase(SynchronousTestCase):
             self.cluster = DiskCluster(self.folder, self.node, self.members, self.cleanup)
         except NotPermitted as error:
             raise SkipTest(str(error)) from error
-        self.disk, self.dfs = self.cluster.disk, self.cluster.dfs
+        self.disk, self.dfs, self.must = self.cluster.disk, self.cluster.dfs, self.cluster.must
         (self.folder / "files").mkdir()
         for number in range(FILES):
             (self.folder / "files" / str(number)).write_bytes(os.urandom(LENGTH))
-        self.dfs("sync", "files", "dfs:files").check_returncode()
+        self.must("sync", "files", "dfs:files")
 
     def server(self):
         status = self.cluster.status()
@@ -50,7 +50,7 @@ class DiskCase(SynchronousTestCase):
         return sum(len(list(self.folder.glob(f"cluster/chunk-{n}/data/chunks/*/*/*.chunk"))) for n in (1, 3, 4))
 
     def assert_readable(self):
-        self.dfs("sync", "dfs:files", "back").check_returncode()
+        self.must("sync", "dfs:files", "back")
         names = [str(number) for number in range(FILES)]
         self.assertEqual(filecmp.cmpfiles(self.folder / "files", self.folder / "back", names, shallow=False)[0], names)
 
@@ -76,18 +76,18 @@ class ChunkServerTests(DiskCase):
 
     def assert_returns(self):
         wait_until(lambda: self.server()["state"] == "alive" and not self.alarms(), 1.0)
-        self.dfs("put", "--replication", "4", "files/0", "four").check_returncode()
+        self.must("put", "--replication", "4", "files/0", "four")
         wait_until(lambda: not self.dfs("fsck", "--deep").returncode)
 
     def test_shut_down(self):
         """A disk that fails every call is healed, and an empty one takes its place."""
         self.assert_healed_after(self.disk.shut_down)
-        self.dfs("cluster", "kill", self.node).check_returncode()
+        self.must("cluster", "kill", self.node)
         self.disk.unmount()
         run("mkfs.ext4", "-q", "-F", self.disk.device)
         self.disk.mount()
         (self.disk.path / "data").mkdir()
-        self.dfs("cluster", "restart", self.node).check_returncode()
+        self.must("cluster", "restart", self.node)
         wait_until(lambda: "has failed" not in self.alarms() and "another folder" in self.alarms(), 1.0)
 
     def test_unmounted(self):
@@ -111,7 +111,7 @@ class ChunkServerTests(DiskCase):
         self.cluster.data.unlink()
         self.cluster.data.symlink_to(other.path / "data")
         wait_until(lambda: "was mounted again" in "".join(map(Path.read_text, self.cluster.data.parent.glob("*.log"))))
-        self.dfs("cluster", "restart", self.node).check_returncode()
+        self.must("cluster", "restart", self.node)
         self.assert_returns()
 
     def test_read_only(self):
@@ -131,7 +131,7 @@ class ChunkServerTests(DiskCase):
             written = probe.read_bytes()
             wait_until(lambda written=written: probe.read_bytes() != written)
         self.assertEqual((self.server()["disk"]["state"], self.copies_elsewhere()), ("sound", before))
-        self.dfs("put", "files/0", "more").check_returncode()
+        self.must("put", "files/0", "more")
         filler.unlink()
         wait_until(lambda: self.server()["free"], 1.0)
         self.assert_returns()
@@ -142,7 +142,7 @@ class MetadataServerTests(DiskCase):
 
     def assert_others_go_on(self):
         wait_until(lambda: self.cluster.status()["leader"] not in (None, self.node), 1.0)
-        self.dfs("put", "files/0", "more").check_returncode()
+        self.must("put", "files/0", "more")
         self.assert_readable()
 
     def test_shut_down(self):
@@ -153,7 +153,7 @@ class MetadataServerTests(DiskCase):
 
     def test_frozen_leader(self):
         """A leader whose disk hangs says so and lets another member lead."""
-        self.dfs("meta", "transfer-leader", "--name", self.node).check_returncode()
+        self.must("meta", "transfer-leader", "--to", self.node)
         self.disk.freeze()
         self.wait_for_alarm("has failed")
         self.assert_others_go_on()

@@ -5,9 +5,10 @@ from __future__ import annotations
 import enum
 from typing import Annotated
 
-from dfs.codec.fields import U16, U32, U64, AtMost
+from dfs.codec.fields import U16, U32, U64, AtMost, Since
 from dfs.codec.record import record
 from dfs.protocol.limits import MAX_CHUNK_SERVERS, MAX_NODES, MAX_PAGE, MAX_PAUSED, Sentence
+from dfs.protocol.messages.health import DiskInfo
 from dfs.protocol.values import Address, NodeName, NodeNumber, NodeState
 
 
@@ -42,6 +43,7 @@ class NodeInfo:
     left_chunks: U64
     left_bytes: U64
     rate: U64
+    disk: Annotated[DiskInfo | None, Since(5)] = None  # in a NodePage only
 
 
 @record
