@@ -29,14 +29,14 @@ HOLDS = {
     NodeState.DEAD: "held it at its last heartbeat; the replica counts again if the node comes back",
     NodeState.MAINTENANCE: "holds it; the node is in maintenance, so no new copy is made",
     NodeState.DRAINING: "holds it until other nodes have enough copies: it is being drained",
-    NodeState.DRAINED: "holds it, but is drained: this replica will be removed",
+    NodeState.DRAINED: "holds it, but is drained or its disk is read-only: the chunk gets a replica elsewhere",
 }
 FORMER = "has no sound replica; a damaged one may be under `quarantine` in its data folder"
 REFUSED = {
     NodeState.DEAD: "dead: it gets no new replicas",
     NodeState.MAINTENANCE: "in maintenance: it gets no new replicas until that ends",
     NodeState.DRAINING: "being drained: it gets no new replicas",
-    NodeState.DRAINED: "drained: it gets no new replicas",
+    NodeState.DRAINED: "drained, or its disk is read-only: it gets no new replicas",
 }
 
 
@@ -82,7 +82,7 @@ def lack(chunk: ChunkCopies, views: Mapping[int, NodeView]) -> str:
         missing = chunk.wanted - urgency
         return f"{missing} of {chunk.wanted} replicas are missing" if urgency else "no replica can be read now"
     return {
-        Need.LEAVING: "it has its replicas, but some are on nodes that are being drained",
+        Need.LEAVING: "it has its replicas, but some are on nodes that are being drained or are read-only",
         Need.RACK: "it has its replicas, but they are closer together than necessary",
     }.get(Need(urgency), "nothing")
 
