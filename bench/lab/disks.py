@@ -98,7 +98,7 @@ class DiskCluster:
         self.data = folder / "cluster" / node / "data"
         shutil.move(self.data, self.disk.path)
         self.data.symlink_to(self.disk.path / "data")
-        self.must("cluster", "up")
+        self.must("cluster", "up", "--no-gateway")
 
     def dfs(self, *words: str) -> subprocess.CompletedProcess[str]:
         command = [str(Path(sys.executable).with_name("dfs")), "--dir", str(self.folder / "cluster"), *words]

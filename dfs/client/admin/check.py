@@ -115,7 +115,7 @@ def on_suspect_servers(part: Part) -> list[Finding]:
     for chunk in part.chunks:
         nodes = part.readable(chunk)
         suspect = [node.name for node in nodes if node.state is NodeState.SUSPECT]
-        if len(nodes) - len(suspect) < info.replication:
+        if not part.scheme(chunk).is_whole(len(nodes) - len(suspect)):
             where = info.name, info.file_id, chunk.index
             found += [Finding(*where, Damage.UNREACHABLE, name, "its disk has failed") for name in suspect]
     return found
