@@ -49,6 +49,7 @@ lint: setup
 docs: setup
 	@$(RUN) tools/failures.py
 	@$(RUN) tools/python_reference.py
+	@$(RUN) tools/command_reference.py
 	@mkdir -p .build && $(RUN) tools/reference.py > .build/reference.txt
 	@echo 'messages, errors, limits, settings, records, commands: .build/reference.txt'
 	@$(RUN) tools/check.py documents

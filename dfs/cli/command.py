@@ -70,7 +70,7 @@ class Parser(argparse.ArgumentParser):
     def unknown(self, word: str) -> NoReturn:
         """A word that means nothing here."""
         if not word.startswith("-"):
-            raise UsageError(f"{word!r} means nothing here", f"see {self.prog} --help")
+            raise UsageError(f"unexpected argument {word!r}", f"see {self.prog} --help")
         from difflib import get_close_matches
 
         flag = word.partition("=")[0]
@@ -84,7 +84,7 @@ class Parser(argparse.ArgumentParser):
     def error(self, message: str) -> NoReturn:
         hint = f"see {self.prog} --help"
         if message.endswith("expected one argument"):
-            hint = f"a value that begins with a dash is written as in --name=-x; {hint}"
+            hint = f"if the value begins with a dash, write it as in --name=-x; {hint}"
         raise UsageError(message, hint)
 
 

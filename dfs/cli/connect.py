@@ -95,7 +95,9 @@ def key_login(key_file: str) -> Login:
     try:
         return admin_login(read_key_file(RealDisk(), os.path.abspath(key_file)))
     except DiskError as error:
-        raise CommandFailed(f"cannot read {error}", "name the key file of a server, as its owner") from error
+        raise CommandFailed(
+            f"cannot read {error}", "give the key file of a server, and run the command as its owner"
+        ) from error
 
 
 def save_admin(login: Login) -> None:
@@ -123,7 +125,7 @@ def read_cluster_file(folder: str) -> dict[str, Any] | None:
     try:
         return local_cluster.read_cluster_file(folder)
     except SettingError as error:
-        raise CommandFailed(str(error), "restore it, or start anew in another --dir") from error
+        raise CommandFailed(str(error), "restore the file, or start a new cluster in another --dir") from error
 
 
 def meta_addresses(

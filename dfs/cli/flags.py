@@ -27,21 +27,21 @@ def duration(text: str) -> float:
     except ValueError as error:
         raise argparse.ArgumentTypeError(str(error)) from error
     if seconds <= 0:
-        raise argparse.ArgumentTypeError(f"{text!r} must be longer than nothing")
+        raise argparse.ArgumentTypeError(f"{text!r} must be longer than 0 seconds")
     return seconds
 
 
 def at_least_one(text: str) -> int:
     """A whole number from 1 on."""
     if not (text.isascii() and text.isdigit()) or int(text) < 1:
-        raise argparse.ArgumentTypeError(f"{text!r} must be a whole number from 1 on")
+        raise argparse.ArgumentTypeError(f"{text!r} must be a whole number, at least 1")
     return int(text)
 
 
 def not_negative(text: str) -> int:
     """A whole number from 0 on."""
     if not (text.isascii() and text.isdigit()):
-        raise argparse.ArgumentTypeError(f"{text!r} must be a whole number from 0 on")
+        raise argparse.ArgumentTypeError(f"{text!r} must be a whole number, at least 0")
     return int(text)
 
 
@@ -60,7 +60,7 @@ def file_id(text: str) -> int:
     """The number of a file: 64 bits."""
     number = not_negative(text)
     if number >= 1 << 64:
-        raise argparse.ArgumentTypeError(f"{text!r} is no file id: it has more than 64 bits")
+        raise argparse.ArgumentTypeError(f"{text!r} is not a file id: it has more than 64 bits")
     return number
 
 
@@ -71,7 +71,7 @@ def prefix(text: str) -> str:
     try:
         length = len(text.encode("utf-8"))
     except UnicodeEncodeError:
-        raise argparse.ArgumentTypeError("a name is UTF-8, and so is its beginning") from None
+        raise argparse.ArgumentTypeError("a name or prefix must be valid UTF-8") from None
     if length > MAX_NAME:
         raise argparse.ArgumentTypeError(f"names have at most {MAX_NAME} bytes, not {length}")
     return text
@@ -102,25 +102,31 @@ def recursive(parser: Parser, text: str) -> None:
 
 def transfer(parser: Parser) -> None:
     """The flags of both put and get."""
-    parser.add_argument("--parallel", type=at_least_one, metavar="N", help="chunks, or small files, in flight")
     parser.add_argument(
-        "--skip-same", action="store_true", help="with --recursive: pass over what is there with the same bytes"
+        "--parallel", type=at_least_one, metavar="N", help="how many chunks or small files to transfer at once"
+    )
+    parser.add_argument(
+        "--skip-same", action="store_true", help="with --recursive, skip files that already have the same bytes"
     )
 
 
 def read_from(parser: Parser) -> None:
     """--read-from."""
-    parser.add_argument("--read-from", choices=("leader", "any"), help="metadata servers asked (DFS_READ_FROM)")
+    parser.add_argument(
+        "--read-from", choices=("leader", "any"), help="which metadata servers answer reads (DFS_READ_FROM)"
+    )
 
 
 def key_file(parser: Parser) -> None:
     """--key-file."""
-    parser.add_argument("--key-file", metavar="PATH", help="the cluster's key (default: the local cluster's)")
+    parser.add_argument("--key-file", metavar="PATH", help="the cluster key file (default: that of the local cluster)")
 
 
 def replication(parser: Parser) -> None:
     """--replication."""
-    parser.add_argument("--replication", type=at_least_one, metavar="N", help="copies of each chunk (DFS_REPLICATION)")
+    parser.add_argument(
+        "--replication", type=at_least_one, metavar="N", help="how many copies to keep (DFS_REPLICATION)"
+    )
 
 
 def exact_name(parser: Parser) -> None:

@@ -109,7 +109,7 @@ def main(arguments: Sequence[str] | None = None) -> int:
         return code
     bar, hint = make_bar(options), command.if_interrupted
     if getattr(options, "append", False):  # a repeated append appends again
-        hint = "the bytes may be there already: look at the size with `dfs stat` before you append them again"
+        hint = "the bytes may have been appended already; check the size with `dfs stat` before you try again"
     code = run_command(lambda reactor: run(options, settings, real_runtime(reactor), bar), options.json, bar.end, hint)
     if code:
         os._exit(code)  # a thread may still wait for stdin: the interpreter, ending in order, would abort for that

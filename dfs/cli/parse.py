@@ -18,20 +18,20 @@ EPILOGUE = """exit codes: 0 done, 1 failed, 2 usage, 3 not found, 4 already exis
 def common(default: object = argparse.SUPPRESS) -> Parser:
     """Options that stand before or after the subcommand: the inner ones leave no default behind."""
     parser = Parser(add_help=False)
-    parser.add_argument("--meta", metavar="HOST:PORT[,...]", default=default, help="metadata servers (DFS_META)")
+    parser.add_argument("--meta", metavar="HOST:PORT[,...]", default=default, help="the metadata servers (DFS_META)")
     parser.add_argument(
         "--dir",
         metavar="DIR",
         type=local_path,
         default=default,
-        help="folder of a local cluster (default ./dfs-cluster)",
+        help="the folder of a local cluster (default ./dfs-cluster)",
     )
-    parser.add_argument("--config", metavar="FILE", default=default, help="settings as TOML")
+    parser.add_argument("--config", metavar="FILE", default=default, help="read settings from this TOML file")
     parser.add_argument(
         "--json",
         action="store_true",
         default=default if default is argparse.SUPPRESS else False,
-        help="one JSON document on stdout, or one a line for lists",
+        help="print one JSON document, or one per line for lists",
     )
     return parser
 
@@ -72,7 +72,7 @@ def _choose(prog: str, name: str, commands: Iterable[Row | Action]) -> Row | Act
     elif prog != "dfs" and name in ("ls", "ps"):
         there = [f"`{prog} {'list' if 'list' in known else 'status'}`"]
     hint = f"did you mean {there[0]}? " if there else ""
-    raise UsageError(f"there is no command `{prog} {name}`", f"{hint}{prog} --help shows all")
+    raise UsageError(f"there is no command `{prog} {name}`", f"{hint}{prog} --help lists them")
 
 
 def parser_of(prog: str, text: str, command: Command) -> Parser:
@@ -97,14 +97,14 @@ def parse(arguments: Sequence[str]) -> argparse.Namespace:
         if len(words) == 1:
             top.parse_args(words)
     if not words:
-        raise UsageError("name a command", "dfs --help shows all")
+        raise UsageError("name a command", "dfs --help lists them")
     entry = _choose("dfs", words[0], ROWS)
     options.typed, options.command, prog = words[0], entry.name, f"dfs {words[0]}"
     while not isinstance(command := load(entry), Command):
         _menu(prog, entry.text, overview(command), argparse.SUPPRESS).parse_args(words[1:], options)
         words = options.__dict__.pop("words") or []
         if not words:
-            raise UsageError(f"`{prog}` needs an action", f"{prog} --help shows all")
+            raise UsageError(f"`{prog}` needs an action", f"{prog} --help lists them")
         entry = _choose(prog, words[0], command)
         options.action, prog = entry.name, f"{prog} {entry.name}"
     if entry.name in ("head", "tail") and words[1:] and words[1][:1] == "-" and words[1][1:].isdigit():

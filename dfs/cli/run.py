@@ -48,12 +48,14 @@ def exit_code_of(error: BaseException, as_json: bool, if_interrupted: str = "") 
         print_error(1, f"cannot write the output: {error.strerror}", "", as_json)
         return 1
     if isinstance(error, FileNotFoundError) and error.filename is None:
-        print_error(1, "the current folder does not exist any more", "change to another one", as_json)
+        print_error(1, "the current folder does not exist any more", "change to another folder", as_json)
         return 1
     if os.environ.get("DFS_DEBUG"):
         traceback.print_exception(error)
     name = type(error).__name__
-    print_error(1, f"unexpected failure: {name}: {error}", "set DFS_DEBUG=1 to see where, and report it", as_json)
+    print_error(
+        1, f"unexpected failure: {name}: {error}", "please report this bug; DFS_DEBUG=1 prints a traceback", as_json
+    )
     return 1
 
 

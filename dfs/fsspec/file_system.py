@@ -305,7 +305,9 @@ class DfsFileSystem(AbstractFileSystem):  # type: ignore[misc]
             is_cached = "size" in options and options.get("cache_type") == "none"  # as blockcache asks
             return BlockFile(self, path, opened, options.get("block_size")) if is_cached else opened
         if mode not in ("wb", "xb", "ab"):
-            raise NotImplementedError(f"bytes of a file never change, so mode {mode!r} is not there: write a new file")
+            raise NotImplementedError(
+                f"mode {mode!r} is not supported, because a file's bytes cannot be changed in place"
+            )
         if mode == "xb" and self.exists(path):
             raise FileExists(f"{path!r} exists already")
         file = self._client.create(path, replace=mode == "wb", append=mode == "ab")
@@ -467,12 +469,12 @@ class DfsFileSystem(AbstractFileSystem):  # type: ignore[misc]
             except FileNotFound:
                 for name in names:
                     if self.isdir(name):
-                        raise IsADirectoryError(errno.EISDIR, "this is a folder: say recursive=True", name) from None
+                        raise IsADirectoryError(errno.EISDIR, "this is a folder; pass recursive=True", name) from None
                 raise
             return
         for name in names:
             if not name:
-                raise ValueError("this would delete every file there is: name what is to go")
+                raise ValueError("an empty path would delete every file; name a folder")
             if self.info(name)["type"] == "file":
                 self._delete([name])
             more = True

@@ -38,7 +38,8 @@ async def bench(client: Client, options: argparse.Namespace, settings: Settings,
         fits = int(wanted.size - missing / (SLACK * wanted.copies)) // MIB
         smaller = f"measure with less, such as --size {fits}MiB, or" if fits > 0 else "free some space, or"
         raise CommandFailed(
-            f"there is no room for this: the chunk servers lack {format_size(missing)}", f"{smaller} add a chunk server"
+            f"there is not enough room for the benchmark: the chunk servers lack {format_size(missing)}",
+            f"{smaller} add a chunk server",
         )
     folder, disk = default_state_folder(), RealDisk()
     await runtime.threads.run(disk.make_folders, folder)
@@ -137,15 +138,21 @@ def show(document: dict[str, Any], earlier: list[dict[str, Any]]) -> str:
 
 def _bench_flags(parser: Parser) -> None:
     parser.add_argument(
-        "--size", type=flags.size, default=256 << 20, metavar="SIZE", help="of the large file (default 256MiB)"
+        "--size", type=flags.size, default=256 << 20, metavar="SIZE", help="the size of the large file (default 256MiB)"
     )
     parser.add_argument(
-        "--files", type=flags.at_least_one, default=400, metavar="N", help="small files and operations (default 400)"
+        "--files",
+        type=flags.at_least_one,
+        default=400,
+        metavar="N",
+        help="how many how many small files and operations (default 400)",
     )
     parser.add_argument(
-        "--seconds", type=flags.positive, default=15.0, help="for each kind of operation at most (default 15)"
+        "--seconds", type=flags.positive, default=15.0, help="the time limit for each kind of operation (default 15)"
     )
-    parser.add_argument("--parallel", type=flags.at_least_one, metavar="N", help="chunks in flight (DFS_PARALLEL)")
+    parser.add_argument(
+        "--parallel", type=flags.at_least_one, metavar="N", help="how many chunks to transfer at once (DFS_PARALLEL)"
+    )
     flags.replication(parser)
 
 

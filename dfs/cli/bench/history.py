@@ -51,5 +51,5 @@ def add(disk: IDisk, path: str, run: dict[str, Any]) -> str:
             file.close()
         disk.rename(fresh, path)
     except DiskError as error:
-        return f"the history could not be kept: {error}"
+        return f"the results could not be saved: {error}"
     return ""

@@ -23,55 +23,66 @@ def _listening(text: str) -> str:
 
 
 def _up_flags(parser: Parser) -> None:
-    parser.add_argument("--open", action="store_true", help="a new cluster needs no login: anybody may do anything")
     parser.add_argument(
-        "-m", "--meta-nodes", type=int, choices=(1, 3, 5), default=None, help="metadata servers (default 3)"
+        "--open", action="store_true", help="create the cluster without logins, so that anyone may do anything"
     )
     parser.add_argument(
-        "-s", "--chunk-servers", type=flags.at_least_one, default=None, help="chunk servers (default 5)"
+        "-m", "--meta-nodes", type=int, choices=(1, 3, 5), default=None, help="how many metadata servers (default 3)"
     )
-    parser.add_argument("--racks", type=flags.not_negative, default=0, help="they lie in so many racks (default none)")
     parser.add_argument(
-        "--gateway", type=_listening, metavar="[IP:]PORT", help="where S3 and the web console listen; it is kept"
+        "-s", "--chunk-servers", type=flags.at_least_one, metavar="N", help="how many chunk servers (default 5)"
+    )
+    parser.add_argument(
+        "--racks", type=flags.not_negative, default=0, metavar="N", help="spread the chunk servers over N racks"
+    )
+    parser.add_argument(
+        "--gateway", type=_listening, metavar="[IP:]PORT", help="where S3 and the web console listen; it is remembered"
     )
     parser.add_argument("--no-gateway", action="store_true", help="do not start S3 and the web console")
 
 
 def _add_process_flags(parser: Parser) -> None:
-    parser.add_argument("kind", choices=("meta", "chunk"))
+    parser.add_argument("kind", choices=("meta", "chunk"), help="the kind of server")
 
 
 def _process_flags(parser: Parser) -> None:
-    parser.add_argument("node")
+    parser.add_argument("node", help="the server's name, as `dfs cluster status` shows it")
 
 
 def _logs_flags(parser: Parser) -> None:
-    parser.add_argument("node", nargs="?", help="one node only")
-    parser.add_argument("-n", "--lines", type=flags.not_negative, default=20, help="last lines of each (default 20)")
-    parser.add_argument("-f", "--follow", action="store_true", help="go on as they grow")
+    parser.add_argument("node", nargs="?", help="show only this server's log")
+    parser.add_argument(
+        "-n",
+        "--lines",
+        type=flags.not_negative,
+        default=20,
+        metavar="N",
+        help="print the last N lines of each (default 20)",
+    )
+    parser.add_argument("-f", "--follow", action="store_true", help="keep printing as the logs grow")
 
 
 STILL_RUNNING = "servers that were started keep running: `dfs cluster status` shows them, `dfs cluster down` stops them"
 CLUSTER = (
     Action(
         "up",
-        "Start a local cluster, or what is not running of it.",
+        "Start a local cluster, or those of its servers that are stopped.",
         Command(up, _up_flags, if_interrupted=STILL_RUNNING),
     ),
-    Action("run", "As up, but stay: restart what crashes, stop all on SIGTERM or Ctrl-C.", Command(run, _up_flags)),
+    Action("run", "Run a local cluster in the foreground, and restart servers that crash.", Command(run, _up_flags)),
     Action("down", "Stop all its servers.", Command(down)),
-    Action("status", "Its processes, and the cluster's own status.", Command(status)),
+    Action("status", "Show its processes and its status.", Command(status)),
     Action(
         "add",
-        "Start one server more; a metadata server votes once it has caught up.",
+        "Start one more server. A metadata server votes once it has caught up.",
         Command(add_node, _add_process_flags),
     ),
     Action(
         "remove",
-        "Take a server out (a chunk server after `dfs node remove`); its folder stays.",
+        "Remove a server and keep its folder. For a chunk server, run `dfs node remove` first.",
         Command(remove_node, _process_flags),
     ),
     Action("logs", "Show the servers' logs.", Command(logs, _logs_flags)),
-    Action("kill", "SIGKILL one server.", Command(kill_node, _process_flags)),
+    Action("kill", "Kill one server with SIGKILL.", Command(kill_node, _process_flags)),
     Action("restart", "Stop one server if it runs, and start it again.", Command(restart_node, _process_flags)),
 )

@@ -235,7 +235,9 @@ def read(folder: str) -> Layout | None:
         )
     except (KeyError, TypeError) as error:
         path = os.path.join(folder, CLUSTER_FILE)
-        raise CommandFailed(f"{path} is damaged: {error}", "restore it, or start anew in another --dir") from error
+        raise CommandFailed(
+            f"{path} is damaged: {error}", "restore the file, or start a new cluster in another --dir"
+        ) from error
 
 
 def must_read(folder: str) -> Layout:

@@ -77,11 +77,17 @@ def lines(state: KeyState, path: str) -> list[str]:
 
 def _retire_flags(parser: Parser) -> None:
     flags.key_file(parser)
-    parser.add_argument("--force", action="store_true", help="also if that shuts out servers that do not answer")
+    parser.add_argument(
+        "--force", action="store_true", help="continue even if this shuts out servers that do not answer"
+    )
 
 
 KEY = (
     Action("rotate", "Give all servers a new key, and write it to the key file.", Command(key, flags.key_file)),
-    Action("retire", "End the older keys, and the logins of admin that follow from them.", Command(key, _retire_flags)),
+    Action(
+        "retire",
+        "Invalidate the older keys, and the admin logins that were derived from them.",
+        Command(key, _retire_flags),
+    ),
     Action("update", "Bring a key file up to date, and show which keys are valid.", Command(key, flags.key_file)),
 )

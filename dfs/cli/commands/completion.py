@@ -26,7 +26,7 @@ PATIENCE = 1.0
 
 SCRIPTS = {
     "bash": """\
-# Names of dfs for bash: put `source <(dfs completion bash)` into ~/.bashrc
+# Completion of dfs for bash: put `source <(dfs completion bash)` into ~/.bashrc
 _dfs() {
     local found word
     COMPREPLY=()
@@ -39,7 +39,7 @@ complete -o default -F _dfs dfs
 """,
     "zsh": """\
 #compdef dfs
-# Names of dfs for zsh: put `source <(dfs completion zsh)` into ~/.zshrc, after compinit
+# Completion of dfs for zsh: put `source <(dfs completion zsh)` into ~/.zshrc, after compinit
 _dfs() {
     local -a found
     found=("${(@f)$(dfs complete "${(@Q)words[2,CURRENT]}" 2>/dev/null)}")
@@ -54,7 +54,7 @@ _dfs() {
 compdef _dfs dfs
 """,
     "fish": """\
-# Names of dfs for fish: dfs completion fish > ~/.config/fish/completions/dfs.fish
+# Completion of dfs for fish: dfs completion fish > ~/.config/fish/completions/dfs.fish
 function __dfs_complete
     set -l found (dfs complete (commandline -opc)[2..-1] (commandline -ct) 2>/dev/null)
     if set -q found[1]
@@ -165,7 +165,7 @@ async def collect(client: Client, typed: str, found: list[str]) -> None:
 
 
 def _completion_flags(parser: Parser) -> None:
-    parser.add_argument("shell", choices=("bash", "zsh", "fish"))
+    parser.add_argument("shell", choices=("bash", "zsh", "fish"), help="your shell")
 
 
 COMPLETION = Command(completion, _completion_flags)

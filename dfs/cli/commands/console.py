@@ -31,7 +31,9 @@ async def _find_gateway(client: Client, addresses: list[str], options: argparse.
     try:
         gateways = await client.monitor.gateways()
     except Unavailable as error:
-        raise Unavailable(error.message, "name a gateway with --url; it answers without them") from None
+        raise Unavailable(
+            error.message, "give a gateway's address with --url; its console works without the metadata servers"
+        ) from None
     if not gateways:
         raise CommandFailed("no gateway reports to this cluster", "start one with `twistd dfs-s3`, or give --url", 5)
     return min((gateway.url for gateway in gateways), key=lambda url: "//127." in url)
@@ -41,13 +43,15 @@ async def console(client: Client, addresses: list[str], runtime: Runtime, option
     """The address holds a ticket for one visit, never the secret."""
     gateway = options.url or await _find_gateway(client, addresses, options)
     if not re.fullmatch(r"https?://[^\s?#]+", gateway):
-        raise CommandFailed(f"{gateway!r} is no address of a gateway", "write it as in https://nas:9443", 2)
+        raise CommandFailed(f"{gateway!r} is not the address of a gateway", "write it as in https://nas:9443", 2)
     login = client.login or logins.saved_for(addresses)
     if login is None:
         await client.monitor.status()  # finds the login by the cluster's id
     login, now = login or client.login, runtime.wall_time()
     if login is None:
-        raise CommandFailed("the console needs a login", "run `dfs login`, as admin with --key-file", 7)
+        raise CommandFailed(
+            "the console needs a login", "run `dfs login`, or `dfs login --key-file PATH` to log in as admin", 7
+        )
     ticket = Token(login.access_key_id, day_of(now), int(now) + LIFETIMES["ticket"], int.from_bytes(runtime.entropy(8)))
     ticket = ticket.signed(login.signing_key(ticket.day, *SCOPE), "ticket")
     url = f"{gateway.rstrip('/').removesuffix('/_console')}/_console/#login={ticket}"
@@ -55,7 +59,10 @@ async def console(client: Client, addresses: list[str], runtime: Runtime, option
         print_json({"url": url, "user": login.user})
         return 0
     print(printable(url))
-    print(f"This signs you in as {login.user}, once, within {LIFETIMES['ticket'] // 60} minutes.", file=sys.stderr)
+    print(
+        f"The link signs you in as {login.user}. It works once, for {LIFETIMES['ticket'] // 60} minutes.",
+        file=sys.stderr,
+    )
     if not options.no_browser and any(map(os.environ.get, ("BROWSER", "DISPLAY", "WAYLAND_DISPLAY"))):
         quiet = subprocess.DEVNULL  # in a process of its own, for some browsers do not return
         opener = [sys.executable, "-Im", "webbrowser", url]
@@ -64,7 +71,7 @@ async def console(client: Client, addresses: list[str], runtime: Runtime, option
 
 
 def _console_flags(parser: Parser) -> None:
-    parser.add_argument("--url", help="of a gateway, as in https://nas:9443 (default: the cluster is asked)")
+    parser.add_argument("--url", help="a gateway's address, such as https://nas:9443 (default: ask the cluster)")
     parser.add_argument("--no-browser", action="store_true", help="only print the address")
 
 

@@ -55,7 +55,9 @@ async def _find(client: Client, text: str) -> tuple[int, int]:
         return int(file_id), int(index)
     wanted = text.lower()
     if len(wanted) != CHUNK_ID_DIGITS or set(wanted) - set("0123456789abcdef"):
-        raise UsageError(f"{text!r} is no chunk", "give FILE_ID/INDEX, or the 64 digits that `dfs stat --json` shows")
+        raise UsageError(
+            f"{text!r} is not a chunk", "give FILE_ID/INDEX, or the 64 digits that `dfs stat --json` shows"
+        )
     cluster = (await client.status()).cluster_id
     async for part in client.survey():
         for chunk in part.chunks:
@@ -99,18 +101,20 @@ def show(each: Explanation, all_nodes: bool) -> str:
     shown = [v for v in each.verdicts if v.holds or all_nodes or each.need != "nothing"]
     lines.append(table([(v.node, v.state.name.lower(), v.rack or "-", v.sentence) for v in shown], "    "))
     if each.others:
-        lines.append(f"    and {each.others} nodes more")
+        lines.append(f"    and {each.others} more nodes")
     return "\n".join(lines)
 
 
 def _explain_flags(parser: Parser) -> None:
     parser.take_names("[flags] NAME...")
     which = parser.add_mutually_exclusive_group()
-    which.add_argument("--name", action="append", help="every chunk of a file")
-    which.add_argument("--chunk", metavar="ID", help="one chunk: FILE_ID/INDEX, or its id, which is looked for")
-    parser.add_argument("--index", type=flags.not_negative, metavar="N", help="with --name: one chunk only")
+    which.add_argument("--name", action="append", help="explain every chunk of this file")
+    which.add_argument("--chunk", metavar="ID", help="explain one chunk, given as FILE_ID/INDEX or by its id")
     parser.add_argument(
-        "--all-nodes", action="store_true", help="a verdict on each node, also where nothing is missing"
+        "--index", type=flags.not_negative, metavar="N", help="explain only the file's chunk with this index"
+    )
+    parser.add_argument(
+        "--all-nodes", action="store_true", help="show a verdict on each node even if no copy is missing"
     )
 
 

@@ -42,7 +42,7 @@ def new_login(options: argparse.Namespace) -> Login | None:
         return Login.parse(text_of(sys.stdin.buffer.read(logins.MAX_LENGTH)))
     except (ValueError, EOFError):
         hint = "give the whole line that `dfs user add` printed; it begins with login1:"
-        raise UsageError("this is no login", hint) from None
+        raise UsageError("this is not a valid login", hint) from None
 
 
 def peek_stdin() -> bytes:
@@ -75,7 +75,7 @@ async def login(options: argparse.Namespace, settings: Settings, runtime: Runtim
     if new is not None and (options.key_file or not (options.show or options.s3)):
         logins.make_default(evolve(new, meta=tuple(addresses)))
         if os.environ.get("DFS_LOGIN"):
-            print("dfs: DFS_LOGIN is set, and counts before the saved login", file=sys.stderr)
+            print("dfs: DFS_LOGIN is set and overrides the saved login", file=sys.stderr)
     if options.json:
         print_json(secrets(client.login) if options.s3 else describe(access.user))
     elif options.s3:
@@ -97,7 +97,7 @@ async def logout(options: argparse.Namespace, settings: Settings, runtime: Runti
 
 
 def _login_flags(parser: Parser) -> None:
-    parser.add_argument("--key-file", metavar="PATH", help="log in as admin, by the cluster's key")
+    parser.add_argument("--key-file", metavar="PATH", help="log in as admin with the cluster key")
     parser.add_argument(
         "--show", action="store_true", help="show the user and rights of your login, or of one on stdin"
     )

@@ -135,31 +135,33 @@ def strength(found: Members) -> str:
 
 
 def _add_member_flags(parser: Parser) -> None:
-    parser.add_argument("--name", required=True, help="its --node-id; a name is used once")
-    parser.add_argument("--address", required=True, metavar="HOST:PORT", help="where the others reach it")
-    parser.add_argument("--learner", action="store_true", help="stop there: it follows and does not vote")
+    parser.add_argument("--name", required=True, help="the server's --node-id; a name cannot be used twice")
+    parser.add_argument(
+        "--address", required=True, metavar="HOST:PORT", help="the address at which the other servers reach it"
+    )
+    parser.add_argument("--learner", action="store_true", help="add it as a learner, which follows but does not vote")
 
 
 def _member_flags(parser: Parser) -> None:
-    parser.add_argument("--name", required=True)
+    parser.add_argument("--name", required=True, help="the server's name, as `dfs meta list` shows it")
 
 
 def _transfer_leader_flags(parser: Parser) -> None:
-    parser.add_argument("--to", metavar="NAME", help="to whom (default: who has caught up furthest)")
+    parser.add_argument("--to", metavar="NAME", help="the new leader (default: the server that is most up to date)")
 
 
 META = (
-    Action("list", "The members, and how far each has come.", Command(meta)),
+    Action("list", "List the metadata servers and how far each has caught up.", Command(meta)),
     Action(
         "add",
-        "Add a server that was started with --join: it catches up first, then it votes.",
+        "Add a server that was started with --join. It votes once it has caught up.",
         Command(meta, _add_member_flags),
     ),
     Action("promote", "Let a learner vote, once it has caught up.", Command(meta, _member_flags)),
-    Action("remove", "Take a member out for ever; it stops by itself.", Command(meta, _member_flags)),
+    Action("remove", "Remove a metadata server for good. It stops by itself.", Command(meta, _member_flags)),
     Action(
         "transfer-leader",
-        "Hand leadership over, without the pause of an election.",
+        "Make another server the leader, without the pause of an election.",
         Command(meta, _transfer_leader_flags),
     ),
 )

@@ -82,7 +82,7 @@ async def metrics(monitor: Monitor, reactor: Any, options: argparse.Namespace) -
 
 def _metrics_flags(parser: Parser) -> None:
     parser.add_argument(
-        "--listen", metavar="ENDPOINT", help="serve them to scrapers, as in tcp:9464:interface=127.0.0.1"
+        "--listen", metavar="ENDPOINT", help="serve the metrics over HTTP, as in tcp:9464:interface=127.0.0.1"
     )
     for option, name, text in (
         ("--dashboard", "dashboard.json", "print a dashboard for Grafana"),

@@ -60,7 +60,7 @@ def _print(answer: NodeAnswer, options: argparse.Namespace) -> None:
         print_json({"node": document(answer.node), "dry_run": is_dry, "sentences": list(answer.sentences)})
         return
     for sentence in answer.sentences:
-        print(f"would be: {sentence}" if is_dry else sentence)
+        print(f"dry run: {sentence}" if is_dry else sentence)
     if not is_dry:
         print(f"{answer.node.name} is {answer.node.state.name.lower()}")
 
@@ -71,7 +71,7 @@ async def _wait(client: Client, number: int, options: argparse.Namespace, clock:
     while True:
         info = next((each for each in await client.operator.nodes() if each.node == number), None)
         if info is None:
-            raise FileNotFound(f"{options.node} is not there any more")
+            raise FileNotFound(f"{options.node} is no longer in the cluster")
         line = progress(info)
         if line != shown and not options.json:
             print(line, flush=True)
@@ -142,42 +142,48 @@ def document(info: NodeInfo) -> dict[str, Any]:
 
 
 def _node_flags(parser: Parser) -> None:
-    parser.add_argument("node", help="its name, as `dfs node list` shows it")
+    parser.add_argument("node", help="the server's name, as `dfs node list` shows it")
 
 
 def _dry_node_flags(parser: Parser) -> None:
     _node_flags(parser)
-    parser.add_argument("--dry-run", action="store_true", help="say what would follow, change nothing")
+    parser.add_argument("--dry-run", action="store_true", help="only show what would happen")
 
 
 def _drain_flags(parser: Parser) -> None:
     _dry_node_flags(parser)
-    parser.add_argument("--wait", action="store_true", help="show the progress until it is drained")
+    parser.add_argument("--wait", action="store_true", help="wait and show the progress until the server is drained")
 
 
 def _maintenance_flags(parser: Parser) -> None:
     _node_flags(parser)
     how_long = parser.add_mutually_exclusive_group(required=True)
     how_long.add_argument(
-        "--for", dest="seconds", type=flags.duration, metavar="TIME", help="such as 10m, at most 7 days"
+        "--for",
+        dest="seconds",
+        type=flags.duration,
+        metavar="TIME",
+        help="how long the server will be away, such as 10m; at most 7 days",
     )
-    how_long.add_argument("--end", action="store_true", help="it is back")
+    how_long.add_argument("--end", action="store_true", help="end the maintenance now")
 
 
 NODE = (
-    Action("list", "Every chunk server: state, rack, space, what is left of a drain.", Command(node)),
+    Action("list", "List the chunk servers with their state, rack and space.", Command(node)),
     Action(
-        "drain", "Copy all chunks of a server elsewhere; its own stay until it is removed.", Command(node, _drain_flags)
+        "drain",
+        "Copy a server's chunks to other servers. It keeps its replicas until it is removed.",
+        Command(node, _drain_flags),
     ),
-    Action("undrain", "Let a server stay after all.", Command(node, _node_flags)),
+    Action("undrain", "Cancel a drain.", Command(node, _node_flags)),
     Action(
         "maintenance",
-        "Announce that a server will be away: nothing is copied anew until then.",
+        "Announce that a server will be away, so that its chunks are not copied meanwhile.",
         Command(node, _maintenance_flags),
     ),
     Action(
         "remove",
-        "Forget a server that is drained or dead, once its chunks are whole elsewhere.",
+        "Remove a drained or dead server once its chunks have enough copies elsewhere.",
         Command(node, _dry_node_flags),
     ),
 )

@@ -128,24 +128,28 @@ def _percent(text: str) -> float:
 
 
 def _rebalance_flags(parser: Parser) -> None:
-    parser.add_argument("--dry-run", action="store_true", help="say what would be moved, change nothing")
+    parser.add_argument("--dry-run", action="store_true", help="only show what would be moved")
     parser.add_argument(
-        "--threshold", type=_percent, default=10.0, metavar="PERCENT", help="how far from the mean is fine (default 10)"
+        "--threshold",
+        type=_percent,
+        default=10.0,
+        metavar="PERCENT",
+        help="how far a server may be from the mean fill (default 10)",
     )
     what = parser.add_mutually_exclusive_group()
     for name, text in (
-        ("pause", "move nothing for now"),
-        ("resume", "go on"),
-        ("stop", "end it"),
-        ("status", "how far it is"),
+        ("pause", "pause rebalancing"),
+        ("resume", "resume rebalancing"),
+        ("stop", "stop rebalancing"),
+        ("status", "show the progress"),
     ):
         what.add_argument(f"--{name}", dest="what", action="store_const", const=name, help=text)
 
 
 def _events_flags(parser: Parser) -> None:
-    parser.add_argument("--follow", action="store_true", help="go on as they come")
+    parser.add_argument("--follow", action="store_true", help="keep printing new events")
     parser.add_argument(
-        "--limit", type=flags.at_least_one, default=50, metavar="N", help="the last so many (default 50)"
+        "--limit", type=flags.at_least_one, default=50, metavar="N", help="show the last N events (default 50)"
     )
 
 

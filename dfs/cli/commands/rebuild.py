@@ -58,9 +58,7 @@ def chunk_addresses(options: argparse.Namespace) -> tuple[str, ...]:
     layout = read_cluster_file(cluster_folder(options)) or {}
     found = tuple(str(node["address"]) for node in layout.get("node", []) if node.get("kind") == "chunk")
     if not found:
-        raise CommandFailed(
-            "no chunk server is named", "give --chunk-servers host:port[,...]: all of them, for nobody else knows", 2
-        )
+        raise CommandFailed("no chunk server is named", "list all of them with --chunk-servers host:port[,...]", 2)
     return found
 
 
@@ -109,23 +107,27 @@ def closing(report: Report, dry_run: bool) -> str:
     if report.unreadable:
         text.append(f"{report.unreadable} replicas have no readable footer and were left out")
     if dry_run:
-        text.append("nothing was changed; next: the same command without --dry-run")
+        text.append("nothing was changed; next: run the same command without --dry-run")
         return "\n".join(text)
     if report.adopted:
         names = ", ".join(report.adopted)
-        text.append(f"next: start these chunk servers again, they belong to the new cluster now: {names}")
+        text.append(f"next: restart these chunk servers, which now belong to the new cluster: {names}")
     elif report.servers:
-        text.append("restart the chunk servers one after the other when it suits; see doc/recovery.md")
+        text.append("restart the chunk servers one at a time when convenient; see doc/recovery.md")
     if report.absent or verdicts[Verdict.INCOMPLETE]:
-        text.append("when more chunk servers are back: the same command again, with all of them; what is there stays")
+        text.append("when more chunk servers are back, run this again with all of them; recovered files stay")
     return "\n".join(text)
 
 
 def _rebuild_flags(parser: Parser) -> None:
-    parser.add_argument("--chunk-servers", metavar="HOST:PORT[,...]", help="all of them (default: the local cluster's)")
+    parser.add_argument(
+        "--chunk-servers", metavar="HOST:PORT[,...]", help="all chunk servers (default: those of the local cluster)"
+    )
     flags.key_file(parser)
-    parser.add_argument("--dry-run", action="store_true", help="say what would be recovered; nothing is changed")
-    parser.add_argument("--allow-missing", action="store_true", help="go on without chunk servers that do not answer")
+    parser.add_argument("--dry-run", action="store_true", help="only show what would be recovered")
+    parser.add_argument(
+        "--allow-missing", action="store_true", help="continue even if some chunk servers do not answer"
+    )
 
 
 REBUILD = Command(rebuild, _rebuild_flags)

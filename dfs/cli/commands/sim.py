@@ -56,11 +56,11 @@ def asked_for(options: argparse.Namespace) -> Asked:
         raise UsageError(str(error)) from error
     is_cut = keep is not None or options.clients is not None or options.phase is not None
     if is_cut and (len(seeds) > 1 or scenario or options.hours):
-        raise UsageError("--keep, --clients and --phase cut the run of one --seed")
+        raise UsageError("--keep, --clients and --phase need a single --seed")
     if options.calm and scenario:
-        raise UsageError("--calm is for seeds, not for scenarios")
+        raise UsageError("--calm does not work with --scenario")
     if options.shrink and scenario:
-        raise UsageError("--shrink is for seeds, not for scenarios")
+        raise UsageError("--shrink does not work with --scenario")
     if options.trace and options.jobs > 1:
         raise UsageError("--trace needs a single process: leave out --jobs")
     runs = (
@@ -139,24 +139,30 @@ def _interrupted(number: int, frame: Any) -> None:
 
 def _sim_flags(parser: Parser) -> None:
     which = parser.add_mutually_exclusive_group()
-    which.add_argument("--seed", dest="seeds", metavar="N", default="0", help="one run (default 0)")
-    which.add_argument("--seeds", dest="seeds", metavar="A..B", help="many, shown in their order")
-    parser.add_argument("--scenario", metavar="S24", help="a scripted scenario instead of random faults")
+    which.add_argument(
+        "--seed",
+        dest="seeds",
+        metavar="N",
+        default="0",
+        help="run this seed; a seed always gives the same run (default 0)",
+    )
+    which.add_argument("--seeds", dest="seeds", metavar="A..B", help="run a range of seeds")
+    parser.add_argument("--scenario", metavar="S24", help="run a scripted scenario instead of random faults")
     parser.add_argument(
-        "--jobs", type=flags.at_least_one, default=1, metavar="N", help="processes that run seeds (default 1)"
+        "--jobs", type=flags.at_least_one, default=1, metavar="N", help="run seeds in N processes (default 1)"
     )
     parser.add_argument(
-        "--hours", type=flags.positive, metavar="H", help="seeds from the first on, for so much virtual time"
+        "--hours", type=flags.positive, metavar="H", help="run further seeds until H hours of virtual time have passed"
     )
-    parser.add_argument("--calm", action="store_true", help="hours with few faults, not half a minute with many")
+    parser.add_argument("--calm", action="store_true", help="simulate hours with few faults instead of 30 s with many")
     parser.add_argument(
-        "--trace", metavar="FILE", type=flags.local_path, help="write every event, so that two runs can be compared"
+        "--trace", metavar="FILE", type=flags.local_path, help="write every event to FILE, to compare runs"
     )
-    parser.add_argument("--shrink", action="store_true", help="make the first run that fails as small as can be")
+    parser.add_argument("--shrink", action="store_true", help="reduce the first failing run to the smallest that fails")
     cut = parser.add_argument_group("a smaller run, as --shrink prints it")
-    cut.add_argument("--keep", metavar="N,N,...", help="only these of the seed's faults, by number, or none")
-    cut.add_argument("--clients", type=flags.not_negative, metavar="N", help="so many clients")
-    cut.add_argument("--phase", type=flags.positive, metavar="SECONDS", help="how long faults come")
+    cut.add_argument("--keep", metavar="N,N,...", help="keep only the faults with these numbers, or none")
+    cut.add_argument("--clients", type=flags.not_negative, metavar="N", help="run N clients")
+    cut.add_argument("--phase", type=flags.positive, metavar="SECONDS", help="inject faults for this long")
 
 
 SIM = Command(sim, _sim_flags)

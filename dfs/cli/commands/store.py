@@ -91,16 +91,16 @@ def sentence_of(found: FoundReplica) -> str:
 
 def _convert_flags(parser: Parser) -> None:
     parser.add_argument("--data", required=True, metavar="DIR", help="the stopped metadata server's folder")
-    parser.add_argument("--to", required=True, choices=("berkeleydb", "semidbm"))
+    parser.add_argument("--to", required=True, choices=("berkeleydb", "semidbm"), help="the new storage engine")
 
 
 def _replicas_flags(parser: Parser) -> None:
-    parser.add_argument("--data", required=True, metavar="DIR", help="the chunk server's folder; nothing is changed")
-    parser.add_argument("--chunk", default="", metavar="ID", help="only chunks whose id begins so (see dfs stat)")
+    parser.add_argument("--data", required=True, metavar="DIR", help="the chunk server's folder; it is only read")
+    parser.add_argument("--chunk", default="", metavar="ID", help="only chunks whose id begins with ID (see dfs stat)")
     parser.add_argument("--verify", action="store_true", help="read every byte, and compare it with the checksums")
 
 
 STORE = (
-    Action("convert", "Change the engine of a metadata server's tables.", Command(convert, _convert_flags)),
-    Action("replicas", "What lies where in a chunk server's folder.", Command(replicas, _replicas_flags)),
+    Action("convert", "Move a metadata server's tables to another storage engine.", Command(convert, _convert_flags)),
+    Action("replicas", "List the replicas in a chunk server's folder.", Command(replicas, _replicas_flags)),
 )

@@ -162,10 +162,10 @@ async def top(monitor: Monitor, reactor: Any, options: argparse.Namespace) -> in
 
 def _top_flags(parser: Parser) -> None:
     parser.add_argument(
-        "--interval", type=flags.positive, default=2.0, metavar="SECONDS", help="between screens (default 2)"
+        "--interval", type=flags.positive, default=2.0, metavar="SECONDS", help="the time between screens (default 2)"
     )
     parser.add_argument(
-        "-n", "--count", type=flags.at_least_one, metavar="N", help="end after N screens (in a pipe: 1)"
+        "-n", "--count", type=flags.at_least_one, metavar="N", help="stop after N screens (default in a pipe: 1)"
     )
 
 

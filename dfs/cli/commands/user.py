@@ -65,7 +65,7 @@ async def user(client: Client, options: argparse.Namespace) -> int:
             _show_login(await users.new_key(options.user, options.seconds), options.json)
         case "change":
             if (options.allow, options.admin, options.gateway) == (None, None, None):
-                raise UsageError("say what is to change", "see dfs user change --help")
+                raise UsageError("say what to change", "see dfs user change --help")
             changed = await users.change(options.user, options.allow, admin=options.admin, gateway=options.gateway)
             _say(options, describe(changed), f"rights of {changed.name}: {rights(changed)}")
         case "revoke":
@@ -148,7 +148,11 @@ def _user_flags(parser: Parser) -> None:
 
 def _lifetime_flags(parser: Parser) -> None:
     parser.add_argument(
-        "--for", dest="seconds", type=flags.duration, metavar="TIME", help="the key ends then, as in 30d"
+        "--for",
+        dest="seconds",
+        type=flags.duration,
+        metavar="TIME",
+        help="the key expires after this time, such as 30d",
     )
 
 
@@ -158,10 +162,14 @@ def _rights_flags(parser: Parser) -> None:
         "--allow",
         action="append",
         metavar="PREFIX:RIGHTS",
-        help="read, write, list, delete or all, for names that begin so, as in reports/:read,list; can be repeated",
+        help="grant read, write, list, delete or all on a prefix, as in reports/:read,list; can be repeated",
     )
-    parser.add_argument("--admin", action=argparse.BooleanOptionalAction, help="may do everything")
-    parser.add_argument("--gateway", action=argparse.BooleanOptionalAction, help="may act as any user on files")
+    parser.add_argument("--admin", action=argparse.BooleanOptionalAction, help="let the user do everything")
+    parser.add_argument(
+        "--gateway",
+        action=argparse.BooleanOptionalAction,
+        help="let the user act for any other user, as a gateway does",
+    )
 
 
 def _add_user_flags(parser: Parser) -> None:
@@ -176,20 +184,20 @@ def _user_key_flags(parser: Parser) -> None:
 
 def _revoke_flags(parser: Parser) -> None:
     _user_flags(parser)
-    parser.add_argument("--key", metavar="ID", help="only this one (see dfs user list)")
+    parser.add_argument("--key", metavar="ID", help="revoke only this key (see dfs user list)")
 
 
 def _protect_flags(parser: Parser) -> None:
-    parser.add_argument("state", nargs="?", choices=("on", "off"))
-    parser.add_argument("--dry-run", action="store_true", help="name who comes without a login, change nothing")
+    parser.add_argument("state", nargs="?", choices=("on", "off"), help="without it, the current state is shown")
+    parser.add_argument("--dry-run", action="store_true", help="only list the hosts that connect without a login")
 
 
 PROTECT = Command(protect, _protect_flags)
 USER = (
-    Action("list", "Every user, with rights and keys.", Command(user)),
-    Action("add", "Make a user, and print the login.", Command(user, _add_user_flags)),
-    Action("change", "Give a user other rights; --allow replaces all rules.", Command(user, _rights_flags)),
-    Action("key", "Print a new login for a user; the others go on working.", Command(user, _user_key_flags)),
-    Action("revoke", "End a user's keys at once; the user and the rights stay.", Command(user, _revoke_flags)),
-    Action("remove", "End a user with all keys.", Command(user, _user_flags)),
+    Action("list", "List the users with their rights and keys.", Command(user)),
+    Action("add", "Create a user, and print the login and the S3 keys.", Command(user, _add_user_flags)),
+    Action("change", "Change a user's rights. --allow replaces all rules.", Command(user, _rights_flags)),
+    Action("key", "Create another login for a user. The older ones keep working.", Command(user, _user_key_flags)),
+    Action("revoke", "Revoke a user's keys at once. The user and the rights remain.", Command(user, _revoke_flags)),
+    Action("remove", "Remove a user and all of the user's keys.", Command(user, _user_flags)),
 )

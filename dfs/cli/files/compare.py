@@ -93,7 +93,7 @@ def _local_entry(found: os.DirEntry[str]) -> tuple[str, Entry]:
     except OSError as error:
         return found.name, _unreadable(found.path, error)
     except BadName:
-        return found.name, Entry(skipped=Skipped(found.path, "is not named in UTF-8", True, "rename it"))
+        return found.name, Entry(skipped=Skipped(found.path, "has a name that is not valid UTF-8", True, "rename it"))
     if link:
         return found.name, Entry(link=link)
     if modes.S_ISDIR(stat.st_mode):
@@ -101,7 +101,7 @@ def _local_entry(found: os.DirEntry[str]) -> tuple[str, Entry]:
     if modes.S_ISREG(stat.st_mode):
         known = known_properties(stat.st_mtime_ns, modes.S_IMODE(stat.st_mode))
         return found.name, Entry(stat.st_size, known.modified_ns, known.mode)
-    return found.name, Entry(skipped=Skipped(found.path, "is no regular file"))
+    return found.name, Entry(skipped=Skipped(found.path, "is not a regular file"))
 
 
 async def stored_level(client: Client, folder: str) -> Level:
@@ -120,7 +120,10 @@ async def stored_level(client: Client, folder: str) -> Level:
         for name, entry in found.items():
             own = name.removeprefix(folder)
             if own in ("/", ".", "./", "..", "../") or "\0" in entry.link or (not own and entry.size):
-                own, entry = own or "/", Entry(skipped=Skipped(name, "has no place in a folder", True, "rename it"))
+                own, entry = (
+                    own or "/",
+                    Entry(skipped=Skipped(name, "cannot be the name of a local file", True, "rename it")),
+                )
             level[own] = entry
         if not page.token or not found:
             return level
@@ -163,7 +166,7 @@ class Comparison:
                 yield skipped
                 continue
             if f"{name}/" in source:
-                yield Skipped(path, "is the name of a file and of a folder", True, "rename the file")
+                yield Skipped(path, "is both a file and a folder", True, "rename the file")
                 continue
             if twin in target:
                 if not self.delete or await self._is_spared(folder + twin, target[twin]):

@@ -40,13 +40,17 @@ async def compose(client: Client, options: argparse.Namespace) -> int:
 
 
 def _compose_flags(parser: Parser) -> None:
-    examples = "  dfs compose 'day/*.csv' all.csv\n  dfs compose --offset 1GiB --length 10MiB disk.img sample"
+    examples = (
+        "examples:\n  dfs compose 'day/*.csv' all.csv\n  dfs compose --offset 1GiB --length 10MiB disk.img sample"
+    )
     parser.take_names("[flags] NAME... NEW-NAME", examples)
-    parser.add_argument("--offset", type=flags.size, default=0, metavar="SIZE", help="skip so many bytes of each file")
-    parser.add_argument("--length", type=flags.size, metavar="SIZE", help="take so many bytes of each file")
-    parser.add_argument("-f", "--force", action="store_true", help="replace a file that has the new name")
     parser.add_argument(
-        "--if-match", type=flags.file_id, metavar="VERSION", help="replace it only while it is this version"
+        "--offset", type=flags.size, default=0, metavar="SIZE", help="skip this many bytes of each file"
+    )
+    parser.add_argument("--length", type=flags.size, metavar="SIZE", help="take this many bytes of each file")
+    parser.add_argument("-f", "--force", action="store_true", help="replace NEW-NAME if it exists")
+    parser.add_argument(
+        "--if-match", type=flags.file_id, metavar="VERSION", help="replace NEW-NAME only if it has this file id"
     )
 
 

@@ -32,7 +32,7 @@ from dfs.runtime.settings import Settings
 from dfs.runtime.units import format_size
 
 
-async def meant(client: Client, options: argparse.Namespace, threads: IThreads) -> Move:
+async def parse_paths(client: Client, options: argparse.Namespace, threads: IThreads) -> Move:
     """What is to be fetched, and where to.  Raises UsageError."""
     words = named(options)
     if options.out is not None or not options.names or len(words) == 1:
@@ -49,8 +49,8 @@ async def meant(client: Client, options: argparse.Namespace, threads: IThreads) 
     if there and (kind == "folder" or last.endswith("/")):
         flags = ["--recursive"] if options.recursive else []
         raise either(
-            f"{last!r} is in the cluster, and a folder of this machine too",
-            f"{line('get', *flags, *others, f'--out={last}')} to fetch into the folder of this machine",
+            f"{last!r} is both a name in the cluster and a local folder",
+            f"{line('get', *flags, *others, f'--out={last}')} to fetch into the local folder",
             f"{line('get', *flags, *words, '--out=./')} to fetch both",
         )
     if kind == "folder" and not last.endswith("/") and not options.recursive:
@@ -59,14 +59,14 @@ async def meant(client: Client, options: argparse.Namespace, threads: IThreads) 
 
 
 async def download(client: Client, options: argparse.Namespace, settings: Settings, bar: Bar, threads: IThreads) -> int:
-    """`dfs get`, of old `dfs download`."""
-    move = await meant(client, options, threads)
+    """`dfs get`."""
+    move = await parse_paths(client, options, threads)
     await threads.run(flags.check_local, move.target or "")
     name = await sole(client, options, move.sources)
     if name is None:
         return await download_many(client, move, options, settings, bar, threads)
     if options.skip_same:
-        raise UsageError("--skip-same is for whole folders", "add --recursive, or leave it out")
+        raise UsageError("--skip-same works only with --recursive", "add --recursive, or leave it out")
     try:
         if move.target is not None and not await threads.run(os.path.isdir, move.target):
             await client.stat(name)  # no folder is made for nothing
@@ -81,10 +81,10 @@ def place_for(target: str | None, name: str) -> str:
     own = posixpath.basename(name.rstrip("/"))
     if target is None:
         if not own:
-            raise UsageError("say where to with --out")
+            raise UsageError("give the path to write with --out")
         return own
     if not target:
-        raise UsageError("say where to with --out")
+        raise UsageError("give the path to write with --out")
     if target.endswith("/"):
         try:
             os.makedirs(target, exist_ok=True)
@@ -104,7 +104,9 @@ async def download_one(
     if stream is not None and is_stdout(stream):
         out = "-"  # nothing of ours may follow the file's bytes
     if stream is not None and options.sync:
-        raise UsageError("--sync is for files, not for a stream", "name the file with --out, or leave --sync out")
+        raise UsageError(
+            "--sync works only for files, not for a pipe or device", "name the file with --out, or leave --sync out"
+        )
     result = await client.download(
         name,
         out if stream is None else to_stream(stream, threads),
@@ -133,9 +135,7 @@ async def download_many(
     """Several files, or with --recursive everything below folders; each is told of that cannot be fetched."""
     out, (name, *others) = move.target, move.sources
     if out == "-" and not options.recursive:
-        raise UsageError(
-            "several files do not go to stdout with `dfs get`", "`dfs cat` writes them one after the other"
-        )
+        raise UsageError("`dfs get` writes only one file to stdout", "use `dfs cat` for several files")
     if out in ("", "-") or (out is None and options.recursive and not options.names):
         raise UsageError("--recursive needs a folder to write to", "name it with --out DIR")
     tally = Tally(options.json, bar)
@@ -192,7 +192,7 @@ async def open_stream(out: str, threads: IThreads) -> BinaryIO | None:
         return sys.stdout.buffer
     kind = await threads.run(kind_of, out)
     if kind in (modes.S_IFBLK, modes.S_IFSOCK):
-        raise OutputExists(f"{out} is no file", "choose another --out; - is stdout")
+        raise OutputExists(f"{out} is not a regular file", "choose another --out; - is stdout")
     if kind not in (modes.S_IFCHR, modes.S_IFIFO):
         return None
     stream: BinaryIO = await threads.run(open, out, "wb")
@@ -236,7 +236,7 @@ def _download_flags(parser: Parser) -> None:
   dfs get --recursive photos         a whole folder
   dfs get shop.sql - | psql shop     to stdout""",
     )
-    parser.add_argument("--name", action="append", help="a file to fetch, taken as it stands: no pattern")
+    parser.add_argument("--name", action="append", help="the exact name of a file; it is not read as a pattern")
     parser.add_argument("--out", metavar="PATH", help="the file or folder to write; - is stdout")
     flags.transfer(parser)
     flags.recursive(parser, "fetch folders with every file below them")
@@ -244,8 +244,8 @@ def _download_flags(parser: Parser) -> None:
     parser.add_argument(
         "--sync",
         action="store_true",
-        help="end only when the files are on disk; without it a power cut of this machine soon afterwards may leave "
-        "them short or with zeros in them, so use it before you delete them from the cluster",
+        help="wait until the files are on disk. Without it, a power cut soon afterwards may damage them, "
+        "so use it before you delete them from the cluster",
     )
     flags.read_from(parser)
 
@@ -253,7 +253,7 @@ def _download_flags(parser: Parser) -> None:
 def _cat_flags(parser: Parser) -> None:
     parser.take_names("[flags] NAME...")
     flags.exact_name(parser)
-    parser.add_argument("--parallel", type=flags.at_least_one, metavar="N", help="chunks in flight")
+    parser.add_argument("--parallel", type=flags.at_least_one, metavar="N", help="how many chunks to fetch at once")
     flags.read_from(parser)
 
 

@@ -30,7 +30,7 @@ async def show(client: Client, options: argparse.Namespace, runtime: Runtime, ba
     """Both commands.  Several files get a title each."""
     is_single = await sole(client, options, named(options)) is not None
     if options.follow and not is_single:
-        raise UsageError("--follow is for a single file", "name one")
+        raise UsageError("--follow works on one file only", "name a single file")
     tally, gap = Tally(options.json, bar), ""
     write = to_stream(sys.stdout.buffer, runtime.threads)
     async for info in files(client, options, named(options), tally):
@@ -85,7 +85,7 @@ async def follow(client: Client, file: RemoteFile, write: Write, runtime: Runtim
                 continue  # a log is rotated
         has_grown = await file.read_range(start, len(last)) == last
         if not has_grown:
-            print_error(0, f"{shown.name} was replaced; the new file follows", "", as_json)
+            print_error(0, f"{shown.name} was replaced; following the new file", "", as_json)
         await file.stream(write, shown.size if has_grown else 0)
 
 
@@ -94,15 +94,17 @@ def _head_flags(parser: Parser) -> None:
     flags.exact_name(parser)
     amount = parser.add_mutually_exclusive_group()
     amount.add_argument(
-        "-n", "--lines", type=flags.not_negative, default=10, metavar="N", help="so many lines (default 10)"
+        "-n", "--lines", type=flags.not_negative, default=10, metavar="N", help="print N lines (default 10)"
     )
-    amount.add_argument("-c", "--bytes", type=flags.size, metavar="SIZE", help="so many bytes")
+    amount.add_argument("-c", "--bytes", type=flags.size, metavar="SIZE", help="print this many bytes")
     parser.set_defaults(follow=False)
 
 
 def _tail_flags(parser: Parser) -> None:
     _head_flags(parser)
-    parser.add_argument("-f", "-F", "--follow", action="store_true", help="go on as the file grows or is replaced")
+    parser.add_argument(
+        "-f", "-F", "--follow", action="store_true", help="keep printing as the file grows or is replaced"
+    )
 
 
 HEAD = Command(show, _head_flags, check=flags.needs_names())

@@ -64,10 +64,10 @@ async def missing(
         )
         return FileNotFound(f"{name!r} is a folder", f"type {meant}")
     if name.startswith("/"):
-        return FileNotFound(error.message, f"names in the cluster begin without a /: try {name.lstrip('/')!r}")
+        return FileNotFound(error.message, f"names in the cluster do not begin with /: try {name.lstrip('/')!r}")
     if options.command == "copy":  # other tools' cp may take files of this machine
         store = line("put", name, *([target] if target else []))
-        return FileNotFound(error.message, f"see {line('ls')}; {store} stores a file of this machine")
+        return FileNotFound(error.message, f"see {line('ls')}; {store} stores a local file")
     return FileNotFound(error.message, error.hint or f"see {line('ls')}")
 
 
@@ -94,7 +94,7 @@ async def files(
                 else:
                     tally.skipped(Skipped(found.name, "is a folder and needs --recursive"))
             if none:
-                tally.failed(name, FileNotFound("no file has a name like that"))
+                tally.failed(name, FileNotFound("no file matches this pattern"))
             continue
         if recursive:
             async for info in client.list(under(name)):
@@ -129,7 +129,7 @@ class Groups:
         async for info in found:
             place = info.name.removeprefix(folder)
             if place in self._taken:
-                error = FileExists(f"another of these files is called {place!r} too", "move it by itself")
+                error = FileExists(f"another source is called {place!r} too", "move it by itself")
                 self._tally.failed(info.name, error)
             else:
                 self._taken.add(place)

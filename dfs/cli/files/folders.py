@@ -34,7 +34,7 @@ async def make(client: Client, options: argparse.Namespace) -> int:
     """`dfs mkdir`.  A folder that is there already is no error: from now on it stays when its last file goes."""
     for folder in map(under, options.folders):
         if {"", ".", ".."} & set(folder[:-1].split("/")):
-            raise UsageError(f"{folder!r} has a part that is empty, . or ..", "name it as in reports/2026")
+            raise UsageError(f"{folder!r} contains an empty part, . or ..", "write it as in reports/2026")
         if await is_file(client, folder[:-1]):
             raise FileExists(f"{folder[:-1]!r} is a file", "choose another name")
         with suppress(FileExists):
@@ -127,7 +127,7 @@ async def quota(client: Client, options: argparse.Namespace) -> int:
         return 0
     folder, limit = folder_named(options.folder), getattr(options, "size", None)
     if folder != top_folder(folder):
-        raise UsageError("only top folders have a quota", f"name {top_folder(folder.lstrip('/'))!r}")
+        raise UsageError("only top folders have a quota", f"use {top_folder(folder.lstrip('/'))!r}")
     await client.folders.set_quota(folder, limit)
     said = "any amount" if limit is None else format_size(limit)
     _report(options, f"{printable(folder) or 'names without a folder'} may hold {said}", folder=folder, quota=limit)
@@ -185,39 +185,43 @@ def _age(text: str) -> float:
 
 
 def _folders_flags(parser: Parser) -> None:
-    parser.add_argument("folders", nargs="+", metavar="FOLDER", type=flags.prefix)
+    parser.add_argument("folders", nargs="+", metavar="FOLDER", type=flags.prefix, help="folders of the cluster")
 
 
 def _mkdir_flags(parser: Parser) -> None:
     _folders_flags(parser)
-    parser.add_argument("-p", "--parents", action="store_true", help="changes nothing: folders above always appear")
+    parser.add_argument(
+        "-p", "--parents", action="store_true", help="has no effect, because parent folders always appear"
+    )
 
 
 def _du_flags(parser: Parser) -> None:
-    parser.add_argument("folder", nargs="?", default="", type=flags.prefix, help="default: the top level")
-    parser.add_argument("-s", "-sh", "--summarize", action="store_true", help="only the sum")
+    parser.add_argument("folder", nargs="?", default="", type=flags.prefix, help="a folder (default: the top level)")
+    parser.add_argument("-s", "-sh", "--summarize", action="store_true", help="print only the total")
 
 
 def _tree_flags(parser: Parser) -> None:
-    parser.add_argument("folder", nargs="?", default="", type=flags.prefix, help="default: the top level")
-    parser.add_argument("-L", "--depth", type=flags.at_least_one, metavar="N", help="so many levels (at most 100)")
+    parser.add_argument("folder", nargs="?", default="", type=flags.prefix, help="a folder (default: the top level)")
+    parser.add_argument("-L", "--depth", type=flags.at_least_one, metavar="N", help="show N levels (at most 100)")
 
 
 def _top_folder_flags(parser: Parser) -> None:
-    parser.add_argument("folder", type=flags.prefix, help="a top folder; / for the names that have no folder")
+    parser.add_argument("folder", type=flags.prefix, help="a top folder, or / for the files outside any folder")
 
 
 def _set_quota_flags(parser: Parser) -> None:
     _top_folder_flags(parser)
-    parser.add_argument("size", type=flags.size, help="the most that its files may add up to, such as 500GiB")
+    parser.add_argument("size", type=flags.size, help="the largest total size of its files, such as 500GiB")
 
 
 def _expire_flags(parser: Parser) -> None:
-    parser.add_argument("folder", type=flags.prefix, help="without a flag its rules are shown")
+    parser.add_argument("folder", type=flags.prefix, help="the folder; without a flag, its rules are shown")
     change = parser.add_mutually_exclusive_group()
-    change.add_argument("--after", type=_age, metavar="AGE", help="counted from when a file was stored, such as 30d")
+    change.add_argument(
+        "--after", type=_age, metavar="AGE", help="delete files this long after they were stored, such as 30d"
+    )
     change.add_argument("--never", action="store_true", help="remove the folder's rule")
-    parser.add_argument("--dry-run", action="store_true", help="say how many files would go now, change nothing")
+    parser.add_argument("--dry-run", action="store_true", help="only count the files that would be deleted now")
 
 
 MKDIR = Command(make, _mkdir_flags)
@@ -226,7 +230,7 @@ TREE = Command(tree, _tree_flags)
 DU = Command(disk_usage, _du_flags)
 EXPIRE = Command(expire, _expire_flags)
 QUOTA = (
-    Action("list", "The folders that have a quota, and their usage.", Command(quota)),
-    Action("set", "Refuse files beyond a size.", Command(quota, _set_quota_flags)),
-    Action("remove", "Lift the limit.", Command(quota, _top_folder_flags)),
+    Action("list", "List the folders that have a quota, with their usage.", Command(quota)),
+    Action("set", "Set the quota of a top folder.", Command(quota, _set_quota_flags)),
+    Action("remove", "Remove the quota of a top folder.", Command(quota, _top_folder_flags)),
 )

@@ -47,8 +47,8 @@ def split(command: str, words: Sequence[str], last_is_source: bool) -> Move:
     if len(words) == 2:
         return Move(others, last)
     raise UsageError(
-        f"{last!r} is not there, and {len(others)} files cannot all have that name",
-        f"to put them into a folder: {line(command, *others, last + '/')}; else check the last name",
+        f"{last!r} does not exist, and {len(others)} files cannot all have that name",
+        f"to put them into a folder: {line(command, *others, last + '/')}; otherwise check the last name",
     )
 
 
@@ -74,9 +74,9 @@ def check_plain(command: str, name: str, sources: Sequence[str], flag: str) -> N
     normal = posixpath.normpath("/" + name).lstrip("/") + "/" * (name.endswith("/") and parts != ["."])
     meant = line(command, *sources, *([normal] if normal.strip("/") else []))
     raise either(
-        f"names in the cluster have no empty part, no . and no .., and {name!r} has",
+        f"{name!r} contains an empty part, . or .., which is probably a mistake",
         meant,
-        f"with the name as it stands {line(command, *sources, f'{flag}={name}')}",
+        f"to keep this exact name, {line(command, *sources, f'{flag}={name}')}",
     )
 
 

@@ -61,7 +61,7 @@ async def listing(client: Client, options: argparse.Namespace, tally: Tally) -> 
             none = False
             yield found
         if none and name.strip("/") and not await is_folder(client, name):
-            hint = f"names in the cluster begin without a /: try {name.lstrip('/')!r}" if name[0] == "/" else ""
+            hint = f"names in the cluster do not begin with /: try {name.lstrip('/')!r}" if name[0] == "/" else ""
             tally.failed(name, FileNotFound("there is no such file or folder", hint))
 
 
@@ -113,12 +113,12 @@ def show_entry(found: FileInfo | Folder, options: argparse.Namespace) -> None:
 
 
 async def delete(client: Client, options: argparse.Namespace) -> int:
-    """`dfs rm`, of old `dfs delete`."""
+    """`dfs rm`."""
     if options.id and options.recursive:
-        raise UsageError("--recursive needs a name, and --id is none")
+        raise UsageError("--recursive needs a name and does not work with --id")
     targets = named(options)
     if options.recursive and any(not name.strip("/") for name in targets):
-        raise UsageError("--recursive needs a name, and not an empty one: that would be every file there is")
+        raise UsageError("--recursive refuses an empty name, because that would delete every file")
     name = await sole(client, options, targets)
     if name is not None or len(options.id or ()) == 1:
         return await delete_one(client, options, name)
@@ -163,14 +163,14 @@ def renaming(options: argparse.Namespace) -> Move:
         return Move(words, options.to)
     if len(words) == 1:
         hint = f"type {line(options.typed, words[0])[:-1]} NEW-NAME`"
-        raise UsageError(f"say what {words[0]!r} is to be called", hint)
+        raise UsageError(f"give the new name of {words[0]!r}", hint)
     move = names.split(options.typed, words, last_is_source=False)
     names.check_plain(options.typed, str(move.target), move.sources, "--to")
     return move
 
 
 async def rename(client: Client, options: argparse.Namespace) -> int:
-    """`dfs mv`, of old `dfs rename`, and `dfs cp`."""
+    """`dfs mv` and `dfs cp`."""
     keep = options.command == "copy"
     move = renaming(options)
     target = str(move.target)
@@ -334,27 +334,33 @@ def _list_flags(parser: Parser) -> None:
   dfs ls 'reports/*.csv' what matches; quote the pattern""",
     )
     flags.read_from(parser)
-    parser.add_argument("--prefix", default="", metavar="P", type=flags.prefix, help="all files whose name begins so")
-    parser.add_argument("-l", "-lh", "-la", "-al", dest="table", action="store_true", help="a table with sizes")
-    parser.add_argument("--long", action="store_true", help="for scripts: file id, size in bytes, copies, time, name")
-    parser.add_argument("-r", "-R", "--recursive", action="store_true", help="every file below the folders")
-    parser.add_argument("--limit", type=flags.not_negative, metavar="N", help="at most so many")
+    parser.add_argument(
+        "--prefix", default="", metavar="P", type=flags.prefix, help="list all files whose names begin with P"
+    )
+    parser.add_argument("-l", "-lh", "-la", "-al", dest="table", action="store_true", help="print a table with sizes")
+    parser.add_argument(
+        "--long", action="store_true", help="print file id, size in bytes, copies, time and name, for scripts"
+    )
+    parser.add_argument("-r", "-R", "--recursive", action="store_true", help="list every file below the folders")
+    parser.add_argument("--limit", type=flags.not_negative, metavar="N", help="list at most N names")
 
 
 def _delete_flags(parser: Parser) -> None:
     parser.take_names("[flags] NAME...")
     which = parser.add_mutually_exclusive_group()
-    which.add_argument("--name", action="append", help="a file, taken as it stands: no pattern")
-    which.add_argument("--id", action="append", metavar="FILE_ID", type=flags.file_id, help="a file by its number")
+    which.add_argument("--name", action="append", help="the exact name of a file; it is not read as a pattern")
+    which.add_argument(
+        "--id", action="append", metavar="FILE_ID", type=flags.file_id, help="delete the file with this file id"
+    )
     flags.recursive(parser, "remove folders with every file below them")
 
 
 def _rename_flags(parser: Parser) -> None:
     parser.take_names("[flags] NAME... NEW-NAME or FOLDER/")
     flags.exact_name(parser)
-    parser.add_argument("--to", metavar="NAME", help="the new name; a folder where it ends in /")
-    parser.add_argument("-f", "--force", action="store_true", help="replace a file that has that name already")
-    flags.recursive(parser, "every file below a folder")
+    parser.add_argument("--to", metavar="NAME", help="the new name; a folder if it ends in /")
+    parser.add_argument("-f", "--force", action="store_true", help="replace a file that already has the new name")
+    flags.recursive(parser, "include every file below a folder")
 
 
 def _stat_flags(parser: Parser) -> None:

@@ -23,7 +23,7 @@ async def set_properties(client: Client, options: argparse.Namespace) -> int:
     name, *words = options.names
     for word in words:
         if not word.partition("=")[0] or "=" not in word:
-            raise UsageError(f"{word!r} is no property", "write KEY=VALUE, or KEY= to remove it")
+            raise UsageError(f"{word!r} is not a property", "write KEY=VALUE, or KEY= to remove it")
     given = dict(word.split("=", 1) for word in words)
     for tries in range(1, TRIES + 1):
         before = (await client.stat(name)).properties or Properties()
@@ -48,7 +48,7 @@ async def set_properties(client: Client, options: argparse.Namespace) -> int:
 
 def _set_flags(parser: Parser) -> None:
     parser.take_names("[flags] NAME [KEY=VALUE...]", "KEY= removes a property.")
-    parser.add_argument("--type", help="its content type, as in text/csv")
+    parser.add_argument("--type", help="the file's content type, such as text/csv")
 
 
 SET = Command(set_properties, _set_flags, check=flags.needs_names())

@@ -172,7 +172,7 @@ class FromCluster(Sides):
     def _path(self, relative: str) -> str:
         path = os.path.join(self.folder, relative.removesuffix("/"))
         if os.path.realpath(folder := os.path.dirname(path)) != folder:
-            raise LocalFileError(f"a link is on the way to {path}", "remove it")
+            raise LocalFileError(f"the path {path} leads through a symbolic link", "remove the link")
         return path
 
 
@@ -347,7 +347,7 @@ async def _each(*items: T) -> AsyncIterator[T]:
         yield item
 
 
-def meant(source: str, target: str) -> tuple[str, str]:
+def parse_paths(source: str, target: str) -> tuple[str, str]:
     """The local folder and the prefix.  Raises UsageError."""
     for side in (source, target):
         if not side.startswith(SCHEME):
@@ -378,12 +378,12 @@ def _check_apart(given: str, folder: str, prefix: str, mounts: dict[str, str | N
 
 async def sync(client: Client, options: argparse.Namespace, settings: Settings, runtime: Runtime, bar: Bar) -> int:
     """`dfs sync`."""
-    given, prefix = meant(options.source, options.target)
+    given, prefix = parse_paths(options.source, options.target)
     folder = await runtime.threads.run(os.path.realpath, given)
     kind = await runtime.threads.run(local_kind, folder)
     fetches = options.source.startswith(SCHEME)
     if kind == "file" or not (kind or fetches):
-        raise LocalFileError(f"{given} is no folder", "check the path; `dfs put` and `dfs get` take single files")
+        raise LocalFileError(f"{given} is not a folder", "check the path; `dfs put` and `dfs get` take single files")
     if prefix and not await client.folders.exists(prefix):
         if await is_file(client, prefix[:-1]):
             raise CommandFailed(f"{prefix[:-1]!r} is a file in the cluster", "name a folder")
@@ -421,7 +421,9 @@ def _sync_flags(parser: Parser) -> None:
         "--exclude", action="append", default=[], metavar="PATTERN", help="leave alone what matches, such as '*.tmp'"
     )
     flags.replication(parser)
-    parser.add_argument("--parallel", type=flags.at_least_one, metavar="N", help="chunks, or small files, in flight")
+    parser.add_argument(
+        "--parallel", type=flags.at_least_one, metavar="N", help="how many chunks or small files to transfer at once"
+    )
 
 
 SYNC = Command(sync, _sync_flags, progress="copying", if_interrupted="run the same command again to continue")

@@ -26,7 +26,7 @@ MANY = 100
 
 EMPTY = "empty_folders"
 DELETED = "deleted"
-GO_ON = "the same command again with --skip-same goes on where this one stopped"
+GO_ON = "run the same command again with --skip-same to continue"
 
 
 class Tally:

@@ -52,11 +52,11 @@ async def newest(client: Client, name: str) -> TrashedFile:
 
 
 def _restore_flags(parser: Parser) -> None:
-    parser.add_argument("name", help="its name: then the latest one; or a version from `dfs trash list`")
+    parser.add_argument("name", help="a name (its latest version is restored), or a version from `dfs trash list`")
     parser.add_argument("--to", metavar="NAME", help="restore it under another name")
 
 
 TRASH = (
-    Action("list", "What can be restored, and for how long.", Command(trash)),
-    Action("restore", "Give a deleted file its name again.", Command(trash, _restore_flags)),
+    Action("list", "List the files that can be restored, and for how long.", Command(trash)),
+    Action("restore", "Restore a deleted or replaced file.", Command(trash, _restore_flags)),
 )

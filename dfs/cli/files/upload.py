@@ -31,7 +31,7 @@ from dfs.runtime.options import CHUNK_SIZE, PARALLEL, REPLICATION
 from dfs.runtime.settings import Settings
 from dfs.runtime.units import format_size
 
-NOT_SAME = f"leave out what is stored already with --skip-same, or {REPLACE}"
+NOT_SAME = f"skip files that are already stored with --skip-same, or {REPLACE}"
 EMPTY_PIPE = "nothing came through the pipe, so the file is empty: the command before it has probably failed"
 
 
@@ -53,7 +53,7 @@ def ending_once(stream: BinaryIO) -> BinaryIO:
     return open(os.dup(stream.fileno()), "rb", buffering=0) if stream.isatty() else stream
 
 
-def meant(options: argparse.Namespace) -> Move:
+def parse_paths(options: argparse.Namespace) -> Move:
     """What is to be stored, and where to.  Blocks.  Raises UsageError."""
     sources = options.file or []
     words = [*sources, *options.names]
@@ -73,8 +73,8 @@ def meant(options: argparse.Namespace) -> Move:
         if options.recursive and len(others) == 1:  # one folder has the name that --name gives
             into = within(into, others[0])
         raise names.either(
-            f"{last!r} is a folder of this machine, and may be meant as one of the cluster",
-            f"{line('put', *flags, *others, f'--name={into}')} to store in that of the cluster",
+            f"{last!r} is a local folder, but you may mean a folder of the cluster",
+            f"{line('put', *flags, *others, f'--name={into}')} to store into the cluster's folder",
             f"{line('put', '--recursive', *(f'--file={word}' for word in words))} to store this folder too",
         )
     move = names.split("put", words, bool(kind) and not last.endswith("/"))
@@ -84,18 +84,18 @@ def meant(options: argparse.Namespace) -> Move:
 
 
 async def upload(client: Client, options: argparse.Namespace, settings: Settings, bar: Bar, threads: IThreads) -> int:
-    """`dfs put`, of old `dfs upload`."""
-    move = await threads.run(meant, options)
+    """`dfs put`."""
+    move = await threads.run(parse_paths, options)
     if options.recursive or len(move.sources) > 1:
         if options.if_match is not None or options.append:
             flag = "--append" if options.append else "--if-match"
-            raise UsageError(f"{flag} is for a single file", "leave it out, or store one file after the other")
+            raise UsageError(f"{flag} works on one file only", "leave it out, or store one file after the other")
         return await upload_many(client, move, options, settings, bar, threads)
     if options.skip_same:
-        raise UsageError("--skip-same is for whole folders", "add --recursive, or leave it out")
+        raise UsageError("--skip-same works only with --recursive", "add --recursive, or leave it out")
     (path,) = move.sources
     if path == "-" and (move.target is None or move.target.endswith("/")):
-        raise UsageError("what comes through a pipe needs a name", "as in `... | dfs put - NAME`")
+        raise UsageError("data from a pipe needs a name", "as in `... | dfs put - NAME`")
     name = within(move.target, path)
     if await threads.run(os.path.isdir, path):
         raise LocalFileError(f"{path} is a folder", f"store it with {line('put', '--recursive', path)}")
@@ -156,7 +156,7 @@ async def upload_many(
         hint = f"put them into a folder: --name={move.target}/"
         raise UsageError(f"{len(move.sources)} files cannot all have the name {move.target!r}", hint)
     if not several and not options.names and not await threads.run(os.path.isdir, move.sources[0]):
-        raise LocalFileError(f"{move.sources[0]} is no folder", "leave --recursive out for a single file")
+        raise LocalFileError(f"{move.sources[0]} is not a folder", "leave --recursive out for a single file")
     tally = Tally(options.json, bar, REPLACE if options.skip_same else NOT_SAME)
     empty: list[int] = []
 
@@ -170,7 +170,7 @@ async def upload_many(
         taken: set[str] = set()
         for path in move.sources:
             if name_of(path) in taken:  # else one would replace the other
-                error = FileExists(f"another of these is called {name_of(path)!r} too", "store it by itself")
+                error = FileExists(f"another source is called {name_of(path)!r} too", "store it by itself")
                 tally.failed(path, error)
                 continue
             taken.add(name_of(path))
@@ -209,7 +209,7 @@ def unfit(path: str) -> LocalFileError | None:
     if modes.S_ISDIR(mode):
         return LocalFileError("it is a folder", f"store it with {line('put', '--recursive', path)}")
     if not modes.S_ISREG(mode):
-        return LocalFileError("it is no regular file", f"store it alone: {line('put', path, 'NAME')}")
+        return LocalFileError("it is not a regular file", f"store it alone: {line('put', path, 'NAME')}")
     return None
 
 
@@ -242,23 +242,28 @@ def _upload_flags(parser: Parser) -> None:
   pg_dump shop | dfs put - shop.sql  what comes through a pipe""",
     )
     parser.add_argument(
-        "--file", action="append", metavar="PATH", help="a file to store, beside the plain names; - is stdin"
+        "--file", action="append", metavar="PATH", help="a file to store, in addition to the plain names; - is stdin"
     )
-    parser.add_argument("--name", action="append", help="its name in the cluster; a folder where it ends in /")
+    parser.add_argument("--name", action="append", help="its name in the cluster; a folder if it ends in /")
     flags.replication(parser)
-    parser.add_argument("--chunk-size", type=flags.size, metavar="SIZE", help="such as 4MiB (DFS_CHUNK_SIZE)")
+    parser.add_argument(
+        "--chunk-size", type=flags.size, metavar="SIZE", help="the size of chunks, such as 4MiB (DFS_CHUNK_SIZE)"
+    )
     flags.transfer(parser)
     flags.recursive(parser, "store folders with every file below them")
     parser.add_argument(
-        "--resume", action=argparse.BooleanOptionalAction, default=True, help="go on where a former try stopped"
+        "--resume",
+        action=argparse.BooleanOptionalAction,
+        default=True,
+        help="continue an interrupted upload (the default)",
     )
-    parser.add_argument("-f", "--force", action="store_true", help="replace files that are there, each in one step")
-    parser.add_argument("--append", action="store_true", help="add to the end of the file that has the name")
+    parser.add_argument("-f", "--force", action="store_true", help="replace existing files, each atomically")
+    parser.add_argument("--append", action="store_true", help="append to the file if it exists")
     parser.add_argument(
         "--if-match",
         type=flags.file_id,
         metavar="VERSION",
-        help="replace the file only while it is this version (its file id)",
+        help="replace the file only if it has this file id",
     )
 
 
@@ -266,7 +271,7 @@ def _append_flags(parser: Parser) -> None:
     parser.take_names(
         "[flags] FILE NAME",
         """examples:
-  dfs append today.log logs/year.log  the same as `dfs put --append`; a NAME that is not there is made
+  dfs append today.log logs/year.log  the same as `dfs put --append`; a missing NAME is created
   date | dfs append - logs/runs       what comes through a pipe""",
     )
     flags.replication(parser)
@@ -275,7 +280,7 @@ def _append_flags(parser: Parser) -> None:
 def _as_upload(options: argparse.Namespace) -> None:
     """Turn the options of `dfs append` into those of `dfs put --append`."""
     if len(options.names) != 2:
-        raise UsageError("name one file of this machine and one of the cluster", "as in `dfs append FILE NAME`")
+        raise UsageError("name one local file and one file of the cluster", "as in `dfs append FILE NAME`")
     parser, (path, name), options.command = Parser(), options.names, "upload"
     _upload_flags(parser)
     parser.parse_args(["--append", f"--file={path}", f"--name={name}"], options)

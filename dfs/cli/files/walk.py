@@ -129,5 +129,5 @@ class Walk:
         elif entry.is_file(follow_symlinks=False):
             return entry.path
         else:
-            self._skipped(Skipped(entry.path, "is no regular file"))
+            self._skipped(Skipped(entry.path, "is not a regular file"))
         return None

@@ -135,4 +135,4 @@ class HistoryTests(SynchronousTestCase):
         blocked = os.path.abspath(self.mktemp())
         with open(blocked, "wb"):
             pass
-        self.assertIn("could not be kept", history.add(RealDisk(), f"{blocked}/state/bench.jsonl", {}))
+        self.assertIn("could not be saved", history.add(RealDisk(), f"{blocked}/state/bench.jsonl", {}))

@@ -60,7 +60,7 @@ class PutTests(CommandCase):
             self.assertEqual((sorted(self.cluster.files), b"older" in self.cluster.files.values()), (names, False))
         code, _, err = self.dfs("put", "--force", "a", "x/a", "s/")
         self.assertEqual((code, self.cluster.files["s/a"]), (4, b"a"))
-        self.assertIn("x/a: another of these is called 's/a' too", err)
+        self.assertIn("x/a: another source is called 's/a' too", err)
 
     def test_two_meanings(self) -> None:
         """What could mean two things stores nothing and names both lines."""
@@ -157,7 +157,7 @@ class GetTests(CommandCase):
         self.cluster.files.update({"r/a": b"1", "s/a": b"2"})
         code, _, err = self.dfs("get", "--force", "r/a", "s/a", "o/")
         self.assertEqual((code, self.there()), (4, {"o/a": b"1"}))
-        self.assertIn("s/a: another of these files", err)
+        self.assertIn("s/a: another source", err)
 
     def test_two_meanings(self) -> None:
         """A last name that is a file of the cluster and a folder here is refused with both lines."""

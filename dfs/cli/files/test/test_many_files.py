@@ -63,7 +63,7 @@ class WalkTests(SynchronousTestCase):
                 (os.path.basename(left), "is an unfinished download", False),
                 ("etc", "is a link and is not followed", False),
                 ("one", "is a link and is not followed", False),
-                ("pipe", "is no regular file", False),
+                ("pipe", "is not a regular file", False),
             ],
         )
 

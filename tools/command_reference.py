@@ -1,0 +1,79 @@
+"""Write doc/commands.md, the reference of the `dfs` command, from its parsers: `make docs` runs this."""
+
+from __future__ import annotations
+
+import argparse
+import re
+from collections.abc import Iterable, Iterator
+from pathlib import Path
+
+from dfs.cli.command import Action, Command
+from dfs.cli.parse import EPILOGUE, common, parser_of
+from dfs.cli.table import GROUPS, Row, load
+
+PAGE = Path(__file__).parents[1] / "doc" / "commands.md"
+HEAD = """# Commands
+
+Every command of `dfs`. `dfs COMMAND --help` prints the same. `make docs` generates this page from the code.
+"""
+
+
+def cell(text: str) -> str:
+    """Text for a cell of a table.  What Markdown would read as markup is escaped, except within backticks."""
+    parts = re.split(r"(`[^`]*`)", text.replace("%%", "%"))
+    escaped = (part if part.startswith("`") else re.sub(r"([*<])", r"\\\1", part) for part in parts)
+    return "".join(escaped).replace("|", r"\|")
+
+
+def value(argument: argparse.Action) -> str:
+    """What is typed for it, as in ``[FOLDER]``."""
+    word = str(argument.metavar or "|".join(map(str, argument.choices or ())) or argument.dest.upper())
+    return {"?": f"[{word}]", "+": f"{word}...", "*": f"[{word}...]"}.get(str(argument.nargs), word)
+
+
+def spelling(argument: argparse.Action) -> str:
+    """A flag with its value, or a plain argument."""
+    return " ".join(filter(None, (", ".join(argument.option_strings), value(argument) if argument.nargs != 0 else "")))
+
+
+def table(arguments: Iterable[argparse.Action]) -> Iterator[str]:
+    """Nothing if there are no arguments."""
+    if rows := [f"| {cell(f'`{spelling(each)}`')} | {cell(each.help or '')} |" for each in arguments]:
+        yield "\n".join(["| argument | meaning |", "|---|---|", *rows])
+
+
+def section(above: str, entry: Row | Action) -> Iterator[str]:
+    """The paragraphs of a command, and of its actions."""
+    prog = f"{above} {entry.short or entry.name}"
+    yield f"{'#' * (len(prog.split()) + 1)} {prog}"
+    yield entry.text + (f" It is also called `{above} {entry.name}`." if entry.short else "")
+    command = load(entry)
+    if not isinstance(command, Command):
+        for action in command:
+            yield from section(prog, action)
+        return
+    parser, shared = parser_of(prog, "", command), {"help", *(each.dest for each in common()._actions)}
+    own = [each for each in parser._actions if each.dest not in shared and each.help != argparse.SUPPRESS]
+    needed = [spelling(each) for each in own if each.required or not each.option_strings]
+    usage = parser.usage or " ".join([prog, *["[flags]"] * (len(needed) < len(own)), *needed])
+    notes = [text.strip("\n") for text in (parser.description, parser.epilog) if text]
+    if own or notes:
+        yield "```\n" + "\n\n".join([usage, *notes]) + "\n```"
+    yield from table(own)
+
+
+def page() -> str:
+    """The whole document."""
+    paragraphs = [HEAD.strip()]
+    for title, rows in GROUPS.items():
+        names = (row.short or row.name for row in rows)
+        paragraphs.append(f"**{title.capitalize()}:** " + ", ".join(f"[{name}](#dfs-{name})" for name in names))
+    paragraphs += ["## Flags of every command", "They may stand before or after the name of the command."]
+    paragraphs += [*table(common()._actions), " ".join(EPILOGUE.split()).capitalize() + "."]
+    for title, rows in GROUPS.items():
+        paragraphs += [f"## {title.capitalize()}", *(text for row in rows for text in section("dfs", row))]
+    return "\n\n".join(paragraphs) + "\n"
+
+
+if __name__ == "__main__":
+    PAGE.write_text(page(), encoding="utf-8")
