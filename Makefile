@@ -62,6 +62,7 @@ doors: setup
 	@$(RUN) -m twisted.trial dfs.gateway.console.test.browser dfs.test.functional.test_s3_clients
 	$(if $(S3_TESTS),@$(RUN) -m bench.s3.ceph $(S3_TESTS))
 	@$(RUN) -m bench.mount.programs
+	@$(RUN) -m bench.mount.old_kernel
 	$(if $(XFSTESTS),@$(RUN) -m bench.mount.suites --xfstests $(XFSTESTS))
 	$(if $(PJDFSTEST),@$(RUN) -m bench.mount.suites --pjdfstest $(PJDFSTEST))
 

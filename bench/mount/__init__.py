@@ -1,4 +1,4 @@
-"""The mount under real programs (``programs``) and file system test suites (``suites``), and its ``speed``."""
+"""The mount under real ``programs``, under file system test ``suites`` and on an ``old_kernel``, and its ``speed``."""
 
 from __future__ import annotations
 

@@ -5,28 +5,33 @@ from __future__ import annotations
 import errno
 import os
 import traceback
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import Awaitable, Callable
+from contextlib import AbstractAsyncContextManager, suppress
+from functools import partial
 from itertools import islice
-from struct import Struct, iter_unpack, pack
+from struct import Struct, iter_unpack, pack, unpack_from
 
-from twisted.internet.defer import Deferred
+from twisted.internet.defer import CancelledError, Deferred, DeferredLock, succeed
 from twisted.internet.interfaces import IReadDescriptor
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
-from dfs.client.concurrency import ByteSemaphore
-from dfs.client.errors import DFSError
+from dfs.client.concurrency import ByteSemaphore, gather, pause
+from dfs.client.errors import DFSError, Unavailable
+from dfs.mount.callers import has_signal
 from dfs.mount.files import PASSED_ON
-from dfs.mount.inodes import holding
+from dfs.mount.inodes import Inode, holding
 from dfs.mount.operations import AT_ONCE, BLOCK, LARGEST_WRITE, OPERATIONS, RENAME, RENAME2, Operations, Request
 from dfs.runtime.interfaces import IThreads
 
 REQUEST = Struct("=4xIQQIII4x")  # fuse_in_header: operation, its number, inode, uid, gid, pid
 ANSWER = Struct("=IiQ")  # fuse_out_header: length, -errno, the request's number
-FORGET, BATCH_FORGET = 2, 42  # these get no answer
-INVALIDATE_ENTRY = 3
+FORGET, INTERRUPT, BATCH_FORGET = 2, 36, 42  # these get no answer
+INVALIDATE_INODE, INVALIDATE_ENTRY = 2, 3
 MOST_INODES = 200_000  # beyond these the kernel is asked to forget files
+STORE_EVERY = 1.0  # seconds between two rounds of what is stored without a request
+STORES = 32  # of such a round, at once
+SIGNAL_POLL = 0.25  # seconds between two looks at the signals of an interrupted caller
 
 
 @implementer(IReadDescriptor)
@@ -40,17 +45,56 @@ class Channel:
         self._descriptor, self._operations, self._threads, self._warn = descriptor, operations, threads, warn
         self._inodes, self._reactor = operations.inodes, operations.inodes.reactor
         self._turns = ByteSemaphore(AT_ONCE)
+        self._running: dict[int, Request] = {}
+        self._invalidating = DeferredLock()
         self._buffer: memoryview | None = None
         self._evict_at = MOST_INODES
-        self._unmounted: Deferred[None] = Deferred()
+        self._is_stopping = self._is_unmounted = False
+        self._rest: Deferred[None] = succeed(None)
 
     async def serve(self) -> None:
-        """Until the folder is unmounted and every file is stored."""
+        """Return when the folder is unmounted and every file is stored."""
         self._reactor.addReader(self)
-        await self._unmounted
-        await self._turns.acquire(AT_ONCE)
-        await self._operations.release_all()
+        while not self._is_unmounted:
+            self._rest = pause(self._reactor, STORE_EVERY)
+            with suppress(CancelledError):
+                await self._rest
+            await self._store_unasked()
+        async with self._turn(AT_ONCE):
+            await self._operations.release_all()
+        await self._store_unasked()
         os.close(self._descriptor)
+
+    def stop(self) -> None:
+        """The process may be killed soon, so from now on files are stored while they are still open."""
+        self._is_stopping = True
+        self._rest.cancel()
+
+    async def _store_unasked(self) -> None:
+        """Store the times of folders, and after :meth:`stop` the changes of open files."""
+        files, namespace = self._operations.files, self._operations.namespace
+        jobs: list[tuple[Inode, Callable[[], Awaitable[None]]]] = []
+        if self._is_stopping:
+            changed = (file for file in files.opened.values() if file.inode.is_dirty and not file.is_emptied)
+            jobs += [(file.inode, partial(files.store, file)) for file in changed]
+        jobs += [(folder, partial(namespace.store_time, folder)) for folder in namespace.touched]
+        waiting = iter(jobs)
+
+        async def work() -> None:
+            for inode, job in waiting:
+                try:
+                    async with self._turn(1):
+                        await job()
+                except Exception as error:  # noqa: BLE001 - the user is warned
+                    self._number_of(error, inode)
+                    if isinstance(error, Unavailable):
+                        return
+
+        if jobs:
+            await gather(self._reactor, (work() for _ in jobs[:STORES]))
+
+    def _turn(self, turns: int) -> AbstractAsyncContextManager[None]:
+        return holding(self._reactor, self._turns.acquire(turns), lambda: self._turns.release(turns))
 
     def fileno(self) -> int:
         return self._descriptor
@@ -59,8 +103,8 @@ class Channel:
         return "mount"
 
     def connectionLost(self, reason: Failure) -> None:
-        if not self._unmounted.called:
-            self._unmounted.callback(None)
+        self._is_unmounted = True
+        self._rest.cancel()
 
     def doRead(self) -> Failure | None:
         buffer = self._buffer = self._buffer or memoryview(bytearray(LARGEST_WRITE + BLOCK))
@@ -73,14 +117,16 @@ class Channel:
         if operation in (FORGET, BATCH_FORGET):
             for forgotten in iter_unpack("=QQ", pack("=Q", inode) + body if operation == FORGET else body[8:]):
                 self._inodes.forget(*forgotten)
+        elif operation == INTERRUPT:
+            self._interrupt(*unpack_from("=Q", body))
         elif operation not in OPERATIONS:
             self._send(number, -errno.ENOSYS)
         else:
             lent = buffer if length > LARGEST_WRITE // 4 else None  # a large write is not copied
             self._buffer = None if lent else buffer
-            layout = OPERATIONS[operation][1]
+            _, layout, signals = OPERATIONS[operation]
             rest = body[layout.size :] if lent else memoryview(bytes(body[layout.size :]))
-            request = Request(self._inodes.known.get(inode, self._inodes.root), (uid, gid), thread, rest)
+            request = Request(self._inodes.known.get(inode, self._inodes.root), (uid, gid), thread, rest, signals)
             answer = self._answer(operation, number, request, layout.unpack_from(body), lent)
             Deferred.fromCoroutine(answer)  # type: ignore[unused-awaitable]  # it tells its own errors
         return None
@@ -88,44 +134,96 @@ class Channel:
     async def _answer(
         self, operation: int, number: int, request: Request, fields: tuple[int, ...], lent: memoryview | None
     ) -> None:
+        self._running[number] = request
+        code, body = 0, None
         try:
-            moved = request.inode.children.get(request.names[0]) if operation in (RENAME, RENAME2) else None
-            turns = AT_ONCE if moved and moved.is_folder else 1
-            async with holding(self._reactor, self._turns.acquire(turns), lambda: self._turns.release(turns)):
-                self._send(number, 0, await OPERATIONS[operation][0](self._operations, request, *fields) or b"")
+            moved = request.inode.child(request.names[0]) if operation in (RENAME, RENAME2) else None
+            async with self._turn(AT_ONCE if moved and moved.is_folder else 1):
+                if not request.is_abandoned:
+                    body = await OPERATIONS[operation].run(self._operations, request, *fields)
+                if request.lock is None and not request.needs_fresh_pages:
+                    self._finish(number, 0, body)  # before the next turn begins, which may change what it says
+            if request.lock is not None:
+                await request.lock
+        except CancelledError:
+            code = errno.EINTR
         except Exception as error:  # noqa: BLE001 - the calling program is told
-            self._send(number, -self._number_of(error, request))
+            code = errno.EINTR if request.is_abandoned else self._number_of(error, request.inode)
+        if request.needs_fresh_pages:
+            await self._invalidate()
+        self._finish(number, code, body)
         self._buffer = self._buffer or lent
+        if self._inodes.stale:
+            await self._invalidate()
         if len(self._inodes.known) > self._evict_at:
             await self._evict()
 
-    def _number_of(self, error: Exception, request: Request) -> int:
+    def _finish(self, number: int, code: int, body: bytes | None = None) -> None:
+        """Answer a request, unless it has its answer."""
+        if self._running.pop(number, None) is not None:
+            self._send(number, -code, b"" if code else body or b"")
+
+    def _interrupt(self, number: int) -> None:
+        """A signal waits for the caller of this request.  The kernel says so once, for any signal.
+
+        Any signal ends the wait for a lock.  Other calls on files are not expected to fail with EINTR, so they go on
+        unless they take long and the signal is meant to end the program."""
+        request = self._running.get(number)
+        if request is not None and request.lock is not None:
+            request.lock.cancel()
+        elif request is not None:
+            self._reactor.callLater(SIGNAL_POLL, self._look_at_signals, number)
+
+    def _look_at_signals(self, number: int) -> None:
+        request = self._running.get(number)
+        if request is not None and request.signals and has_signal(request.thread, request.signals):
+            request.is_abandoned = True
+            self._finish(number, errno.EINTR)
+        else:
+            self._interrupt(number)
+
+    def _number_of(self, error: Exception, inode: Inode) -> int:
+        """The errno for a program.  Where EIO hides the reason, the user is warned."""
         number: int | None = getattr(error, "errno", None)
         is_plain = number in (errno.ENOENT, errno.EEXIST, errno.ENOTEMPTY, *PASSED_ON)
         if number and (is_plain or not isinstance(error, DFSError)):
             return number
         reason = error.message if isinstance(error, DFSError) else "".join(traceback.format_exception(error))
-        self._warn(f"{request.inode.name or '/'!r}: {reason}")
+        self._warn(f"{inode.name or '/'!r}: {reason}")
         return errno.EIO
 
     def _send(self, number: int, code: int, body: bytes = b"") -> None:
-        if not self._unmounted.called:
+        if not self._is_unmounted:
             with suppress(FileNotFoundError):  # the kernel no longer knows the request, or the name
                 os.writev(self._descriptor, [ANSWER.pack(ANSWER.size + len(body), code, number), body])
 
+    async def _notify(self, kind: int, notices: list[bytes]) -> None:
+        """On a thread and without a turn: the kernel may first wait for our answer to another request."""
+
+        def notify() -> None:
+            for notice in notices:
+                self._send(0, kind, notice)
+
+        await self._threads.run(notify)
+
+    async def _invalidate(self) -> None:
+        """Return when the kernel has dropped all stale pages.  No request that holds a page may wait for this."""
+        stale, lock = self._inodes.stale, self._invalidating
+        if stale or lock.locked:
+            async with holding(self._reactor, lock.acquire(), lock.release):
+                notices = [pack("=Qq8x", inode.number, offset) for inode, offset in stale.items()]
+                stale.clear()
+                if notices:
+                    await self._notify(INVALIDATE_INODE, notices)
+
     async def _evict(self) -> None:
-        """Have the kernel forget the oldest files.  On a thread: it may first wait for our answer to a request."""
+        """Have the kernel forget the oldest files."""
         known, notices = self._inodes.known, []
         self._evict_at = 1 << 64
         for inode in list(islice(known.values(), 1000)):
             known[inode.number] = known.pop(inode.number)
-            if inode.parent and not inode.is_folder and inode not in self._operations.files.opened:
-                name = inode.part.encode()
-                notices.append(pack("=QI4x", inode.parent.number, len(name)) + name + b"\0")
-
-        def notify() -> None:
-            for notice in notices:
-                self._send(0, INVALIDATE_ENTRY, notice)
-
-        await self._threads.run(notify)
+            if inode.dentry.parent and not inode.is_folder and inode not in self._operations.files.opened:
+                name = inode.dentry.part.encode()
+                notices.append(pack("=QI4x", inode.dentry.parent.number, len(name)) + name + b"\0")
+        await self._notify(INVALIDATE_ENTRY, notices)
         self._evict_at = MOST_INODES if notices else len(known) + 100

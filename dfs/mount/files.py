@@ -6,14 +6,20 @@
 | bytes added to a large file | as two parts: the stored bytes, which do not move, and the new ones |
 | anything else | whole; if it is written from start to end, the upload runs beside the writing |
 
-The last two replace only the version that was opened.  After a failure nothing more of the open file is stored: every
-later call on it fails, and its local copy is left to the user.
+The last two replace only the version that was opened.  What a failure leaves:
+
+| failure | then |
+|---|---|
+| the cluster is away during an append | the bytes, stored or not, are left to the user; later appends go on |
+| the cluster is away during another ``fsync`` | the changes stay, and the next ``fsync`` or ``close`` tries again |
+| any other | the local copy is left to the user, and every later call on the open file fails |
 """
 
 from __future__ import annotations
 
 import errno
 import os
+import stat as modes
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
 
@@ -22,17 +28,20 @@ from twisted.internet.defer import CancelledError, Deferred, DeferredLock
 
 from dfs.client.api import Client
 from dfs.client.download.download import DOWNLOAD_PARALLEL
-from dfs.client.errors import DFSError, FileExists, FileNotFound, PreconditionFailed
+from dfs.client.errors import DFSError, FileExists, FileNotFound, PreconditionFailed, Unavailable
 from dfs.client.remote_file import RemoteFile
 from dfs.client.results import UploadResult
 from dfs.disk.errors import DiskError
-from dfs.mount.inodes import Inode, Inodes, holding, refusal
-from dfs.mount.local_copy import BUFFER, CopySource, LocalCopy
+from dfs.mount.callers import UNKNOWN, process_of
+from dfs.mount.inodes import FRESH, Inode, Inodes, holding, refusal, type_of
+from dfs.mount.local_copy import TAIL, CopySource, LocalCopy
 from dfs.protocol.messages import Access, Right, Source
 from dfs.protocol.values import CHUNK_SIZE, S3_TIME, Properties, for_other_bytes
 from dfs.runtime.interfaces import IThreads
 
 LARGEST_FILE = 1 << 43
+MOST_WRITERS = 64  # processes that are told apart for one file
+IN_MEMORY = 256 << 10  # bytes that are read at once and uploaded from memory
 PASSED_ON = (errno.ENOSPC, errno.EDQUOT, errno.EACCES)
 """Failures of storing that programs are told as they are."""
 
@@ -60,38 +69,44 @@ class OpenFile:
     """What the handles of an inode share.  The flags tell of the changes since it was last stored.
 
     :ivar stored: the size of the stored version.
+    :ivar checked_at: when its name was last seen to be that of a regular file, by the reactor's clock.
+    :ivar writers: the processes that changed it; ``thread`` is the thread that did so last.
     :ivar is_emptied: O_TRUNC is the only change.
-    :ivar error: the number with which it failed.
+    :ivar error: the number with which it failed for good.
+    :ivar losses: how many appends were given up.
     """
 
     inode: Inode
     stored: int
-    handles: int = 0
+    checked_at: float
+    handles: set[Handle] = Factory(set)
     copy: LocalCopy | None = None
     early: EarlyUpload | None = None
+    writers: set[int] = Factory(set)
+    thread: int | None = None
     is_appended: bool = True
     is_extended: bool = True
     is_sequential: bool = True
     is_emptied: bool = False
     error: int = 0
+    losses: int = 0
 
 
 @define(eq=False)
 class Handle:
     """One ``open``.  Each reads ahead for itself.
 
-    :ivar writer: the one process that wrote since the last ``close``; 0 for several or an unknown one.
+    :ivar is_direct: its reads and writes go past the kernel's cache.
+    :ivar losses: those of the file that this handle was told of.
     """
 
     file: OpenFile
+    reads: bool
     writes: bool
+    is_direct: bool
     reader: RemoteFile | None
-    writer: int | None = None
+    losses: int
     lock: DeferredLock = Factory(DeferredLock)
-
-    def written_by(self, process: int) -> OpenFile:
-        self.writer = process if self.writer in (None, process) else 0
-        return self.file
 
 
 class Files:
@@ -131,16 +146,21 @@ class Files:
             raise refusal(errno.ESTALE)
         if not (is_fresh or inode.is_dirty or inode.is_removed):
             reader = await self._check(inode)
-        file = self.opened.setdefault(inode, OpenFile(inode, inode.size))
-        file.handles += 1
+        file = self.opened.setdefault(inode, OpenFile(inode, inode.size, self._inodes.reactor.seconds()))
+        reads, is_direct = flags & os.O_ACCMODE != os.O_WRONLY, writes and bool(flags & os.O_APPEND)
+        file.handles.add(handle := Handle(file, reads, writes, is_direct, reader, file.losses))
+        inode.readers += reads
         if not inode.version and file.copy is None:
             file.is_appended = bool(flags & os.O_APPEND) and not flags & os.O_EXCL
             self._copy(file)
             inode.is_dirty = True
-        elif flags & os.O_TRUNC:
-            await self.truncate(file, 0)
-            file.is_emptied = True
-        return Handle(file, writes, reader)
+        return handle
+
+    async def empty(self, file: OpenFile) -> None:
+        """O_TRUNC.  A new file that has no bytes yet stays as it is."""
+        if file.inode.version or file.inode.size:
+            await self.truncate(file, 0, UNKNOWN)
+            file.is_emptied, file.writers, file.thread = True, set(), None
 
     async def _check(self, inode: Inode) -> RemoteFile | None:
         asked_at, reader = self._inodes.reactor.seconds(), None
@@ -151,14 +171,15 @@ class Files:
             return reader
         if self._inodes.is_ahead(inode, asked_at):
             return None
-        inode.detach()
+        inode.is_outdated = True
         raise refusal(errno.ESTALE)
 
     async def read(self, handle: Handle, offset: int, length: int) -> bytes:
         file = handle.file
+        file.inode.cache(offset + length)
         if file.copy is None and not file.error:
             return await self._read_stored(handle, offset, length)
-        async with self._inodes.locked(file.inode):
+        async with self._inodes.locked(file.inode.dentry):
             if file.error:
                 raise refusal(file.error)
             if file.copy is None or offset + length <= file.copy.missing:
@@ -168,6 +189,8 @@ class Files:
             return front + await file.copy.read(offset + missing, length - missing)
 
     async def _read_stored(self, handle: Handle, offset: int, length: int) -> bytes:
+        if not handle.file.inode.version:
+            return b""
         async with holding(self._inodes.reactor, handle.lock.acquire(), handle.lock.release):
             if handle.reader is None or handle.reader.info.file_id != handle.file.inode.version:
                 handle.reader = await self._reader(handle.file.inode)
@@ -181,24 +204,30 @@ class Files:
 
     # ---- changing --------------------------------------------------------------------------
 
-    async def write(self, file: OpenFile, offset: int | None, data: memoryview) -> None:
-        """:param offset: None appends."""
+    async def write(self, file: OpenFile, offset: int | None, data: memoryview, thread: int, is_direct: bool) -> None:
+        """:param offset: None appends.
+        :param is_direct: the bytes are not in the kernel's cache, so the pages that it has there are wrong now.
+        """
         if (offset or 0) + len(data) > LARGEST_FILE:
             raise refusal(errno.EFBIG)
         async with self._changing(file):
-            copy = self._copy(file)
+            copy, inode = self._copy(file), file.inode
             file.is_appended &= offset is None
             offset = copy.size if offset is None else offset
             await self._prepare(file, offset, copy.missing)
             await copy.write(offset, data)
-            self._modified(file)
+            self._modified(file, thread)
+            if not is_direct:
+                inode.cache(offset + len(data))
+            elif offset < inode.cached:
+                self._inodes.invalidate(inode, offset)
             if file.early is not None:
                 file.early.source.grown.open()
-            elif file.is_sequential and not (file.stored or file.is_appended or file.inode.is_removed):
-                if copy.written > self.options.chunk_size:
+            elif file.is_sequential and not (file.stored or file.is_appended or inode.is_removed):
+                if copy.size > self.options.chunk_size:
                     self._begin_early(file)
 
-    async def truncate(self, file: OpenFile, size: int) -> None:
+    async def truncate(self, file: OpenFile, size: int, thread: int) -> None:
         if size > LARGEST_FILE:
             raise refusal(errno.EFBIG)
         async with self._changing(file):
@@ -209,18 +238,18 @@ class Files:
             else:
                 await self._discard(file)
                 file.stored, file.is_sequential = 0, True
-            self._modified(file)
+            self._modified(file, thread)
 
     def _copy(self, file: OpenFile) -> LocalCopy:
         if file.copy is None:
-            file.copy = LocalCopy(self._threads, self.options.folder, file.inode.part, file.stored)
+            file.copy = LocalCopy(self._threads, self.options.folder, file.inode.name, file.stored)
         return file.copy
 
     async def _prepare(self, file: OpenFile, offset: int, needed: int) -> None:
         """For a change at ``offset``, after which ``needed`` of the stored bytes are still in use."""
         copy = self._copy(file)
         file.is_extended &= offset >= file.stored
-        if offset < copy.written:
+        if offset < copy.size - TAIL or (file.early is not None and offset <= file.early.source.taken):
             file.is_sequential = False
             await self._cancel_early(file)
         if offset < copy.missing:
@@ -237,31 +266,51 @@ class Files:
         await (await self._reader(file.inode)).stream(write, 0, length)
         copy.missing = 0
 
-    def _modified(self, file: OpenFile) -> None:
+    def _modified(self, file: OpenFile, thread: int) -> None:
         file.inode.size, file.inode.is_dirty, file.is_emptied = self._copy(file).size, True, False
         self._inodes.edited(file.inode, modified=True)
+        if thread != file.thread and thread not in file.writers:
+            file.thread = thread
+            file.writers.add(process_of(thread) if thread and len(file.writers) < MOST_WRITERS else UNKNOWN)
 
     @asynccontextmanager
-    async def _changing(self, file: OpenFile) -> AsyncIterator[None]:
-        async with self._inodes.locked(file.inode):
+    async def _changing(self, file: OpenFile, may_retry: bool = True) -> AsyncIterator[None]:
+        """:param may_retry: the program can repeat the call if the cluster is away."""
+        async with self._inodes.locked(file.inode.dentry):
             if file.error:
                 raise refusal(file.error)
             try:
                 yield
             except Exception as error:
-                await self._fail(file, error)
-                raise refusal(file.error) from error
+                if isinstance(error, Unavailable) and file.is_appended:
+                    await self._give_up_append(file, error)
+                elif isinstance(error, Unavailable) and may_retry:
+                    raise
+                else:
+                    await self._fail(file, error)
+                raise refusal(file.error or errno.EIO) from error
+
+    async def _give_up_append(self, file: OpenFile, error: Unavailable) -> None:
+        """A second try could store the bytes twice."""
+        file.losses += 1
+        await self._leave_copy(file, error.message)
+        await self._discard(file)
+        file.inode.size, file.writers, file.thread = file.stored, set(), None
+        self._inodes.invalidate(file.inode, file.stored)
 
     async def _fail(self, file: OpenFile, error: Exception) -> None:
-        inode, copy, number = file.inode, self._copy(file), getattr(error, "errno", 0)
+        number = getattr(error, "errno", 0)
         file.error, reason = number if number in PASSED_ON else errno.EIO, getattr(error, "message", str(error))
         if isinstance(error, PreconditionFailed | FileExists | FileNotFound):
             file.error, reason = errno.ESTALE, "it was changed elsewhere meanwhile"
-        was_dirty, inode.is_dirty, inode.version = inode.is_dirty, False, 0
-        inode.detach()
+        file.inode.version, file.inode.is_outdated = 0, True
+        await self._leave_copy(file, reason)
+
+    async def _leave_copy(self, file: OpenFile, reason: str) -> None:
+        inode, copy, where = file.inode, self._copy(file), ""
+        was_dirty, inode.is_dirty = inode.is_dirty, False
         await self._cancel_early(file)
-        where = ""
-        if was_dirty and copy.size and not inode.is_removed:
+        if was_dirty and copy.size > copy.missing and not inode.is_removed:
             file.copy, which = None, f" from offset {copy.missing} on" if copy.missing else ""
             try:
                 where = f"; its bytes{which} are in {await copy.keep()}"
@@ -271,32 +320,49 @@ class Files:
 
     # ---- storing ---------------------------------------------------------------------------
 
-    async def flush(self, handle: Handle, process: int) -> None:
-        """At each ``close``, but two would put half a file in place of a whole one: a shell's before the command of
-        ``command > file`` has written, and that of a child that only inherited the descriptor."""
-        is_early = handle.file.is_emptied or handle.writer not in (None, 0, process)
-        if handle.writes and (handle.file.error or not is_early):
-            handle.writer = None
-            await self.store(handle.file)
+    async def flush(self, handle: Handle, thread: int) -> None:
+        """Called at each ``close``.  Two kinds store nothing, because they would put half a file in place of a whole
+        one: that of a shell before the command of ``command > file`` has written, and that of a process that wrote none
+        of the changes, such as a child that only inherited the descriptor."""
+        file = handle.file
+        if not handle.writes:
+            return
+        is_writer = not file.writers or UNKNOWN in file.writers or thread in file.writers
+        if file.error or (not file.is_emptied and (is_writer or process_of(thread) in (UNKNOWN, *file.writers))):
+            await self.sync(handle, may_retry=False)
+
+    async def sync(self, handle: Handle, may_retry: bool = True) -> None:
+        """Store the file.  Each handle hears once of appends that were given up, whoever tried to store them."""
+        try:
+            await self.store(handle.file, may_retry)
+            if handle.losses != handle.file.losses:
+                raise refusal(errno.EIO)
+        finally:
+            handle.losses = handle.file.losses
 
     async def release(self, handle: Handle) -> None:
         """After the last ``close`` or ``munmap`` of a handle.  No program hears of an error here."""
         file = handle.file
         if handle.reader is not None:
             handle.reader.close()
-        file.handles -= 1
+        file.handles.remove(handle)
+        file.inode.readers -= handle.reads
+        others_write = any(each.writes for each in file.handles)
+        will_be_closed = others_write and file.writers and UNKNOWN not in file.writers
         try:
-            if handle.writes or not file.handles:
-                await self.store(file)
+            if not file.handles or (handle.writes and not will_be_closed):
+                await self.store(file, may_retry=others_write)
         finally:
             if not file.handles and self.opened.get(file.inode) is file:
                 del self.opened[file.inode]
                 await self._discard(file)
 
-    async def store(self, file: OpenFile) -> None:
+    async def store(self, file: OpenFile, may_retry: bool = True) -> None:
         """When this returns, the cluster has acknowledged all changes."""
         inode = file.inode
-        async with self._changing(file):
+        if not (inode.is_dirty or file.error or inode.dentry.lock.locked):
+            return
+        async with self._changing(file, may_retry):
             if not inode.is_dirty or inode.is_removed:
                 return
             copy = self._copy(file)
@@ -308,7 +374,8 @@ class Files:
                 inode.version = (await self._replace(file)).file_id
                 inode.properties = self._properties(inode)
             inode.is_dirty, inode.edited_at = False, self._inodes.reactor.seconds()
-            file.stored, file.is_emptied = inode.size, False
+            file.stored, file.checked_at = inode.size, inode.edited_at
+            file.is_emptied, file.writers, file.thread = False, set(), None
             if copy.missing or file.is_appended:
                 await self._discard(file)
             file.is_appended = file.is_extended = True
@@ -316,7 +383,7 @@ class Files:
     async def _replace(self, file: OpenFile) -> UploadResult:
         early, copy = file.early, self._copy(file)
         if early is not None and early.name == file.inode.name and not early.result.called:
-            await early.source.end()
+            early.source.end()
             file.early = None
             if isinstance(result := await early.result, Exception):
                 raise result
@@ -327,17 +394,20 @@ class Files:
         return await self._upload(file.inode, await self._source(copy, 0, self.options.chunk_size))
 
     async def _append(self, file: OpenFile) -> None:
+        """The bytes go to whatever regular file has the name now, and the inode becomes that file."""
         inode, client = file.inode, self._client
+        if self._inodes.reactor.seconds() - file.checked_at > FRESH:
+            with suppress(FileNotFound):
+                if type_of((await client.stat(inode.name)).properties or Properties()) != modes.S_IFREG:
+                    raise PreconditionFailed(f"{inode.name!r} is no longer a regular file")
         await self._upload(inode, await self._source(self._copy(file), file.stored, self.options.chunk_size), True)
+        size = inode.size
         try:
-            info = await client.stat(inode.name)
+            self._inodes.update(inode, await client.stat(inode.name))
         except DFSError:  # the bytes are stored all the same
-            inode.size = file.stored
-            inode.detach()
-            return
-        if info.size != inode.size:  # others wrote too: the kernel's size and pages are wrong
-            inode.detach()
-        self._inodes.update(inode, info)
+            inode.size, inode.is_outdated = file.stored, True
+        if inode.cached or inode.size != size:  # others may have written too
+            self._inodes.invalidate(inode, 0)
 
     async def _extend(self, file: OpenFile) -> None:
         inode, multipart = file.inode, self._client.multipart
@@ -353,10 +423,10 @@ class Files:
             raise
 
     async def _source(self, copy: LocalCopy, start: int, chunk_size: int) -> bytes | CopySource:
-        if copy.size - start <= BUFFER:
-            return await copy.read(start, BUFFER)
+        if copy.size - start <= IN_MEMORY:
+            return await copy.read(start, IN_MEMORY)
         source = CopySource(copy, start, chunk_size)
-        await source.end()
+        source.end()
         return source
 
     async def _upload(self, inode: Inode, source: bytes | CopySource, append: bool = False) -> UploadResult:

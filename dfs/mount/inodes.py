@@ -1,19 +1,25 @@
 """The files and folders that the kernel knows, and how their attributes are kept in properties.
 
 An inode stands for one version of a file, and for those that this mount makes of it.  A version from elsewhere gets a
-new inode, as if it had been renamed over the old one.  So the kernel's cache never mixes two versions, and whoever has
-the old one open goes on reading it.
+new inode, so the kernel's cache never mixes two versions, and whoever has the old one open goes on reading it.  The
+inodes of one file share a dentry, which holds what outlasts a version: the name, and through it the locks.
+
+The number that programs see (``st_ino``) is not the one by which the kernel names an inode.  It comes from the id of
+the file or of the folder's marker, which the cluster never issues twice.  A file keeps it from version to version.
 """
 
 from __future__ import annotations
 
 import errno
+import hashlib
 import os
 import re
+import secrets
 import stat as modes
 import time
+from collections import Counter
 from collections.abc import AsyncIterator, Callable
-from contextlib import AbstractAsyncContextManager, asynccontextmanager
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext
 from itertools import count
 from typing import Any
 
@@ -29,6 +35,10 @@ SPECIAL_TYPES = (modes.S_IFIFO, modes.S_IFSOCK, modes.S_IFCHR, modes.S_IFBLK)
 
 FRESH = 1  # seconds for which names and attributes are taken as known
 LONGEST_PART = 255  # bytes
+PAGE = os.sysconf("SC_PAGE_SIZE")
+
+# Ranges of st_ino above those of file ids.  All stay below 2**53, which JavaScript can still tell apart.
+HASHED, SPARE = 1 << 51, 1 << 52
 
 
 def refusal(number: int) -> OSError:
@@ -57,9 +67,16 @@ def with_mode(properties: Properties, mode: int) -> Properties:
     return evolve(properties, mode=modes.S_IMODE(mode) or modes.S_IFREG)
 
 
+def serial_of(name: str, version: int) -> int:
+    """The ``st_ino`` on which all mounts agree.  A folder without a marker has nothing but its name."""
+    if version:
+        return version + 1  # the root is 1
+    return HASHED + int.from_bytes(hashlib.sha256(name.encode()).digest()) % HASHED
+
+
 @asynccontextmanager
 async def holding(reactor: Any, acquired: Deferred[Any], release: Callable[[], None]) -> AsyncIterator[None]:
-    """A lock.  Who had to wait goes on in a turn of its own, and not on the stack of all who came before."""
+    """Hold a lock.  A caller that had to wait goes on in a new turn of the reactor, so that the stack stays short."""
     if not acquired.called:
         await acquired
         await pause(reactor, 0)
@@ -70,19 +87,43 @@ async def holding(reactor: Any, acquired: Deferred[Any], release: Callable[[], N
 
 
 @define(eq=False)
+class Dentry:
+    """A name in a folder.  A rename or a delete on this mount changes it for all versions that are open.
+
+    :ivar part: the name within ``parent``; of the root, the mount's prefix.
+    :ivar inodes: the versions that the kernel knows, the oldest first.
+    :ivar is_removed: this mount took the name away, so nothing of the file is stored any more.
+    """
+
+    parent: Inode | None
+    part: str
+    inodes: list[Inode] = Factory(list)
+    is_removed: bool = False
+    lock: DeferredLock = Factory(DeferredLock)
+
+    def detach(self) -> None:
+        """Take it out of its folder."""
+        if self.parent is not None and self.parent.children.get(self.part) is self:
+            del self.parent.children[self.part]
+
+
+@define(eq=False)
 class Inode:
-    """:ivar part: its name within ``parent``; of the root, the mount's prefix.
+    """:ivar number: the kernel's name for it.
+    :ivar serial: its ``st_ino``.
     :ivar version: the file id, that of its marker for a folder; 0 while nothing is stored.
     :ivar info: the version as the cluster last told it; this mount may have stored another since.
     :ivar edited_at: when this mount last changed it, by the reactor's clock.  Older answers of the cluster are void.
+    :ivar readers: how many handles have it open for reading.
+    :ivar cached: the kernel has no pages of it from this offset on.
     :ivar is_dirty: it has changes that are not stored.
-    :ivar is_removed: this mount took its name, so nothing of it is stored any more.
+    :ivar is_outdated: its name leads to another version, or to nothing.
     """
 
     number: int
+    serial: int
     type: int
-    parent: Inode | None
-    part: str
+    dentry: Dentry
     properties: Properties
     modified_ns: int
     changed_ns: int
@@ -92,10 +133,15 @@ class Inode:
     info: FileInfo | None = None
     lookups: int = 0
     edited_at: float = 0.0
+    readers: int = 0
+    cached: int = 0
     is_dirty: bool = False
-    is_removed: bool = False
-    children: dict[str, Inode] = Factory(dict)
-    lock: DeferredLock = Factory(DeferredLock)
+    is_outdated: bool = False
+    children: dict[str, Dentry] = Factory(dict)
+
+    @property
+    def is_removed(self) -> bool:
+        return self.dentry.is_removed
 
     @property
     def is_folder(self) -> bool:
@@ -105,9 +151,9 @@ class Inode:
     def name(self) -> str:
         """In the cluster; that of a folder ends in ``/``."""
         name, inode = "", self
-        while inode.parent is not None:
-            name, inode = inode.part + "/" * inode.is_folder + name, inode.parent
-        return inode.part + name
+        while inode.dentry.parent is not None:
+            name, inode = inode.dentry.part + "/" * inode.is_folder + name, inode.dentry.parent
+        return inode.dentry.part + name
 
     @property
     def mode(self) -> int:
@@ -122,39 +168,76 @@ class Inode:
             raise refusal(errno.ENAMETOOLONG)
         return name
 
-    def detach(self) -> None:
-        """Its name no longer leads to it."""
-        if self.parent is not None and self.parent.children.get(self.part) is self:
-            del self.parent.children[self.part]
+    def child(self, part: str) -> Inode | None:
+        """The inode to which a name in this folder leads, as far as this mount knows."""
+        dentry = self.children.get(part)
+        return None if dentry is None or dentry.inodes[-1].is_outdated else dentry.inodes[-1]
+
+    def unstored(self) -> list[Inode]:
+        """The new files in this folder, of which the cluster knows nothing yet."""
+        latest = (dentry.inodes[-1] for dentry in self.children.values())
+        return [inode for inode in latest if inode.is_dirty and not inode.version]
+
+    def cache(self, end: int) -> None:
+        """Note that the kernel keeps the pages of a read or a write that ends there."""
+        self.cached = max(self.cached, end + -end % PAGE)
 
 
 class Inodes:
-    """By number, the oldest first.  One stays until the kernel forgets it."""
+    """By number, the oldest first.  One stays until the kernel forgets it.
+
+    :ivar stale: the inodes whose pages the kernel must drop, each from an offset on.
+    """
 
     def __init__(self, reactor: Any, prefix: str) -> None:
         self.reactor = reactor
         self._numbers = count(2)
+        self._spare_serials = count(SPARE + secrets.randbelow(HASHED))
+        self._serials = Counter[int]()
         self._user = os.getuid(), os.getgid()
-        self._began_ns = time.time_ns()
-        self.root = Inode(1, modes.S_IFDIR, None, prefix, Properties(), self._began_ns, self._began_ns, lookups=1)
+        self._began_ns = now = time.time_ns()
+        self.root = Inode(1, 1, modes.S_IFDIR, Dentry(None, prefix), Properties(), now, now, lookups=1)
         self.known = {1: self.root}
+        self.stale: dict[Inode, int] = {}
 
-    def add(self, parent: Inode, part: str, kind: int, properties: Properties, changed_ns: int) -> Inode:
-        """In place of the one that has this name."""
-        number, modified_ns = next(self._numbers), properties.modified_ns or changed_ns
-        inode = Inode(number, kind, parent, part, properties, modified_ns, changed_ns)
-        self.known[number] = parent.children[part] = inode
+    def add(
+        self, parent: Inode, part: str, kind: int, properties: Properties, changed_ns: int, serial: int = 0
+    ) -> Inode:
+        """A new inode, in place of the one that has this name.  Without a serial it gets a spare one."""
+        dentry = parent.children.get(part)
+        if dentry is not None:
+            dentry.inodes[-1].is_outdated = True
+        if dentry is None or not kind == dentry.inodes[-1].type == modes.S_IFREG:
+            dentry = parent.children[part] = Dentry(parent, part)
+        number, serial = next(self._numbers), serial or next(self._spare_serials)
+        inode = Inode(number, serial, kind, dentry, properties, properties.modified_ns or changed_ns, changed_ns)
+        dentry.inodes.append(inode)
+        self.known[number] = inode
+        self._serials[serial] += 1
         return inode
 
-    def learn(self, parent: Inode, part: str, info: FileInfo | None, asked_at: float) -> Inode:
-        """The inode for what the cluster told: a file, a marker, or with None a folder that has no marker."""
-        inode = parent.children.get(part)
+    def learn(self, parent: Inode, part: str, info: FileInfo | None, asked_at: float, opening: bool = False) -> Inode:
+        """The inode for what the cluster told: a file, a marker, or with None a folder that has no marker.
+
+        A new version keeps the serial of the former one, unless a program is reading that: ``tail -F`` takes a new
+        serial as its sign to open the file again.
+
+        :param opening: the kernel repeats an ``open``.  Then the serial stays in any case, because ``cp`` and others
+            compare it with the one that they saw just before.
+        """
+        inode = parent.child(part)
         if inode is not None and self.is_ahead(inode, asked_at):
             return inode
         properties = (info.properties if info else None) or Properties()
         kind = type_of(properties) if info and not info.name.endswith("/") else modes.S_IFDIR
         if inode is None or inode.type != kind or (info and not inode.is_folder and inode.version != info.file_id):
-            inode = self.add(parent, part, kind, properties, info.created_ms * 10**6 if info else self._began_ns)
+            former = parent.children[part].inodes[-1] if part in parent.children else None
+            if former and kind == former.type == modes.S_IFREG and (opening or not former.readers):
+                serial = former.serial
+            elif (serial := serial_of(parent.name + part, info.file_id if info else 0)) in self._serials:
+                serial = 0  # a file that was renamed elsewhere has left it to its former name
+            changed_ns = info.created_ms * 10**6 if info else self._began_ns
+            inode = self.add(parent, part, kind, properties, changed_ns, serial)
         self.update(inode, info)
         return inode
 
@@ -168,7 +251,7 @@ class Inodes:
 
     def is_ahead(self, inode: Inode, asked_at: float) -> bool:
         """Whether this mount may know better than the answer to a question of that time."""
-        return inode.is_dirty or inode.lock.locked or inode.edited_at >= asked_at
+        return inode.is_dirty or inode.dentry.lock.locked or inode.edited_at >= asked_at
 
     def edited(self, inode: Inode, modified: bool = False) -> None:
         """This mount changed its attributes or its name; if ``modified``, its bytes or the names in it."""
@@ -177,16 +260,28 @@ class Inodes:
             inode.accessed_ns = inode.modified_ns if inode.accessed_ns is None else inode.accessed_ns
             inode.modified_ns = inode.changed_ns
 
+    def invalidate(self, inode: Inode, offset: int) -> None:
+        """Its size, and its bytes from this offset on, have changed without the kernel's cache."""
+        offset -= offset % PAGE
+        self.stale[inode] = min(offset, self.stale.get(inode, offset))
+        inode.cached = min(inode.cached, offset)
+
     def forget(self, number: int, lookups: int) -> None:
         inode = self.known[number]
         inode.lookups -= lookups
-        if inode.lookups <= 0:
-            inode.detach()
-            del self.known[number]
+        if inode.lookups > 0 or inode is self.root:
+            return
+        del self.known[number]
+        inode.dentry.inodes.remove(inode)
+        if not inode.dentry.inodes:
+            inode.dentry.detach()
+        self._serials[inode.serial] -= 1
+        if not self._serials[inode.serial]:
+            del self._serials[inode.serial]
 
-    def locked(self, inode: Inode) -> AbstractAsyncContextManager[None]:
-        """Held by whatever changes it."""
-        return holding(self.reactor, inode.lock.acquire(), inode.lock.release)
+    def locked(self, dentry: Dentry | None) -> AbstractAsyncContextManager[None]:
+        """Held by whatever changes the file, in any of its versions."""
+        return holding(self.reactor, dentry.lock.acquire(), dentry.lock.release) if dentry else nullcontext()
 
     def owner(self, inode: Inode) -> tuple[int, int]:
         return (pair(inode.properties.get(OWNER)) if inode.properties.own else None) or self._user

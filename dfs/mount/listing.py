@@ -6,14 +6,20 @@ import stat as modes
 from typing import NamedTuple
 
 from dfs.client.api import Client
-from dfs.mount.inodes import FRESH, LONGEST_PART, Inode, Inodes, type_of
+from dfs.client.concurrency import gather
+from dfs.mount.inodes import FRESH, LONGEST_PART, Inode, Inodes, serial_of, type_of
 from dfs.protocol.messages import FileInfo
+
+MARKERS = 32  # asked for at once
 
 
 class Name(NamedTuple):
+    """:ivar lacks_marker: it is a folder whose marker was not asked for yet; pages name folders without them."""
+
     part: str
     type: int
     info: FileInfo | None = None
+    lacks_marker: bool = False
 
 
 class Listing:
@@ -30,17 +36,37 @@ class Listing:
         self._asked_at = 0.0
 
     async def names(self, position: int, most: int) -> list[Name]:
-        """Some from this position on, none at the end."""
+        """Some names from this position on; none at the end of the folder."""
         if position < self._start or not position or not self._local:
-            new = [each for each in self.folder.children.values() if each.is_dirty and not each.version]
-            self._page = [Name(".", modes.S_IFDIR), Name("..", modes.S_IFDIR), *(Name(e.part, e.type) for e in new)]
+            self._page = [Name(".", modes.S_IFDIR), Name("..", modes.S_IFDIR)]
+            self._page += [Name(each.dentry.part, each.type) for each in self.folder.unstored()]
             self._local, self._start, self._after = {each.part for each in self._page}, 0, ""
         while position >= self._start + len(self._page) and self._after is not None:
             await self._turn(self._after)
-        return self._page[position - self._start : position - self._start + most]
+        page, first = self._page, position - self._start
+        end = min(len(page), first + most)
+        folders = [at for at in range(first, end) if page[at].lacks_marker and not self.folder.child(page[at].part)]
+        if len(folders) > MARKERS:
+            end, folders = folders[MARKERS], folders[:MARKERS]
+        if folders:
+            names = await gather(self._inodes.reactor, (self._with_marker(page[at]) for at in folders))
+            for at, name in zip(folders, names, strict=True):
+                page[at] = name
+        return page[first:end]
+
+    async def _with_marker(self, name: Name) -> Name:
+        marker = f"{self.folder.name}{name.part}/"
+        found = [info async for info in self._client.list(marker, 1) if info.name == marker]
+        return Name(name.part, name.type, found[0] if found else None)
+
+    def serial(self, name: Name) -> int:
+        """The ``st_ino`` that a look-up of the name would give."""
+        dots = {".": self.folder, "..": self.folder.dentry.parent or self.folder}
+        inode = dots.get(name.part) or self.folder.child(name.part)
+        return inode.serial if inode else serial_of(self.folder.name + name.part, name.info.file_id if name.info else 0)
 
     def inode(self, name: Name) -> Inode | None:
-        """Saves the kernel a look-up, unless the page may be out of date."""
+        """The name's inode, which saves the kernel a look-up; None if the page may be out of date."""
         is_fresh = max(self.folder.edited_at, self._inodes.reactor.seconds() - FRESH) < self._asked_at
         return self._inodes.learn(self.folder, name.part, name.info, self._asked_at) if name.info and is_fresh else None
 
@@ -53,7 +79,7 @@ class Listing:
             found[part] = Name(part, type_of(info.properties) if info.properties else modes.S_IFREG, info)
         for name in page.folders:
             part = name[len(prefix) : -1]
-            found[part] = Name(part, modes.S_IFDIR)
+            found[part] = Name(part, modes.S_IFDIR, lacks_marker=True)
         last = max([*page.folders[-1:], *(info.name for info in page.files[-1:])], default="")
         self._after = (last[len(prefix) :] or None) if page.token else None
         self._start, self._asked_at = self._start + len(self._page), asked_at

@@ -1,9 +1,16 @@
-"""The bytes of a file that is being written: in a file of this machine, and the last few in memory."""
+"""The bytes of a file that is being written, in a file of this machine.
+
+A write is in the local copy before it is answered, so a mount that is killed leaves whole copies.  They are not synced.
+"""
 
 from __future__ import annotations
 
+import fcntl
 import os
 import tempfile
+import time
+from collections.abc import Callable
+from contextlib import suppress
 
 from zope.interface import implementer
 
@@ -13,107 +20,136 @@ from dfs.disk.real import RealDisk, RealFile
 from dfs.disk.sparse import write_sparse
 from dfs.runtime.interfaces import IThreads
 
-BUFFER = 256 << 10
-"""Bytes at the end that stay in memory: a small file never touches the disk, and small writes share one."""
+TAIL = 256 << 10
+"""Bytes at the end of a copy that its upload leaves for later, because programs often go back a little."""
+SMALL, QUICK = 128 << 10, 0.002
+"""Handing a small write to a thread costs several times as much as the write, which only fills the page cache.  So up
+to SMALL bytes are written on the reactor, as long as the call before took less than QUICK seconds."""
+
+
+def abandoned(folder: str) -> list[str]:
+    """The paths of the copies that no mount is writing.  Blocks."""
+    found = []
+    for name in sorted(os.listdir(folder)):
+        with suppress(OSError), open(path := os.path.join(folder, name), "rb") as file:  # in use, or just removed
+            fcntl.flock(file, fcntl.LOCK_SH | fcntl.LOCK_NB)
+            found.append(path)
+    return found
 
 
 class LocalCopy:
     """One call at a time.  Each raises DiskError or OSError.
 
+    :param name: the file's name in the cluster, after which the copy is named.
     :ivar missing: so many bytes at the beginning are in the cluster only.
-    :ivar written: the length of the local file; the buffer follows it.
+    :ivar file: None until the first change.
     """
 
-    def __init__(self, threads: IThreads, folder: str, label: str, missing: int) -> None:
-        self._threads, self._folder, self._label = threads, folder, label
-        self._buffer = bytearray()
+    def __init__(self, threads: IThreads, folder: str, name: str, missing: int) -> None:
+        self._threads, self._folder, self._name = threads, folder, name
+        self._is_quick = False
         self.file: RealFile | None = None
-        self.missing = self.written = missing
-
-    @property
-    def size(self) -> int:
-        return self.written + len(self._buffer)
+        self.missing = self.size = missing
 
     async def read(self, offset: int, length: int) -> bytes:
-        """Of what is not missing."""
-        front = b""
-        if offset < self.written:
-            assert self.file is not None
-            front = await self._threads.run(self.file.pread, min(length, self.written - offset), offset)
-        return front + self._buffer[max(0, offset - self.written) : max(0, offset + length - self.written)]
+        """Read bytes that are not missing."""
+        if offset >= self.size:
+            return b""
+        assert self.file is not None
+        data: bytes = await self._threads.run(self.file.pread, min(length, self.size - offset), offset)
+        return data
 
     async def write(self, offset: int, data: memoryview) -> None:
-        at, end = offset - self.written, offset + len(data)
-        if 0 <= at <= len(self._buffer) and at + len(data) <= BUFFER:
-            self._buffer[at : at + len(data)] = data
+        size = max(self.size, offset + len(data))
+
+        def write() -> None:
+            file = self._opened()
+            write_sparse(file, [data], offset)
+            if not data[-1] and file.size() < size:  # zeros at the end were left out
+                file.truncate(size)
+
+        if self._is_quick and len(data) <= SMALL:
+            self._timed(write)
         else:
-            await self._change(max(self.size, end), offset, data)
+            await self._threads.run(self._timed, write)
+        self.size = size
 
     async def truncate(self, size: int) -> None:
-        """Also moves the buffer to the local file."""
-        await self._change(size, 0, memoryview(b""))
+        await self._threads.run(lambda: self._opened().truncate(size))
+        self.size = size
 
     async def keep(self) -> str:
-        """Make it durable and leave it to the user; its path."""
-        await self.truncate(self.size)
-        file, self.file = self.file, None
-        assert file is not None
-        await self._threads.run(file.sync)
-        await self._threads.run(file.close)
-        await self._threads.run(RealDisk().sync_folder, self._folder)
-        return file.path
+        """Make the copy durable and leave it to the user.  Returns its path."""
+
+        def keep() -> str:
+            file = self._opened()
+            self.file = None
+            file.sync()
+            file.close()
+            RealDisk().sync_folder(self._folder)
+            return file.path
+
+        path: str = await self._threads.run(keep)
+        return path
 
     async def discard(self) -> None:
+        def discard(file: RealFile) -> None:
+            with suppress(FileNotFoundError):  # the user has tidied the folder
+                os.unlink(file.path)
+            file.close()
+
         file, self.file = self.file, None
         if file is not None:
-            await self._threads.run(file.close)
-            await self._threads.run(os.unlink, file.path)
+            await self._threads.run(discard, file)
 
-    async def _change(self, size: int, offset: int, data: memoryview) -> None:
-        def change() -> None:
-            if self.file is None:
-                descriptor, path = tempfile.mkstemp(prefix=f"{self._label[:50]}.", dir=self._folder)
-                self.file = RealFile(path, descriptor)
-            if self._buffer:
-                self.file.pwrite([self._buffer], self.written)
-            write_sparse(self.file, [data], offset)
-            if self.file.size() != size:
-                self.file.truncate(size)
+    def _timed(self, work: Callable[[], None]) -> None:
+        began = time.monotonic()
+        work()
+        self._is_quick = time.monotonic() - began < QUICK
 
-        await self._threads.run(change)
-        self.written, self._buffer = size, bytearray()
+    def _opened(self) -> RealFile:
+        if self.file is None:
+            label = self._name.replace("/", "%2F").encode()[-200:].decode(errors="ignore")
+            descriptor, path = tempfile.mkstemp(prefix=f"{label}.", dir=self._folder)
+            self.file = RealFile(path, descriptor)
+            fcntl.flock(descriptor, fcntl.LOCK_EX)  # tells other mounts that it is in use
+            if self.size:
+                self.file.truncate(self.size)
+        return self.file
 
 
 @implementer(ISource)
 class CopySource:
-    """The chunks of a local copy from ``start`` on, each as soon as it is written."""
+    """The chunks of a local copy from ``start`` on, each as soon as it is written.
+
+    :ivar taken: the bytes before this offset belong to the upload and must not change.
+    """
 
     def __init__(self, copy: LocalCopy, start: int, chunk_size: int) -> None:
         self._copy, self._start, self._chunk_size = copy, start, chunk_size
         self.grown = Gate()
-        self._taken = start
+        self.taken = start
         self.size: int | None = None
 
-    async def end(self) -> None:
-        """No more is written."""
-        await self._copy.truncate(self._copy.size)
+    def end(self) -> None:
+        """Nothing more is written."""
         self.size = self._copy.size - self._start
         self.grown.open()
 
     async def next_body(self) -> FileBody | None:
-        copy, start = self._copy, self._taken
-        while self.size is None and copy.written <= start + self._chunk_size:
+        copy, start = self._copy, self.taken
+        while self.size is None and copy.size <= start + self._chunk_size + TAIL:
             self.grown.shut()
             await self.grown.passed()
-        if start == copy.written:
+        if start == copy.size:
             return None
         assert copy.file is not None
-        self._taken = min(copy.written, start + self._chunk_size)
+        self.taken = min(copy.size, start + self._chunk_size)
         index = (start - self._start) // self._chunk_size
-        return FileBody(copy.file, index, start, self._taken - start, self._taken == copy.written)
+        return FileBody(copy.file, index, start, self.taken - start, self.taken == copy.size)
 
     async def check_unchanged(self) -> None:
-        """Whoever changes what was written cancels the upload first."""
+        """Whoever changes what was taken cancels the upload first."""
 
     def close(self) -> None:
         """The copy stays."""

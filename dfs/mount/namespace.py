@@ -10,15 +10,17 @@ import os
 import stat as modes
 import time
 from collections.abc import Callable
-from contextlib import nullcontext, suppress
+from contextlib import suppress
 
 from attrs import evolve
 
 from dfs.client.api import Client
 from dfs.client.errors import DFSError, FileExists, FileNotFound, Forbidden, PreconditionFailed
+from dfs.mount.callers import UNKNOWN
 from dfs.mount.files import Files
-from dfs.mount.inodes import Inode, Inodes, refusal, with_mode
+from dfs.mount.inodes import Dentry, Inode, Inodes, refusal, serial_of, with_mode
 from dfs.mount.listing import Listing
+from dfs.protocol.errors import UnknownRequest
 from dfs.protocol.messages import FileInfo
 from dfs.protocol.values import LINK, NodeState, Properties
 
@@ -26,10 +28,14 @@ NEIGHBOURS = 4  # names asked for in a look-up: "a.txt" lies between "a" and "a/
 
 
 class Namespace:
-    """Calls raise OSError and DFSError."""
+    """Calls raise OSError and DFSError.
+
+    :ivar touched: the folders whose names changed, each with the time that its marker is still to get.
+    """
 
     def __init__(self, client: Client, inodes: Inodes, files: Files) -> None:
         self._client, self._inodes, self._files = client, inodes, files
+        self.touched: dict[Inode, int] = {}
 
     async def load_root(self) -> None:
         """Its attributes, where it has a marker."""
@@ -38,10 +44,10 @@ class Namespace:
             if info.name == root.name:
                 self._inodes.update(root, info)
 
-    async def look_up(self, folder: Inode, part: str) -> Inode:
-        """A folder hides a file of its name."""
+    async def look_up(self, folder: Inode, part: str, opening: bool) -> Inode:
+        """A folder hides a file of its name.  ``opening`` is that of :meth:`Inodes.learn`."""
         name, asked_at = folder.name_of(part), self._inodes.reactor.seconds()
-        if (known := folder.children.get(part)) is not None and known.is_dirty:
+        if (known := folder.child(part)) is not None and known.is_dirty:
             return known
         found, marker = await self._first(name, NEIGHBOURS), f"{name}/"
         if len(found) == NEIGHBOURS and found[-1].name < marker:
@@ -50,11 +56,11 @@ class Namespace:
             if info.name.startswith(marker):
                 return self._inodes.learn(folder, part, info if info.name == marker else None, asked_at)
         if found and found[0].name == name:
-            return self._inodes.learn(folder, part, found[0], asked_at)
-        if (known := folder.children.get(part)) is not None:
+            return self._inodes.learn(folder, part, found[0], asked_at, opening)
+        if (known := folder.child(part)) is not None:
             if self._inodes.is_ahead(known, asked_at):
                 return known
-            known.detach()
+            known.is_outdated = True
         raise refusal(errno.ENOENT)
 
     async def _first(self, prefix: str, limit: int) -> list[FileInfo]:
@@ -75,9 +81,9 @@ class Namespace:
         properties = self._inodes.with_owner(Properties(now), uid, gid).changed(own or {})
         properties = properties if modes.S_ISLNK(mode) else with_mode(properties, mode)
         version = 0 if own is None else await self._store(name, properties)
-        inode = self._inodes.add(folder, part, kind, properties, now)
+        inode = self._inodes.add(folder, part, kind, properties, now, version and serial_of(name, version))
         inode.version = version
-        self._inodes.edited(folder, modified=True)
+        self._touch(folder)
         return inode
 
     async def _store(self, name: str, properties: Properties) -> int:
@@ -85,46 +91,59 @@ class Namespace:
         return (await self._client.upload(content, name, replication=replication, properties=properties)).file_id
 
     async def unlink(self, folder: Inode, part: str) -> None:
-        inode = folder.children.get(part)
+        dentry, inode = folder.children.get(part), folder.child(part)
         await self._keep(folder)
-        async with self._inodes.locked(inode) if inode else nullcontext():
+        async with self._inodes.locked(dentry):
             if inode is None or inode.version:
                 await self._client.delete(folder.name_of(part))
-            self._removed(folder, inode)
+            self._removed(folder, dentry)
 
     async def remove_folder(self, folder: Inode, part: str) -> None:
-        inode = folder.children.get(part)
-        if inode is not None and any(each.is_dirty for each in inode.children.values()):
-            raise refusal(errno.ENOTEMPTY)
+        dentry = folder.children.get(part)
+        self._check_nothing_is_written(folder.child(part))
         await self._keep(folder)
-        with suppress(FileNotFound):  # it had no marker, and went with its last file
-            await self._client.folders.remove(folder.name_of(part))
-        self._removed(folder, inode)
+        async with self._inodes.locked(dentry):
+            with suppress(FileNotFound):  # it had no marker, and went with its last file
+                await self._client.folders.remove(folder.name_of(part))
+            self._removed(folder, dentry)
+
+    def _check_nothing_is_written(self, folder: Inode | None) -> None:
+        if folder is not None and any(each.inodes[-1].is_dirty for each in folder.children.values()):
+            raise refusal(errno.ENOTEMPTY)
 
     async def rename(self, folder: Inode, part: str, target: Inode, new_part: str, replace: bool) -> None:
         """A file is stored first.  While a folder is renamed nothing else may run: the names below it change."""
-        inode, former, name = folder.children.get(part), target.children.get(new_part), target.name_of(new_part)
+        inode, former, name = folder.child(part), target.children.get(new_part), target.name_of(new_part)
         if inode is None:
             raise refusal(errno.ESTALE)
         if folder is not target:
             await self._keep(folder)
         if inode.is_dirty:
             await self._files.store(self._files.opened[inode])
-        async with self._inodes.locked(inode), self._inodes.locked(former) if former else nullcontext():
-            if not inode.is_folder:
-                await self._client.rename(inode.name, name, replace=replace)
+        dentry = inode.dentry
+        async with self._inodes.locked(dentry), self._inodes.locked(former):
+            if inode.is_folder:
+                self._check_nothing_is_written(target.child(new_part))
+                await self._rename_folder(inode.name, name)
             else:
-                await self.remove_folder(target, new_part)
-                if left := (await self._client.folders.rename(inode.name, name)).left:
-                    raise DFSError(f"{left} files stay in {inode.name!r}: a quota or their new names forbid more")
+                await self._client.rename(inode.name, name, replace=replace)
             self._removed(target, former)
-            is_current = folder.children.get(part) is inode
-            inode.detach()
-            inode.parent, inode.part = target, new_part
-            if is_current:
-                target.children[new_part] = inode
+            dentry.detach()
+            dentry.parent, dentry.part, target.children[new_part] = target, new_part, dentry
             self._inodes.edited(inode)
-            self._inodes.edited(folder, modified=True)
+            self._touch(folder)
+
+    async def _rename_folder(self, name: str, target: str) -> None:
+        """Raises FolderNotEmpty if the target has files, also when another machine has just renamed a folder to it."""
+        folders = self._client.folders
+        try:
+            result = await folders.rename(name, target, exclusive=True)
+        except UnknownRequest:  # older servers cannot check and rename in one step
+            with suppress(FileNotFound):
+                await folders.remove(target)
+            result = await folders.rename(name, target)
+        if result.left:
+            raise DFSError(f"{result.left} files stay in {name!r}: a quota is full or their new names are too long")
 
     async def _keep(self, folder: Inode) -> None:
         """A folder without a marker would vanish with its last name."""
@@ -132,18 +151,47 @@ class Namespace:
             with suppress(FileExists, Forbidden):  # who may delete need not be allowed to write
                 folder.version = await self._store(folder.name, folder.properties)
 
-    def _removed(self, folder: Inode, inode: Inode | None) -> None:
+    def _removed(self, folder: Inode, dentry: Dentry | None) -> None:
+        self._touch(folder)
+        if dentry is not None:
+            dentry.is_removed = True
+            dentry.detach()
+            for inode in dentry.inodes:
+                self._inodes.edited(inode)
+
+    def _touch(self, folder: Inode) -> None:
         self._inodes.edited(folder, modified=True)
-        if inode is not None:
-            inode.is_removed = True
-            inode.detach()
-            self._inodes.edited(inode)
+        if folder.version:
+            self.touched[folder] = folder.modified_ns
+
+    async def store_time(self, folder: Inode) -> None:
+        """Give a folder's marker the time at which its names last changed.  One call serves many changes."""
+        async with self._inodes.locked(folder.dentry):
+            modified_ns = self.touched.pop(folder, None)
+            if modified_ns is None or folder.is_removed or not folder.version:
+                return
+            try:
+                await self._set_properties(folder, lambda: evolve(folder.properties, modified_ns=modified_ns))
+            except OSError as error:
+                if error.errno in (errno.ESTALE, errno.EACCES):  # the marker is gone, or this user may not change it
+                    return
+                self.touched.setdefault(folder, modified_ns)
+                raise
+            folder.properties = evolve(folder.properties, modified_ns=modified_ns)
+            folder.modified_ns = self.touched.get(folder, modified_ns)
+            folder.edited_at = self._inodes.reactor.seconds()
+
+    async def sync_folder(self, folder: Inode) -> None:
+        """Make its names durable: those of new files that are still open are not yet."""
+        for inode in folder.unstored():
+            if inode in self._files.opened:
+                await self._files.store(self._files.opened[inode])
 
     async def truncate(self, inode: Inode, size: int) -> None:
         """By name, so no ``close`` follows."""
         handle = await self._files.open(inode, os.O_WRONLY)
         try:
-            await self._files.truncate(handle.file, size)
+            await self._files.truncate(handle.file, size, UNKNOWN)
         finally:
             await self._files.release(handle)
 
@@ -165,12 +213,13 @@ class Namespace:
         file = self._files.opened.get(inode)
         if file is not None and file.is_appended:
             await self._files.store(file)
-        async with self._inodes.locked(inode):
+        async with self._inodes.locked(inode.dentry):
             if changed() != inode.properties and inode.name and not (inode.is_dirty or inode.is_removed):
                 await self._set_properties(inode, changed)
             inode.properties = changed()
             if modified_ns is not None:
                 inode.modified_ns = inode.properties.modified_ns
+                self.touched.pop(inode, None)
             self._inodes.edited(inode)
 
     async def _set_properties(self, inode: Inode, changed: Callable[[], Properties]) -> None:

@@ -1,12 +1,16 @@
 """What each request of the kernel means: protocol 7.31 of ``linux/fuse.h``, see fuse(4).
 
 A request has the fixed fields of its kind, then names or bytes, all in the machine's byte order.  What OPERATIONS lacks
-the kernel does by itself (locks, ``copy_file_range``) or refuses (extended attributes, ``fallocate``).
+the kernel does by itself (``copy_file_range``) or refuses (extended attributes, ``fallocate``).
+
+Reads and writes go through the kernel's page cache, which passes each write on at once.  Only handles with O_APPEND go
+past it, and the kernel is told to drop the pages that such a write changes.  doc/adr/mount.md says why.
 """
 
 from __future__ import annotations
 
 import errno
+import fcntl
 import os
 import stat as modes
 from collections.abc import Awaitable, Callable
@@ -15,24 +19,32 @@ from itertools import count
 from struct import Struct, pack
 from typing import NamedTuple
 
+from attrs import define
+from twisted.internet.defer import Deferred
+
+from dfs.mount.callers import KILLED, TOLD_TO_END, UNKNOWN
 from dfs.mount.files import Files, Handle
-from dfs.mount.inodes import FRESH, LONGEST_PART, Inode, Inodes, pair, refusal
+from dfs.mount.inodes import FRESH, LONGEST_PART, PAGE, Inode, Inodes, pair, refusal
 from dfs.mount.listing import Listing
+from dfs.mount.locks import Lock, Locks
 from dfs.mount.namespace import Namespace
 from dfs.protocol.values import LINK, SPECIAL
 
 ATTRIBUTES = Struct("=3Q3q9I4x")  # fuse_attr
 ENTRY = Struct("=Q8xQQ8x")  # fuse_entry_out up to its attributes: inode, seconds for the name and for the attributes
 NAME = Struct("=QQII")  # fuse_dirent: inode, the next position, length of the name, type
+LOCK = Struct("=QQQQIII4x")  # fuse_lk_in: handle, owner, first and last byte, type, process, flags
 NO_ENTRY = bytes(ENTRY.size + ATTRIBUTES.size)
 
 RENAME, RENAME2 = 12, 45
-ATOMIC_O_TRUNC, BIG_WRITES, READDIRPLUS, PARALLEL_DIROPS, MAX_PAGES = (1 << bit for bit in (3, 5, 13, 18, 22))
+POSIX_LOCKS, ATOMIC_O_TRUNC, BIG_WRITES, FLOCK_LOCKS = (1 << bit for bit in (1, 3, 5, 10))
+READDIRPLUS, PARALLEL_DIROPS, MAX_PAGES = (1 << bit for bit in (13, 18, 22))
+FEATURES = POSIX_LOCKS | ATOMIC_O_TRUNC | BIG_WRITES | FLOCK_LOCKS | READDIRPLUS | PARALLEL_DIROPS | MAX_PAGES
 SET_MODE, SET_UID, SET_GID, SET_SIZE, SET_ATIME, SET_MTIME, SET_BY_HANDLE = (1 << bit for bit in range(7))
-DIRECT_IO, KEEP_CACHE, NO_FLUSH = 1, 2, 32
+DIRECT_IO, KEEP_CACHE = 1, 2
 FROM_CACHE = 1  # a write of mapped pages
 NO_REPLACE = 1
-UNKNOWN_INODE = 0xFFFFFFFF
+FLOCK = 1
 SECOND = 10**9
 BLOCK = 4096
 
@@ -40,11 +52,21 @@ LARGEST_WRITE = 1 << 20
 AT_ONCE = 256  # requests at work; each of the others is a thread that waits in the kernel
 
 
-class Request(NamedTuple):
+@define(eq=False)
+class Request:
+    """:ivar signals: the mask of signals at which the caller gets EINTR.  The request goes on, ``is_abandoned``.
+    :ivar lock: the answer waits until this lock is granted.
+    :ivar needs_fresh_pages: the answer waits until the kernel has dropped stale pages.
+    """
+
     inode: Inode
     owner: tuple[int, int]
     thread: int
     rest: memoryview
+    signals: int
+    is_abandoned: bool = False
+    lock: Deferred[None] | None = None
+    needs_fresh_pages: bool = False
 
     @property
     def names(self) -> list[str]:
@@ -58,7 +80,8 @@ class Operations:
     """A method for each kind of request: from its fields to the body of its answer."""
 
     def __init__(self, inodes: Inodes, namespace: Namespace, files: Files) -> None:
-        self.inodes, self._namespace, self.files = inodes, namespace, files
+        self.inodes, self.namespace, self.files = inodes, namespace, files
+        self._locks = Locks()
         self._numbers = count(1)
         self._handles: dict[int, Handle] = {}
         self._listings: dict[int, Listing] = {}
@@ -72,33 +95,35 @@ class Operations:
             device = special[1]
         modified, changed = inode.modified_ns, inode.changed_ns
         return ATTRIBUTES.pack(
-            inode.number, size, -(-size // 512), accessed // SECOND, modified // SECOND, changed // SECOND,
+            inode.serial, size, -(-size // 512), accessed // SECOND, modified // SECOND, changed // SECOND,
             accessed % SECOND, modified % SECOND, changed % SECOND,
             inode.mode, not inode.is_removed, *self.inodes.owner(inode), device, LARGEST_WRITE,
         )  # fmt: skip
 
-    def _entry(self, inode: Inode) -> bytes:
-        inode.lookups += 1
+    def _entry(self, request: Request, inode: Inode) -> bytes:
+        """The kernel counts each entry that it gets, and forgets as many."""
+        if request.is_abandoned:
+            self.inodes.forget(inode.number, 0)
+        else:
+            inode.lookups += 1
         return ENTRY.pack(inode.number, FRESH, FRESH) + self._attributes(inode)
 
-    def _opened(self, handle: Handle, flags: int) -> bytes:
-        """Writes that nobody can map go past the page cache; so do appends, whose offset the kernel may not know."""
+    def _opened(self, handle: Handle) -> bytes:
         self._handles[number := next(self._numbers)] = handle
-        is_direct = handle.writes and flags & (os.O_WRONLY | os.O_APPEND)
-        return pack("=QI4x", number, (DIRECT_IO if is_direct else KEEP_CACHE) | (0 if handle.writes else NO_FLUSH))
+        return pack("=QI4x", number, KEEP_CACHE | DIRECT_IO * handle.is_direct)
 
     async def init(self, request: Request, read_ahead: int, offered: int) -> bytes:
-        flags = offered & (ATOMIC_O_TRUNC | BIG_WRITES | READDIRPLUS | PARALLEL_DIROPS | MAX_PAGES)
-        pages = LARGEST_WRITE // os.sysconf("SC_PAGE_SIZE")
+        flags, pages = offered & FEATURES, LARGEST_WRITE // PAGE
         return pack("=4I2H2IH34x", 7, 31, read_ahead, flags, AT_ONCE // 2, AT_ONCE // 4, LARGEST_WRITE, 1, pages)
 
     async def statfs(self, request: Request) -> bytes:
-        total, free = (size // BLOCK for size in await self._namespace.space())
+        total, free = (size // BLOCK for size in await self.namespace.space())
         return pack("=3Q16x3I28x", total, free, free, BLOCK, LONGEST_PART, BLOCK)
 
     async def lookup(self, request: Request) -> bytes:
         try:
-            return self._entry(await self._namespace.look_up(request.inode, request.names[0]))
+            opening = request.thread in self._reopening
+            return self._entry(request, await self.namespace.look_up(request.inode, request.names[0], opening))
         except Exception:
             self._reopening.pop(request.thread, None)
             raise
@@ -112,85 +137,121 @@ class Operations:
     ) -> bytes:  # fmt: skip
         inode = request.inode
         if valid & SET_SIZE and valid & SET_BY_HANDLE:
-            await self.files.truncate(self._handles[handle].written_by(0), size)
+            await self.files.truncate(self._handles[handle].file, size, request.thread)
         elif valid & SET_SIZE:
-            await self._namespace.truncate(inode, size)
+            await self.namespace.truncate(inode, size)
         if valid & SET_ATIME:
             inode.accessed_ns = atime * SECOND + atime_ns
         elif inode.accessed_ns is None:
             inode.accessed_ns = inode.modified_ns
         given = {SET_MODE: mode, SET_UID: uid, SET_GID: gid, SET_MTIME: mtime * SECOND + mtime_ns}
-        await self._namespace.set_attributes(inode, *(value if valid & bit else None for bit, value in given.items()))
+        await self.namespace.set_attributes(inode, *(value if valid & bit else None for bit, value in given.items()))
         return await self.getattr(request)
 
     async def readlink(self, request: Request) -> bytes:
         return request.inode.properties.get(LINK).encode()
 
     async def _make(self, request: Request, mode: int, own: dict[str, str] | None) -> Inode:
-        return await self._namespace.make(request.inode, request.names[0], mode, request.owner, own)
+        return await self.namespace.make(request.inode, request.names[0], mode, request.owner, own)
 
     async def symlink(self, request: Request) -> bytes:
-        return self._entry(await self._make(request, modes.S_IFLNK, {LINK: request.names[1]}))
+        return self._entry(request, await self._make(request, modes.S_IFLNK, {LINK: request.names[1]}))
 
     async def mknod(self, request: Request, mode: int, device: int) -> bytes:
         own = {} if modes.S_ISREG(mode) else {SPECIAL: f"{modes.S_IFMT(mode)}:{device}"}
-        return self._entry(await self._make(request, mode, own))
+        return self._entry(request, await self._make(request, mode, own))
 
     async def mkdir(self, request: Request, mode: int) -> bytes:
-        return self._entry(await self._make(request, modes.S_IFDIR | mode, {}))
+        return self._entry(request, await self._make(request, modes.S_IFDIR | mode, {}))
 
     async def create(self, request: Request, flags: int, mode: int) -> bytes:
         inode = await self._make(request, mode, None)
-        return self._entry(inode) + self._opened(await self.files.open(inode, flags, is_fresh=True), flags)
+        return self._entry(request, inode) + self._opened(await self.files.open(inode, flags, is_fresh=True))
 
     async def link(self, request: Request) -> None:
         raise refusal(errno.EPERM)  # what link(2) says of a file system without hard links
 
     async def unlink(self, request: Request) -> None:
-        await self._namespace.unlink(request.inode, request.names[0])
+        await self.namespace.unlink(request.inode, request.names[0])
 
     async def rmdir(self, request: Request) -> None:
-        await self._namespace.remove_folder(request.inode, request.names[0])
+        await self.namespace.remove_folder(request.inode, request.names[0])
 
     async def rename(self, request: Request, folder: int, flags: int = 0) -> None:
         if flags & ~NO_REPLACE:
             raise refusal(errno.EINVAL)
         old, new = request.names[:2]
-        await self._namespace.rename(request.inode, old, self.inodes.known[folder], new, replace=not flags)
+        await self.namespace.rename(request.inode, old, self.inodes.known[folder], new, replace=not flags)
 
     async def open(self, request: Request, flags: int) -> bytes:
         """After ESTALE the kernel tries only once more.  That try takes the version that it just looked up, so a file
         that changes all the time can be opened."""
         is_fresh = self._reopening.pop(request.thread, None) == request.inode.name
         try:
-            return self._opened(await self.files.open(request.inode, flags, is_fresh), flags)
+            handle = await self.files.open(request.inode, flags, is_fresh)
         except OSError as error:
             if error.errno == errno.ESTALE:
                 self._reopening[request.thread] = request.inode.name
                 if len(self._reopening) > AT_ONCE:
                     del self._reopening[next(iter(self._reopening))]
             raise
+        request.signals = 0
+        try:
+            if request.is_abandoned:
+                raise refusal(errno.EINTR)
+            if flags & os.O_TRUNC:
+                await self.files.empty(handle.file)
+        except OSError:
+            await self.files.release(handle)
+            raise
+        return self._opened(handle)
 
     async def read(self, request: Request, handle: int, offset: int, length: int) -> bytes:
         return await self.files.read(self._handles[handle], offset, length)
 
-    async def write(self, request: Request, handle: int, offset: int, kind: int, process: int, flags: int) -> bytes:
-        """``process`` is the kernel's lock owner, 0 for a write through the page cache."""
-        appends = flags & os.O_APPEND and not kind & FROM_CACHE
-        await self.files.write(self._handles[handle].written_by(process), None if appends else offset, request.rest)
+    async def write(self, request: Request, number: int, offset: int, kind: int, flags: int) -> bytes:
+        """The kernel follows a cached write with ``fsync`` for O_SYNC and O_DSYNC.  For a direct one it does not."""
+        handle, is_mapped = self._handles[number], bool(kind & FROM_CACHE)
+        at = None if flags & os.O_APPEND and not is_mapped else offset
+        request.needs_fresh_pages = is_direct = handle.is_direct and not is_mapped
+        await self.files.write(handle.file, at, request.rest, UNKNOWN if is_mapped else request.thread, is_direct)
+        if is_direct and flags & os.O_DSYNC:  # O_SYNC includes this bit
+            await self.files.sync(handle)
         return pack("=I4x", len(request.rest))
 
-    async def flush(self, request: Request, handle: int, process: int) -> None:
-        await self.files.flush(self._handles[handle], process)
+    async def flush(self, request: Request, number: int, owner: int) -> None:
+        """Any ``close`` ends the ``fcntl`` locks of its process on the file."""
+        handle = self._handles[number]
+        request.needs_fresh_pages = handle.writes
+        self._locks.release(request.inode.dentry, lambda lock: lock.owner == owner)
+        await self.files.flush(handle, request.thread)
 
     async def fsync(self, request: Request, handle: int) -> None:
-        await self.files.store(self._handles[handle].file)
+        request.needs_fresh_pages = True
+        await self.files.sync(self._handles[handle])
 
     async def release(self, request: Request, handle: int) -> None:
+        self._locks.release(request.inode.dentry, lambda lock: lock.handle == handle)
         await self.files.release(self._handles.pop(handle))
 
+    async def getlk(self, request: Request, *fields: int) -> bytes:
+        for held in self._locks.conflicts(request.inode.dentry, _lock(*fields)[0]):
+            kind = fcntl.F_WRLCK if held.is_exclusive else fcntl.F_RDLCK
+            return pack("=QQII", held.first, held.last, kind, held.process)
+        return pack("=16xI4x", fcntl.F_UNLCK)
+
+    async def setlk(self, request: Request, *fields: int, wait: bool = False) -> None:
+        lock, kind = _lock(*fields)
+        if kind == fcntl.F_UNLCK:
+            self._locks.unlock(request.inode.dentry, lock)
+        else:
+            request.lock = self._locks.take(request.inode.dentry, lock, wait)
+
+    async def setlkw(self, request: Request, *fields: int) -> None:
+        await self.setlk(request, *fields, wait=True)
+
     async def opendir(self, request: Request) -> bytes:
-        self._listings[number := next(self._numbers)] = self._namespace.listing(request.inode)
+        self._listings[number := next(self._numbers)] = self.namespace.listing(request.inode)
         return pack("=Q8x", number)
 
     async def readdirplus(self, request: Request, handle: int, position: int, room: int) -> bytes:
@@ -201,11 +262,13 @@ class Operations:
             if len(answer) + len(NO_ENTRY) + NAME.size + len(padded) > room:
                 break
             inode = listing.inode(name)
-            answer += self._entry(inode) if inode else NO_ENTRY
-            inode = inode or listing.folder.children.get(name.part)
-            answer += NAME.pack(inode.number if inode else UNKNOWN_INODE, following, len(text), name.type >> 12)
+            answer += self._entry(request, inode) if inode else NO_ENTRY
+            answer += NAME.pack(inode.serial if inode else listing.serial(name), following, len(text), name.type >> 12)
             answer += padded
         return bytes(answer)
+
+    async def fsyncdir(self, request: Request) -> None:
+        await self.namespace.sync_folder(request.inode)
 
     async def releasedir(self, request: Request, handle: int) -> None:
         del self._listings[handle]
@@ -217,30 +280,48 @@ class Operations:
                 await self.files.release(self._handles.popitem()[1])
 
 
-OPERATIONS: dict[int, tuple[Callable[..., Awaitable[bytes | None]], Struct]] = {
-    1: (Operations.lookup, Struct("")),
-    3: (Operations.getattr, Struct("")),
-    4: (Operations.setattr, Struct("=I4xQQ8xqq8xII4xI4xII4x")),
-    5: (Operations.readlink, Struct("")),
-    6: (Operations.symlink, Struct("")),
-    8: (Operations.mknod, Struct("=II8x")),
-    9: (Operations.mkdir, Struct("=I4x")),
-    10: (Operations.unlink, Struct("")),
-    11: (Operations.rmdir, Struct("")),
-    RENAME: (Operations.rename, Struct("=Q")),
-    13: (Operations.link, Struct("")),
-    14: (Operations.open, Struct("=I")),
-    15: (Operations.read, Struct("=QQI")),
-    16: (Operations.write, Struct("=QQ4xIQI4x")),
-    17: (Operations.statfs, Struct("")),
-    18: (Operations.release, Struct("=Q")),
-    20: (Operations.fsync, Struct("=Q")),
-    25: (Operations.flush, Struct("=Q8xQ")),
-    26: (Operations.init, Struct("=8xII")),
-    27: (Operations.opendir, Struct("")),
-    29: (Operations.releasedir, Struct("=Q")),
-    35: (Operations.create, Struct("=II8x")),
-    44: (Operations.readdirplus, Struct("=QQI")),
-    RENAME2: (Operations.rename, Struct("=QI4x")),
+def _lock(handle: int, owner: int, first: int, last: int, kind: int, process: int, flags: int) -> tuple[Lock, int]:
+    return Lock(owner, handle, bool(flags & FLOCK), first, last, kind == fcntl.F_WRLCK, process), kind
+
+
+class Operation(NamedTuple):
+    """:ivar fields: those of the request that are used.
+    :ivar signals: see :class:`Request`.  A change of names has none: it must not happen after its caller has gone on.
+    """
+
+    run: Callable[..., Awaitable[bytes | None]]
+    fields: Struct = Struct("")
+    signals: int = 0
+
+
+OPERATIONS = {
+    1: Operation(Operations.lookup, signals=TOLD_TO_END),
+    3: Operation(Operations.getattr, signals=TOLD_TO_END),
+    4: Operation(Operations.setattr, Struct("=I4xQQ8xqq8xII4xI4xII4x")),
+    5: Operation(Operations.readlink, signals=TOLD_TO_END),
+    6: Operation(Operations.symlink),
+    8: Operation(Operations.mknod, Struct("=II8x")),
+    9: Operation(Operations.mkdir, Struct("=I4x")),
+    10: Operation(Operations.unlink),
+    11: Operation(Operations.rmdir),
+    RENAME: Operation(Operations.rename, Struct("=Q")),
+    13: Operation(Operations.link),
+    14: Operation(Operations.open, Struct("=I"), TOLD_TO_END),
+    15: Operation(Operations.read, Struct("=QQI"), TOLD_TO_END),
+    16: Operation(Operations.write, Struct("=QQ4xI8xI4x")),
+    17: Operation(Operations.statfs, signals=TOLD_TO_END),
+    18: Operation(Operations.release, Struct("=Q")),
+    20: Operation(Operations.fsync, Struct("=Q"), KILLED),
+    25: Operation(Operations.flush, Struct("=Q8xQ"), KILLED),
+    26: Operation(Operations.init, Struct("=8xII")),
+    27: Operation(Operations.opendir),
+    29: Operation(Operations.releasedir, Struct("=Q")),
+    30: Operation(Operations.fsyncdir, signals=KILLED),
+    31: Operation(Operations.getlk, LOCK),
+    32: Operation(Operations.setlk, LOCK),
+    33: Operation(Operations.setlkw, LOCK),
+    35: Operation(Operations.create, Struct("=II8x")),
+    44: Operation(Operations.readdirplus, Struct("=QQI"), TOLD_TO_END),
+    RENAME2: Operation(Operations.rename, Struct("=QI4x")),
 }
-"""By their numbers in ``enum fuse_opcode``, with the fields that are used."""
+"""By their numbers in ``enum fuse_opcode``."""

@@ -23,6 +23,7 @@ from dfs.mount import fusermount
 from dfs.mount.channel import Channel
 from dfs.mount.files import Files, WriteOptions
 from dfs.mount.inodes import Inodes
+from dfs.mount.local_copy import abandoned
 from dfs.mount.namespace import Namespace
 from dfs.mount.operations import Operations
 from dfs.protocol.values import CHUNK_SIZE as USUAL_CHUNK_SIZE
@@ -31,6 +32,7 @@ from dfs.runtime.options import CHUNK_SIZE, REPLICATION
 from dfs.runtime.settings import Settings
 
 LOG_BYTES = 10 << 20
+MOST_LOGGED = 100  # local copies that were left behind
 SIGNALS = (signal.SIGINT, signal.SIGTERM, signal.SIGHUP)
 
 
@@ -73,7 +75,7 @@ def open_log(copies: str, path: str, foreground: bool) -> logging.Logger:
 
 
 async def mount(client: Client, options: argparse.Namespace, settings: Settings, runtime: Runtime) -> int:
-    """Returns when the folder is unmounted.  A signal unmounts it; a second one does not wait for open files."""
+    """Return when the folder is unmounted.  A signal stores the open files and unmounts; a second one ends at once."""
     reactor, threads = runtime.reactor, runtime.threads
     folder, prefix = await threads.run(os.path.realpath, options.folder), under(options.prefix.lstrip("/"))
     copies, log_path = (os.path.join(default_state_folder(), name) for name in ("mount", "mount.log"))
@@ -85,6 +87,7 @@ async def mount(client: Client, options: argparse.Namespace, settings: Settings,
     async def unmount() -> None:
         for number in SIGNALS:
             signal.signal(number, signal.SIG_DFL)
+        channel.stop()
         try:
             await threads.run(fusermount.unmount, folder)
         except LocalFileError as error:
@@ -96,11 +99,14 @@ async def mount(client: Client, options: argparse.Namespace, settings: Settings,
     namespace = Namespace(client, inodes, files)
     await namespace.load_root()
     await threads.run(fusermount.prepare, folder)
-    if left := len(await threads.run(os.listdir, copies)):
-        hint = f"unless another mount is writing them, look at them and remove them; see {log_path}"
-        print_error(0, f"{copies} holds {count(left, 'file')} written to a mount and not stored", hint, options.json)
+    if left := await threads.run(abandoned, copies):
+        for path in left[:MOST_LOGGED]:
+            warn(f"{path} was left by an earlier mount; compare it with the file in the cluster, then remove it")
+        sentence = f"{copies} holds {count(len(left), 'file')} that an earlier mount may not have stored"
+        print_error(0, sentence, f"look at them and remove them; {log_path} has the details", options.json)
     source = mount_source((await client.status()).cluster_id, prefix)
     descriptor = await threads.run(fusermount.mount, folder, options.read_only, options.allow_other, source)
+    channel = Channel(descriptor, Operations(inodes, namespace, files), threads, warn)
     for number in SIGNALS:
         signal.signal(number, lambda *_: inodes.reactor.callFromThread(Deferred.fromCoroutine, unmount()))
     if options.json:
@@ -111,7 +117,7 @@ async def mount(client: Client, options: argparse.Namespace, settings: Settings,
     sys.stdout.flush()
     if not options.foreground:
         detach(options.parent)
-    await Channel(descriptor, Operations(inodes, namespace, files), threads, warn).serve()
+    await channel.serve()
     return 0
 
 
@@ -119,10 +125,10 @@ def _mount_flags(parser: Parser) -> None:
     parser.add_argument(
         "folder", metavar="FOLDER", type=flags.local_path, help="an empty or new folder of this machine"
     )
-    parser.add_argument("--prefix", default="", metavar="P", type=flags.prefix, help="only this folder of the cluster")
+    parser.add_argument("--prefix", default="", metavar="P", type=flags.prefix, help="show only this folder")
     parser.add_argument("--read-only", action="store_true", help="refuse every change")
-    parser.add_argument("--allow-other", action="store_true", help="other users of this machine may use it, as you")
-    parser.add_argument("-f", "--foreground", action="store_true", help="stay until it is unmounted, as for systemd")
+    parser.add_argument("--allow-other", action="store_true", help="let the machine's other users in, with your login")
+    parser.add_argument("-f", "--foreground", action="store_true", help="run until it is unmounted, as systemd expects")
     flags.replication(parser)
 
 

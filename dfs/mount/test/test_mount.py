@@ -8,47 +8,23 @@ import shutil
 import signal
 import subprocess
 from pathlib import Path
-from random import Random
 
-from twisted.trial.unittest import SkipTest
-
-from dfs.client.errors import LocalFileError
 from dfs.mount import channel, fusermount
-from dfs.test.functional.cluster import RealClusterCase
+from dfs.mount.test.mounts import MountCase
 
 MIB = 1 << 20
 
 
-class MountTests(RealClusterCase):
+class MountTests(MountCase):
     def test_mount(self):
         """What one mount closed the other opens, whole; what cannot be stored fails and is kept."""
-        try:
-            os.close(fusermount.mount(self.folder, True, False))
-        except LocalFileError as error:
-            raise SkipTest(f"FUSE is not available here: {error.message}") from error
-        fusermount.unmount(self.folder)
-        self.up(meta=1, chunks=1, DFS_REPLICATION="1", DFS_READ_GRACE="600", DFS_PATIENCE="4")
         self.patch(channel, "MOST_INODES", 300)  # commands are forks of this process
         self.a, self.b = self.mount("a"), self.mount("b")
         for step in (
-            self.close_to_open, self.two_writers, self.random_changes, self.large_files, self.names, self.many_names,
+            self.close_to_open, self.two_writers, self.large_files, self.names, self.many_names,
             self.properties, self.rights, self.the_command, self.lost_cluster,
         ):  # fmt: skip
             step()
-
-    def mount(self, name, **settings):
-        folder = self.document("mount", name, **settings)["folder"]
-        self.addCleanup(fusermount.unmount, folder)
-        return Path(folder)
-
-    def refused(self, number, call, *arguments):
-        self.assertEqual(self.assertRaises(OSError, call, *arguments).errno, number)
-
-    def kept(self):
-        """The bytes of the copy that the log names last."""
-        log = Path(self.folder, "state/mount.log").read_text()
-        self.assertNotIn("Traceback", log)
-        return Path(log.rpartition(" are in ")[2].splitlines()[0]).read_bytes()
 
     def close_to_open(self):
         here, there, old = self.a / "file", self.b / "file", os.urandom(MIB)
@@ -84,22 +60,6 @@ class MountTests(RealClusterCase):
                 file.write(b"%d" % number)
                 os.fsync(file)
         self.assertEqual([(each / "log").read_bytes() for each in (self.a, self.b)], [b"0123"] * 2)
-
-    def random_changes(self):
-        random, paths = Random(1), (self.a / "random", Path(self.folder, "model"))
-        for _ in range(40):
-            flags = os.O_CREAT | os.O_RDWR | random.choice((0, 0, os.O_APPEND, os.O_TRUNC))
-            files = [os.open(path, flags) for path in paths]
-            for _ in range(5):
-                at = random.choice((random.randrange(MIB), os.fstat(files[1]).st_size))
-                data = random.choice((random.randbytes, bytes))(random.choice((1, 5000, 300_000)))
-                call, *arguments = random.choice(
-                    [(os.pwrite, data, at)] * 2 + [(os.pread, MIB, at // 2), (os.ftruncate, at), (os.fsync,)]
-                )
-                self.assertTrue(call(files[0], *arguments) == call(files[1], *arguments))
-            for file in files:
-                os.close(file)
-            self.assertTrue((self.b / "random").read_bytes() == paths[1].read_bytes())
 
     def large_files(self):
         content = os.urandom(8 * MIB)
@@ -140,6 +100,7 @@ class MountTests(RealClusterCase):
             (local / path).parent.mkdir(parents=True, exist_ok=True)
             (local / path).touch()
         self.dfs("sync", "local", "dfs:t")
+        (self.a / "t/many/0").write_bytes(b"a new version, whose number shows only when the old one is forgotten")
         first = (self.a / "t/many/0").stat().st_ino
         self.assertEqual(os.listdir(self.a / "t/many"), names)
         self.until(lambda: (self.a / "t/many/0").stat().st_ino != first, "the eviction of old inodes")

@@ -1,0 +1,55 @@
+"""Run a command on the Linux of Debian's package user-mode-linux, which is 6.1 in Debian 12.
+
+    python -m bench.mount.old_kernel [COMMAND ...]
+
+Without a command it runs the mount's tests.  The guest is an ordinary process.  It sees this machine's files read-only,
+writes to its own memory, and has no network but its own loopback.
+"""
+
+from __future__ import annotations
+
+import re
+import shlex
+import shutil
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+
+KERNEL, MODULES = "linux.uml", Path("/usr/lib/uml/modules")
+TIMEOUT = 1800
+TESTS = [sys.executable, "-m", "twisted.trial", "--temp-directory=/run/trial", "dfs.mount"]
+
+LOAD = "import ctypes, sys; m = open(sys.argv[1], 'rb').read(); sys.exit(ctypes.CDLL(None).init_module(m, len(m), b''))"
+INIT = """#!/bin/sh
+export PATH=/usr/sbin:/usr/bin:/sbin:/bin HOME=/run TMPDIR=/run LANG=C.UTF-8
+mount -t proc proc /proc && mount -t tmpfs tmpfs /run && ip link set lo up && {load} && cd {folder} &&
+    echo "Linux $(uname -r)" && {command}
+echo "exit code $?"
+echo o > /proc/sysrq-trigger
+sleep 60
+"""
+
+
+def main() -> int:
+    module = max(MODULES.glob("*/kernel/fs/fuse/fuse.ko"), default=None)
+    if module is None or not shutil.which(KERNEL):
+        print("the mount on an older Linux: skipped, because the package user-mode-linux is not installed")
+        return 0
+    with tempfile.TemporaryDirectory(prefix="dfs-uml-") as folder:
+        load, command = shlex.join([sys.executable, "-c", LOAD, str(module)]), shlex.join(sys.argv[1:] or TESTS)
+        init = Path(folder, "init")
+        init.write_text(INIT.format(load=load, folder=shlex.quote(str(Path.cwd())), command=command))
+        init.chmod(0o700)
+        options = ["mem=1536M", "rootfstype=hostfs", "ro", f"init={init}", f"uml_dir={folder}", "quiet"]
+        output = subprocess.run(
+            ["timeout", str(TIMEOUT), KERNEL, *options, "con=null", "con0=null,fd:1"], stdin=subprocess.DEVNULL,
+            stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, errors="replace", check=False,
+        ).stdout  # fmt: skip
+    print(re.sub(r"\n\n", "\n", output[max(0, output.find("\nLinux ")) :]).strip())
+    codes = re.findall(r"^exit code (\d+)", output, re.MULTILINE)
+    return int(codes[-1]) if codes else 1
+
+
+if __name__ == "__main__":
+    sys.exit(main())

@@ -1,0 +1,51 @@
+"""A real cluster with mounts, for a test."""
+
+import os
+import subprocess
+from pathlib import Path
+from threading import Event
+
+from twisted.trial.unittest import SkipTest
+
+from dfs.client.errors import LocalFileError
+from dfs.mount import fusermount
+from dfs.mount.inodes import FRESH
+from dfs.test.functional.cluster import RealClusterCase
+
+
+def outlast_cache():
+    """Wait for as long as the manual says that a mount may show old names and attributes."""
+    Event().wait(FRESH + 0.1)
+
+
+class MountCase(RealClusterCase):
+    def setUp(self):
+        super().setUp()
+        try:
+            os.close(fusermount.mount(self.folder, True, False))
+        except LocalFileError as error:
+            raise SkipTest(f"FUSE is not available here: {error.message}") from error
+        fusermount.unmount(self.folder)
+        self.up(meta=1, chunks=1, DFS_REPLICATION="1", DFS_READ_GRACE="600", DFS_PATIENCE="4")
+
+    def mount(self, name, **settings):
+        """The folder of a new mount."""
+        return self.mount_process(name, **settings)[0]
+
+    def mount_process(self, name, **settings):
+        """The folder and the process id of a new mount."""
+        found = self.document("mount", name, **settings)
+        self.addCleanup(subprocess.run, [fusermount.PROGRAM, "-uzq", found["folder"]], stderr=subprocess.DEVNULL)
+        return Path(found["folder"]), found["pid"]
+
+    def refused(self, number, call, *arguments):
+        self.assertEqual(self.assertRaises(OSError, call, *arguments).errno, number)
+
+    def log(self):
+        log = Path(self.folder, "state/mount.log").read_text()
+        self.assertNotIn("Traceback", log)
+        return log
+
+    def kept(self):
+        """The bytes of the copy that the log names last."""
+        return Path(self.log().rpartition(" are in ")[2].splitlines()[0]).read_bytes()
