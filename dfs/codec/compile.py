@@ -61,7 +61,7 @@ class Malformed(ValueError):
 
 class UnknownVersion(Malformed):
     """A newer version wrote this: the version byte is not ours, more fields follow than we know, or an enum has a
-    member that we lack (S39)."""
+    member that we lack."""
 
 
 class Codec(Generic[T]):

@@ -2,7 +2,7 @@
 
 After a failed fsync the kernel may call its dirty pages clean, so that a later fsync succeeds though nothing was
 written (Rebello et al., "Can Applications Recover from fsync Failures?", ATC 2020).  A process that started again on
-the same kernel would find bytes and names that a power cut takes away, and vouch for them (S05, S31, R27).  So a failed
+the same kernel would find bytes and names that a power cut takes away, and vouch for them.  So a failed
 sync leaves the file ``sync-failed.BOOT``, and a start that finds it refuses.
 
 BOOT says which start of the machine it is of: the danger lasts as long as the kernel's memory does, so a start after

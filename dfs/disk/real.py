@@ -7,7 +7,7 @@ Everything here blocks and belongs on a thread of ``IThreads``.  What needs care
   (2 GiB at most): both are looped until done.
 - **A failed fdatasync is final.**  The kernel marks the dirty pages clean when
   it reports the failure, so a second fdatasync returns 0 for bytes that are not on
-  disk (S31; Rebello et al., ATC 2020).  The file remembers it and refuses for ever.
+  disk (Rebello et al., ATC 2020).  The file remembers it and refuses for ever.
 - **Early writeback** waits for nothing, so the kernel tells most of its errors at the next
   fdatasync of the same descriptor.  What it tells at once is kept until then.
 - **Links.**  Nothing is ever written through a symbolic link at the last step of

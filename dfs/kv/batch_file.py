@@ -29,7 +29,7 @@ offset      bytes  a change (laid out like a semidbm record, so its checked read
 0           4      k, the key's length
 4           4      v, the value's length; -1: the key is deleted
 8           k, v   key, value
-8 + k + v   4      CRC-32 (zlib) of key and value (R31)
+8 + k + v   4      CRC-32 (zlib) of key and value
 ==========  =====  ===============================================================
 
 A batch is one record, so it is there or it is not.  The first record that fails its
@@ -281,7 +281,7 @@ class BatchFile:
         return places
 
     def _swap(self, file: IDiskFile) -> None:
-        """Write, sync, rename, sync the folder (R37): a crash between any two leaves one whole file."""
+        """Write, sync, rename, sync the folder: a crash between any two leaves one whole file."""
         file.sync()
         file.close()
         self._disk.rename(f"{self._folder}/{REPLACEMENT}", self.path)

@@ -9,7 +9,7 @@ Log files are removed by us, once the files and names that replace them are dura
 engine's automatic removal comes before that.
 
 Guards against silence: pages carry the engine's checksums, each value carries our
-CRC-32C over key and value (R31), and :mod:`dfs.kv.sync_witness` sees a failed fsync that the
+CRC-32C over key and value, and :mod:`dfs.kv.sync_witness` sees a failed fsync that the
 engine retried and syncs the names of its files, which the engine does not.  What remains:
 with damage in its log, recovery ends there, returns success and prints nothing.  The batches
 that are left are a prefix; the applied index is stored in the same transactions, so the Raft
@@ -126,7 +126,7 @@ class BerkeleyStore:
                 raise
 
     def _settle(self) -> None:
-        """Make durable what a killed process left in the page cache (R26).  Recovery takes the log that it reads for
+        """Make durable what a killed process left in the page cache.  Recovery takes the log that it reads for
         durable: it writes and syncs pages that count on records which a power cut would take away."""
         self._witness.close()  # recovery may remove a file and make another of its name: nothing is known of it then
         self._witness.watch()

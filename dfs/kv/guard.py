@@ -4,7 +4,7 @@ The first error of an engine is final (DESIGN of every write-ahead system after
 Rebello et al., ATC 2020): what is on disk is then unknown, so the store refuses
 all that follows and its node stops, recovers from the log or from its peers.
 A failed sync is remembered in the folder too, until the machine has started anew: an engine that recovered on the
-same kernel would build on pages that a power cut takes away (R27, S31).  A full disk is no such failure.
+same kernel would build on pages that a power cut takes away.  A full disk is no such failure.
 """
 
 from __future__ import annotations

@@ -7,7 +7,7 @@ before semidbm opens the file); a short write is not noticed (writes go through
 :meth:`IDiskFile.pwrite <dfs.disk.interfaces.IDiskFile.pwrite>`, which writes all or raises);
 ``compact()`` reuses a left-over folder and syncs no directory (ours writes beside, syncs, renames,
 syncs the folder).  What it does: keep the index from key to place, and read values with their
-checksum verified each time (R31).
+checksum verified each time.
 
 The index is in RAM at about 300 bytes a key: good to about a million keys, a warning above.
 """

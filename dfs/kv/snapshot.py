@@ -1,7 +1,7 @@
 """A consistent view of a store, read in slices while writes go on.
 
 Problem: a follower needs the state as of one index; the tables may be gigabytes,
-and applying must not wait (S32, S33).  Design: the view is a position in key
+and applying must not wait.  Design: the view is a position in key
 order.  What lies below it was delivered.  Before a batch changes a key at or above
 it, the key's former value (or its absence) is saved once: its *before-image*.  A
 slice is the live range merged with the images, which are dropped as the position
@@ -38,7 +38,7 @@ class Walk(Protocol):
 
 @implementer(IStoreSnapshot)
 class StoreSnapshot:
-    """See the module.  The store calls :meth:`before_change` ahead of each batch."""
+    """A view of a store at one moment.  The store calls :meth:`before_change` ahead of each batch."""
 
     def __init__(self, walk: Walk, get: Callable[[bytes], bytes | None], check: Callable[[], None]) -> None:
         self._walk = walk

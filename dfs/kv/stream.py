@@ -23,7 +23,7 @@ offset      bytes  a block; any number of them
 \\                  the stream before this block (32)
 ==========  =====  ===============================================================
 
-Both sides hold one block at a time (S32): memory does not grow with the state.
+Both sides hold one block at a time: memory does not grow with the state.
 The loader fills a store batch by batch; the store counts as nothing before
 :meth:`SnapshotLoader.finish` returned it.
 """

@@ -7,7 +7,7 @@ sync them after it: a failure that it swallowed is reported to us as well.  Wher
 is dirty the second sync costs a system call.
 
 libdb makes its log files one after the other and never syncs their folder: what it flushed
-into a new file could be gone with the file's name (R26).  So the folder is synced whenever a
+into a new file could be gone with the file's name.  So the folder is synced whenever a
 file is there that was not when it was synced last.
 """
 

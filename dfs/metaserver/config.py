@@ -36,13 +36,13 @@ class MetaConfig:
     :ivar node: its name; one of ``peers`` unless it joins.
     :ivar peers: every founder's name and advertised address, itself included; the same on each of them.  One that joins
         names some that belong already.
-    :ivar join: where the folder is new, wait to be let in instead of founding a cluster (S28).
+    :ivar join: where the folder is new, wait to be let in instead of founding a cluster.
     :ivar advertise: where others reach us, "" where ``peers`` says it.
     :ivar listen: an endpoint description, as in ``tcp:7000:interface=127.0.0.1``.
     :ivar folder: absolute; holds ``raft`` and ``tables``.
     :ivar store: the engine of the tables: auto, berkeleydb, semidbm, memory.
     :ivar tick: of Raft; the other times of Raft are in ticks.
-    :ivar versions: of the protocol, the lowest and the highest that it speaks: what the release knows (S39).
+    :ivar versions: of the protocol, the lowest and the highest that it speaks: what the release knows.
     :ivar jobs_per_answer: jobs that ride on one heartbeat answer at most.
     """
 

@@ -1,11 +1,11 @@
 """The replicated tables: propose a command, ask a question.
 
-A command is answered only once it was applied here, so its effect is durable at a quorum (S24, S26).  Commands that
+A command is answered only once it was applied here, so its effect is durable at a quorum.  Commands that
 arrive in one turn of the reactor share one entry and one sync of the log.  Where the outcome is not known the caller is
 told to ask again: the same operation takes effect once.
 
 Reads are linearizable.  All reads of one turn share one round to a quorum, which confirms that this node leads; it
-begins after the turn, so the answer contains everything that was acknowledged before the read arrived (R47, S25).
+begins after the turn, so the answer contains everything that was acknowledged before the read arrived.
 """
 
 from __future__ import annotations

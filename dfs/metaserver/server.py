@@ -2,7 +2,7 @@
 
 Start: lock the folder, open the tables on their lane, start Raft on the same lane, dial the other members, listen.
 Stop: the reverse.  Whatever breaks a promise (a failed sync, corruption, a broken invariant) ends the server for good:
-it answers nothing more, and ``on_fatal`` is called with a sentence that tells the operator what to do (S31).
+it answers nothing more, and ``on_fatal`` is called with a sentence that tells the operator what to do.
 """
 
 from __future__ import annotations
@@ -200,7 +200,7 @@ class MetaServer(Service):
         await self._close()
 
     async def _hand_over(self) -> None:
-        """A planned stop costs no election time-out: who has caught up furthest leads before we fall silent (R58)."""
+        """A planned stop costs no election time-out: who has caught up furthest leads before we fall silent."""
         raft = self._raft
         if raft is None or self._failed or raft.status().role != "leader" or len(raft.status().members) < 2:
             return
@@ -276,7 +276,7 @@ class MetaServer(Service):
         self._fatal(Failure(Removed(f"it was removed from the cluster by `dfs meta remove --name {self.config.node}`")))
 
     def _foreign(self, sentence: str) -> None:
-        """This folder is not the member that the others know (R35)."""
+        """This folder is not the member that the others know."""
         self._fatal(Failure(OtherFolder(f"{sentence} than {self.config.folder}")))
 
     def _disk_unsound(self, condition: Condition) -> None:

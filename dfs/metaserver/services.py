@@ -42,5 +42,5 @@ class Services:
         return now
 
     def wall_ms(self) -> int:
-        """For display only (S34)."""
+        """For display only."""
         return int(self.runtime.wall_time() * 1000)

@@ -180,13 +180,13 @@ class QuorumFailed(DFSError):
 
 
 class SessionExpired(DFSError):
-    """The client's session is beyond the window of remembered answers: never executed again (R44)."""
+    """The client's session is beyond the window of remembered answers: never executed again."""
 
     code = 18
 
 
 class UploadGone(DFSError):
-    """The upload was deleted, aborted or has expired (S36)."""
+    """The upload was deleted, aborted or has expired."""
 
     code = 19
 
@@ -214,7 +214,7 @@ class DiskFailed(DFSError):
 
 
 class UnknownRequest(DFSError):
-    """The peer does not know this kind of request (an older version during an upgrade, S39)."""
+    """The peer does not know this kind of request (an older version during an upgrade)."""
 
     code = 23
 

@@ -1,4 +1,4 @@
-"""How rooms speak through a connection: requests, streams of blocks, one-way messages.
+"""The interfaces of a connection: requests, streams of blocks, one-way messages.
 
 A connection is symmetrical: after Hello either side may ask.  On a BULK connection
 at most one stream runs at a time, so the transport's own flow control *is* the
@@ -53,7 +53,7 @@ class Identity:
     first answer).  ``key`` is a server's ring, or what a key file holds; a client has b"" there, and a ``credential``
     unless it is a guest.  ``founding`` (16 bytes, b"": not
     known) tells two clusters of one key apart: nodes of different ones refuse one another.  ``versions``: the lowest
-    and the highest version of the protocol that this node speaks (S39)."""
+    and the highest version of the protocol that this node speaks."""
 
     role: Role
     name: str

@@ -1,4 +1,4 @@
-"""The state machine's lane: committed entries in, answers out, one call at a time (R39).
+"""The state machine's lane: committed entries in, answers out, one call at a time.
 
 The core hands out at most two batches that are not yet applied, so this queue is
 bounded.  A failure of the state machine is final for the node.

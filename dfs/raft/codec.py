@@ -7,7 +7,7 @@ An entry (the same bytes on disk and to peers)::
          1       1  kind: 0 no-op, 1 command, 2 configuration
          2       8  index, from 1
         10       8  term
-        18       4  checksum of the entry before, 0 where its proposer did not know it (R30)
+        18       4  checksum of the entry before, 0 where its proposer did not know it
         22       4  length of the payload, at most 1 MiB
         26       4  CRC-32C of bytes 0 to 25 and the payload
         30       n  payload
@@ -28,7 +28,7 @@ carry bytes which are ready and whole::
                       data length u32; configuration; data
 
 Lengths are checked against what is there before anything is sliced; an unknown version, kind, flag or a
-trailing byte is an error (R64).
+trailing byte is an error.
 """
 
 from __future__ import annotations

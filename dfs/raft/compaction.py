@@ -1,8 +1,8 @@
 """When the state machine is synced and how much of the log goes after it.
 
 The log keeps ``trailing_entries`` behind what is durable in the state machine, and
-whatever a snapshot transfer will need (R41).  A log that falls idle gets a
-commit marker, so that damage to its last entries is seen (R29).
+whatever a snapshot transfer will need.  A log that falls idle gets a
+commit marker, so that damage to its last entries is seen.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ IDLE_TIME = 1.0
 
 
 class Compactor:
-    """See the module.  Used on the reactor thread."""
+    """Decides when the log is compacted.  Used on the reactor thread."""
 
     def __init__(
         self,
@@ -78,7 +78,7 @@ class Compactor:
             self._begin(self._config.trailing_entries)
 
     def disk_full(self, full: bool) -> None:
-        """While it is full: give back the reserve, sync the state machine, compact all that may go (R32).  When there
+        """While it is full: give back the reserve, sync the state machine, compact all that may go.  When there
         is room again: take the reserve."""
         if not full:
             self._watch(self._lane.run(self._storage.restore_reserve))

@@ -23,7 +23,7 @@ class NodeConfig:
         say where those that they name are reached: who belongs is in the log.
     :ivar cluster_id: 16 bytes, or None to derive it from ``members``.
     :ivar join: if the folder is new, begin with an empty log and wait to be added (RaftNode.change) to the cluster of
-        ``cluster_id``, which must be given; a folder that holds a log already goes on as what it is (S28).  Its
+        ``cluster_id``, which must be given; a folder that holds a log already goes on as what it is.  Its
         ``members`` have to name whoever may lead when it is added: before it holds a log it answers only those.
     :ivar tick: seconds; the other times are in ticks.
     :ivar trailing_entries: how many entries behind the durable state stay in the log.
@@ -32,7 +32,7 @@ class NodeConfig:
     :ivar piece_length: bytes of one piece of a snapshot, at most 1 MiB.
     :ivar window_pieces: how many pieces may be on their way to one follower.
     :ivar reserve_length: bytes held for the day on which the disk is full.
-    :ivar spare_length: free bytes below which the log waits as on a full disk: the state machine needs them (R32).
+    :ivar spare_length: free bytes below which the log waits as on a full disk: the state machine needs them.
     :ivar append_length: bytes of entries in one message, at most (one entry always goes).
     :ivar append_window: how many such messages may be on their way to one follower.
     :ivar queued_length: bytes of proposals that may wait for the next turn of the loop.

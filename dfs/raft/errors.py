@@ -2,7 +2,7 @@
 
 *Refused* errors (NotLeader, Busy, Stopped) mean that nothing was appended: the
 caller may try again elsewhere.  OutcomeUnknown means that the entry may yet be
-committed (R46): the caller retries under the same client id and sequence number.
+committed: the caller retries under the same client id and sequence number.
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ class NotLeader(RaftError):
 
 
 class Busy(RaftError):
-    """The limit of uncommitted bytes or waiting reads is reached (R25): nothing was appended."""
+    """The limit of uncommitted bytes or waiting reads is reached: nothing was appended."""
 
 
 class Stopped(RaftError):
@@ -37,15 +37,15 @@ class ChangeRefused(RaftError):
 
 
 class ChangeInProgress(ChangeRefused):
-    """An earlier change, an election or a transfer of leadership is not finished (R51): try again soon."""
+    """An earlier change, an election or a transfer of leadership is not finished: try again soon."""
 
 
 class NotCaughtUp(ChangeRefused):
-    """The learner has not caught up with the others yet (R54): try again later."""
+    """The learner has not caught up with the others yet: try again later."""
 
 
 class WouldLoseQuorum(ChangeRefused):
-    """Fewer voters would be alive than a majority needs (R56)."""
+    """Fewer voters would be alive than a majority needs."""
 
 
 class UnknownMember(ChangeRefused):
@@ -53,7 +53,7 @@ class UnknownMember(ChangeRefused):
 
 
 class NameUsedBefore(ChangeRefused):
-    """The name is, or was, another member's; a name is never used again (R35)."""
+    """The name is, or was, another member's; a name is never used again."""
 
 
 class TooManyMembers(ChangeRefused):
@@ -61,16 +61,16 @@ class TooManyMembers(ChangeRefused):
 
 
 class TransferFailed(RaftError):
-    """Leadership did not go to the member asked for (R58); this node, or another one, leads."""
+    """Leadership did not go to the member asked for; this node, or another one, leads."""
 
 
 class StorageFailed(RaftError):
-    """A write or sync of the log failed: the node stops and never retries it (R27)."""
+    """A write or sync of the log failed: the node stops and never retries it."""
 
 
 class StorageCorrupt(RaftError):
-    """The log or the vote on disk is damaged, and no crash can explain it (R04, R29)."""
+    """The log or the vote on disk is damaged, and no crash can explain it."""
 
 
 class WrongCluster(RaftError):
-    """State on disk belongs to another cluster, member or incarnation than the flags say (S28, R35)."""
+    """State on disk belongs to another cluster, member or incarnation than the flags say."""

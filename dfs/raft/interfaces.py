@@ -35,8 +35,8 @@ class MemberProgress:
 
     :ivar match: the last entry that it is known to hold durably.
     :ivar alive: it answered within an election time-out.
-    :ivar caught_up: a learner that may be promoted (R54); true of a voter in the same state.
-    :ivar trouble: why it could not be given the snapshot that it needs, twice or more; "" as a rule (S33).
+    :ivar caught_up: a learner that may be promoted; true of a voter in the same state.
+    :ivar trouble: why it could not be given the snapshot that it needs, twice or more; "" as a rule.
     """
 
     name: str
@@ -53,7 +53,7 @@ class RaftStatus:
     :ivar members: the voters of the active configuration.
     :ivar learners: its learners.
     :ivar removed: this member was removed, for good.
-    :ivar lacks_tables: this member's tables were lost and are not here anew yet (R39).
+    :ivar lacks_tables: this member's tables were lost and are not here anew yet.
     :ivar progress: on a leader, of every other member.
     """
 
@@ -75,8 +75,8 @@ class IRaftTransport(Interface):
     """Carries messages to other members, at most once each, in any order, perhaps never.
 
     What comes from a name that is not among the members may be given to ``RaftNode.receive`` as well, if the sender
-    has proven that name: a member that was removed and does not know it is told so (R57), and a member that was
-    let in a moment ago may be heard before ``members_changed`` (R53).
+    has proven that name: a member that was removed and does not know it is told so, and a member that was
+    let in a moment ago may be heard before ``members_changed``.
     """
 
     def send(member: str, payload: bytes) -> None:
@@ -117,14 +117,14 @@ class ISnapshotSink(Interface):
 
 
 class IStateMachine(Interface):
-    """The replicated state.  Every method blocks and is called on one lane, one call at a time (R39).
+    """The replicated state.  Every method blocks and is called on one lane, one call at a time.
 
-    ``apply`` is deterministic: no clock, no chance, no hash order, no locale (R34).
+    ``apply`` is deterministic: no clock, no chance, no hash order, no locale.
     """
 
     def applied() -> SnapshotMark:
         """The last entry in the state (index 0, term 0 when new), read from the store's own records,
-        which change in the same transaction as the tables (R33)."""
+        which change in the same transaction as the tables."""
 
     def durable_index() -> int:
         """The applied index that a crash cannot undo: the log may be compacted up to it."""

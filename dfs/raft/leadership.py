@@ -1,4 +1,4 @@
-"""When to tell that this member leads: after the no-op of its own term was applied here (S29)."""
+"""When to tell that this member leads: after the no-op of its own term was applied here."""
 
 from __future__ import annotations
 

@@ -1,8 +1,8 @@
 """Who belongs to the group: the payload of a configuration entry, and the changes that make the next one.
 
 The log's first entry is the founders' configuration; each later one differs from the one before by one member, so
-any majority of one and any majority of the next have a member in common (Raft thesis 4.1; R51).  Names that were
-removed stay in it for ever and never come back (R35).
+any majority of one and any majority of the next have a member in common (Raft thesis 4.1).  Names that were
+removed stay in it for ever and never come back.
 
 Version 1, what founders make of their flags; big endian::
 
@@ -10,10 +10,10 @@ Version 1, what founders make of their flags; big endian::
          0       1  version, 1
          1      16  cluster id
         17       2  feature level that every member understands
-        19       1  count of voters, 1 to 7
-         .     1+n  each: length, UTF-8
-         .       1  count of learners, 0 to 7
-         .     1+n  each: length, UTF-8
+        19       1  count of voters, 1 to 7.
+          1+n  each: length, UTF-8.
+          1  count of learners, 0 to 7.
+          1+n  each: length, UTF-8
 
 All founders make the same bytes, in term 1, before anybody has talked to anybody: so it holds no addresses, which
 their flags may spell differently.  Version 2, from the first change on::
@@ -21,12 +21,12 @@ their flags may spell differently.  Version 2, from the first change on::
          0       1  version, 2
          1      16  cluster id
         17       2  feature level
-        19       1  count of members, 1 to 14
-         .       1  each: 0 voter, 1 learner
-         .     1+n        length, name
-         .     1+n        length, contact (may be empty: then it is in the flags)
-         .       2  count of names that were removed
-         .     1+n  each: length, UTF-8
+        19       1  count of members, 1 to 14.
+          1  each: 0 voter, 1 learner.
+          1+n        length, name.
+          1+n        length, contact (may be empty: then it is in the flags).
+          2  count of names that were removed.
+          1+n  each: length, UTF-8
 
 Names are in ascending order, voters and learners together in version 2.  The entry's checksum covers it.
 """
@@ -92,7 +92,7 @@ class AddLearner:
 
 @frozen
 class Promote:
-    """Make a learner that has caught up a voter (R54).  Done already if it votes."""
+    """Make a learner that has caught up a voter.  Done already if it votes."""
 
     name: str
 

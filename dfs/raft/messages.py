@@ -28,7 +28,7 @@ class EntryKind(enum.IntEnum):
 class Entry:
     """One entry of the log, encoded once: ``encoded`` is what goes to the disk and to peers, byte for byte.
 
-    :ivar previous: the ``checksum`` of the entry before (R30), 0 where its proposer did not know it.
+    :ivar previous: the ``checksum`` of the entry before, 0 where its proposer did not know it.
     :ivar checksum: CRC-32C over all other bytes of ``encoded``.
     """
 
@@ -53,7 +53,7 @@ ENTRY_HEADER_LENGTH = 30
 class VoteRequest:
     """A candidate asks for a vote in ``term``; with ``pre`` it asks whether it would get it (thesis 9.6).
 
-    :ivar transfer: the former leader asked for this election, so a voter does not insist on hearing it (R08).
+    :ivar transfer: the former leader asked for this election, so a voter does not insist on hearing it.
     """
 
     term: U64
@@ -76,8 +76,8 @@ class VoteReply:
 class AppendRequest:
     """Entries after (previous_index, previous_term); with none it is a heartbeat or a probe.
 
-    :ivar commit: the leader's commit index; the follower takes at most what this message verified (R15).
-    :ivar round: echoed in the reply: it confirms leadership as of the sending of that round (R47).
+    :ivar commit: the leader's commit index; the follower takes at most what this message verified.
+    :ivar round: echoed in the reply: it confirms leadership as of the sending of that round.
     """
 
     term: int
@@ -93,7 +93,7 @@ class AppendReply:
     """Whether the follower holds what the request assumed.
 
     :ivar wants_snapshot: the follower's tables were lost: it holds the entries and cannot apply them.
-    :ivar index: accepted: the last index verified *and durable* (R16); refused: the previous index refused.
+    :ivar index: accepted: the last index verified *and durable*; refused: the previous index refused.
     :ivar hint_index: refused: the last index at which its log may agree with the leader's; accepted: 0.
     :ivar hint_term: refused: the term of the entry at ``hint_index``; accepted: 0.
     """
@@ -109,9 +109,9 @@ class AppendReply:
 
 @frozen
 class SnapshotPiece:
-    """A piece of the state as of (index, mark_term), at most 1 MiB (R40).
+    """A piece of the state as of (index, mark_term), at most 1 MiB.
 
-    :ivar configuration: the payload of the configuration as of (index, mark_term) (R38), in the piece at offset 0 only.
+    :ivar configuration: the payload of the configuration as of (index, mark_term), in the piece at offset 0 only.
     """
 
     term: int
@@ -133,7 +133,7 @@ class SnapshotProgress(enum.IntEnum):
 
 @frozen
 class SnapshotReply:
-    """An answer to a piece of the snapshot whose mark is at ``index``: ``offset`` is the next byte wanted (R40)."""
+    """An answer to a piece of the snapshot whose mark is at ``index``: ``offset`` is the next byte wanted."""
 
     term: U64
     index: U64
@@ -151,7 +151,7 @@ class TimeoutNow:
 @frozen
 class ReadRequest:
     """A follower asks the leader for a read index, for all its reads that wait (thesis 6.4).  ``epoch`` is drawn
-    when the follower starts and ``number`` rises, so that no request is ever mistaken for another one (R47)."""
+    when the follower starts and ``number`` rises, so that no request is ever mistaken for another one."""
 
     term: U64
     epoch: U64
@@ -170,7 +170,7 @@ class ReadReply:
 
 @frozen
 class RemovedNotice:
-    """The receiver was removed from the group; the sender knows that to be committed (R57)."""
+    """The receiver was removed from the group; the sender knows that to be committed."""
 
     term: U64
 

@@ -111,8 +111,8 @@ class RaftNode:
         self._running.start()
 
     def stop(self) -> Deferred[None]:
-        """A leader first hands over to a member that has caught up, for at most an election time-out (R58).  Then
-        end every waiting Deferred (R62), finish what the disk is doing, close."""
+        """A leader first hands over to a member that has caught up, for at most an election time-out.  Then
+        end every waiting Deferred, finish what the disk is doing, close."""
         return Deferred.fromCoroutine(self._stop())
 
     async def _stop(self) -> None:
@@ -195,7 +195,7 @@ class RaftNode:
 
     def read_index(self) -> Deferred[int]:
         """Fires when the local state machine has applied everything committed before this call, as confirmed by a
-        quorum round that the leader started after it (R47).  A follower asks the leader, one message for all that
+        quorum round that the leader started after it.  A follower asks the leader, one message for all that
         wait.  Errors: NotLeader (also where the leader's answer did not come within an election time-out: ask
         again), Busy, Stopped."""
         try:
@@ -225,13 +225,13 @@ class RaftNode:
         return self._running.core.configuration if self._running is not None else Configuration(())
 
     def when_removed(self) -> Deferred[None]:
-        """Fires when this member knows that its removal is committed (R57), at once if it does: it takes no further
+        """Fires when this member knows that its removal is committed, at once if it does: it takes no further
         part, and its embedder should stop it and not start it again.  Never fires on any other member."""
         return self._removal.wait()
 
     def transfer(self, to: str | None = None) -> Deferred[str]:
         """Hand leadership to ``to``, or to the voter that has caught up furthest; fires with its name once it
-        leads.  Proposals wait meanwhile, for at most an election time-out (R58).  Errors: NotLeader, UnknownMember,
+        leads.  Proposals wait meanwhile, for at most an election time-out.  Errors: NotLeader, UnknownMember,
         TransferFailed, Stopped."""
         try:
             return Deferred.fromCoroutine(self._serves().transfer(to))
@@ -256,5 +256,5 @@ class RaftNode:
 
     def watch_leadership(self, observer: object) -> None:
         """``observer.leadership_changed(leads: bool, term: int)`` is called on the reactor thread when this node
-        becomes leader *and has applied the no-op of its own term* (S29), and when it ceases to lead."""
+        becomes leader *and has applied the no-op of its own term*, and when it ceases to lead."""
         self._leadership.watch(observer)

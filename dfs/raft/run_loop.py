@@ -1,7 +1,7 @@
 """A member while it runs: its turns of the loop.
 
 Inputs (messages, proposals, ticks, completions of the disk and of the state machine) go into the core on the reactor
-thread only (R63).  At the end of the turn of the loop everything that gathered is one group: proposals are appended
+thread only.  At the end of the turn of the loop everything that gathered is one group: proposals are appended
 together, and the Readys are taken.  What each Ready asks for is done in the order that ``types.Ready`` fixes:
 ``messages_now`` leave at once, writes go to the storage's lane (which merges what gathers while a sync runs),
 ``messages_after`` leave when they are durable, committed entries go to the state machine's lane, answers come back
@@ -10,8 +10,8 @@ from it.
 Persist, then send, then answer: the only way from the core to a proposer leads over the quorum's disks and the local
 state machine.
 
-An error that breaks a promise (a failed sync, corruption, a broken invariant, a failed state machine) is fatal: the
-member sends, answers and writes nothing more, ends every waiting Deferred and tells its owner once (R27, S31).
+A failed sync, corruption, a broken invariant or a failed state machine is fatal.  The member then sends, answers and
+writes nothing more.  It fails every waiting Deferred and tells its owner once.
 """
 
 from __future__ import annotations
@@ -46,7 +46,7 @@ from dfs.runtime.timeout import when
 _log = Logger()
 
 HELD_UP = 0.5
-"""Seconds by which a tick comes too late that are told in the log: nothing may hold the loop for long (R61)."""
+"""Seconds by which a tick comes too late that are told in the log: nothing may hold the loop for long."""
 
 
 class RunLoop:
@@ -100,7 +100,7 @@ class RunLoop:
         self.ask_turn()
 
     def silence(self) -> None:
-        """Send, write and answer nothing more; end every waiting Deferred (R62)."""
+        """Send, write and answer nothing more; end every waiting Deferred."""
         self.serving = False
         self._ticker.stop()
         self.lane.stop()
@@ -149,7 +149,7 @@ class RunLoop:
         return taken.to if self.core.transferee is None else await self._transfers.wait(taken.to)
 
     async def hand_over(self) -> None:
-        """A planned stop: whoever has caught up furthest takes over first, if anybody does (R58)."""
+        """A planned stop: whoever has caught up furthest takes over first, if anybody does."""
         self.stopping = True
         if self.core.role is not Role.LEADER:
             return
@@ -172,7 +172,7 @@ class RunLoop:
             self._transport.members_changed(reached)
 
     def _note_incoming(self, mark: SnapshotMark, configuration: bytes) -> Deferred[None]:
-        """After all that was submitted: the log may not have begun anew yet after the snapshot before (R38)."""
+        """After all that was submitted: the log may not have begun anew yet after the snapshot before."""
         noted: Deferred[None] = Deferred()
 
         def note() -> None:
@@ -216,7 +216,7 @@ class RunLoop:
             return
         try:
             self._held = self.core.transferee is not None
-            if not self._held:  # else they wait, for at most an election time-out (R58)
+            if not self._held:  # else they wait, for at most an election time-out
                 self.proposals.propose(self.core.propose)
             while self.serving and (ready := self.core.take_ready()) is not None:
                 self._carry_out(ready)
@@ -266,7 +266,7 @@ class RunLoop:
                 self.sender.answered(received.sender, received.message)
 
     def tick(self, ticks: int) -> None:
-        """The ticker's body: after a stall the core counts it once and drains its sockets first (R11)."""
+        """The ticker's body: after a stall the core counts it once and drains its sockets first."""
         core, config = self.core, self._config
         if self._ticker.late > HELD_UP:
             _log.warn(
@@ -340,6 +340,6 @@ class RunLoop:
             self._transport.send(member, encode_message(message))
 
     def _reply_after_term(self, member: str, reply: SnapshotReply) -> None:
-        """Once the present term is durable (R01): after what the next turn gives to the disk."""
+        """Once the present term is durable: after what the next turn gives to the disk."""
         self._replies.append((member, reply))
         self.ask_turn()

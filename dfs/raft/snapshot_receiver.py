@@ -1,7 +1,7 @@
-"""The follower's side of a snapshot transfer: write pieces in order, verify, switch (R37 to R40).
+"""The follower's side of a snapshot transfer: write pieces in order, verify, switch.
 
 Pieces are written on the state machine's lane, so installing waits for what is
-being applied and the other way round (R39).  At most ``PENDING_LENGTH`` bytes wait
+being applied and the other way round.  At most ``PENDING_LENGTH`` bytes wait
 for the lane; a piece beyond that is dropped and sent again.
 """
 
@@ -65,7 +65,7 @@ class SnapshotReceiver:
     """See the module.  Used on the reactor thread.
 
     :param note: makes durable which configuration the snapshot at a mark brings, after all that was submitted to the
-        log before; called before the state machine switches to it (R38).
+        log before; called before the state machine switches to it.
     :param reply: sends a member an answer once the present term is durable.
     :param installed: called with the mark after the state machine switched; the core was told.
     :param failed: called with the Failure of a switch that is neither done nor refused: final for the node.

@@ -1,21 +1,18 @@
-"""The leader's side of a snapshot transfer: go-back-N over messages that may be lost (R40, R42).
+"""The leader's side of a snapshot transfer: go-back-N over messages that may be lost.
 
-A source is read on the state machine's lane, ``piece_length`` bytes at a time, and
-at most ``window_pieces`` pieces that the follower has not acknowledged are kept:
-that is all the memory a transfer costs.  The follower answers each piece with the
-offset that it wants next; without an answer for ``RESEND_TICKS`` the window is
-sent again; without any answer for ``GIVE_UP_TIMEOUTS`` election time-outs the
-transfer ends and the core asks for another one if it is still needed.
+The snapshot is read on the state machine's lane, ``piece_length`` bytes at a time.  A transfer holds at most
+``window_pieces`` unacknowledged pieces in memory.  The follower answers each piece with the offset that it wants next.
+After ``RESEND_TICKS`` without an answer the window is sent again.  After ``GIVE_UP_TIMEOUTS`` election time-outs the
+transfer ends, and the core asks for another if it still needs one.
 
-A transfer that was given up for want of an answer is parked: its source stays open and its window is kept for
-``PARK_TIMEOUTS`` election time-outs.  If the same follower needs a snapshot again before the log has gone on without
-that mark, the transfer goes on where it was torn, instead of from the start.
+A transfer that timed out is parked: its source and its window are kept for ``PARK_TIMEOUTS`` election time-outs.  If
+the same follower needs a snapshot again and the log still continues from this one, the transfer resumes where it
+stopped.
 
-A follower that refuses one has no room for it or found it damaged; and the leader may be unable to make or read one.
-Then that follower rests, longer each time, before it gets another, and :attr:`SnapshotSender.troubles` says why (S33).
+A transfer also fails if the follower has no room or finds damage, or if the leader cannot read the snapshot.  The
+follower then waits for its next one, longer after each failure, and :attr:`SnapshotSender.troubles` says why.
 
-A state machine opens one snapshot at a time, so transfers to several followers
-take turns: one that has to wait is given up and wanted again at a heartbeat.
+A state machine opens one snapshot at a time, so followers take turns.  A waiting one is tried again at a heartbeat.
 """
 
 from __future__ import annotations
@@ -83,7 +80,7 @@ class _Transfer:
 
 
 class SnapshotSender:
-    """See the module.  Used on the reactor thread; ``send`` takes a member and a piece."""
+    """Sends snapshots, on the reactor thread; ``send`` takes a member and a piece."""
 
     def __init__(
         self,

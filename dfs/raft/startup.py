@@ -1,15 +1,12 @@
 """From a folder to what the core begins with: open or found, check whose it is, reconcile with the state machine.
 
-After a crash the state machine is behind the log (it replays), level with it, or ahead
-of it: a snapshot was installed and the log not yet begun anew, which the core's first
-Ready does; who belonged as of that snapshot was noted before the switch.  Ahead without
-such a note it cannot be: then one of the two was replaced.
+After a crash the state machine may be behind the log, and then replays it.  It may also be ahead of the log, if a
+snapshot was installed and the log was not yet restarted.  The snapshot is recorded before the switch, so a state
+machine that is ahead without such a record means that the log or the tables were replaced.
 
-Behind the log's *beginning* it cannot be after any crash, since the log is compacted only up to
-what is durable in the state machine: its tables were lost.  The log and the votes are
-whole, so the member goes on as one that votes and stores, and waits for a snapshot (R35, R39);
-unless it is the only voter, whom nobody can send one.  The other way round, a new
-folder for the log beside tables that hold something, is refused: it could vote twice (R35).
+No crash leaves the state machine behind the *start* of the log, because the log is compacted only up to what is durable
+in the tables.  If it is, the tables were lost.  The member then votes and stores entries while it waits for a snapshot,
+unless it is the only voter.  A new log beside existing tables is refused, because the member could vote twice.
 """
 
 from __future__ import annotations

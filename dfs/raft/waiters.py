@@ -1,6 +1,6 @@
 """Who waits for what: proposals, reads, changes of the membership, transfers of leadership.
 
-Each Deferred fires exactly once (R62).
+Each Deferred fires exactly once.
 """
 
 from __future__ import annotations
@@ -62,7 +62,7 @@ class Proposals:
         return len(self._queued) + len(self._appended)
 
     def add(self, payload: bytes) -> Deferred[bytes]:
-        """Queue one for the next turn; Busy beyond the limit of queued bytes (R25)."""
+        """Queue one for the next turn; Busy beyond the limit of queued bytes."""
         if self._queued_length + len(payload) > self._limit:
             raise Busy("too many changes are waiting; try again soon")
         waiter = _Proposal(payload, Deferred(lambda _: setattr(waiter, "done", True)))
@@ -98,7 +98,7 @@ class Proposals:
         waiter.answer.callback(answer)
 
     def unknown(self, first: int, last: int, reason: str) -> None:
-        """Entries ``first`` to ``last`` will not be followed any further here (R10, R46)."""
+        """Entries ``first`` to ``last`` will not be followed any further here."""
         indexes = [index for index in self._appended if first <= index <= last]
         for index in sorted(indexes):
             _fail(self._appended.pop(index), OutcomeUnknown(reason))
@@ -119,9 +119,9 @@ def _fail(waiter: _Proposal, error: RaftError) -> None:
 
 
 class Reads:
-    """Reads from their request over the quorum's confirmation to the state machine's catching up (R47).
+    """Reads from their request over the quorum's confirmation to the state machine's catching up.
 
-    :param patience: ticks that a confirmed read waits on a member that does not lead (R62).
+    :param patience: ticks that a confirmed read waits on a member that does not lead.
     """
 
     def __init__(self, patience: int) -> None:
@@ -206,7 +206,7 @@ class _Change:
 
 @define(eq=False)
 class Changes:
-    """Changes that were appended, here or before, until their entry is committed; each fires once (R62)."""
+    """Changes that were appended, here or before, until their entry is committed; each fires once."""
 
     _waiting: list[_Change] = field(factory=list)
 
@@ -230,7 +230,7 @@ class Changes:
             waiter.answer.errback(OutcomeUnknown(reason))
 
     def deposed(self, commit_index: int) -> None:
-        """This member leads no more: what is not committed, its own or a former leader's, is unknown (R10)."""
+        """This member leads no more: what is not committed, its own or a former leader's, is unknown."""
         self.unknown(commit_index + 1, self._last(), "the leader changed before it was committed")
 
     def stop(self) -> None:
@@ -248,7 +248,7 @@ class Changes:
 
 @define(eq=False)
 class Removal:
-    """Whether this member knows that it was removed, and who waits to be told (R57)."""
+    """Whether this member knows that it was removed, and who waits to be told."""
 
     known: bool = False
     _waiting: list[Deferred[None]] = field(factory=list)
@@ -286,7 +286,7 @@ class _Transfer:
 
 @define(eq=False)
 class Transfers:
-    """Who waits for a transfer of leadership (R58).  Each waiter gets an answer within ``TRANSFER_TIMEOUTS``
+    """Who waits for a transfer of leadership.  Each waiter gets an answer within ``TRANSFER_TIMEOUTS``
     election time-outs."""
 
     _core: RaftCore

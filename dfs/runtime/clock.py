@@ -1,4 +1,4 @@
-"""A reactor whose clock never steps (R59).
+"""A reactor whose clock never steps.
 
 Twisted's reactors take ``seconds()`` from the wall clock (``time.time``).  When it
 is set back by an hour every timer of the process sleeps for an hour, heartbeats

@@ -18,7 +18,7 @@ from dfs.runtime.units import format_size, parse_duration, parse_size
 
 @frozen
 class WriteQuorum:
-    """How many replicas must be durable before a chunk is acknowledged (S05).
+    """How many replicas must be durable before a chunk is acknowledged.
 
     :ivar kind: ``majority``, ``all`` or ``count``; ``count`` is set with the last only.
     """

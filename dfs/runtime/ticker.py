@@ -1,4 +1,4 @@
-"""A periodic call that nothing ends by accident (R60).
+"""A periodic call that nothing ends by accident.
 
 A bare ``LoopingCall`` stops for good and in silence at the first exception, waits for
 a returned Deferred, and runs on whatever clock is global.  A ticker has its

@@ -40,7 +40,7 @@ Trailer, the last 12 bytes of the file::
    d+k+8     4   CRC-32C of every byte of the footer before this field
 
 The piece checksums are the very values that the client computed: they are
-checked at each hop and never made anew from bytes at hand (S07).
+checked at each hop and never made anew from bytes at hand.
 """
 
 from __future__ import annotations

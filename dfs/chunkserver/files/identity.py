@@ -1,4 +1,4 @@
-"""Who a data folder belongs to, and the lock that keeps a second process off (S19).
+"""Who a data folder belongs to, and the lock that keeps a second process off.
 
 Identity file (written once, when the folder is formatted), big endian::
 
@@ -11,7 +11,7 @@ Identity file (written once, when the folder is formatted), big endian::
       37     n   name of the node, UTF-8
     37+n     4   CRC-32C of all bytes before
 
-What is on disk wins over what flags say (S28): a folder of another node or
+What is on disk wins over what flags say: a folder of another node or
 cluster is refused with a sentence.  Everything here blocks.
 """
 
@@ -147,7 +147,7 @@ def read(disk: IDisk, root: str) -> FolderIdentity:
 
 
 def mark_segments(disk: IDisk, root: str) -> None:
-    """From now on the folder may have segments: a program that knows none refuses it (S39).  Durable when this
+    """From now on the folder may have segments: a program that knows none refuses it.  Durable when this
     returns.  Raises RefusedStart, DiskError."""
     found = read(disk, root)
     if found.version != SEGMENTS_VERSION:

@@ -2,7 +2,7 @@
 
 Each durable add or remove of a replica at this node gets the next number (u64).
 A commit records the number of the add.  An inventory "as of n" proves that what
-is absent from it and was recorded at or below n is gone (S06), hence the two rules:
+is absent from it and was recorded at or below n is gone, hence the two rules:
 
 - **A number is never given twice**, across crashes and with a full disk.  Before
   use, a range is reserved in the file ``numbers``: two slots in two sectors,

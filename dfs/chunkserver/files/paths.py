@@ -17,7 +17,7 @@
 
 The 16 x 16 folders are made and synced when the store is formatted, so that a
 write never has to sync a chain of parents.  A temporary name has 64 random bits
-and is opened exclusively: two writers of one chunk never share a file (S08).
+and is opened exclusively: two writers of one chunk never share a file.
 """
 
 from __future__ import annotations
@@ -84,7 +84,7 @@ class Layout:
         return f"{self.folder(ref)}/{self.name(ref)}"
 
     def temporary(self, ref: ChunkRef, nonce: bytes) -> str:
-        """The path of one write in progress; ``nonce`` is 8 random bytes of that write alone (S08)."""
+        """The path of one write in progress; ``nonce`` is 8 random bytes of that write alone."""
         stem = self.name(ref).removesuffix(".chunk")
         return f"{self.folder(ref)}/{stem}.{nonce.hex()}.tmp"
 

@@ -1,8 +1,8 @@
 """Find the replicas in a segment when the server starts, and what is damaged.
 
 Everything here blocks.  Only heads are read, and the bodies of the newest group: older groups were
-durable before the newest one was written.  So what is bad in them is damage (S11), and what is bad in the newest group
-may be an unfinished write that a power cut left, which was never acknowledged (S09).  Either stays where it is: a start
+durable before the newest one was written.  So what is bad in them is damage, and what is bad in the newest group
+may be an unfinished write that a power cut left, which was never acknowledged.  Either stays where it is: a start
 destroys nothing, and the process writes to new segments.  Behind a bad record the next
 head is searched from page to page.
 

@@ -1,16 +1,16 @@
 """Write segment files: one sync makes many small replicas durable, and a mark in its record removes one.
 
 Everything here blocks and runs on a thread, one call at a time.  The order that makes an acknowledgement true after a
-crash at any step (S05, S09):
+crash at any step:
 
 1. the records of a group are written behind the last group, in pages of their own;
 2. fdatasync: the whole group is durable;
 3. where the segment is new, fsync of its folder: so is its name.
 
-A removal rewrites the head of its record and syncs the segment: it needs no free space (S21) and touches nobody else's
+A removal rewrites the head of its record and syncs the segment: it needs no free space and touches nobody else's
 bytes.  A process begins segments of its own and never writes behind what an older one left, so a group that a power
 cut tore is the last of its segment, and nothing of it is ever overwritten.  After a failed sync nothing more is written
-at all (S31): the store sees to that.
+at all: the store sees to that.
 """
 
 from __future__ import annotations
@@ -51,7 +51,7 @@ class SmallPut:
     description: Description | None = None
 
     def check(self) -> None:
-        """Compare the bytes with checksum and hash (S07).  Raises ReplicaCorrupt."""
+        """Compare the bytes with checksum and hash.  Raises ReplicaCorrupt."""
         if len(self.crcs) != footers.piece_count(len(self.content)):
             raise ReplicaCorrupt(f"{len(self.content)} bytes came with {len(self.crcs)} checksums")
         if self.crcs and piece_crc(memoryview(self.content)) != self.crcs[0]:
@@ -253,7 +253,7 @@ class SegmentWriter:
     close = _forget
 
     def room(self) -> int:
-        """Bytes that may be written before what is left is in reserve, or promised to a file (S21).  Raises
+        """Bytes that may be written before what is left is in reserve, or promised to a file.  Raises
         DiskError."""
         return self._disk.space(self._layout.root).free - self._rules.reserve - coming(self._under_way)
 

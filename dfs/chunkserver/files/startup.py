@@ -3,13 +3,13 @@
 Everything here blocks; it works in slices, so that a thread is never held for long.
 Only the tail of each file is read: names, lengths and footers are compared here, the
 bytes when they are read, copied or verified.  What does not hold is moved to the
-quarantine with its reason (S10) and never outranks a good replica elsewhere; a
-left-over temporary file was never acknowledged and is removed (S09).
+quarantine with its reason and never outranks a good replica elsewhere; a
+left-over temporary file was never acknowledged and is removed.
 
 Only bytes that were read are judged.  A file with a media error (dfs.disk.errors) stays where it is
 and is not listed, so that it is repaired from elsewhere and counts again when it can be
 read; any other error of the disk (no descriptors, no memory) ends the start, as does a
-footer of another cluster or of a newer program (S39): they tell of the machine or the
+footer of another cluster or of a newer program: they tell of the machine or the
 operator, and would be the same for every file.
 """
 

@@ -1,9 +1,9 @@
 """Write one chunk into a file: check, hash and write it in the same pass.
 
 Everything here blocks and runs on a thread, one call at a time.  The order that
-makes a replica whole or absent after a crash at any step (S09):
+makes a replica whole or absent after a crash at any step:
 
-1. bytes go to a temporary file that is this write's alone (S08), and the system begins to write them out at once, so
+1. bytes go to a temporary file that is this write's alone, and the system begins to write them out at once, so
    that the sync of a chunk waits for little more than its end;
 2. the client's SHA-256 is compared with ours, unless the chunk server that forwards the bytes did that;
 3. the footer is written behind the bytes;
@@ -11,7 +11,7 @@ makes a replica whole or absent after a crash at any step (S09):
 5. rename to the final name;
 6. fsync of the folder: the name is durable.
 
-Only then may anybody hear that the replica exists (S05).
+Only then may anybody hear that the replica exists.
 """
 
 from __future__ import annotations
@@ -39,7 +39,7 @@ CRC_OF_ZEROS = piece_crc(memoryview(bytes(PIECE)))
 
 @frozen
 class WriteRules:
-    """``reserve``: bytes that writes leave free on the disk, for logs and the file system itself (S21).
+    """``reserve``: bytes that writes leave free on the disk, for logs and the file system itself.
     ``durable``: False skips every sync (DFS_DURABILITY=none).  ``segments``: small replicas are packed into segments
     (DFS_SEGMENTS); those that are packed already are served either way.  ``segment_size``: bytes at which a segment is
     full."""
@@ -231,7 +231,7 @@ def sync_file(file: IDiskFile) -> None:
 
 
 def remove(disk: IDisk, layout: Layout, ref: ChunkRef, durable: bool) -> bool:
-    """Unlink a replica and make that durable; False if it was absent.  Needs no free space (S21).
+    """Unlink a replica and make that durable; False if it was absent.  Needs no free space.
 
     The folder is synced in either case: who removed it before may have died before the sync."""
     there = True

@@ -2,10 +2,10 @@
 
 A job is known by its number *and* what it names, only while it is queued, running or
 unreported: numbers of another leader never hide a new order, and nothing is blocked by an
-entry that leaked (S12).
+entry that leaked.
 
 A job that hangs, in a thread that waits for a dying disk above all, is reported as failed after its patience, and its
-place goes to the next (S23).  The thread cannot be stopped: with MOST_HANGING of them no further job begins.
+place goes to the next.  The thread cannot be stopped: with MOST_HANGING of them no further job begins.
 """
 
 from __future__ import annotations
@@ -164,7 +164,7 @@ class JobQueue:
         timer = self._timers.pop(key, None)
         if timer is not None:
             timer.cancel()
-        if not results:  # nothing to report would never be taken, and stay for ever (S12)
+        if not results:  # nothing to report would never be taken, and stay for ever
             results = (failed(job, InternalError("the job ended without a result")),)
         self._finish(job, results)
 

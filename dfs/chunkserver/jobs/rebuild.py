@@ -4,8 +4,8 @@ Whoever asks has proved the cluster's key as a metadata server.
 
 A server leaves its cluster only when an operator wants it: the request names the founding that is lost, and a server
 that heard from a metadata server of it within SILENCE refuses.  The new founding is durable before the answer.  Then
-the process ends and is started again, so that nothing of the lost metadata (numbers, term, jobs) is left in memory
-(S28)."""
+the process ends and is started again, so that nothing of the lost metadata (numbers, term, jobs) is left in memory.
+"""
 
 from __future__ import annotations
 

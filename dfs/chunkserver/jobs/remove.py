@@ -1,4 +1,4 @@
-"""Perform jobs that delete or trim replicas, or serve one again: each job must carry a proof (S15, S16, S17).
+"""Perform jobs that delete or trim replicas, or serve one again: each job must carry a proof.
 
 - DELETE, of garbage: a grant names what ended the file, and its last generation.
 - TRIM, of a surplus replica or one of a stale generation: a signed Removal names it by its number, and those that stay.
@@ -41,8 +41,8 @@ class Remover:
         self._keys, self._clock, self._number, self._term = keys, clock, number, term
 
     async def delete(self, job: Job) -> int:
-        """Delete garbage: the job has a grant, signed by metadata, that names what ended the file (S15)
-        and its last generation; bytes of another history stay (S16).  The number of the last remove."""
+        """Delete garbage: the job has a grant, signed by metadata, that names what ended the file
+        and its last generation; bytes of another history stay.  The number of the last remove."""
         grant = job.grant
         if grant is None or grant.evidence == 0 or grant.generation == 0:
             raise Forbidden("an order to delete needs a grant that names what ended the file, and its last generation")

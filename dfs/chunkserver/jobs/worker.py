@@ -2,7 +2,7 @@
 
 A copy is read, checked against the footer's CRC-32C and hashed while it is sent; it is ended,
 and so becomes a replica at the target, only if that hash is the one that metadata recorded
-at the commit (S07).  A source that does not match is never copied as good, and reported; it is set aside only where
+at the commit.  A source that does not match is never copied as good, and reported; it is set aside only where
 its own footer and bytes disagree.
 """
 
@@ -139,7 +139,7 @@ class Worker:
 
     async def _look(self, job: Job) -> JobResult:
         """A bad or absent replica is a result with the number as of which we looked: it proves nothing of a replica
-        that was made later (S06)."""
+        that was made later."""
         looked = _done(job, self._number(), self._store.numbers.as_of)
         try:
             await self._verify(job)

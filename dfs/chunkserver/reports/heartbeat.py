@@ -7,7 +7,7 @@ until then results are sent again.
 While its disk has failed the server sends no heartbeats, only reports of its health.  So metadata declares it dead
 after the usual time, and the first heartbeat after the disk has recovered brings it back.
 
-A registration that is refused for good (another process serves this folder, S19) ends the process; whatever else fails
+A registration that is refused for good (another process serves this folder) ends the process; whatever else fails
 is tried again.
 """
 

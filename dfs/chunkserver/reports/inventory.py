@@ -1,7 +1,7 @@
 """Report the list of replicas to metadata: digests of ranges first, then the replicas of those ranges that differ.
 
 A node whose record is right sends 32 bytes for each thousand replicas, however long it was away.  What is listed is
-listed as of the number when its page is made (S06); what is not listed is equal to the record, or is none.
+listed as of the number when its page is made; what is not listed is equal to the record, or is none.
 """
 
 from __future__ import annotations
@@ -70,7 +70,7 @@ class InventoryReport:
         return [(ends[at], ends[at + 1]) for at in answer.ranges]
 
     async def _list(self, after: bytes, upto: bytes) -> None:
-        """One range, in pages; each is as of the number when it was made (S06)."""
+        """One range, in pages; each is as of the number when it was made."""
         while self._going_on() and after != upto:
             replicas, end = self._index.page(_start(after), PAGE, upto)
             page = Inventory(self._node, self._incarnation, self._numbers.as_of, after, end, tuple(replicas))

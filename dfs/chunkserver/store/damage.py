@@ -1,4 +1,4 @@
-"""What becomes of a replica that was read wrongly: read once more, then set aside and reported (S11).
+"""What becomes of a replica that was read wrongly: read once more, then set aside and reported.
 
 - *Whole at the second look*, through a new descriptor: it stays.  What a bad cable spoiled is not the disk's.
 - *Corrupt*: it goes to the quarantine.
@@ -11,7 +11,7 @@ Before a replica counts as unreadable the disk is probed.  If the whole disk has
 so it counts again when the disk comes back.
 
 The damage is reported only when the replica is off the list, with the number of its add, so that the report says
-nothing about a replica that was made later (S06).
+nothing about a replica that was made later.
 
 What a cable took away is whole when the cable is back: what stayed where it is goes to the quarantine as soon as it can
 be read, and is served again where its chunk lacks live copies (dfs.chunkserver.upkeep.quarantine).
@@ -47,7 +47,7 @@ MOST_UNREADABLE = 8
 """Unreadable replicas since the start that are set aside; with more the disk is in trouble."""
 
 SLOW = 10.0
-"""Seconds after which a call that has not ended tells that the disk is in trouble (S23)."""
+"""Seconds after which a call that has not ended tells that the disk is in trouble."""
 
 TROUBLED = 3
 """With this many unreadable replicas since the start the node says that its disk is in trouble."""

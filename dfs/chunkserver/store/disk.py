@@ -4,7 +4,7 @@ Everything here is called on the reactor thread; the disk is touched on threads 
 cancelled, so a file is never used by two threads.
 
 After a failed sync nothing more is written, and the sync is never tried again: the server goes on to serve reads and
-says so (S31).  A mark in the folder makes the next start refuse until the machine was restarted (see
+says so.  A mark in the folder makes the next start refuse until the machine was restarted (see
 dfs.disk.failed_sync).  Nothing is written either while the probe finds the disk read-only or failed (dfs.disk.probe);
 that ends when the disk works again.
 """
@@ -70,7 +70,7 @@ class StoreDisk:
         return self.run(function, self.files, self.layout, *arguments)
 
     def _guarded(self, function: Callable[..., Any], arguments: tuple[Any, ...]) -> Any:
-        """On the thread: after a failed sync nobody may take for durable what the kernel still shows (S31)."""
+        """On the thread: after a failed sync nobody may take for durable what the kernel still shows."""
         try:
             return function(*arguments)
         except SyncFailed:
@@ -167,7 +167,7 @@ class StoreDisk:
         """``free`` is what writes may use: 0 where the disk does not tell, or failed.
 
         After the first time it answers at once with what was last measured and measures anew: a report must not wait
-        for threads that a slow disk holds (S23).
+        for threads that a slow disk holds.
         """
         if self._measuring is None or self._measuring.called:
             self._measuring = Deferred.fromCoroutine(self._measure())

@@ -2,7 +2,7 @@
 
 One key may have founded two clusters by mistake, where founders were given different member lists.  A server that
 spoke to both would take orders from two sources of truth, so it stays with the first one it met: nodes of another
-founding refuse it in Hello, and it refuses them (S28).
+founding refuse it in Hello, and it refuses them.
 
 The file ``founding`` in the data folder, written once, big endian::
 
@@ -56,7 +56,7 @@ def read_founding(disk: IDisk, root: str) -> bytes:
 
 
 def write_founding(disk: IDisk, root: str, founding: bytes) -> None:
-    """Durable when it returns; a failed sync keeps the folder from being started again (S31).  Blocks.  Raises
+    """Durable when it returns; a failed sync keeps the folder from being started again.  Blocks.  Raises
     DiskError."""
     body = HEAD + founding
     with failed_sync.marked(disk, root):

@@ -52,7 +52,7 @@ class WriteHandle:
 
     async def finish(self, blocks: Sequence[Block], length: int, sha256: bytes) -> HeldReplica:
         """Append the last blocks and make the replica durable, or find that the very same one is there already.  When
-        it returns, it is durable (S05); after an error nothing of the write is left."""
+        it returns, it is durable; after an error nothing of the write is left."""
         try:
             return await self._publish(blocks, length, sha256)
         except Exception:

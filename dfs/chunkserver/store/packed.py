@@ -1,7 +1,7 @@
 """Small replicas in segments: the shell between the reactor thread and dfs.chunkserver.files.segment_writer.
 
 The invariants of the store (dfs.chunkserver.store.store) hold here too: a replica is in the index only after it is
-durable (S05), each add and remove has its number, one publish or removal of a generation runs at a time (S08).
+durable, each add and remove has its number, one publish or removal of a generation runs at a time.
 """
 
 from __future__ import annotations
@@ -144,7 +144,7 @@ class PackedReplicas:
 
     async def put(self, puts: Sequence[SmallPut]) -> list[HeldReplica | DFSError]:
         """Make different small replicas durable, or find that the very same ones are there already; an outcome for
-        each, in order.  Each that has a HeldReplica is durable when this returns (S05); nothing is left of the
+        each, in order.  Each that has a HeldReplica is durable when this returns; nothing is left of the
         others."""
         async with self._locks.hold(*[each.ref for each in puts]):
             held = [self._index.get(each.ref) for each in puts]
@@ -244,7 +244,7 @@ class PackedReplicas:
 
     async def check_room(self) -> None:
         """What is trimmed is copied into the quarantine: that may take half of the reserve, which is there for other
-        things too (S21).  Raises NoSpace, DiskFailed."""
+        things too.  Raises NoSpace, DiskFailed."""
         disk = self._disk
         space: Space = await disk.run(disk.files.space, disk.layout.root)
         if space.free < self._rules.reserve // 2:
@@ -309,7 +309,7 @@ def _compare(again: Sequence[tuple[SmallPut, HeldReplica]], node: str) -> list[H
 
 def _make_folder(disk: IDisk, layout: Layout) -> None:
     """The folder of segments, durably; before there is one, the identity says so, so that a program that knows none
-    does not start here and miss replicas (S39).  Raises DiskError, RefusedStart."""
+    does not start here and miss replicas.  Raises DiskError, RefusedStart."""
     identity.mark_segments(disk, layout.root)
     disk.make_folders(layout.segments)
     disk.sync_folder(layout.segments)

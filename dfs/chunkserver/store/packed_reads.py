@@ -24,7 +24,7 @@ async def get_batch(
     disk: StoreDisk, index: ReplicaIndex, damage: DamageCheck, refs: Sequence[ChunkRef], most: int
 ) -> dict[ChunkRef, memoryview | DFSError]:
     """Replicas that are listed, as :func:`read_batch` has them.  A bad one is set aside and reported as any other that
-    was read wrongly (S11).  Raises DiskFailed."""
+    was read wrongly.  Raises DiskFailed."""
 
     async def read(refs: Sequence[ChunkRef], most: int) -> dict[ChunkRef, memoryview | DFSError]:
         wanted = [(ref, place) for ref in refs if (place := index.place(ref)) or index.get(ref)]

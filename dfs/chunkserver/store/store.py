@@ -2,10 +2,10 @@
 
 Invariants:
 
-- A replica is in the index only after its file and name are durable (S05).
+- A replica is in the index only after its file and name are durable.
 - One publish or delete of one generation runs at a time, so a retry beside the first try ends with one file and one
-  answer (S08).
-- Nothing is written any more once the disk failed (S31; see dfs.chunkserver.store.disk).
+  answer.
+- Nothing is written any more once the disk failed (see dfs.chunkserver.store.disk).
 """
 
 from __future__ import annotations
@@ -112,7 +112,7 @@ class ChunkStore:
 
     async def _sync_names(self, folders: list[str]) -> None:
         """The process before may have died between a rename and the sync of its folder: the name that we see may be in
-        the kernel's memory only, and a retry of its put would be answered from the index (S05, S09).  All calls at
+        the kernel's memory only, and a retry of its put would be answered from the index.  All calls at
         once: the kernel lets them share what each would cost."""
         disk = self.disk
         folders = [disk.layout.root, disk.layout.quarantine, *folders]
@@ -123,7 +123,7 @@ class ChunkStore:
                 result.raiseException()
 
     async def _remove_duplicate(self, place: Place, held: HeldReplica) -> None:
-        """A crash left a replica in two places: the older one goes when the newer one was read whole (S17), so that it
+        """A crash left a replica in two places: the older one goes when the newer one was read whole, so that it
         does not come back after a removal; where that is bad, it takes its place."""
         ref = ChunkRef(held.file_id, held.index, held.generation)
         try:
@@ -172,7 +172,7 @@ class ChunkStore:
 
     def put_small(self, puts: Sequence[SmallPut]) -> Deferred[list[HeldReplica | DFSError]]:
         """Make many replicas of at most SMALL bytes durable together; what became of each, in order.  Each that has a
-        HeldReplica is durable when this fires (S05); nothing is left of the others."""
+        HeldReplica is durable when this fires; nothing is left of the others."""
         return Deferred.fromCoroutine(self._put_small(puts))
 
     async def _put_small(self, puts: Sequence[SmallPut]) -> list[HeldReplica | DFSError]:
@@ -194,7 +194,7 @@ class ChunkStore:
 
     async def trim(self, ref: ChunkRef, number: int, reason: str) -> int:
         """Set the replica of this number aside, durably; the number of the remove.  A replica of another number
-        stays, and one that is not there is gone already (S16).  Raises Forbidden, NoSpace, DiskFailed."""
+        stays, and one that is not there is gone already.  Raises Forbidden, NoSpace, DiskFailed."""
         async with self.locks.hold(ref):
             self.disk.check_writable()
             there = self.index.get(ref)

@@ -1,7 +1,7 @@
 """Answer GetChunk: the head first, then whole pieces around the range.
 
 A corrupt piece is never sent: the reader gets ReplicaCorrupt and asks another server; the store sets the replica aside
-and reports it to metadata (S11).
+and reports it to metadata.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ MOST_GETS = 256
 """Replicas open for reading at once; each is one file descriptor and at most 2 MiB."""
 
 MOST_A_HOST = 128
-"""Of these for one address: no stranger has all places (S43)."""
+"""Of these for one address: no stranger has all places."""
 
 
 class BatchContent:

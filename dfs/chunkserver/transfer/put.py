@@ -8,7 +8,7 @@ pace and memory stays within a bound: for one put at most HIGH, one receive buff
 and one block here, and one transport's high-water mark (1 MiB) for each child.
 
 The primary compares the SHA-256 before it forwards the end of the stream, so its children need compare CRCs only.
-A copy is read back from the disk and compared before anybody hears that it is durable (S07, S17).
+A copy is read back from the disk and compared before anybody hears that it is durable.
 
 A member beyond the quorum is dropped after GRACE seconds without progress, when its connection ends, or when its link
 is silent or far slower than that of another child (dfs.protocol.connecting.paths); repair brings its replica later.
@@ -16,10 +16,10 @@ One that the quorum needs is dropped after PATIENCE or with its connection, and 
 What is durable stays: an uncommitted replica is nobody's garbage yet, and the next try
 of the same generation finds it.
 
-The order of the answer (S05): own replica durable, quorum durable, the rest durable or dropped,
+The order of the answer: own replica durable, quorum durable, the rest durable or dropped,
 committed with metadata if we are the primary, answered.
 
-Our own disk has PATIENCE for each step too (S23).  A thread that hangs in the kernel cannot be stopped: the put
+Our own disk has PATIENCE for each step too.  A thread that hangs in the kernel cannot be stopped: the put
 fails, the children forget it, and the thread keeps the file until the disk answers or the process ends.
 
 Rejected: an unbounded buffer for slow children beyond the quorum (memory), and dropping

@@ -3,7 +3,7 @@
 The reader reads and verifies the file itself (doc/adr/short-circuit-reads.md); the descriptor is read-only, and stays
 good when the replica is deleted meanwhile.  A replica that is not listed, or has no file of its own, is refused with
 one byte: then the reader asks over the network, where errors are explained.  A connection lasts PATIENCE seconds at
-most; when too many are open, readers use the network (S43)."""
+most; when too many are open, readers use the network."""
 
 from __future__ import annotations
 

@@ -1,6 +1,6 @@
 """Give the space of removed records back: the replicas left in a segment move to another one, then it is deleted.
 
-No healthy byte goes before its replacement is proven (S17): a record is read and compared with its checksums, appended
+No healthy byte goes before its replacement is proven: a record is read and compared with its checksums, appended
 elsewhere with the same number, synced, read back and compared again; only then is it listed in its new place, and the
 old one marked as removed, so that it does not come back.  A crash in between leaves replicas in two places, which the
 next start settles (dfs.chunkserver.store.packed).  A segment goes when nothing but removed records is left in it.
@@ -46,7 +46,7 @@ SPARSE = 2
 """Half of a segment is removed before the rest of it is worth a copy."""
 
 SPARSE_IF_FULL = 16
-"""A sixteenth, once less than FEW segments fit on the disk: what is removed then must make room (S21)."""
+"""A sixteenth, once less than FEW segments fit on the disk: what is removed then must make room."""
 
 FEW = 4
 
@@ -98,7 +98,7 @@ class Compactor:
                 pass
 
     async def round(self) -> int:
-        """Compact the segment that gives back most, if one is due, those first that need no room (S21); its number, 0
+        """Compact the segment that gives back most, if one is due, those first that need no room; its number, 0
         for none.  Raises DFSError."""
         packing = self._store.packed
         is_full = (await self._store.disk.space()).free < FEW * packing.size

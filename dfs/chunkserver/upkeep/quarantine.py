@@ -5,10 +5,10 @@ metadata, which says whether its bytes are the committed ones and are wanted (AD
 aside is offered by its footer alone: its bytes are read when they are wanted.  One whose time is over is deleted
 only when metadata says that the chunk has its full replication elsewhere, or that its file has ended (DELETE); and
 without asking only where the very same replica is listed here, and was just verified.  What metadata does not know is
-never deleted, nor what nobody can name (S16).
+never deleted, nor what nobody can name.
 
 A replica is admitted by a copy within the disk, under a new number: an inventory that was made while it was away proves
-nothing of it (S06).  The copy is durable before its source goes (S17).
+nothing of it.  The copy is durable before its source goes.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""The scrub: every replica is read and verified in the background, so that rot is found while others are whole (S11).
+"""The scrub: every replica is read and verified in the background, so that rot is found while others are whole.
 
 One replica at a time, a megabyte at a time.  A bad replica takes the way of every other that was read wrongly
 (dfs.chunkserver.store.damage): looked at again, set aside, reported.

@@ -1,6 +1,6 @@
 """The rules for many small files in one entry of the log.
 
-A batch is one operation with one remembered answer, so asked again it does nothing twice (S26).  Within it each part is
+A batch is one operation with one remembered answer, so asked again it does nothing twice.  Within it each part is
 judged alone, by the very rules of a single one, in the order of the parts: a part that is refused is undone alone
 and takes nothing of the others along.
 

@@ -1,4 +1,4 @@
-"""The hashes of the state at the same entries on every member, kept and compared (S38).
+"""The hashes of the state at the same entries on every member, kept and compared.
 
 Every member notes the hash of its tables whenever it has applied an entry whose index is a multiple of the same
 number, and keeps the latest of these.  The leader asks the others for theirs and compares: two members that applied

@@ -2,7 +2,7 @@
 
 A record says: this node made these bytes of this generation durable, under this number.  It is made by a commit of the
 generation that is allocated in the present epoch, or later by an add that names the committed generation, length and
-SHA-256.  It is struck off only by a removal that names the very number recorded (S06, and the model).
+SHA-256.  It is struck off only by a removal that names the very number recorded (and the model).
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ def _commit(state: Transaction, item: ChunkCommit) -> CommitOutcome:
     chunk = state.chunk(item.file_id, item.index)
     if upload is None and state.file(item.file_id) is None:
         if chunk is not None:
-            _note_tried(state, item, chunk)  # they hold it now: the order to delete reaches them as well (S15)
+            _note_tried(state, item, chunk)  # they hold it now: the order to delete reaches them as well
         return CommitOutcome.GONE
     if chunk is None:
         return CommitOutcome.STALE
@@ -132,7 +132,7 @@ def wanted(state: Transaction, file_id: int) -> int:
 
 def add(state: Transaction, command: AddReplicas) -> Changed:
     """Recorded where generation, length and SHA-256 are the committed ones.  At a file that has ended the node is
-    noted, so that the order to delete reaches it as well (S15)."""
+    noted, so that the order to delete reaches it as well."""
     count = 0
     for item in command.replicas:
         chunk = state.chunk(item.file_id, item.index) or _mark_garbage_abandoned(state, item)

@@ -173,7 +173,7 @@ class Lost:
 
 @frozen
 class RemoveReplicas:
-    """Strike off what is still recorded under that very number, which is at most ``as_of`` (S06)."""
+    """Strike off what is still recorded under that very number, which is at most ``as_of``."""
 
     node: U32
     as_of: U64
@@ -216,7 +216,7 @@ class NodeReturned:
 
 @frozen
 class PinMember:
-    """A metadata member's first contact: its incarnation is pinned, another one is refused from then on (R35)."""
+    """A metadata member's first contact: its incarnation is pinned, another one is refused from then on."""
 
     name: Short
     incarnation: Bytes16
@@ -244,7 +244,7 @@ class RaiseIncarnation:
 @frozen
 class BeginHistory:
     """A cluster's first command: chance decides what its file ids and generations begin with, so that they are not
-    those of an older history of the same key whose metadata was lost (S16)."""
+    those of an older history of the same key whose metadata was lost."""
 
     incarnation: U16
     history: U32

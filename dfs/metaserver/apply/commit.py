@@ -21,7 +21,7 @@ from dfs.protocol.values import APPEND, NOTHING, PartKey, check_properties
 
 
 def commit(state: Transaction, command: CommitFile) -> FileInfo:
-    """O(1): count and bytes were kept by the commits of the chunks (S37)."""
+    """O(1): count and bytes were kept by the commits of the chunks."""
     done = state.file(command.file_id)
     if done is not None and (done.epoch, done.size, done.digest) == (command.epoch, command.size, command.digest):
         there = state.name(done.name) if done.state is FileState.CONTENT else None  # what was appended shows there

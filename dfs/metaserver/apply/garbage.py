@@ -2,7 +2,7 @@
 nothing.
 
 A node that is dead keeps its place in the chunk's record until it comes back and deletes: an order that was not carried
-out is never forgotten (S15).
+out is never forgotten.
 """
 
 from __future__ import annotations

@@ -1,4 +1,4 @@
-"""Where a history of the cluster begins: what its file ids and generations start with (S16).
+"""Where a history of the cluster begins: what its file ids and generations start with.
 
 The same key, and so the same cluster id, outlives metadata: where all metadata folders were lost and the cluster is
 founded anew, the chunk servers still hold what the former history stored.  So chance decides, once and by the first

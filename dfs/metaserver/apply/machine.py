@@ -2,14 +2,14 @@
 
 Invariants:
 
-- deterministic: what an entry does is a function of the tables and its bytes (R34).  No clock, no chance; every loop is
+- deterministic: what an entry does is a function of the tables and its bytes.  No clock, no chance; every loop is
   over a tuple, a dict in order of insertion, or a sorted list, never over a set;
 - how entries are cut into batches leaves no trace: the same entries give the same tables and the same hash;
-- one batch carries the changes, the answers that are remembered, the applied index and the hash (R33, S38); it ends
+- one batch carries the changes, the answers that are remembered, the applied index and the hash; it ends
   at a checkpoint, so that the hash is known there on every replica;
 - an entry that is refused changes nothing but the applied index, the clock and (if final) its remembered answer;
-- cluster time never goes back, and one entry moves it by at most MAX_STEP_MS (S34);
-- no entry costs more as files or tables grow (S37).
+- cluster time never goes back, and one entry moves it by at most MAX_STEP_MS;
+- no entry costs more as files or tables grow.
 """
 
 from __future__ import annotations
@@ -71,7 +71,7 @@ class MetadataMachine:
     """The metadata over a store folder (the folder so that a snapshot can be received beside the tables in use).
 
     :param folder: provides the store in use and the place for its replacement.
-    :param cluster_id: 16 bytes.  Raises WrongCluster where the tables belong to another cluster (S28).
+    :param cluster_id: 16 bytes.  Raises WrongCluster where the tables belong to another cluster.
     """
 
     def __init__(self, folder: IStoreFolder, cluster_id: bytes, max_sessions: int = MAX_SESSIONS) -> None:
@@ -112,7 +112,7 @@ class MetadataMachine:
         return self._durable
 
     def state_hash(self) -> bytes:
-        """32 bytes: equal on two replicas at the same index, or one of them is wrong (S38).  Covers the head too."""
+        """32 bytes: equal on two replicas at the same index, or one of them is wrong.  Covers the head too."""
         key = schema.HEAD.letter
         return updated(self._head.hash, {key: None}, {key: schema.HEAD.codec.encode(self._head)})
 

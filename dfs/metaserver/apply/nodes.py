@@ -1,10 +1,10 @@
 """The rules of chunk servers: who is who, who is dead, drained, in maintenance or removed.
 
 A node number belongs to one folder (incarnation) for ever.  Death and return are one record each: which replicas are
-live follows from their node's standing, nothing is evicted chunk by chunk because a node is silent (S01, S03).
+live follows from their node's standing, nothing is evicted chunk by chunk because a node is silent.
 
 A wish (to drain, to remove) outlives the node's death and return.  A drain ends only where nothing was recorded at the
-node, and nothing lost elsewhere, since somebody looked at all its chunks and found each whole without it (S18).
+node, and nothing lost elsewhere, since somebody looked at all its chunks and found each whole without it.
 """
 
 from __future__ import annotations
@@ -102,7 +102,7 @@ def register(state: Transaction, command: RegisterNode) -> NodeRegistered:
 
 
 def _take_name(state: Transaction, name: str, holder: int) -> None:
-    """Another folder has the name: it is taken over only from the dead (S19)."""
+    """Another folder has the name: it is taken over only from the dead."""
     record = state.node(holder)
     if record is not None and record.standing != Standing.DEAD:
         raise Unavailable(
@@ -164,7 +164,7 @@ def returned(state: Transaction, command: NodeReturned) -> Changed:
 
 
 def pin(state: Transaction, command: PinMember) -> MemberPinned:
-    """The first incarnation stays; the answer tells which it is (S28, R35)."""
+    """The first incarnation stays; the answer tells which it is."""
     if len(command.incarnation) != 16 or not command.name:
         raise BadRequest("a member needs a name and an incarnation of 16 bytes")
     pinned = state.get(schema.MEMBERS, command.name)

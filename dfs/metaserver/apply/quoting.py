@@ -1,7 +1,7 @@
 """Names in the sentences that ``apply`` remembers: the same bytes at every member, whatever Python it runs.
 
 ``repr`` asks the Unicode tables of its Python which letters can be printed, and these grow with each version: two
-members would remember two answers to one command, and the hashes of their states would part (S38).  The letters that
+members would remember two answers to one command, and the hashes of their states would part.  The letters that
 are escaped here were chosen once.  Any other is written as it is, known to this Python or not.
 """
 

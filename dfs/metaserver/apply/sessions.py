@@ -1,4 +1,4 @@
-"""Exactly once: each client's operations and their answers, within a bound (R44; Raft thesis 6.3).
+"""Exactly once: each client's operations and their answers, within a bound (Raft thesis 6.3).
 
 A session is 16 bytes: cluster time in ms at its birth (8) and chance (8).  Its operations carry a sequence number and
 a *floor* below which the client has all its answers.  Answers above the floor are remembered, at most MAX_ANSWERS a
@@ -13,8 +13,8 @@ sequence number is executed anew when it is tried again.
 A session's record is decoded and encoded once for all its operations of one apply: with many at once it names many
 answers, and to rewrite it for each of them would cost more than what most of them do.
 
-All of it is in the tables, in the same transaction as what the operation did (R33), and judged by cluster time
-carried in the log, never by a local clock (R45).
+All of it is in the tables, in the same transaction as what the operation did, and judged by cluster time
+carried in the log, never by a local clock.
 """
 
 from __future__ import annotations

@@ -1,7 +1,7 @@
 """The rules of trims: a surplus replica is struck off the record first, by number, and only then ordered away.
 
 What is retired does not return to the record under its number: an inventory that was taken before the order was carried
-out would make metadata count on a replica that is about to go, or is gone (S17).  A node that serves it again gives it
+out would make metadata count on a replica that is about to go, or is gone.  A node that serves it again gives it
 a new number.
 """
 

@@ -318,7 +318,7 @@ def expire(state: Transaction, command: ExpireUpload) -> Changed:
 
 
 def end_upload(state: Transaction, file_id: int) -> None:
-    """One record moves; its chunks go later, in bounded commands (S15)."""
+    """One record moves; its chunks go later, in bounded commands."""
     if state.upload(file_id) is None:
         raise FileNotFound("there is no such upload")
     state.put_upload(file_id, None)

@@ -1,9 +1,8 @@
-"""Garbage collection: orders to delete what ended files left behind, then the commands that take it off the record
-(S15).
+"""Garbage collection: orders to delete what ended files left behind, then the commands that take it off the record.
 
 dfs.metaserver.healing.collector decides.  In every order the grant is the evidence: it names the file, the log index of
 the entry that ended it, and the last generation that it can have, so bytes of another history under the same file id
-are never meant (S16).  Nothing but garbage is ever ordered to be deleted.
+are never meant.  Nothing but garbage is ever ordered to be deleted.
 """
 
 from __future__ import annotations

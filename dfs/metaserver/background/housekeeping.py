@@ -2,7 +2,7 @@
 recorded.
 
 Uploads expire by the applied time: the clock of a leader that stood still jumps when it wakes up, the applied time does
-not (S34), so no upload expires because of a stall before its writer could renew it.
+not, so no upload expires because of a stall before its writer could renew it.
 """
 
 from __future__ import annotations
@@ -31,7 +31,7 @@ MAX_LAG_MS = 2_000  # of the applied time behind the leader's clock: more is wor
 
 
 async def expire_uploads(leader: Leader) -> bool:
-    """Uploads that nobody writes any more end by a command, long after their lease ended (S40)."""
+    """Uploads that nobody writes any more end by a command, long after their lease ended."""
     database, leases = leader.services.database, leader.leases
     head = await leader.head.look()
     if head is None or not leader.active:
@@ -113,7 +113,7 @@ async def make_room(leader: Leader) -> bool:
 
 
 async def advance_time(leader: Leader) -> bool:
-    """Cluster time goes on while nothing else is proposed, and the leader's clock follows what was applied (S34)."""
+    """Cluster time goes on while nothing else is proposed, and the leader's clock follows what was applied."""
     head = await leader.head.look()
     if head is not None:
         leader.clock.applied(head.time_ms, leader.services.seconds())

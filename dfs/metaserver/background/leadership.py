@@ -1,7 +1,7 @@
 """The life of one leadership: load what the leader needs, then run its periodic jobs until leadership is lost.
 
-It begins when Raft says that this server leads *and has applied the no-op of its own term* (S29).  Nothing of it
-outlives the term: the next leader knows only the tables, gives each node and each upload a full time-out (S02), and
+It begins when Raft says that this server leads *and has applied the no-op of its own term*.  Nothing of it
+outlives the term: the next leader knows only the tables, gives each node and each upload a full time-out, and
 finds what lacks copies by scanning.
 """
 
@@ -98,7 +98,7 @@ class Leadership:
             self._loading.cancel()
 
     async def _load_until_done(self) -> None:
-        """A failed try is followed by another: a leader that leads and never serves would stop the cluster (S12)."""
+        """A failed try is followed by another: a leader that leads and never serves would stop the cluster."""
         leader = self.leader
         while leader.active and not leader.loaded:
             try:

@@ -2,7 +2,7 @@
 
 dfs.metaserver.healing.planner decides; here it is given pages of the tables, and its copies become jobs.  A job rides
 on a heartbeat answer to its source, which sends the replica to the target.  The checksum in the job is the committed
-one, never that of the bytes at hand (S07).
+one, never that of the bytes at hand.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ async def round(leader: Leader) -> bool:
     began, request = services.seconds(), planner.request()
     if request is not None:
         reply = await services.database.look(answer, request)
-        # A page is judged by what the planner knows of the nodes: a drain is finished as of that entry (S18).
+        # A page is judged by what the planner knows of the nodes: a drain is finished as of that entry.
         reply = evolve(reply, at=min(reply.at, leader.followed))
         if not leader.active:
             return False

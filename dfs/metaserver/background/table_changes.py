@@ -38,7 +38,7 @@ async def round(leader: Leader) -> bool:
 
 
 async def _load_nodes(leader: Leader) -> None:
-    """Each node gets a full time-out from now (S02).  A node that was removed meanwhile is forgotten."""
+    """Each node gets a full time-out from now.  A node that was removed meanwhile is forgotten."""
     after, gone = 0, set(leader.services.roster.numbers())
     while page := await leader.services.database.look(_nodes_page, after):
         for number, record, life in page:

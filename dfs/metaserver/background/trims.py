@@ -2,7 +2,7 @@
 
 dfs.metaserver.healing.trimmer and dfs.metaserver.healing.stale decide.  Nothing is begun while a chunk that lacks
 copies could get one; nothing is ordered from a node whose whole inventory this leader has not seen, nor from any node
-once one of them holds what this history never issued (S16).
+once one of them holds what this history never issued.
 """
 
 from __future__ import annotations

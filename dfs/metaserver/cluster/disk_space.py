@@ -1,4 +1,4 @@
-"""Free space on the disks of the metadata servers (R32).
+"""Free space on the disks of the metadata servers.
 
 A server whose disk has little space left raises an alarm.  Where a majority has little, new files are refused and all
 else goes on: reads, deletions and the ends of uploads need almost no space, and deletions free some.  Where still less

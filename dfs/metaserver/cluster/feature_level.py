@@ -1,4 +1,4 @@
-"""Whether every metadata member understands the newest commands (S39).
+"""Whether every metadata member understands the newest commands.
 
 Problem: a log entry that a member does not know stops that member, for it must not skip it.  During an upgrade newer
 clients ask a newer leader for what becomes such an entry.

@@ -25,7 +25,7 @@ Answer = TypeVar("Answer")
 class Peers:
     """:param node: our own name.
     :param addresses: the members' addresses by name, as they are known at each moment.
-    :param admits: whether this incarnation of a member may speak (R35).
+    :param admits: whether this incarnation of a member may speak.
     """
 
     def __init__(

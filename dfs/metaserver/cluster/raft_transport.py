@@ -3,7 +3,7 @@
 We connect to each other member twice: a RAFT link at once, a SNAPSHOT link when a piece of a snapshot has to be sent,
 so that a snapshot never delays a heartbeat.  Each side sends on the links that it dialed; both ends have proven the
 cluster key and their names in Hello, so what comes in is known to come from that member.  A server that is no member as
-far as we know is heard as well (it may have been added a moment ago, or removed and does not know it; R53, R57), and is
+far as we know is heard as well (it may have been added a moment ago, or removed and does not know it), and is
 answered on the connection that it opened.
 
 A member that comes with another folder than the one that is pinned is refused: its disk is not mounted, or was lost.
@@ -45,7 +45,7 @@ def is_piece(payload: bytes) -> bool:
 @implementer(IRaftTransport)
 class RaftTransport:
     """:param members: the names and addresses of all members; kept up to date here.
-    :param admits: whether this incarnation of a member may speak (R35).
+    :param admits: whether this incarnation of a member may speak.
     :param foreign: called with a sentence when another member knows this node with another folder.
     """
 

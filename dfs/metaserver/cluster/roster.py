@@ -284,8 +284,8 @@ class Roster:
         return NodeState(entry.record.standing)
 
     def view(self, number: int, state: NodeState, settled: bool = True) -> NodeView:
-        """For placement.  A node whose space is not known gets nothing; one whose disk is in trouble counts as suspect
-        (S11, S23).  One whose disk refuses writes counts as leaving: its replicas are sources, and each chunk gets
+        """For placement.  A node whose space is not known gets nothing; one whose disk is in trouble counts as suspect.
+        One whose disk refuses writes counts as leaving: its replicas are sources, and each chunk gets
         another copy.  No drain is recorded for that, so it ends when the disk takes writes again."""
         entry = self._entries[number]
         if entry.disk_state is DiskState.READ_ONLY and state in (NodeState.ALIVE, NodeState.SUSPECT):

@@ -1,4 +1,4 @@
-"""The leader compares the state of all members: equal log entries must have made equal tables (S38)."""
+"""The leader compares the state of all members: equal log entries must have made equal tables."""
 
 from __future__ import annotations
 

@@ -1,7 +1,7 @@
 """Chunks that wait for a copy, the most urgent first, found by the nodes that could be their source.
 
 A chunk waits in a queue of each node that holds it: a search for work for idle nodes never passes the chunks of busy
-ones (S13), and finds at once that nothing can be done.  Sums are kept up to date, never computed by a search.
+ones, and finds at once that nothing can be done.  Sums are kept up to date, never computed by a search.
 """
 
 from __future__ import annotations

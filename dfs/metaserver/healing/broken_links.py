@@ -1,4 +1,4 @@
-"""Pairs of chunk servers between which copies failed of late (S22).  Pure, for one leadership.
+"""Pairs of chunk servers between which copies failed of late.  Pure, for one leadership.
 
 One failed copy may have any cause: other pairs are tried first for a while.  An operator is told of a pair when copies
 from one to the other found no connection several times and none succeeded in between, while both were heard.

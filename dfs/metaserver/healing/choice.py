@@ -63,7 +63,7 @@ class CopyChoice:
                 if best is None:
                     continue
                 if found is None or found[1] > best:
-                    return None, ""  # better to wait than to put two into one rack (S20)
+                    return None, ""  # better to wait than to put two into one rack
             return (found[0], "") if self._is_better(found[0]) else (None, NO_ROOM)
         return None, NO_ROOM
 

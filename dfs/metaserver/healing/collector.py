@@ -1,4 +1,4 @@
-"""Garbage collection: which replicas of ended files to remove, then the commands that take them off the record (S15).
+"""Garbage collection: which replicas of ended files to remove, then the commands that take them off the record.
 
 Incremental and pure, for one leadership.  For each ended file, a page of chunk records at a time, each node that may
 hold bytes (recorded replicas, and targets of uncommitted generations) is ordered to delete the chunk's generations up

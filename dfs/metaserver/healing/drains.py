@@ -1,7 +1,7 @@
 """How far each drain and each removal of a node is.  Pure, for one leadership.
 
 A node is drained when one scan of all its replicas found every chunk whole without it, and nothing was recorded or lost
-since the scan began; the second half is checked when the command is applied (S18).  Scans follow one another while
+since the scan began; the second half is checked when the command is applied.  Scans follow one another while
 something is left, but no more often than is worth it.
 """
 

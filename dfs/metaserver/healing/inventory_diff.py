@@ -1,9 +1,9 @@
 """What a node says it holds, beside what is recorded of it.
 
-An inventory "as of n" proves absence only of what was recorded under a number at or below n (S06).  What is held and
+An inventory "as of n" proves absence only of what was recorded under a number at or below n.  What is held and
 not recorded is added where it is the committed generation, length and SHA-256; of an ended file, so that it is
 deleted; what metadata does not know at all, and what another history stored under a file id of this one, is counted and
-left alone (S16).  What this history has not issued yet proves that metadata was put back to an older state.
+left alone.  What this history has not issued yet proves that metadata was put back to an older state.
 Bytes under a reserved id wait for their commit, or are added to be deleted once the id is abandoned.
 """
 

@@ -10,18 +10,17 @@ dfs.metaserver.background.repair drives it::
 
 Rules, and what they are for:
 
-- strict priority: the chunk with the fewest live copies goes first (S13), then what is on a node that is drained, then
+- strict priority: the chunk with the fewest live copies goes first, then what is on a node that is drained, then
   replicas that are too close together, then what is on an overfull node (dfs.metaserver.placement.replication); among
   equals the one that waited longest.  A chunk whose sources are all busy does not delay the others
   (dfs.metaserver.healing.backlog);
 - a chunk that is lost or cannot be placed is *unplaceable*: it is kept apart with its reason and delays nothing,
-  however many there are (S13).  It is looked at again when a node returns or has room (S14), and now and then anyway
+  however many there are.  It is looked at again when a node returns or has room, and now and then anyway
   (dfs.metaserver.healing.unplaceable);
 - a chunk is read from the tables before it is planned, and again after each result: nothing is planned for a file that
-  has ended (S15), and a chunk that lacks two copies with one possible target gets one now and one when a node joins
-  (S14);
+  has ended, and a chunk that lacks two copies with one possible target gets one now and one when a node joins;
 - each copy has a deadline, each failure a delay: a chunk is in exactly one of backlog, pending, retries, unplaceable,
-  and leaves each of them by time or by an event, so nothing waits for ever for what was forgotten (S12);
+  and leaves each of them by time or by an event, so nothing waits for ever for what was forgotten;
 - the copies and the bytes/s of a node are limited, as source and target together, and more so while clients use it;
 - memory is limited: in a full backlog chunks with more copies make way for those with fewer, and scans are repeated
   once there is room (dfs.metaserver.healing.scans);

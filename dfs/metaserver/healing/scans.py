@@ -1,7 +1,7 @@
 """What the planner reads of the tables: scans for chunks that need a copy, a page at a time.
 
 Of the chunks that lack copies only a window is held in memory (dfs.metaserver.healing.backlog).  A scan of the replicas
-of a node that died goes to its end all the same, for the most urgent chunks must be known first (S13).  Of those that
+of a node that died goes to its end all the same, for the most urgent chunks must be known first.  Of those that
 find no room in the window only the first place of each scan is kept, for each urgency; once the window has room for the
 most urgent of these, the scan is repeated from there, a page at a time, as long as there is room.  So the work is in
 proportion to what lacks copies, and the memory is not.

@@ -7,7 +7,7 @@ order is given only where
 - the replica is of an *older* generation of the same history; the chunk server refuses anything else, too;
 - the chunk is whole without it: a chunk that was placed again got the same bytes, so while copies are missing a stale
   replica may be the last good one.  It goes to the quarantine, and is not deleted at once;
-- this leader has seen the node's whole inventory, and no node is ahead of its history (S16).
+- this leader has seen the node's whole inventory, and no node is ahead of its history.
 
 Whatever fails is dropped here, and found again by a later inventory.
 """

@@ -23,7 +23,7 @@ class Streams:
         self._yields = True
 
     def yield_to_clients(self, does: bool, living: Mapping[int, NodeView]) -> None:
-        """Whether clients come first; they do not while a chunk has one live copy only (S13)."""
+        """Whether clients come first; they do not while a chunk has one live copy only."""
         if does != self._yields:
             self._yields = does
             self.changed.update(number for number, view in living.items() if view.clients)

@@ -1,12 +1,12 @@
 """Removes surplus replicas, one step after the other.  Pure, for one leadership.
 
-For each chunk one step after the other, none of which does harm if it is the last that happens (S17)::
+For each chunk one step after the other, none of which does harm if it is the last that happens::
 
     verify the survivors --> retire (through Raft) --> order the node --> its report --> trimmed (through Raft)
 
 - every survivor is read whole on its node and compared with the committed SHA-256, in this leadership;
 - the state machine takes the replica off the record only while the survivors are recorded under the numbers that were
-  read, so of two leaders that chose different replicas one is refused (S16);
+  read, so of two leaders that chose different replicas one is refused;
 - only a replica that was taken off the record is removed; the order names number, survivors, term and log entry;
 - a replica that was retired but not reported as removed is found again by a scan of the retired ones, by this leader or
   the next; then the survivors are read again first.

@@ -1,6 +1,6 @@
 """Chunks that cannot get a copy now: every copy is lost, or no node can take another one.
 
-They delay nothing (S13): they take no place in the backlog, and no scan ends because of them.  There may be millions,
+They delay nothing: they take no place in the backlog, and no scan ends because of them.  There may be millions,
 so only some are *held*, by name.  The others are counted, each by one of the scans that find it, its *home*
 (dfs.metaserver.healing.scans).
 

@@ -1,4 +1,4 @@
-"""Replicas that nodes are asked to read again because bad bytes were reported (S11).  Pure, for one leadership.
+"""Replicas that nodes are asked to read again because bad bytes were reported.  Pure, for one leadership.
 
 Clients are not authenticated, and reading a replica takes a place among a node's jobs and time of its disk: their
 reports may use a small part of both.  Reports of chunk servers have as much again for themselves.

@@ -1,4 +1,4 @@
-"""Cluster time: milliseconds since the founding, as the leaders' monotonic clocks added them up (S34).
+"""Cluster time: milliseconds since the founding, as the leaders' monotonic clocks added them up.
 
 The leader adds its own monotonic clock to the applied time, and each proposal carries the sum.  The state machine lets
 one entry move time by MAX_STEP_MS at most; if the leader's clock ran further ahead (the process was stopped for an

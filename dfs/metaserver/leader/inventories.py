@@ -1,4 +1,4 @@
-"""Whose inventory this leader has taken, and who is asked next (S06, S16).  Pure.
+"""Whose inventory this leader has taken, and who is asked next.  Pure.
 
 Each node is asked once in each leadership when its process is new to this leader, and again now and then, a few nodes
 at a time.  An inventory is whole when the compared ranges and the listed pages together cover everything, from the
@@ -6,7 +6,7 @@ first place to the last.
 
 No order to delete goes to a node before this leader has seen its whole inventory, and none to any node once one of them
 holds what this history never issued: then metadata was put back to an older state, and its file ids may mean the bytes
-of files that it has forgotten (S16).
+of files that it has forgotten.
 """
 
 from __future__ import annotations

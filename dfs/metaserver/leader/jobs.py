@@ -1,4 +1,4 @@
-"""Jobs on their way to chunk servers: kept until the node says that it has them (S12).
+"""Jobs on their way to chunk servers: kept until the node says that it has them.
 
 A job rides on each answer to a heartbeat until a heartbeat names it as running or reports its result, for an answer may
 be lost.  A job that nobody took in time is dropped; whoever planned it, whose deadline passed as well, makes a new one.

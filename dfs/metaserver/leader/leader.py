@@ -142,7 +142,7 @@ class Leader:
         return tuple(self.view(number) for number in self.services.roster.numbers())
 
     def may_delete(self, number: int) -> bool:
-        """Whether a replica of the node may be deleted: the node is not dead, and its inventory is known (S16)."""
+        """Whether a replica of the node may be deleted: the node is not dead, and its inventory is known."""
         return self.inventories.may_delete(number) and self.is_alive(number)
 
     def balance(self, threshold: int) -> Balance:

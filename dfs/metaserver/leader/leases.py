@@ -1,4 +1,4 @@
-"""Leases of uploads, in the leader's memory (S40).
+"""Leases of uploads, in the leader's memory.
 
 A lease says that a writer is alive.  It is renewed without an entry in the log; a new leader grants each upload a
 full lease.  An upload ends a day (DFS_UPLOAD_TTL) after its lease, by a command that names the epoch.

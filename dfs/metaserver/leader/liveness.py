@@ -1,10 +1,10 @@
 """Which chunk servers are alive, suspect or dead, as this leader judges.  Pure.
 
 Suspect is an opinion of this leader alone; dead is recorded by a command.  A new leader has heard nobody yet, so every
-node has the full time-out from the leader's first moment (S02).  A node that is recorded as dead and sends a heartbeat
-is back (S03).
+node has the full time-out from the leader's first moment.  A node that is recorded as dead and sends a heartbeat
+is back.
 
-One folder run by two processes shows as two boots under one incarnation (S19): the boot that registered last counts; a
+One folder run by two processes shows as two boots under one incarnation: the boot that registered last counts; a
 heartbeat of an earlier one is a conflict.
 
 Silence counts only while this server listens: the time for which this process itself stood still counts against nobody.
@@ -101,7 +101,7 @@ class Liveness:
         return Beat.RETURNED if node.dead else Beat.OK
 
     def spoke(self, number: int, now: float) -> None:
-        """It sent something other than a heartbeat, with its folder's incarnation, so it lives (S02).  Only a heartbeat
+        """It sent something other than a heartbeat, with its folder's incarnation, so it lives.  Only a heartbeat
         brings back a node that is recorded as dead."""
         node = self._nodes.get(number)
         if node is not None and not node.dead:

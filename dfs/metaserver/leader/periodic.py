@@ -1,6 +1,6 @@
 """A periodic job of a leader: one coroutine, again and again, as long as the leadership lasts.
 
-Rounds never overlap, a failed round does not end the job (S12), and the loss of leadership cancels what a round waits
+Rounds never overlap, a failed round does not end the job, and the loss of leadership cancels what a round waits
 for.  What a round proposes is checked when it is applied, so a round that comes too late does no harm.
 """
 

@@ -6,7 +6,7 @@ load).  The rules are strict:
 
 - never two replicas on one node, never a node without room;
 - a suspect node only where the alive ones do not suffice;
-- as far from the other replicas as possible (S20).  Racks are paths, ``dc1/r7``: replicas are kept apart at the first
+- as far from the other replicas as possible.  Racks are paths, ``dc1/r7``: replicas are kept apart at the first
   level first, then at the next one, and at last by machine;
 - a node behind a slow link only where no other is as far from the other replicas.
 
@@ -154,7 +154,7 @@ class Racks:
         return rack in self._racks
 
     def could_be_better(self, racks: Sequence[str]) -> bool:
-        """Whether one of the replicas in ``racks`` would be less close to the others in a rack that has room (S20)."""
+        """Whether one of the replicas in ``racks`` would be less close to the others in a rack that has room."""
         key = tuple(sorted(racks))
         if key not in self._known:
             if len(self._known) >= _MOST_KNOWN:

@@ -61,7 +61,7 @@ def surplus(nodes: Sequence[int], wanted: int, views: Mapping[int, NodeView]) ->
     """(the node whose replica is to go, those that stay), None where nothing is surplus.
 
     Nodes that are down, leave, or came back only a moment ago neither lose their replica nor are a reason to remove
-    another one: a node that comes and goes costs no second copy (S03).  The replica closest to the others goes; among
+    another one: a node that comes and goes costs no second copy.  The replica closest to the others goes; among
     equals that of the fullest node, by what is recorded there: what a node removed still fills its disk from the
     quarantine, and would make it lose replicas again and again.
     """

@@ -1,12 +1,12 @@
 """Chunk servers register, and send heartbeats.
 
 A server registers on every new connection; only what is new becomes a command.  One folder run by two processes is
-refused as soon as it can be recognized (S19).  A process that names another address waits while the folder's process at
+refused as soon as it can be recognized.  A process that names another address waits while the folder's process at
 the recorded one was heard lately: a server that moved is admitted when the old process is silent; if that one is heard
 again, both live, and the new one must stop.  A heartbeat of a process that another one has replaced also shows two.
 
 A folder whose numbers are below what was recorded of it was restored from an older copy: replicas are recorded that it
-does not hold, and none of its inventories could ever take them off the record (S06).  It is not admitted, and so its
+does not hold, and none of its inventories could ever take them off the record.  It is not admitted, and so its
 records count as dead.  A living process may look like this for a moment, while an add is open below those recorded.
 
 Every metadata server hears every heartbeat, but only the leader takes results and gives jobs.  Results are recorded
@@ -60,7 +60,7 @@ class ChunkServerRequests:
     # ---- registration
 
     async def register(self, peer: PeerInfo, request: Register) -> Registered:
-        """See Register.  Raises Forbidden, Unavailable."""
+        """Raises Forbidden, Unavailable."""
         leader, services = self._leading(), self._services
         if (peer.name, peer.incarnation) != (request.name, request.incarnation):
             raise Forbidden("a node must register with the name and folder that it gave in Hello")
@@ -142,7 +142,7 @@ class ChunkServerRequests:
     # ---- heartbeats
 
     async def heartbeat(self, peer: PeerInfo, beat: Heartbeat) -> HeartbeatAnswer:
-        """See Heartbeat.  Raises DFSError."""
+        """Raises DFSError."""
         answer = await self._heartbeat(peer, beat)
         if peer.level < NOISE_LEVEL:
             return answer

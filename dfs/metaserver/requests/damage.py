@@ -1,7 +1,7 @@
-"""Damaged replicas, disks in trouble, and what is in quarantine (S11, S16).
+"""Damaged replicas, disks in trouble, and what is in quarantine.
 
 A chunk server's word is proof only of the replica whose number it names: a record of a higher number, or of another
-generation, stays (S06).  A client's word is a hint: the node reads its replica again.  Every member hears how the disks
+generation, stays.  A client's word is a hint: the node reads its replica again.  Every member hears how the disks
 do, so a new leader avoids what the old one avoided.
 
 Before bytes in quarantine are deleted, survivors are counted, never assumed: a replica counts only at another node,
@@ -55,7 +55,7 @@ class DamageRequests:
         self._leading, self._leader = leading, leader
 
     async def report_damage(self, peer: PeerInfo, report: m.ReportDamage) -> Done:
-        """See ReportDamage.  Raises DFSError."""
+        """Raises DFSError."""
         leader, name = self._leading(), self._services.roster.name(report.node)
         self._services.roster.check_speaker(peer, report.node, report.incarnation)
         found = await self._database.look(find, report)
@@ -91,7 +91,6 @@ class DamageRequests:
         return Done()
 
     async def report_health(self, peer: PeerInfo, report: m.ReportHealth) -> Done:
-        """See ReportHealth."""
         roster, alarms, key = self._services.roster, self._services.alarms, f"disk {report.node}"
         roster.check_speaker(peer, report.node, report.incarnation)
         roster.health(report)
@@ -201,6 +200,6 @@ def _judge_one(
 
 
 def _is_wanted(aside: m.SetAside, copies: ChunkCopies) -> bool:
-    """Whether it is whole and has the committed bytes (S07)."""
+    """Whether it is whole and has the committed bytes."""
     told = (aside.generation, aside.length, aside.sha256)
     return aside.whole and told == (copies.generation, copies.length, copies.sha256)

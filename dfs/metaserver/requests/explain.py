@@ -47,7 +47,7 @@ class ExplainRequests:
         self._services, self._leading = services, leading
 
     async def explain(self, request: Explain) -> Explanation:
-        """See Explain.  Raises FileNotFound."""
+        """Raises FileNotFound."""
         leader, services = self._leading(), self._services
         info = await services.database.read(queries.get_file, None, request.file_id)
         chunk = await services.database.read(queries.copies, request.file_id, request.index)

@@ -3,7 +3,7 @@
 Where the client asks for it any member answers, as up to date as the leader.  A follower asks the leader for its read
 index, one message for all reads that wait, and answers from its own tables once it has applied that far (Raft thesis
 6.4): that takes the reading off the leader, not the round to a quorum.  The answer names the entry up to which it
-holds; a client that sends back the highest one it has seen never sees the state go back, whoever answers (R49).
+holds; a client that sends back the highest one it has seen never sees the state go back, whoever answers.
 """
 
 from __future__ import annotations
@@ -53,21 +53,21 @@ class FileRequests:
         return self._database.read(queries.deleted_files, request.token, request.limit)
 
     def list_chunks(self, request: m.ListChunks) -> Awaitable[ChunkPage]:
-        """See ListChunks.  The states of nodes are this leader's opinion."""
+        """The states of nodes are this leader's opinion."""
         return self._database.read(queries.list_chunks, *self._chunks(request, self._leading().states()))
 
     def open(self, request: m.OpenFiles) -> Awaitable[FilesOpened]:
-        """See OpenFiles.  The states of nodes are this leader's opinion."""
+        """The states of nodes are this leader's opinion."""
         states = self._leading().states()
         return self._database.read(open_files, self._services.config.cluster_id, request.files, states)
 
     def open_range(self, request: m.OpenRange) -> Awaitable[m.RangeOpened]:
-        """See OpenRange.  The states of nodes are this leader's opinion."""
+        """The states of nodes are this leader's opinion."""
         states = self._leading().states()
         return self._database.read(open_range, self._services.config.cluster_id, request, states)
 
     def survey(self, request: m.Survey) -> Awaitable[SurveyPage]:
-        """See Survey.  The states of nodes are this leader's opinion."""
+        """The states of nodes are this leader's opinion."""
         states = self._leading().states()
         return self._database.read(survey, request.after, request.limit, states)
 
@@ -83,7 +83,7 @@ class FileRequests:
         return m.FilePageAt(*await self._read_at(request.at_least, within, *arguments))
 
     async def list_chunks_at(self, request: m.ListChunksAt) -> m.ChunkPageAt:
-        """See ListChunksAt.  The states of nodes are this member's opinion."""
+        """The states of nodes are this member's opinion."""
         leader, roster = self._leader(), self._services.roster
         is_leader = leader is not None and leader.loaded
         states = leader.states() if leader and is_leader else roster.opinions(self._services.seconds())

@@ -1,4 +1,4 @@
-"""Chunk servers list what they hold, and the records are corrected (S06, S16).
+"""Chunk servers list what they hold, and the records are corrected.
 
 A replica that is missing is taken off the record only under the very number that was recorded; one that is held and
 unknown is counted and left alone.  A node sends digests of ranges first, and lists only the ranges that differ from the

@@ -1,6 +1,6 @@
 """How the jobs of chunk servers ended, as their heartbeats report it.
 
-A copy counts when AddReplicas has recorded it, with the checksum that was committed (S07).  Where the outcome could not
+A copy counts when AddReplicas has recorded it, with the checksum that was committed.  Where the outcome could not
 be recorded the heartbeat fails, and the node reports it again.
 """
 
@@ -58,7 +58,7 @@ async def _copied(leader: Leader, node: int, results: Sequence[JobResult]) -> No
 
 async def _record_copies(leader: Leader, results: Sequence[JobResult]) -> bool:
     """One entry for what one heartbeat reports, or more where it does not fit.  Also for files that ended: then their
-    node is noted, so that it deletes the copy too (S15).  Whether all are on the record."""
+    node is noted, so that it deletes the copy too.  Whether all are on the record."""
     database = leader.services.database
     commits = await database.look(_commits, results) if results else ()
     recorded = 0
@@ -68,7 +68,7 @@ async def _record_copies(leader: Leader, results: Sequence[JobResult]) -> bool:
 
 
 def _commits(store: IKeyValueStore, results: Sequence[JobResult]) -> tuple[ChunkCommit, ...]:
-    """What to record of copies that became durable: with the checksums that were committed (S07)."""
+    """What to record of copies that became durable: with the checksums that were committed."""
     return tuple(
         ChunkCommit(
             result.file_id,
@@ -86,7 +86,7 @@ def _commits(store: IKeyValueStore, results: Sequence[JobResult]) -> tuple[Chunk
 async def _verified(leader: Leader, node: int, result: JobResult) -> None:
     """A node read its replica, because of reported damage or before a trim.  If it is corrupt or missing it is taken
     off the record, and the planner replaces it; but only where the record is no newer than the look, for the report may
-    come late (S06).  The bytes stay in the node's quarantine."""
+    come late.  The bytes stay in the node's quarantine."""
     leader.verifications.answered(node, (result.file_id, result.index, result.generation))
     if leader.trims.verified(result.job, result.code == 0):
         leader.wake("trims")

@@ -56,13 +56,13 @@ class MemberRequests:
         self._services, self._raft = services, raft
 
     async def members(self, request: GetMembers) -> Members:
-        """See GetMembers.  Raises NotLeader."""
+        """Raises NotLeader."""
         if request.of_leader:
             self._check_leads()
         return self._members()
 
     async def change(self, request: ChangeMember) -> Members:
-        """See ChangeMember.  Raises DFSError, RaftError."""
+        """Raises DFSError, RaftError."""
         self._check_leads()
         try:
             check_node_name(request.name)
@@ -80,7 +80,7 @@ class MemberRequests:
         return self._members()
 
     async def transfer(self, request: TransferLeadership) -> Done:
-        """See TransferLeadership.  Raises DFSError, RaftError."""
+        """Raises DFSError, RaftError."""
         if request.to != self._services.config.node or self._raft.status().role != "leader":
             self._check_leads()
             await self._raft.transfer(request.to)
@@ -92,14 +92,14 @@ class MemberRequests:
             raise not_leader(status.leader, self._services.members)
 
     async def _check_pinned(self, name: str) -> None:
-        """A voter's incarnation must be recorded before it votes: if its folder were lost before, it could vote twice
-        (R35).  Raises Unavailable."""
+        """A voter's incarnation must be recorded before it votes: if its folder were lost before, it could vote twice.
+        Raises Unavailable."""
         if self._services.members.get(name) is not None and name not in await self._services.database.look(pinned):
             raise NotReady(f"the version of {name} is not known yet", hint="try again in a few seconds")
 
     async def _check_understands(self, name: str) -> None:
         """A voter that does not know the commands of the others stops at the first one, and the majority may be lost
-        with it (S39).  Raises BadRequest, Unavailable."""
+        with it.  Raises BadRequest, Unavailable."""
         needed = level_of(await self._services.database.look(pinned))
         if needed <= RELEASED or self._services.members.get(name) is None:
             return

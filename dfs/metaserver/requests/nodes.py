@@ -54,7 +54,6 @@ class NodeRequests:
     # ---- nodes
 
     async def list_nodes(self, peer: PeerInfo, request: ListNodes) -> NodePage:
-        """See ListNodes."""
         leader = self._leading()
         _check_limit(request.limit)
         numbers = sorted(number for number in self._services.roster.numbers() if number > request.after)
@@ -92,7 +91,7 @@ class NodeRequests:
         )
 
     async def change_node(self, request: ChangeNode) -> NodeAnswer:
-        """See ChangeNode.  Raises BadRequest where it is not possible."""
+        """Raises BadRequest where it is not possible."""
         leader = self._leading()
         await leader.run("table changes")  # so that the request is judged by the present state
         number, entry = self._find(leader, request)
@@ -117,7 +116,7 @@ class NodeRequests:
         number, entry = found[-1]
         if len(found) > 1 and (request.change is NodeChange.REMOVE or entry.record.standing == Standing.DEAD):
             each = ", ".join(f"{request.name}/{each} is {leader.state(each).name.lower()}" for each, _ in found)
-            raise BadRequest(f"{len(found)} folders had the name: {each}", hint="say which, with its number")
+            raise BadRequest(f"{len(found)} nodes have had this name: {each}", hint="choose one by its name and number")
         return number, entry
 
     def _command(self, leader: Leader, number: int, request: ChangeNode) -> commands.Command:
@@ -147,17 +146,17 @@ class NodeRequests:
                 return (f"{name} takes new chunks again; surplus copies elsewhere are removed",)
             case NodeChange.MAINTENANCE:
                 seconds = request.duration_ms // 1000
-                return (f"{name} may be away for {seconds} s: nothing is healed because of it until then",)
+                return (f"{name} may be away for {seconds} s; until then its chunks are not copied elsewhere",)
             case NodeChange.END_MAINTENANCE:
                 return (f"{name} counts as dead again if it is silent",)
             case NodeChange.REMOVE:
                 if record.standing == Standing.DRAINING:
                     left = leader.copies.drains.left(number) or Left(record.chunks, record.bytes)
                     hint = f"wait until it is drained: dfs node drain {name} --wait"
-                    raise BadRequest(f"{name} is still being drained, chunks left: {left.chunks}", hint=hint)
+                    raise BadRequest(f"{name} is still being drained (chunks left: {left.chunks})", hint=hint)
                 if record.standing not in (Standing.DRAINED, Standing.DEAD):
-                    raise BadRequest(f"{name} is neither drained nor dead", hint=f"first: dfs node drain {name}")
-                return (f"{name} is removed once each of its {record.chunks} chunks has all its copies elsewhere",)
+                    raise BadRequest(f"{name} is neither drained nor dead", hint=f"run `dfs node drain {name}`")
+                return (f"{name} will be removed once each of its {record.chunks} chunks has all its copies elsewhere",)
 
     def _drain_consequences(self, leader: Leader, number: int, entry: ChunkServerEntry, wanted: int) -> tuple[str, ...]:
         """:param wanted: copies of some chunk that it holds."""
@@ -165,17 +164,16 @@ class NodeRequests:
         record, places = entry.record, len(staying(list(views), views))
         free = sum(view.free for view in views.values() if view.state is NodeState.ALIVE)
         if places < wanted:
-            lacking = f"there are chunks that want {wanted} copies, and {places} other chunk servers"
-            return (f"the drain cannot end: {lacking}; add one, or `dfs node undrain {record.name}`",)
-        sentences = [f"{record.chunks} chunks with {record.bytes} bytes get another place; {record.name} keeps its own"]
+            lacking = f"some chunks need {wanted} copies, but there are only {places} other chunk servers"
+            return (f"the drain cannot finish: {lacking}; add one, or run `dfs node undrain {record.name}`",)
+        sentences = [f"{record.chunks} chunks ({record.bytes} bytes) will be copied; {record.name} keeps its replicas"]
         if free < record.bytes:
-            sentences.append(f"the other nodes have {free} bytes free: too few, what finds no place waits")
+            sentences.append(f"the other nodes have only {free} bytes free, so some chunks will wait for space")
         return tuple(sentences)
 
     # ---- balance
 
     async def rebalance(self, request: Rebalance) -> Rebalanced:
-        """See Rebalance."""
         leader = self._leading()
         care = await self._services.database.look(eventlog.care)
         wished = _wished(request, care)
@@ -205,7 +203,6 @@ class NodeRequests:
     # ---- what lacks copies
 
     async def redundancy(self, request: GetRedundancy) -> Redundancy:
-        """See GetRedundancy."""
         leader = self._leading()
         planner, now = leader.copies, self._services.seconds()
         limits = allowed(leader.rate_limit, leader.views())
@@ -225,7 +222,7 @@ class NodeRequests:
             entry, state = self._services.roster.entry(number), leader.state(number)
             if entry is not None and state is NodeState.MAINTENANCE and len(found) < MAX_PAUSED - 3:
                 seconds = max(0, entry.life.until_ms - leader.now_ms()) // 1000
-                found.append(f"nothing is healed because of {entry.record.name}: maintenance for {seconds} s more")
+                found.append(f"{entry.record.name} is in maintenance for {seconds} s more, so nothing is copied for it")
             waits += state is not NodeState.DEAD and not leader.inventories.may_delete(number)
         if head is not None and head.waiting:
             size = format_size(head.waiting_bytes)
@@ -239,7 +236,6 @@ class NodeRequests:
     # ---- events
 
     async def list_events(self, request: ListEvents) -> EventPage:
-        """See ListEvents."""
         self._leading()
         _check_limit(request.limit)
         return await self._services.database.read(eventlog.page, request.after, request.limit)
@@ -250,7 +246,7 @@ def _wished(request: Rebalance, care: EventsAndBalance) -> tuple[int, int]:
     match request.action:
         case RebalanceAction.START:
             if not 1 <= request.threshold <= MAX_THRESHOLD:
-                raise BadRequest(f"a threshold is from 0.1 to {MAX_THRESHOLD / 10:g} per cent")
+                raise BadRequest(f"the threshold must be from 0.1 to {MAX_THRESHOLD / 10:g} per cent")
             return int(Balancing.ON), request.threshold
         case RebalanceAction.STOP:
             return int(Balancing.OFF), care.threshold
@@ -264,4 +260,4 @@ def _wished(request: Rebalance, care: EventsAndBalance) -> tuple[int, int]:
 
 def _check_limit(limit: int) -> None:
     if not 1 <= limit <= MAX_PAGE:
-        raise BadRequest(f"a page has 1 to {MAX_PAGE} entries, not {limit}")
+        raise BadRequest(f"a page must have 1 to {MAX_PAGE} entries, not {limit}")

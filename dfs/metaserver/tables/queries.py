@@ -158,7 +158,7 @@ def list_files(
     store: IKeyValueStore, prefix: str, token: bytes, limit: int, delimiter: str = "", with_properties: bool = False
 ) -> FilePage:
     """In byte order of the names.  A name that is there throughout appears exactly once over all pages.  A page ends
-    at PAGE_BYTES too, so that it can be sent whatever the names are (S44)."""
+    at PAGE_BYTES too, so that it can be sent whatever the names are."""
     _check_limit(limit)
     if delimiter:
         return _list_level(store, prefix.encode(), token, limit, delimiter.encode(), with_properties)
@@ -412,7 +412,7 @@ def replicas_page(
 
 
 def copies(store: IKeyValueStore, file_id: int, index: int) -> ChunkCopies | None:
-    """None where there is nothing to heal: not committed, or the file has ended (S15)."""
+    """None where there is nothing to heal: not committed, or the file has ended."""
     record = chunk(store, file_id, index)
     if record is None or not record.committed:
         return None

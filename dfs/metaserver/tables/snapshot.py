@@ -1,4 +1,4 @@
-"""The state as a stream, out of the tables in use and into a folder beside them (S32, S33, R37 to R40).
+"""The state as a stream, out of the tables in use and into a folder beside them.
 
 The stream is dfs.kv.stream's; its header is ours:
 
@@ -129,7 +129,7 @@ class Source:
 class Sink:
     """A replacement being received.
 
-    :param applied: what is applied now; a stream that is older is refused, for applied never goes back (R39).
+    :param applied: what is applied now; a stream that is older is refused, for applied never goes back.
     :param installed: called with the store once the folder has switched to it.
     """
 
@@ -161,7 +161,7 @@ class Sink:
         return self._installed(self._folder.switch())
 
     def _check(self, header: bytes, store: IKeyValueStore) -> None:
-        """Everything that can be checked, before anything is replaced (R38)."""
+        """Everything that can be checked, before anything is replaced."""
         try:
             stream = stream_head_codec.decode(header)
             head = schema.HEAD.codec.decode(store.get(schema.HEAD.letter) or b"")

@@ -1,4 +1,4 @@
-"""A running hash of all records, kept by apply, that does not depend on the order of changes (S38).
+"""A running hash of all records, kept by apply, that does not depend on the order of changes.
 
 The multiset hash AdHash (Bellare and Micciancio 1997): the sum, modulo 2**256, of SHA-256 over each record.  A
 changed record costs one hash to take the former value out and one to put the new one in, about a microsecond each;

@@ -25,8 +25,7 @@ _LOG_INTERVAL = 10.0
 
 class ServerFactory(Factory):
     """Makes a connection of each that comes, up to a limit, at most half of the file descriptors.  Beyond it the oldest
-    stranger that asks nothing goes, so that idle strangers keep no node out; without one the newest is closed at once
-    (S43).
+    stranger that asks nothing goes, so that idle strangers keep no node out; without one the newest is closed at once.
 
     :ivar identity: what we say of ourselves; a node that learns its cluster later puts the new identity here.
     :ivar connections: those that are open now, Hello finished or not.

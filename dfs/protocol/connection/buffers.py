@@ -1,13 +1,11 @@
 """Receive buffers that are used again.
 
-A fresh MiB costs 256 page faults, each with a page to clear, before the first byte is in it;
-one that was used a moment ago is mapped, and warm in the processor's cache.
+A newly allocated MiB costs 256 page faults.  A buffer that was just used is already mapped and in the CPU cache.
 
-Nobody says that he is done with a buffer: blocks wait for a disk, for children and for
-threads.  But a ``bytearray`` whose bytes somebody looks at refuses to change its length,
-so that trying to tells whether it is free.
+No code releases a buffer, because a block may be waiting for a disk, other servers or a thread.  A ``bytearray`` cannot
+be resized while a view of it exists, so trying to resize it shows whether it is free.
 
-Memory is kept for one process as a whole, as an allocator's is: not for each connection.
+The buffers are shared by all connections of a process.
 """
 
 from __future__ import annotations

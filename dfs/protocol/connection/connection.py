@@ -5,7 +5,7 @@ The shell around the pure parts: :mod:`~dfs.protocol.connection.frames` cuts the
 :mod:`~dfs.protocol.connection.streams` hold what is in progress, and this module hands each frame to the
 one that it is for (the literal table ``_FRAMES`` at the end).
 
-Malformed bytes end this connection and nothing else (S43): the peer is told in
+Malformed bytes end this connection and nothing else: the peer is told in
 a FAILURE with request id 0, and everything that waited here fails with Disconnected.
 """
 

@@ -1,8 +1,7 @@
 """The deadlines of the requests of one connection, on one timer.
 
-A timer for each request would be made and cancelled with each, which costs more than most answers.  So there is one,
-set for the earliest deadline: what is over by then is gone from the table, and when it fires it is set anew
-for the earliest that is left.  Most deadlines of a connection lie equally far ahead, so it fires once in that time.
+Creating and cancelling a timer costs more than most answers do.  So one timer is set for the earliest deadline, and
+when it fires it is set again for the earliest that remains.  Most requests have the same timeout, so it fires rarely.
 """
 
 from __future__ import annotations

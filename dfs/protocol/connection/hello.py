@@ -16,9 +16,9 @@ names no secret, and is done after WELCOME.  Either side that is not content sen
 
 All later frames are sealed, unless both sides name the same loopback connection: then no relay is between them.
 
-Releases before Noise ignore all that follows the founding.  With such a node both sides show a MAC of the two bodies
-in PROOF, the dialer first.  Nobody in between can bring two newer nodes to that, since the MACs cover what he cut off.
-A client with a login never goes on without Noise.
+Releases before Noise ignore everything after the founding.  With such a node, both sides send a MAC of the two bodies
+in PROOF, the dialer first.  An attacker cannot force two newer nodes into that mode, because the MACs cover what was
+cut off.  A client with a login never continues without Noise.
 
 Hello body (also of WELCOME), big endian::
 
@@ -128,7 +128,7 @@ class State(enum.Enum):
 
 
 def check_version(mine: tuple[int, int], lowest: int, highest: int) -> int:
-    """The highest version that both speak, given our range and the peer's; raises VersionMismatch (S39)."""
+    """The highest version that both speak, given our range and the peer's; raises VersionMismatch."""
     version = min(highest, mine[1])
     if version < max(lowest, mine[0]):
         raise VersionMismatch(
@@ -148,7 +148,7 @@ def check_cluster(mine: Hello, theirs: Hello) -> None:
 
 
 def check_founding(mine: bytes, theirs: bytes, name: str) -> None:
-    """Raises WrongCluster when one key founded two clusters and the two sides belong to different ones (S28)."""
+    """Raises WrongCluster when one key founded two clusters and the two sides belong to different ones."""
     if UNKNOWN not in (mine, theirs) and mine != theirs:
         raise WrongCluster(
             f"{name or 'the peer'} belongs to a cluster that was founded by other members with the same key",

@@ -1,9 +1,8 @@
-"""Finds the peer that is gone without a word, or that only drips.
+"""Detects a peer that has vanished, or that sends or reads too slowly.
 
-Each side says PING when it has said nothing for a while, and needs no answer:
-a peer that is alive is heard.  Whoever hears nothing for longer, while reading, ends the
-connection; so does whoever waits too long for one frame to become whole, or for the peer to take
-what it was sent.  A side that has paused its reading cannot judge silence.
+Each side sends PING when it has sent nothing for a while; no answer is needed.  A side closes the connection if it
+receives nothing for too long, if a frame stays incomplete, or if the peer does not read what it was sent.  Silence does
+not count while the side has paused its own reading.
 """
 
 from __future__ import annotations

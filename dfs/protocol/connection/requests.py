@@ -187,7 +187,7 @@ class _Serving:
 
 
 class Served:
-    """Requests of the peer in progress.  At the limit the connection is not read (S43)."""
+    """Requests of the peer in progress.  At the limit the connection is not read."""
 
     def __init__(self, port: Port) -> None:
         self._port = port

@@ -225,7 +225,7 @@ class Put(OutgoingStream):
     """A chunk on its way.  It is over when it is answered, not when all was sent.
 
     The peer makes progress while it takes bytes of the stream.  Once it has all of them, it may be silent for
-    ANSWER_TIMEOUT, however short the caller's own timeout is: it waits for others (S23).
+    ANSWER_TIMEOUT, however short the caller's own timeout is: it waits for others.
     """
 
     def __init__(self, port: Port, stream_id: int, over: Callable[[OutgoingStream], None]) -> None:

@@ -1,18 +1,14 @@
 """One connection's transport as the rest of the shell sees it: write, pause, measure, close.
 
-Reading is paused while anyone has a reason to (a stream's sink is behind, too
-many requests are in progress, the peer does not take our answers); the reasons are named, so
-that no one resumes over another's head.  Writing is measured: what was
-written and not yet taken by the kernel is ``unsent``, and whoever
-produces a stream is paused at the transport's high-water mark.
+Reading is paused while there is any reason to: a stream's sink is behind, too many requests are in progress, or the
+peer does not read our answers.  Each reason has a name, so that ending one does not cancel another.  ``unsent`` counts
+the bytes that the kernel has not taken yet, and a stream's producer is paused at the transport's high-water mark.
 
-A transport that is paused sees no disconnect of its peer; writes and the
-keep-alive find it.
+A paused transport does not notice that its peer has disconnected.  A write or the keep-alive does.
 
-What is written in one turn of the reactor to a CONTROL connection goes in one send at the turn's end: a metadata node
-answers, and a client asks, dozens of requests in one turn, and each send is a system call that takes and gives the
-interpreter lock and wakes the peer, who then reads one message at a time.  Messages of Raft, few and large, leave at
-once: before this member's own disk begins, so that the others' work beside it.
+Everything written to a CONTROL connection in one turn of the reactor is sent together at the end of that turn.  A turn
+may hold dozens of messages, and each send costs a system call and wakes the peer.  Raft messages are few and large, so
+they are sent at once, which lets the other members write to their disks while this one does.
 """
 
 from __future__ import annotations

@@ -29,7 +29,7 @@ from dfs.protocol.values import (
 @record
 class Register:
     """A chunk server's first word on every control connection.  ``incarnation`` (16 bytes) was made with its
-    folder; ``boot`` (16 bytes) with its process: the same folder run twice is seen (S19)."""
+    folder; ``boot`` (16 bytes) with its process: the same folder run twice is seen."""
 
     name: NodeName
     address: Address
@@ -163,7 +163,7 @@ class Inventory:
 
 @record
 class InventoryTaken:
-    """``unknown`` counts replicas of the page that metadata has no record of (kept, never deleted: S16)."""
+    """``unknown`` counts replicas of the page that metadata has no record of (kept, never deleted)."""
 
     unknown: U32
     missing: U32

@@ -27,7 +27,7 @@ class DamageKind(enum.IntEnum):
 @record
 class ReportDamage:
     """A chunk server's word that it has the replica of this ``number`` (its durable add) no more: it was read twice,
-    and is set aside (S11).  ``offset``: the first bad piece of 64 KiB, where it is known."""
+    and is set aside.  ``offset``: the first bad piece of 64 KiB, where it is known."""
 
     node: NodeNumber
     incarnation: Bytes16

@@ -4,7 +4,7 @@ There are three kinds of order that make a replica go, and no fourth: *garbage* 
 file), *surplus* and *stale generation*, which a :class:`Removal` names.  Surplus names the replicas that stay: metadata
 had each of them read and compared with the committed SHA-256 first, and struck this one off its record before it gave
 the order.  Stale generation names the committed one.  Either way one replica goes, that of one number: what was made
-anew since then stays, and so does everything that a former leader ordered (S16, S17).
+anew since then stays, and so does everything that a former leader ordered.
 """
 
 from __future__ import annotations

@@ -1,13 +1,13 @@
-"""Which configuration counts, and how the next one is begun (thesis 4.1, 4.2; R51 to R56).
+"""Which configuration counts, and how the next one is begun (thesis 4.1, 4.2).
 
 A configuration is active from the moment its entry is appended, committed or not, and ceases to be with the entry's
-truncation (R52).  ``State.configurations`` holds, in the order of the log, the latest at or below the boundary and
+truncation.  ``State.configurations`` holds, in the order of the log, the latest at or below the boundary and
 every one after it; the last is active.
 
-Safety rests on three conditions for a change: the one before is committed, this leader has committed in its own term
-(else leaders of two terms may each commit a change to the same configuration whose majorities do not meet: R51), and
-it differs by one voter.  The others keep the group live: a voter-to-be has caught up (R54), and enough voters answer
-(R56).
+A change is safe under three conditions: the previous change is committed, the new configuration differs by one voter,
+and this leader has committed an entry in its own term.  Without the last, leaders of two terms could commit changes
+whose majorities do not overlap.  Two more keep the group available: a new voter has caught up, and enough voters
+answer.
 """
 
 from __future__ import annotations
@@ -35,7 +35,7 @@ from dfs.raft.membership import (
 from dfs.raft.messages import Entry, EntryKind
 
 LEAVING_TIMEOUTS = 10
-"""For so many election time-outs a removed member is told so by the leader that removed it (R57)."""
+"""For so many election time-outs a removed member is told so by the leader that removed it."""
 
 
 def acceptable(s: State, entry: Entry) -> bool:
@@ -56,7 +56,7 @@ def appended(s: State, entry: Entry) -> None:
 
 
 def truncated(s: State, index: int) -> None:
-    """Entries from ``index`` on are gone, and with them what they changed (R52)."""
+    """Entries from ``index`` on are gone, and with them what they changed."""
     if s.configurations[-1].index < index:
         return
     while s.configurations[-1].index >= index:
@@ -68,7 +68,7 @@ def truncated(s: State, index: int) -> None:
 
 
 def begun_anew(s: State, index: int, payload: bytes) -> None:
-    """The log begins after a snapshot at ``index``, which brought the configuration as of then (R38)."""
+    """The log begins after a snapshot at ``index``, which brought the configuration as of then."""
     s.configurations = [Adopted(index, payload, decode_configuration(payload))]
     _activate(s)
 
@@ -151,7 +151,7 @@ def alive(s: State, member: str) -> bool:
 
 def caught_up(s: State, member: str) -> bool:
     """Whether a member answers, has its tables, is fed from the log, and holds all that was committed a heartbeat ago:
-    so its promotion makes no commit wait for a long catching up (R54), and it could lead (R58)."""
+    so its promotion makes no commit wait for a long catching up, and it could lead."""
     progress = s.progress.get(member)
     return (
         progress is not None
@@ -163,7 +163,7 @@ def caught_up(s: State, member: str) -> bool:
 
 
 def refuses(s: State) -> tuple[Refusal, str] | None:
-    """Why a leader cannot begin any change now (R51)."""
+    """Why a leader cannot begin any change now."""
     if not settled(s):
         return Refusal.CHANGE_IN_PROGRESS, "the previous change is not finished yet: try again soon"
     if not read_index.own_term_committed(s):
@@ -222,7 +222,7 @@ def _let_in(
 
 def _live(s: State, configuration: Configuration) -> Configuration | tuple[Refusal, str]:
     """R56: as many voters answer as a majority needs, and one of them could lead: those that lost their tables would
-    commit the change (R39), and nobody could send tables to them, nor to one that lacks what they have compacted."""
+    commit the change, and nobody could send tables to them, nor to one that lacks what they have compacted."""
     living = [voter for voter in configuration.voters if alive(s, voter)]
     if not configuration.voters or len(living) < configuration.quorum:
         return (

@@ -1,4 +1,4 @@
-"""The consensus algorithm's door: inputs as methods, outputs as Readys.
+"""The interface of the consensus algorithm: inputs as methods, outputs as Readys.
 
 Problem: replicate a log over members that crash, lose what was not synced and are cut off from one another.
 Design: the Raft thesis with pre-vote (9.6), check-quorum (6.2), sticky votes (4.2.3) and read index (6.4), in the
@@ -12,7 +12,7 @@ Rejected: callbacks in place of Readys (the order of effects would be the core's
 raising on a peer's nonsense (one broken member would stop the others); leases for reads (they need a bound on the
 drift of clocks).
 
-Invariants, asserted where they could break: boundary <= applied <= commit; no truncation at or below commit (R14);
+Invariants, asserted where they could break: boundary <= applied <= commit; no truncation at or below commit;
 durable <= handed <= last; match < next.
 """
 
@@ -73,7 +73,7 @@ class RaftCore:
     lost: this member votes and stores, but applies nothing before a snapshot was installed, and leads as a last resort
     only, to hand over (leader_transfer.py).
     ``configuration`` is the latest at or below the log's boundary; later ones are in the log.
-    ``commit`` is a stored hint, clamped to the log (R36).
+    ``commit`` is a stored hint, clamped to the log.
     """
 
     def __init__(
@@ -116,16 +116,16 @@ class RaftCore:
 
     def stalled(self, ticks: int) -> None:
         """The loop stood still for about ``ticks``, more than half an election time-out: call it before the next
-        ``tick``; sockets are drained before this member campaigns (R11)."""
+        ``tick``; sockets are drained before this member campaigns."""
         self._guard(election.stalled, self._enter(), ticks)
 
     def disk_slow(self, slow: bool) -> None:
-        """A sync has been out for longer than an election time-out, or has come back (R12)."""
+        """A sync has been out for longer than an election time-out, or has come back."""
         self._guard(election.disk_slow, self._enter(), slow)
 
     def member_refused(self, member: str) -> None:
         """The connection to ``member`` was refused or reset.  A follower of it asks for votes at once; a leader
-        sends again what was in flight (R24)."""
+        sends again what was in flight."""
         s = self._enter()
         self._guard(election.leader_refused, s, member)
         self._guard(replication.member_reset, s, member)
@@ -139,7 +139,7 @@ class RaftCore:
     # Inputs: members and clients
 
     def step(self, sender: str, message: Message) -> None:
-        """A message from an authenticated member; anything may come at any time (R24)."""
+        """A message from an authenticated member; anything may come at any time."""
         s = self._enter()
         try:
             _step(s, sender, message)
@@ -157,16 +157,16 @@ class RaftCore:
         return self._guard(replication.propose, s, payloads)
 
     def change(self, change: Change, known: Mapping[str, str] = EMPTY) -> ChangeTaken:
-        """Change the membership by one member, if the rules allow it now (R51 to R56).  ``known`` has contacts of
+        """Change the membership by one member, if the rules allow it now.  ``known`` has contacts of
         members for which the configuration has none.  It is done when the entry is committed."""
         return self._guard(replication.change, self._enter(), change, known)
 
     def transfer(self, to: str | None = None) -> TransferTaken:
-        """Transfer leadership; ``transferee`` is None again when that has ended, with or without success (R58)."""
+        """Transfer leadership; ``transferee`` is None again when that has ended, with or without success."""
         return self._guard(leader_transfer.begin, self._enter(), to)
 
     def read_index(self, number: int) -> Refusal | None:
-        """Begin a linearizable read under an id that is never used again; None where it was taken (R47).  A follower
+        """Begin a linearizable read under an id that is never used again; None where it was taken.  A follower
         asks its leader."""
         return self._guard(read_index.ask, self._enter(), number)
 
@@ -187,7 +187,7 @@ class RaftCore:
         return ready.take_messages(self._state)
 
     def persisted(self, number: int) -> None:
-        """Every Ready up to ``number`` is durable (R22)."""
+        """Every Ready up to ``number`` is durable."""
         self._guard(ready.persisted, self._enter(), number)
 
     def applied(self, index: int) -> None:
@@ -231,7 +231,7 @@ class RaftCore:
         return self._guard(follower.install, self._enter(), mark, configuration)
 
     def snapshot_installed(self, mark: SnapshotMark) -> None:
-        """Follower: the state machine is durably at ``mark`` (R39)."""
+        """Follower: the state machine is durably at ``mark``."""
         self._guard(follower.installed, self._enter(), mark)
 
     def install_failed(self) -> None:
@@ -292,12 +292,12 @@ class RaftCore:
 
     @property
     def configuration(self) -> Configuration:
-        """Who belongs to the group, by the last entry that says so, committed or not (R52)."""
+        """Who belongs to the group, by the last entry that says so, committed or not."""
         return self._state.configuration
 
     def configuration_at(self, index: int) -> bytes:
         """The payload of the configuration as of ``index``, at or after the boundary: what a snapshot or the log's
-        boundary there has to carry (R38)."""
+        boundary there has to carry."""
         return config_change.payload_at(self._state, index)
 
     @property
@@ -307,7 +307,7 @@ class RaftCore:
 
     @property
     def removed(self) -> bool:
-        """Whether this member knows that it was removed (R57)."""
+        """Whether this member knows that it was removed."""
         return self._state.removed
 
     @property
@@ -316,7 +316,7 @@ class RaftCore:
         return self._state.needs_snapshot
 
     def progress(self) -> tuple[tuple[str, int, bool, bool], ...]:
-        """Leader: of every other member its name, match, whether it is alive, whether it has caught up (R54)."""
+        """Leader: of every other member its name, match, whether it is alive, whether it has caught up."""
         s = self._state
         return tuple(
             (member, s.progress[member].match, config_change.alive(s, member), config_change.caught_up(s, member))
@@ -328,7 +328,7 @@ class RaftCore:
         return self._state.log.term(index)
 
     def keep_from(self, for_late: bool = True) -> int:
-        """Compaction must leave this entry and all later ones: a transfer in progress needs them next (R41).  So does a
+        """Compaction must leave this entry and all later ones: a transfer in progress needs them next.  So does a
         member that still catches up after one, which only costs another transfer where there is no room."""
         return snapshots.keep_from(self._state, for_late)
 
@@ -376,7 +376,7 @@ def _step(s: State, sender: str, message: Message) -> None:
     if isinstance(message, VoteReply):
         election.voted(s, sender, message)
     elif isinstance(message, AppendRequest | SnapshotPiece) and message.term < s.term:
-        # The former leader learns that it is one; else, with pre-vote, it might never (R09).
+        # The former leader learns that it is one; else, with pre-vote, it might never.
         s.send(sender, AppendReply(s.term, False, False, 0, 0))
     elif message.term < s.term:
         return

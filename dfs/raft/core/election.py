@@ -1,7 +1,7 @@
-"""Elections: pre-vote, votes, stickiness, and when to campaign (thesis 3.4, 3.6.1, 4.2.3, 9.6; R05 to R09).
+"""Elections: pre-vote, votes, stickiness, and when to campaign (thesis 3.4, 3.6.1, 4.2.3, 9.6).
 
 Pre-vote, check-quorum and stickiness are always on: each of them alone lets a badly connected member either
-unseat leaders for ever or keep a deposed one (R09).
+unseat leaders for ever or keep a deposed one.
 """
 
 from __future__ import annotations
@@ -12,7 +12,7 @@ from dfs.raft.core.types import Role
 from dfs.raft.messages import RemovedNotice, TimeoutNow, VoteReply, VoteRequest
 
 DRAIN_TICKS = 2
-"""After a stall the loop turns at least so often before a campaign, which empties the sockets (R11)."""
+"""After a stall the loop turns at least so often before a campaign, which empties the sockets."""
 
 RANK_TICKS = 2
 """Between the pre-campaigns of the followers of a leader that is seen to be gone, so that votes do not split."""
@@ -28,7 +28,7 @@ def tick_unled(s: State) -> None:
 
 
 def campaign(s: State) -> None:
-    """Ask around whether an election would be won; nothing durable changes (R08)."""
+    """Ask around whether an election would be won; nothing durable changes."""
     if not s.may_campaign or s.disk_slow:
         s.draw_timeout()
         return
@@ -43,7 +43,7 @@ def campaign(s: State) -> None:
 
 def elect(s: State, transfer: bool = False) -> None:
     """Begin a real election in the next term: a majority would vote for this member, or the leader has asked it to
-    take over.  Its own vote counts once it is durable (R02)."""
+    take over.  Its own vote counts once it is durable."""
     s.term += 1
     s.leader = None
     s.lose_forwarded()
@@ -54,7 +54,7 @@ def elect(s: State, transfer: bool = False) -> None:
 
 
 def told_to(s: State, sender: str, message: TimeoutNow) -> None:
-    """The leader of this term asks this member to take over (R58): only a voter does, and only one that may lead."""
+    """The leader of this term asks this member to take over: only a voter does, and only one that may lead."""
     follows = s.role is Role.FOLLOWER and s.leader == sender and message.term == s.term
     if follows and s.is_voter and s.may_campaign and not s.disk_slow:
         s.trace(f"takes over from {sender}")
@@ -68,23 +68,23 @@ def _ask(s: State, request: VoteRequest) -> None:
 
 
 def own_vote_durable(s: State) -> None:
-    """Term and vote were synced; if they are the candidate's own it may count itself (R02)."""
+    """Term and vote were synced; if they are the candidate's own it may count itself."""
     if s.role is Role.CANDIDATE and (s.durable_hard.term, s.durable_hard.vote) == (s.term, s.me):
         s.votes[s.me] = True
         _tally(s)
 
 
 def asked(s: State, sender: str, request: VoteRequest) -> None:
-    """A vote or pre-vote is asked for, in any term at all, by a member of the local configuration or not (R53)."""
+    """A vote or pre-vote is asked for, in any term at all, by a member of the local configuration or not."""
     if sender in s.configuration.removed and config_change.settled(s):
-        s.send(sender, RemovedNotice(s.term))  # it can win nothing any more (R57)
+        s.send(sender, RemovedNotice(s.term))  # it can win nothing any more
         return
     sticky = s.role is Role.LEADER or s.heard_ticks < s.config.election_ticks
     if request.term > s.term and sticky and not request.transfer:
-        return  # a leader is heard: whoever asks does not hear it (R08, thesis 4.2.3)
+        return  # a leader is heard: whoever asks does not hear it (thesis 4.2.3)
     if request.term > s.term and not request.pre:
         s.follow(request.term, None)
-    current = (request.last_term, request.last_index) >= (s.log.last_term, s.log.last_index)  # in this order (R05)
+    current = (request.last_term, request.last_index) >= (s.log.last_term, s.log.last_index)  # in this order
     if request.pre:
         granted = request.term > s.term and current
         s.send(sender, VoteReply(request.term if granted else s.term, granted, pre=True))
@@ -101,7 +101,7 @@ def asked(s: State, sender: str, request: VoteRequest) -> None:
 
 def voted(s: State, sender: str, reply: VoteReply) -> None:
     """An answer in the term campaigned for, or would be campaigned in.  Each voter counts once, for this phase and
-    term only (R06)."""
+    term only."""
     phase = Role.PRE_CANDIDATE if reply.pre else Role.CANDIDATE
     term = s.term + 1 if reply.pre and reply.granted else s.term
     if s.role is phase and reply.term == term and sender in s.configuration.voters:
@@ -137,7 +137,7 @@ def leader_refused(s: State, member: str) -> None:
 
 def stalled(s: State, ticks: int) -> None:
     """The local loop stood still for ``ticks``: what the leader said meanwhile, or its followers, still waits in the
-    sockets (R10, R11)."""
+    sockets."""
     s.heard_ticks += ticks
     s.elapsed = min(s.elapsed, max(s.timeout - DRAIN_TICKS, 0))
     most = s.config.election_ticks - DRAIN_TICKS - 1
@@ -146,7 +146,7 @@ def stalled(s: State, ticks: int) -> None:
 
 
 def disk_slow(s: State, slow: bool) -> None:
-    """A sync is out for longer than an election time-out: do not lead and do not campaign (R12)."""
+    """A sync is out for longer than an election time-out: do not lead and do not campaign."""
     s.disk_slow = slow
     if slow and s.role is not Role.FOLLOWER:
         s.trace(f"steps down in term {s.term}: the disk is slow")
@@ -154,7 +154,7 @@ def disk_slow(s: State, slow: bool) -> None:
 
 
 def removed(s: State, sender: str) -> None:
-    """Another member says that this one was removed: it takes no further part (R57)."""
+    """Another member says that this one was removed: it takes no further part."""
     if s.role is not Role.LEADER and not s.told_removed:
         s.trace(f"is told by {sender} that it was removed")
         s.told_removed = s.membership_changed = True

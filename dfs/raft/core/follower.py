@@ -1,4 +1,4 @@
-"""The follower's side: appends from the leader, pieces of a snapshot (thesis 3.5, 5; R13 to R16, R39)."""
+"""The follower's side: appends from the leader, pieces of a snapshot (thesis 3.5, 5)."""
 
 from __future__ import annotations
 
@@ -36,7 +36,7 @@ def append(s: State, sender: str, request: AppendRequest) -> None:
         return
     verified = previous + len(request.entries)
     _store(s, request.entries)
-    commit = min(request.commit, verified)  # not beyond what *this* message showed to be the leader's (R15)
+    commit = min(request.commit, verified)  # not beyond what *this* message showed to be the leader's
     if commit > s.commit:
         s.commit_to(commit)
     reply = AppendReply(s.term, True, s.needs_snapshot, request.round, verified)
@@ -54,7 +54,7 @@ def _well_formed(s: State, request: AppendRequest) -> bool:
 
 
 def _store(s: State, entries: tuple[Entry, ...]) -> None:
-    """Append what is missing, truncating only from the first entry of another term (R13)."""
+    """Append what is missing, truncating only from the first entry of another term."""
     log = s.log
     for position, entry in enumerate(entries):
         if entry.index <= log.boundary.index:
@@ -75,12 +75,12 @@ def _store(s: State, entries: tuple[Entry, ...]) -> None:
 def _truncate(s: State, index: int) -> None:
     s.log.truncate(index)
     config_change.truncated(s, index)
-    # A sync asked before the truncation proves nothing about what replaces those entries (R22).
+    # A sync asked before the truncation proves nothing about what replaces those entries.
     s.in_flight = [type(f)(f.number, f.hard_state, min(f.last_index, index - 1)) for f in s.in_flight]
 
 
 def piece(s: State, sender: str, message: SnapshotPiece) -> None:
-    """A piece resets the election timer like any append (R40); the transfer itself is the shell's."""
+    """A piece resets the election timer like any append; the transfer itself is the shell's."""
     if hear_leader(s, sender):
         s.snapshot_messages.append(SnapshotMessage(sender, message))
 
@@ -93,7 +93,7 @@ def wants(s: State, mark: SnapshotMark) -> bool:
 
 def install(s: State, mark: SnapshotMark, configuration: bytes) -> bool:
     """Whether a complete and verified snapshot is worth switching to; if so nothing is applied until it is
-    installed or given up (R39)."""
+    installed or given up."""
     if not wants(s, mark) or s.installing is not None:
         return False
     s.installing, s.installing_configuration = mark, configuration
@@ -101,7 +101,7 @@ def install(s: State, mark: SnapshotMark, configuration: bytes) -> bool:
 
 
 def installed(s: State, mark: SnapshotMark) -> None:
-    """The state machine is durably the snapshot's: keep a log that goes on from it, else begin anew (R39)."""
+    """The state machine is durably the snapshot's: keep a log that goes on from it, else begin anew."""
     if s.installing != mark:
         raise CoreHalted(f"{mark} was installed and {s.installing} was to be")
     configuration, s.installing, s.installing_configuration = s.installing_configuration, None, b""

@@ -1,15 +1,15 @@
-"""Handing leadership over (thesis 3.10; R58).
+"""Handing leadership over (thesis 3.10).
 
-The leader takes no proposals while it lasts.  Once the target holds all of its log it is told to campaign at once;
-its requests for votes carry the transfer flag, which passes stickiness (R08).  After an election time-out, or when the
-target does not answer, the leader goes on as before: nothing was promised.
+The leader accepts no proposals during a transfer.  Once the target has the whole log, it is told to campaign at once,
+and its vote requests carry a flag that overrides sticky votes.  If the target does not answer, or an election time-out
+passes, the leader continues as before.
 
-A target must be able to lead at once: a voter that lost its tables acknowledges everything and cannot serve.  And
-whatever the reason that one was given up, the next is refused for a while: asked for again and again, transfers would
-else hold proposals nearly all of the time.  ``State.transfer_elapsed`` is below zero meanwhile, and rises to it.
+A voter that lost its tables cannot be a target, because it could not serve.  After a failed transfer the next one is
+refused for a while, since repeated transfers would block proposals nearly all the time.  ``State.transfer_elapsed`` is
+negative during that wait.
 
-A leader without tables is there for this alone (R39): nobody else could be elected, for it holds entries that the
-others lack.  It appends nothing, gives them its log, and hands over to the first that could serve.
+A member without tables is elected only if it holds entries that the others lack.  It appends nothing, sends them its
+log, and hands over to the first member that can serve.
 """
 
 from __future__ import annotations

@@ -2,8 +2,8 @@
 
 Indexes, from old to new::
 
-    boundary.index      the last compacted entry; its term is known (R19)
-    durable             synced here; a truncation lowers it (R22)
+    boundary.index      the last compacted entry; its term is known
+    durable             synced here; a truncation lowers it
     handed              given to storage in some Ready
     last_index          in memory
 
@@ -26,7 +26,7 @@ KEPT_SHARE = 0.75  # of the cache after an eviction: evicting one by one would s
 
 
 class Log:
-    """See the module."""
+    """The terms of all entries, a cache of the newest entries, and the indexes that say what is on disk."""
 
     __slots__ = (
         "_cache",

@@ -1,12 +1,12 @@
 """What a leader knows of one follower (thesis 3.5, 10.2.1).
 
 PROBE: where the logs agree is not known; one append at a time.  REPLICATE: appends are pipelined within a window.
-SNAPSHOT: what it needs was compacted; a transfer brings it (R20), and no entry is sent before that.
+SNAPSHOT: what it needs was compacted; a transfer brings it, and no entry is sent before that.
 
-One that lost its tables, and not its log, gets a transfer *beside* what its mode says: it is probed and fed like any
-other, and its acknowledgements count like any other's (R39).  It is none that could lead.
+A follower that lost its tables but not its log gets a snapshot in addition to what its mode says.  It is probed and
+sent entries like any other, and its acknowledgements count.  It cannot become leader.
 
-Invariants: match < next (R18); match only rises; in mode SNAPSHOT there is a transfer.
+Invariants: match < next; match only rises; in mode SNAPSHOT there is a transfer.
 """
 
 from __future__ import annotations
@@ -15,7 +15,7 @@ import enum
 
 
 class Mode(enum.StrEnum):
-    """See the module."""
+    """How far one follower's log matches the leader's, and what is in flight to it."""
 
     PROBE = "probe"
     REPLICATE = "replicate"
@@ -26,17 +26,17 @@ class Progress:
     """See the module.
 
     :ivar heard: it answered at least once in this term.
-    :ivar is_late: it needed a snapshot and has not caught up since: the log is kept for it (R41).
-    :ivar silent_ticks: since it last answered in this term (check-quorum, R10).
-    :ivar acked_round: the latest round it answered (R47).
+    :ivar is_late: it needed a snapshot and has not caught up since: the log is kept for it.
+    :ivar silent_ticks: since it last answered in this term (check-quorum).
+    :ivar acked_round: the latest round it answered.
     :ivar flights: (last index, bytes) of each append not acknowledged, in order.
     :ivar oldest: the last index of the first of them at the former heartbeat, 0 where there was none.
     :ivar paused: a probe is out; the next leaves on its answer or with a heartbeat.
     :ivar reading: the number of the disk read that will feed it, or None.
-    :ivar put_off: a transfer failed since the last heartbeat; none is wanted before the next (R42).
-    :ivar lacks_tables: it said last that its tables were lost (R39).
+    :ivar put_off: a transfer failed since the last heartbeat; none is wanted before the next.
+    :ivar lacks_tables: it said last that its tables were lost.
     :ivar snapshot_index: the mark of the transfer that was asked for, 0 before it started; None where there is none.
-    :ivar leaving_index: the entry that removed it, 0 for a member (R57); it does not count.
+    :ivar leaving_index: the entry that removed it, 0 for a member; it does not count.
     :ivar leaving_ticks: for how much longer it is told so.
     :ivar farewell_round: its answer to this round says that it knows; 0 before there is one.
     :ivar contact: where a removed member is still reached.
@@ -83,7 +83,7 @@ class Progress:
         )  # fmt: skip
 
     def probe(self, next_index: int | None = None) -> None:
-        """Forget what is in flight and ask again from ``next_index``, or from just after the match (R24)."""
+        """Forget what is in flight and ask again from ``next_index``, or from just after the match."""
         self.mode = Mode.PROBE
         self.next = max(self.match + 1, next_index or 0)
         self._land_all()
@@ -113,7 +113,7 @@ class Progress:
             self.paused = True
 
     def acknowledged(self, index: int) -> bool:
-        """It holds everything up to ``index`` durably; True where that is news (R18)."""
+        """It holds everything up to ``index`` durably; True where that is news."""
         landed = 0
         for last, length in self.flights:
             if last > index:

@@ -1,13 +1,13 @@
-"""Read index: linearizable reads without the log (R47; thesis 6.4).
+"""Read index: linearizable reads without the log (thesis 6.4).
 
 A read waits until the leader has committed in its own term.  Then a round of heartbeats is begun *after* the
 request; the commit index of that moment is captured; a quorum of answers to that round or a later one confirms
 that nobody else could have committed beyond it before the request.  All reads that wait when a round begins share
 it; while one is out the next ones gather, so a busy leader sends few rounds.
 
-A follower's reads go to the leader: one request at a time for all that wait, and those that come meanwhile are the
-next one's.  Its answer counts only for the request that it names, in the term and from the leader it was asked of;
-without one for an election time-out the reads are lost.
+A follower sends the leader one request for all of its waiting reads; later reads wait for the next request.  An answer
+counts only if it matches the request, the term and the leader.  The reads fail if none comes within an election
+time-out.
 """
 
 from __future__ import annotations

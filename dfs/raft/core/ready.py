@@ -164,7 +164,7 @@ def persisted(s: State, number: int) -> None:
         return
     del s.in_flight[: len(done)]
     s.durable_hard = done[-1].hard_state
-    # Truncations since have lowered what these may claim (R22).
+    # Truncations since have lowered what these may claim.
     s.log.mark_durable(done[-1].last_index)
     election.own_vote_durable(s)
     replication.advance_commit(s)

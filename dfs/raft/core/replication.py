@@ -14,12 +14,12 @@ from dfs.raft.messages import ENTRY_HEADER_LENGTH, AppendReply, AppendRequest, E
 
 
 def propose(s: State, payloads: Sequence[bytes]) -> Proposed:
-    """Append commands to the leader's log, as many as the limit of uncommitted bytes lets in (R25)."""
+    """Append commands to the leader's log, as many as the limit of uncommitted bytes lets in."""
     first = s.log.last_index + 1
     if not s.serves:
         return Proposed(first, s.term, 0, Refusal.NOT_LEADER, s.leader)
     if s.transferee is not None:
-        return Proposed(first, s.term, 0, Refusal.BUSY, s.me)  # the shell holds them back until it ended (R58)
+        return Proposed(first, s.term, 0, Refusal.BUSY, s.me)  # the shell holds them back until it ended
     accepted = 0
     for payload in payloads:
         # One proposal is always let in, or a limit below its size would refuse it for ever.
@@ -37,7 +37,7 @@ def propose(s: State, payloads: Sequence[bytes]) -> Proposed:
 
 
 def change(s: State, wanted: Change, known: Mapping[str, str]) -> ChangeTaken:
-    """Begin a change of the membership; it is active at once (R52)."""
+    """Begin a change of the membership; it is active at once."""
     found = config_change.taken(s, wanted, known)
     if isinstance(found, ChangeTaken):
         return found
@@ -133,7 +133,7 @@ def _send_entries(s: State, member: str, progress: Progress, entries: tuple[Entr
 
 def _send_heartbeat(s: State, member: str, progress: Progress) -> None:
     # It asserts the match, which the member surely has; with the match compacted it asserts, and so commits,
-    # nothing at all (R20).
+    # nothing at all.
     previous = progress.match if progress.match >= s.log.boundary.index else 0
     previous_term = (s.log.term(previous) or 0) if previous else 0
     s.send(member, AppendRequest(s.term, previous, previous_term, min(s.commit, previous), s.round))
@@ -155,7 +155,7 @@ def _want_snapshot(s: State, member: str, progress: Progress) -> None:
 
 
 def _ask_for_transfer(s: State, member: str, progress: Progress) -> None:
-    """Unless one is under way: that serves as well, for the log is kept from its mark on (R41)."""
+    """Unless one is under way: that serves as well, for the log is kept from its mark on."""
     if progress.snapshot_index is None:
         progress.snapshot_index = 0
         s.snapshots_wanted.append(SnapshotWanted(member, s.log.boundary.index))
@@ -209,7 +209,7 @@ def answered(s: State, member: str, reply: AppendReply) -> None:
         read_index.confirm(s)
     progress.lacks_tables = reply.wants_snapshot
     if progress.lacks_tables and s.serves and not progress.put_off and not progress.leaving_index:
-        # It cannot apply what it holds.  What follows in its log is sent meanwhile, and it counts for that (R39).
+        # It cannot apply what it holds.  What follows in its log is sent meanwhile, and it counts for that.
         _ask_for_transfer(s, member, progress)
     if reply.accepted:
         _accepted(s, member, progress, reply)
@@ -235,7 +235,7 @@ def _accepted(s: State, member: str, progress: Progress, reply: AppendReply) -> 
         progress.replicate()
     if news:
         advance_commit(s)
-    if member in s.progress:  # else it was the commit that ended this leadership (R55)
+    if member in s.progress:  # else it was the commit that ended this leadership
         leader_transfer.press_if_caught_up(s, member)
         send_appends(s, member)
 
@@ -244,7 +244,7 @@ def _refused(s: State, member: str, progress: Progress, reply: AppendReply) -> N
     if progress.mode is Mode.SNAPSHOT or reply.index <= progress.match:
         return
     if progress.mode is Mode.PROBE and reply.index != progress.next - 1:
-        return  # an answer to an older probe (R24)
+        return  # an answer to an older probe
     if progress.mode is Mode.REPLICATE and reply.index >= progress.next:
         return
     agreed = s.log.agreement(min(reply.hint_index, reply.index - 1), reply.hint_term)
@@ -254,7 +254,7 @@ def _refused(s: State, member: str, progress: Progress, reply: AppendReply) -> N
 
 
 def advance_commit(s: State) -> None:
-    """Commit what a majority holds durably, if its last entry is of this term (R17, R21; thesis 3.6.2)."""
+    """Commit what a majority holds durably, if its last entry is of this term (thesis 3.6.2)."""
     if s.role is not Role.LEADER:
         return
     held = [progress.match for progress in s.progress.values() if progress.voter]
@@ -272,7 +272,7 @@ def advance_commit(s: State) -> None:
 
 def _step_aside(s: State) -> None:
     """This leader's own removal is committed: it says so, asks the one that holds most to take over, and leads no
-    more (R55)."""
+    more."""
     heartbeat(s)
     successor = leader_transfer.best(s)
     if successor is not None:
@@ -282,7 +282,7 @@ def _step_aside(s: State) -> None:
 
 
 def tick_leader(s: State) -> None:
-    """Check-quorum: a leader unheard by a majority for an election time-out steps down (R10; thesis 6.2)."""
+    """Check-quorum: a leader unheard by a majority for an election time-out steps down (thesis 6.2)."""
     heard = 1 if s.is_voter else 0
     for progress in s.progress.values():
         progress.silent_ticks += 1
@@ -315,7 +315,7 @@ def _press(s: State) -> None:
 
 
 def member_reset(s: State, member: str) -> None:
-    """The connection went away, and what was in flight with it (R24).  Where the logs agree is as open as before: a
+    """The connection went away, and what was in flight with it.  Where the logs agree is as open as before: a
     member that was away since this leader began may hold all of it, and would be sent a snapshot for nothing."""
     progress = s.progress.get(member)
     if s.transferee == member:

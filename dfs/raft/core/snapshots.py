@@ -1,4 +1,4 @@
-"""The leader's book of snapshot transfers (R20, R40, R41); the bytes are the shell's."""
+"""The leader's book of snapshot transfers; the bytes are the shell's."""
 
 from __future__ import annotations
 

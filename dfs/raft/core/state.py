@@ -1,7 +1,7 @@
 """Everything a member remembers, and the two primitives that all else is made of: ``send`` and ``follow``.
 
-``send`` decides whether a message may leave before the disk answers.  That one decision is most of the safety
-(R01, R02, R16, R21): a message leaves at once only if term and vote are durable and it claims no entry that is
+``send`` decides whether a message may leave before the disk answers.  That one decision is most of the safety:
+a message leaves at once only if term and vote are durable and it claims no entry that is
 not.
 
 The other modules of this package are functions over this state, one idea each.
@@ -73,13 +73,13 @@ class State:
     :ivar handed_apply: the last committed entry given out to be applied.
     :ivar elapsed: ticks of the election timer, which fires at ``timeout``.
     :ivar heard_ticks: since the leader was heard, for vote stickiness; not reset by elections.
-    :ivar round: the number of heartbeat rounds begun in this term (R47).
+    :ivar round: the number of heartbeat rounds begun in this term.
     :ivar round_reads: (round, commit index captured, ids) of each round awaiting a quorum.
-    :ivar uncommitted: (index, bytes) of each proposal not committed, in order (R25).
+    :ivar uncommitted: (index, bytes) of each proposal not committed, in order.
     :ivar fetches: disk reads asked for: number to member, or to None for the applier.
     :ivar configurations: the latest at or below the boundary and all later ones; the last is active (config_change.py).
     :ivar membership_changed: whom to reach was not told since it changed.
-    :ivar told_removed: another member said that this one was removed (R57).
+    :ivar told_removed: another member said that this one was removed.
     :ivar needs_snapshot: the tables end before the log begins: nothing is applied before one is installed, and an
         election begun as a last resort only, to hand the log over (leader_transfer.py).
     :ivar commit_before: what was committed at the heartbeat before last, for R54; ``commit_then`` at the last one.
@@ -209,7 +209,7 @@ class State:
 
     @property
     def removed(self) -> bool:
-        """Whether this member knows that it was removed for good (R57)."""
+        """Whether this member knows that it was removed for good."""
         if self.me in self.configuration.members:
             return self.told_removed
         committed = self.configurations[-1].index <= self.commit
@@ -248,7 +248,7 @@ class State:
         self.after.append(Outgoing(to, message))
 
     def draw_timeout(self) -> None:
-        """Begin the election timer anew, drawn from one to two election time-outs (R11)."""
+        """Begin the election timer anew, drawn from one to two election time-outs."""
         least = self.config.election_ticks
         self.elapsed = 0
         self.timeout = least + int(self.chance.random() * (least + 1))
@@ -261,7 +261,7 @@ class State:
             self.lose_forwarded()
         if term > self.term:
             self.term, self.vote = term, None
-            self.leader = None  # hints never outlive their term (R50)
+            self.leader = None  # hints never outlive their term
         if self.role is not Role.FOLLOWER or leader != self.leader:
             self.trace(f"follows {leader} in term {term}")
         self.role = Role.FOLLOWER

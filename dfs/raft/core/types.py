@@ -13,7 +13,7 @@ from dfs.raft.messages import Entry, Message, SnapshotPiece, SnapshotReply
 
 
 class CoreHalted(Exception):
-    """An invariant of this node's own state is broken (R14): stop the node, keep its disk for study.
+    """An invariant of this node's own state is broken: stop the node, keep its disk for study.
     Every later call raises it again."""
 
 
@@ -60,7 +60,7 @@ class Config:
 
 @frozen
 class HardState:
-    """What must be durable before it is acted upon (R01)."""
+    """What must be durable before it is acted upon."""
 
     term: int = 0
     vote: str | None = None
@@ -136,7 +136,7 @@ class TransferTaken:
 @frozen
 class Membership:
     """The active configuration, and the (name, contact) of those who were removed and must be reached for a while:
-    until that is committed, and until they were told (R55, R57)."""
+    until that is committed, and until they were told."""
 
     configuration: Configuration
     leaving: tuple[tuple[str, str], ...] = ()
@@ -152,7 +152,7 @@ class Outgoing:
 
 @record
 class ReadState:
-    """A confirmed read: it may be answered once the state machine has applied ``index`` (R47)."""
+    """A confirmed read: it may be answered once the state machine has applied ``index``."""
 
     id: int
     index: int
@@ -198,7 +198,7 @@ class SoftState:
 @frozen
 class Unknown:
     """Entries first..last were proposed here in ``term``; leadership went away before they were committed.
-    Their proposers get *outcome unknown*, not *failed* (R10, R46)."""
+    Their proposers get *outcome unknown*, not *failed*."""
 
     first: int
     last: int
@@ -216,13 +216,13 @@ class Ready:
     ``persisted(number)``.  Writes of successive Readys are made in their order and may share a sync; a Ready that
     writes nothing counts as persisted when all before it are.  Everything else may be done at once.
 
-    :ivar hard_state: to write, or None where it did not change (R01).
-    :ivar reset_to: throw the whole log away and begin anew after this mark (R39), or None.
+    :ivar hard_state: to write, or None where it did not change.
+    :ivar reset_to: throw the whole log away and begin anew after this mark, or None.
     :ivar reset_configuration: the payload of the configuration as of ``reset_to``, to be kept with it; else b"".
-    :ivar truncate_from: remove this and all later entries before appending (R28), or None.
+    :ivar truncate_from: remove this and all later entries before appending, or None.
     :ivar entries: to append; contiguous; write their ``encoded`` bytes unchanged.
-    :ivar messages_now: may leave before the disk answers (R21).
-    :ivar messages_after: leave only when this Ready and all before it are durable (R01, R02, R16).
+    :ivar messages_now: may leave before the disk answers.
+    :ivar messages_after: leave only when this Ready and all before it are durable.
     :ivar committed: to apply, in order, after those of all earlier Readys; then call ``applied(last index)``.  They
         are durable here.  Entries of kind CONFIGURATION are not shown to the state machine.
     :ivar reads: confirmed reads.
@@ -233,7 +233,7 @@ class Ready:
     :ivar snapshot_messages: for the snapshot transfer.
     :ivar soft_state: None where role, term and leader did not change.
     :ivar membership: whom to reach from now on; None where it did not change.
-    :ivar commit_index: a hint worth storing lazily; it is never needed (R36).
+    :ivar commit_index: a hint worth storing lazily; it is never needed.
     """
 
     number: int

@@ -1,11 +1,11 @@
-"""Term and vote: what must never go back (R01, R03).
+"""Term and vote: what must never go back.
 
 Kept apart from the log in two checksummed copies (:mod:`dfs.raft.storage.mirrored_record`), file
 ``term-and-vote``.  Payload, big endian::
 
     offset size
        0     8   term
-       8     8   commit index, at most what was durable in the log (R36)
+       8     8   commit index, at most what was durable in the log
       16     2   length of the vote's name, at most 255
       18     n   the member voted for in this term, UTF-8; none if the length is 0
 """

@@ -1,6 +1,6 @@
 """Who a folder belongs to, decided once when it is founded.
 
-What is on disk always wins over what the flags say (S28, R35).  The record is
+What is on disk always wins over what the flags say.  The record is
 the file ``identity`` in two copies (:mod:`dfs.raft.storage.mirrored_record`, kind 3); big endian::
 
     offset size
@@ -33,7 +33,7 @@ _HEAD = struct.Struct(">B16s16sH")
 
 @frozen
 class Identity:
-    """What a folder is.  ``incarnation`` tells it from a wiped folder of the same name (R35);
+    """What a folder is.  ``incarnation`` tells it from a wiped folder of the same name;
     ``configuration`` is the payload of log entry 1, which the founders made; b"" for a member that joined."""
 
     node: str
@@ -60,7 +60,7 @@ def decode_identity(payload: bytes) -> Identity:
 
 
 def check_identity(found: Identity, node: str, cluster_id: bytes | None) -> None:
-    """Raise WrongCluster with a sentence where the flags name another member or cluster than the folder (S28)."""
+    """Raise WrongCluster with a sentence where the flags name another member or cluster than the folder."""
     if node != found.node:
         raise WrongCluster(
             f"this folder belongs to the member {found.node}, not to {node}: start {found.node} with it, or give "
@@ -74,8 +74,8 @@ def check_identity(found: Identity, node: str, cluster_id: bytes | None) -> None
 
 
 def check_members(found: Identity, members: Collection[str], changed: bool = False) -> None:
-    """Raise WrongCluster with a sentence where the flags name other members than the founders that the folder knows
-    (S28): two lists under one key would be two clusters.  Addresses are the flags' to say; and once the membership
+    """Raise WrongCluster with a sentence where the flags name other members than the founders that the folder knows:
+    two lists under one key would be two clusters.  Addresses are the flags' to say; and once the membership
     was ``changed``, or where the member joined later, the log alone says who belongs.  Raises StorageCorrupt for
     members that cannot be read."""
     if changed or not found.configuration:

@@ -1,9 +1,8 @@
 """Which configuration the snapshot brought that the state machine is switching to.
 
-The state machine knows entries, not members.  Between its switch to a snapshot and the moment at which the log has
-begun anew after the snapshot's mark, nothing else on disk says who belonged to the group as of then.  So this is
-written *before* the switch (R37, R38).  The record is the file ``incoming`` in two copies
-(:mod:`dfs.raft.storage.mirrored_record`, kind 4), made when a first snapshot comes; big endian::
+The state machine does not store the members.  Between its switch to a snapshot and the restart of the log, nothing else
+on disk holds the snapshot's configuration, so this record is written *before* the switch.  It is the file ``incoming``,
+in two copies (:mod:`dfs.raft.storage.mirrored_record`, kind 4), created with the first snapshot; big endian::
 
     offset size
        0     8   index of the snapshot's mark

@@ -1,13 +1,12 @@
 """The storage's lane: while one sync runs, the next Readys gather and become one batch.
 
-Order is everything here (R63): Readys are made durable in their order, and their
+Order is everything here: Readys are made durable in their order, and their
 ``messages_after`` leave in their order, each only when it and all before it are
-durable (R01, R16).  Memory is bounded by the core's limits: it takes no more
+durable.  Memory is bounded by the core's limits: it takes no more
 proposals than ``uncommitted_bytes``, and a follower's leader no more than its window.
 
-A full disk is a write that takes long: the batch is kept and tried again every
-second, room is made meanwhile, and the watchdog of R12 makes the node step aside
-until the disk answers (R32).  Every other error is final (R27).
+A full disk is treated as a slow write.  The batch is kept and retried every second while space is freed, and a leader
+steps down until the disk answers.  Any other error is fatal.
 """
 
 from __future__ import annotations
@@ -93,7 +92,7 @@ class StorageLane:
         return not self._writing and not self._waiting
 
     def outstanding(self) -> float:
-        """For how many seconds the present write has not been answered; 0 when there is none (R12)."""
+        """For how many seconds the present write has not been answered; 0 when there is none."""
         return self._clock.seconds() - self._since if self._since is not None else 0.0
 
     def submit(self, ready: Ready) -> None:

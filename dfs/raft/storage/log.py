@@ -10,7 +10,7 @@ begins, big endian::
 
     offset size
        0     8   base index: the last entry that was compacted away or replaced by a snapshot
-       8     8   base term: its term (R19)
+       8     8   base term: its term
       16     8   sequence of the first segment that counts
       24     n   payload of the latest configuration at or below the base; none: the founders'
 """
@@ -81,9 +81,9 @@ class Log:
         return cls(disk, folder, incarnation, boundary, found, segment_length)
 
     def append(self, cut: int, entries: Sequence[Entry], commit: int) -> None:
-        """Make the log end in ``entries`` after index ``cut``: one write, one sync, durable when it returns (R28).
+        """Make the log end in ``entries`` after index ``cut``: one write, one sync, durable when it returns.
 
-        ``commit`` rides along, clamped to what is durable already (R36).  Raises NoSpace with nothing changed.
+        ``commit`` rides along, clamped to what is durable already.  Raises NoSpace with nothing changed.
         """
         assert self.base.index <= cut <= self.last_index, (self.base, cut, self.last_index)
         assert cut >= min(self.commit_index, self.last_index), (cut, self.commit_index)
@@ -159,7 +159,7 @@ class Log:
         self._spans.drop_through(mark.index)
 
     def reset(self, mark: SnapshotMark, configuration: bytes) -> None:
-        """Discard all entries: a snapshot that ends at ``mark`` and brought ``configuration`` replaced them (R39).
+        """Discard all entries: a snapshot that ends at ``mark`` and brought ``configuration`` replaced them.
         Durable when it returns."""
         assert mark.index >= self.base.index, (mark, self.base)
         self._rotate(self._segment_length)

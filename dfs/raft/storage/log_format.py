@@ -5,7 +5,7 @@ its first sector, then batches, each starting on a sector boundary.  A batch is
 what one write and one sync made durable: a header, then one record an entry.
 All numbers are big endian.  Nothing on disk is ever changed in place: an
 overwritten suffix is superseded by a later batch whose ``cut`` is lower than
-the log's last index, so truncate and append are one atomic batch (R28).
+the log's last index, so truncate and append are one atomic batch.
 
 Segment header (44 bytes, the rest of the sector is zero)::
 
@@ -36,7 +36,7 @@ then zeros to the end of the sector::
 
 The links chain every checksum to all bytes before it, down to the random
 incarnation: a batch that was misdirected, lost, or copied from another folder
-breaks the chain (R30; each entry carries its index, its term and the checksum of
+breaks the chain (each entry carries its index, its term and the checksum of
 the entry before besides).  The segment's checksum seeds each batch header's, so
 bytes inside a payload can never look like a batch header of this segment.
 """

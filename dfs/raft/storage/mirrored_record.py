@@ -1,10 +1,8 @@
 """A small record that must never be lost: two checksummed copies in one file.
 
-Copy A is written and synced before copy B is touched, so at every moment at
-least one copy is whole.  The copy with the higher sequence is the newer one.
-Opening repairs the other copy before anything else happens; so a copy that
-fails its check later was either the one being written (never promised to
-anybody) or has rotted while its twin holds the same or the newer value (R04).
+Copy A is written and synced before copy B is touched, so at least one copy is always intact.  The copy with the higher
+sequence is the newer one.  Opening the record first repairs the other copy.  So if a copy later fails its check, either
+it was being written and nobody relied on it yet, or the other copy holds the same value or a newer one.
 
 One copy, at offset 0 and again at offset 4,096 (big endian)::
 

@@ -10,7 +10,7 @@ only when the one before is durable to its end.  So:
   at the crash.  It was never acknowledged.  It is cut off, durably.
 * A bad batch with a valid batch header anywhere behind it, or in a segment that
   is not the last, was durable once: *corruption*.  The node stops with
-  StorageCorrupt and changes nothing on disk (S30, R29).
+  StorageCorrupt and changes nothing on disk.
 * A log that ends below the commit index in the term-and-vote record lost
   committed entries: corruption too.  (That index, like the one in each batch, is
   never above what was durable when it was written: R36.)

@@ -1,7 +1,7 @@
 """One segment file of the log: made, appended to, read.
 
 Space for a whole segment is reserved when it is made, so a full disk shows
-itself there and not in the middle of a batch (R32).  All methods block.
+itself there and not in the middle of a batch.  All methods block.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ PREFIX = "log-"
 
 
 class NoSpace(RaftError):
-    """The disk is full: nothing was appended, and the log is as it was (R32)."""
+    """The disk is full: nothing was appended, and the log is as it was."""
 
 
 def segment_name(sequence: int) -> str:

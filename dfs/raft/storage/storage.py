@@ -1,9 +1,9 @@
-"""Everything that a member keeps on disk, behind one door.
+"""Everything that a member keeps on disk, behind one interface.
 
 The folder holds ``identity``, ``term-and-vote``, ``boundary``, the segments
 ``log-<sequence>``, a ``lock``, and ``reserve``: space given back to the file
 system when it is full, so that the state machine can be synced and the log
-compacted, which frees more (R32).
+compacted, which frees more.
 
 A folder whose disk failed a sync has the mark ``sync-failed.BOOT`` and is refused until a reboot
 (:mod:`dfs.disk.failed_sync`).
@@ -11,7 +11,7 @@ A folder whose disk failed a sync has the mark ``sync-failed.BOOT`` and is refus
 A new folder is founded in an order that a crash cannot confuse: first
 ``identity.new``, then everything else with entry 1 (none for a member that joins), last the rename to
 ``identity``.  A folder with only ``identity.new`` never voted and is founded
-again; one with files but neither name is refused (R04).
+again; one with files but neither name is refused.
 """
 
 from __future__ import annotations
@@ -59,7 +59,7 @@ class Write:
 
 class LogStorage:
     """What a member keeps on disk.  Every method blocks, and all run on one lane.  Any error but NoSpace is final:
-    the storage refuses every later call (R27)."""
+    the storage refuses every later call."""
 
     def __init__(
         self,
@@ -152,7 +152,7 @@ class LogStorage:
             raise NoSpace(f"{self._folder}: {free >> 20} MiB are free, and {least >> 20} are kept for the tables")
 
     def mark_commit(self, commit: int) -> None:
-        """Note that entries up to ``commit``, as they are on disk, are committed: their loss would be seen (R29)."""
+        """Note that entries up to ``commit``, as they are on disk, are committed: their loss would be seen."""
         self._guarded(self._log.mark_commit, commit)
 
     def read(self, first: int, last: int, limit: int) -> list[Entry]:
@@ -167,7 +167,7 @@ class LogStorage:
         self._guarded(self._log.compact, mark, configuration)
 
     def note_incoming(self, mark: SnapshotMark, configuration: bytes) -> None:
-        """The state machine is about to switch to a snapshot that brought this configuration (R38).  Raises NoSpace:
+        """The state machine is about to switch to a snapshot that brought this configuration.  Raises NoSpace:
         nothing is noted."""
         self._guarded(self._incoming.write, mark, configuration)
 
@@ -195,7 +195,7 @@ class LogStorage:
         self._lock.release()
 
     def _guarded(self, function: Callable[..., _Result], *arguments: Any) -> _Result:
-        """Call it; the first error that is not NoSpace ends this storage for good (R27)."""
+        """Call it; the first error that is not NoSpace ends this storage for good."""
         if self._failed is not None:
             raise StorageFailed(f"the storage has already failed: {self._failed}")
         try:

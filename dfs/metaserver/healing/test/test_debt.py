@@ -163,14 +163,14 @@ class ClusterTests(SynchronousTestCase):
         cluster.store("a")
         drain = cluster.done(m.ChangeNode("chunk-1", m.NodeChange.DRAIN, 0, False), m.NodeAnswer)
         assert drain.node is not None
-        self.assertIn("cannot end: there are chunks that want 3 copies, and 2 other chunk servers", drain.sentences[-1])
+        self.assertIn("cannot finish: some chunks need 3 copies, but there are only 2 other", drain.sentences[-1])
         self.assertEqual(drain.node.left_chunks, 1, "not counted yet is not none")
         cluster.world.run(10.0)
         (alarm,) = cluster.status(cluster.leader()).alarms
         self.assertIn("chunk-1 is stuck", alarm)
         removal = m.ChangeNode("chunk-1", m.NodeChange.REMOVE, 0, False)
         refused = self.assertRaises(BadRequest, cluster.done, removal, m.NodeAnswer)
-        self.assertEqual(refused.message, "chunk-1 is still being drained, chunks left: 1")
+        self.assertEqual(refused.message, "chunk-1 is still being drained (chunks left: 1)")
         cluster.done(m.ChangeNode("chunk-1", m.NodeChange.UNDRAIN, 0, False), m.NodeAnswer)
         cluster.world.run(5.0)
         self.assertEqual(cluster.status(cluster.leader()).alarms, ())
