@@ -123,7 +123,6 @@ class RunLoop:
     # The membership
 
     async def change(self, change: Change) -> Configuration:
-        """See RaftNode."""
         taken = self.core.change(change, self._config.members)
         self.ask_turn()
         if taken.refusal is Refusal.NOT_LEADER:
@@ -137,7 +136,6 @@ class RunLoop:
         return taken.configuration
 
     async def transfer(self, to: str | None) -> str:
-        """See RaftNode."""
         taken = self.core.transfer(to)
         self.ask_turn()
         if taken.refusal is Refusal.NOT_LEADER:

@@ -51,7 +51,6 @@ class RebuildRequests:
         self._pages = 0
 
     async def answer(self, request: ListReplicas | AdoptCluster) -> ReplicaPage | Done:
-        """See the requests."""
         return await (self.page(request) if isinstance(request, ListReplicas) else self.adopt(request))
 
     async def page(self, request: ListReplicas) -> ReplicaPage:

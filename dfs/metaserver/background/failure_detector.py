@@ -18,7 +18,6 @@ INTERVAL = 0.5
 
 
 async def round(leader: Leader) -> bool:
-    """See dfs.metaserver.background.leadership."""
     services, liveness = leader.services, leader.liveness
     stood_still = liveness.look(services.seconds())
     if stood_still:

@@ -24,7 +24,6 @@ AT_ONCE = 256
 
 
 async def round(leader: Leader) -> bool:
-    """See dfs.metaserver.background.leadership."""
     services, collector = leader.services, leader.garbage
     request, numbers = collector.request(services.seconds()), services.roster.numbers()
     if request is not None:

@@ -16,7 +16,6 @@ MAX_UNTRIMMED = 32  # chunks that were copied for the balance and wait until the
 
 
 async def round(leader: Leader) -> bool:
-    """See dfs.metaserver.background.leadership."""
     services, planner = leader.services, leader.copies
     care = await leader.care.look()
     is_balancing = care.balancing == Balancing.ON and leader.trims.busy() < MAX_UNTRIMMED

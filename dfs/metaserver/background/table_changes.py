@@ -18,7 +18,6 @@ async def load(leader: Leader) -> None:
 
 
 async def round(leader: Leader) -> bool:
-    """See dfs.metaserver.background.leadership."""
     services = leader.services
     applied = services.database.applied
     if applied == leader.followed:

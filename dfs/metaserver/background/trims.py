@@ -19,7 +19,6 @@ from dfs.protocol.values import FileId, Generation, NodeNumber
 
 
 async def round(leader: Leader) -> bool:
-    """See dfs.metaserver.background.leadership."""
     database, trims = leader.services.database, leader.trims
     trims.expire(leader.services.seconds())
     if not leader.copies.is_short():

@@ -9,7 +9,6 @@ from dfs.protocol.messages import Done
 
 
 async def round(leader: Leader) -> bool:
-    """See dfs.metaserver.background.leadership."""
     services = leader.services
     keys, now_ms = UserKeys(services), services.wall_ms()
     for user, key in services.machine.accounts.by_key.values():

@@ -11,7 +11,6 @@ GROUP = "healing"
 
 
 async def round(leader: Leader) -> bool:
-    """See dfs.metaserver.background.leadership."""
     leader.services.alarms.replace(GROUP, {**_singles(leader), **_drains(leader), **_links(leader), **_folders(leader)})
     return False
 

@@ -93,7 +93,6 @@ class RaftTransport:
         self._links.clear()
 
     def send(self, member: str, payload: bytes) -> None:
-        """See IRaftTransport."""
         if self._raft is None:
             return
         purpose = Purpose.SNAPSHOT if is_piece(payload) else Purpose.RAFT
@@ -107,7 +106,6 @@ class RaftTransport:
             connection.send(payload)
 
     def members_changed(self, members: Mapping[str, str]) -> None:
-        """See IRaftTransport."""
         former = dict(self._members)
         self._members.changed(members, self._runtime.reactor.seconds())
         for name in self._strangers - members.keys():

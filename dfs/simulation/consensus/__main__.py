@@ -18,7 +18,6 @@ COMMAND = "python -m dfs.simulation.consensus"
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
-    """See the module."""
     parser = argparse.ArgumentParser(prog=COMMAND, description=__doc__)
     parser.add_argument("--seeds", "--seed", type=parse_seeds, default=range(1), help="7 or 0..100")
     parser.add_argument("--json", action="store_true", help="one JSON document on stdout")

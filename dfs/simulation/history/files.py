@@ -69,7 +69,6 @@ class Operation:
 
     @property
     def is_look(self) -> bool:
-        """See Interval."""
         return self.kind is Kind.READ or self.outcome is Outcome.REFUSED
 
     def after(self, state: str | None) -> tuple[bool, str | None]:

@@ -206,11 +206,9 @@ class Step:
 
     @property
     def is_look(self) -> bool:
-        """See Interval."""
         return self.rule in LOOKS
 
     def after(self, state: NameState) -> tuple[bool, NameState]:
-        """See Interval."""
         rule, file_id = self.rule, self.file_id
         if state.current == ANY and rule in NAMING:
             state = NameState(file_id, state.over)  # it may well have been this one

@@ -49,11 +49,9 @@ class Change(Generic[S]):
 
     @property
     def is_look(self) -> bool:
-        """See Interval."""
         return self.effect is None
 
     def after(self, state: S) -> tuple[bool, S]:
-        """See Interval."""
         fits = self.condition(state)
         return fits, self.effect(state) if fits and self.effect else state
 

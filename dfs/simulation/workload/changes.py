@@ -62,12 +62,10 @@ class Changes:
         self._latest: dict[str, tuple[int, Version]] = {}  # that was read, by name
 
     def draw(self, dice: Dice) -> tuple[Act, str]:
-        """See Work."""
         acts = [self.replace, self.append, self.append, self.compose, self.parts, self.set, self.remove, self.restore]
         return dice.pick([*acts, self.read_on]), dice.pick(NAMES)
 
     async def finish(self, files: Client) -> None:
-        """See Work."""
         for name in NAMES:
             try:
                 await self.read(files, name)
@@ -77,7 +75,6 @@ class Changes:
             self._violated(sentence)
 
     async def read(self, files: Client, name: str) -> None:
-        """See Work."""
         look = self.history.begin(name, "read", always)
         try:
             file = await files.open(name, length=MAX_SMALL if look.began % 2 else None)

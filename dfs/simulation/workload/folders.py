@@ -42,12 +42,10 @@ class FolderChanges:
         await gather(files._context.runtime.reactor, (files.upload(b"", f"{LARGE}0/{name}") for name in LARGE_NAMES))
 
     def draw(self, dice: Dice) -> tuple[Act, str]:
-        """See Work."""
         acts = [self.put] * 3 + [self.unlink, self.mkdir, self.rmdir, self.move, self.usage, self.quota, self.expiry]
         return self.move_large if dice.chance(0.04) else dice.pick(acts), dice.pick(FOLDERS)
 
     async def read(self, files: Client, name: str) -> None:
-        """See Work."""
 
         def level(page: FilePage) -> object:
             return {**{info.name: info.size for info in page.files}, **dict.fromkeys(page.folders)}
@@ -55,7 +53,6 @@ class FolderChanges:
         await self._record(f"list {name}", files.folders.page(name), lambda tree: tree.level(name), level)
 
     async def finish(self, files: Client) -> None:
-        """See Work."""
         try:
             for folder in FOLDERS:
                 await self.read(files, folder)

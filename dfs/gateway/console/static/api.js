@@ -7,7 +7,7 @@ export const url = (name, query = {}) => `api/${name}?${new URLSearchParams(quer
 
 export function failure(status, sentence) {
   if (status === 401 && session.name) location.reload();
-  const message = sentence?.trim() || "The gateway does not answer. See that it runs, then try again.";
+  const message = sentence?.trim() || "The gateway does not answer. Check that it is running, then try again.";
   return Object.assign(new Error(message), { status });
 }
 

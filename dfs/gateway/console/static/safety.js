@@ -138,7 +138,7 @@ async function choose(names) {
 }
 
 function about(all) {
-  if (!whatIf) return h("p.soft", {}, "Press machines to see what losing them would cost. Nothing is touched.");
+  if (!whatIf) return h("p.soft", {}, "Select machines to see what losing them would cost. This changes nothing.");
   const picked = all.filter((each) => chosen.has(each.name)), one = picked.length === 1 && picked[0];
   const changes = {
     alive: [["Drain", "drain"], ["Away for an hour", "maintenance"]],
