@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import argparse
 from collections.abc import Callable, Sequence
+from pathlib import PurePosixPath
 from typing import Any
 
 from attrs import asdict
@@ -19,7 +20,7 @@ from dfs.cli.output import count, print_json, printable, table
 from dfs.client.admin.status import bad_disks, failed_servers
 from dfs.client.admin.whatif import AllLosses, Pair, WhatIf
 from dfs.client.api import Client
-from dfs.protocol.messages import ChunkServerInfo, SurveyedNode
+from dfs.protocol.messages import ChunkServerInfo, MetaMember, Status, SurveyedNode
 from dfs.protocol.values import NodeState
 from dfs.runtime.options import REPLICATION
 from dfs.runtime.settings import Settings
@@ -27,18 +28,25 @@ from dfs.runtime.units import format_duration, format_size
 
 PAIRS_SHOWN = 20
 UPLOADS = {"whole": "get all copies", "degraded": "get fewer copies than asked for", "refused": "are refused"}
+METADATA = {
+    "serves": "the cluster goes on",
+    "stops": "THE CLUSTER STOPS until it is recovered from a survivor (doc/recovery.md)",
+    "lost": "USERS, KEYS AND SETTINGS ARE LOST; `dfs rebuild` finds the files again (doc/recovery.md)",
+}
 PLACES = (NodeState.ALIVE, NodeState.SUSPECT, NodeState.MAINTENANCE)
 """Where a copy counts for the future."""
 
 
 async def whatif(client: Client, options: argparse.Namespace, settings: Settings) -> int:
     """One question, or all single nodes and pairs; exit code 0 whatever the answer."""
-    servers = (await client.status()).chunk_servers
+    status = await client.status()
+    servers = status.chunk_servers
     if options.survey:
         return await _survey(client, options, servers)
     loses, what = _losing(options, servers)
     lost = [server for server in servers if loses(server)]
-    _check_named(options, {name for server in servers for name in _names_of(server)}, lost)
+    known = {name for server in servers for name in _names_of(server)}
+    _check_named(options, known | {name for member in status.members for name in _names_of(member)}, lost)
     sound = [server for server in servers if not loses(server) and not bad_disks([server])]
     places, failed = sum(server.state in PLACES for server in sound), failed_servers(servers)
     fold = WhatIf(loses, places, drains=bool(options.drain))
@@ -57,6 +65,10 @@ async def whatif(client: Client, options: argparse.Namespace, settings: Settings
         "uploads": _uploads(len(left), settings[REPLICATION]),
         "disks": bad_disks(servers),
     }
+    if not options.drain:
+        document["metadata"] = metadata_loss(await client.monitor.status(), _lost_members(options, status))
+        if document["metadata"]["outcome"] != "serves":
+            document["uploads"] = "refused"
     if options.json:
         print_json(document)
     else:
@@ -79,7 +91,7 @@ def _check_named(options: argparse.Namespace, known: set[str], lost: list[ChunkS
     unknown = sorted(set(options.lose or options.drain or ()) - known)
     if unknown:
         raise CommandFailed(f"there is no chunk server {', '.join(unknown)}", "`dfs status` names them", 3)
-    if not lost:
+    if not lost and options.lose_rack is not None:
         raise CommandFailed(f"no chunk server is in the rack {options.lose_rack}", "`dfs status` names them", 3)
 
 
@@ -90,9 +102,40 @@ def _uploads(left: int, replication: int) -> str:
     return "degraded" if left > replication // 2 else "refused"
 
 
-def _names_of(server: ChunkServerInfo) -> set[str]:
-    """What a question may call a server: its name, its host, or its data folder."""
-    return {server.name, server.address.rpartition(":")[0], *([server.disk.folder] if server.disk else [])}
+def _names_of(server: ChunkServerInfo | MetaMember) -> set[str]:
+    """What a question may call a server: its name, its host, its data folder or one above that, or HOST:FOLDER."""
+    folder = PurePosixPath(server.disk.folder if server.disk else "/")
+    paths = [str(path) for path in (folder, *folder.parents) if path.name]
+    return {server.name, _host(server), *paths, *(f"{_host(server)}:{path}" for path in paths)}
+
+
+def _host(server: ChunkServerInfo | MetaMember) -> str:
+    return server.address.rpartition(":")[0]
+
+
+def _lost_members(options: argparse.Namespace, status: Status) -> set[str]:
+    """Those that are named, those on a lost rack's machines, and those on a disk whose only chunk server is lost."""
+    asked = set(options.lose or ())
+    loses, _ = _losing(options, status.chunk_servers)
+    lost = [server for server in status.chunk_servers if loses(server)]
+    hosts = {_host(server) for server in lost if options.lose_rack}
+    disks = [_disk(server) for server in status.chunk_servers]
+    own = {_disk(server) for server in lost if server.disk and disks.count(_disk(server)) == 1}
+    members = status.members
+    return {each.name for each in members if asked & _names_of(each) or _host(each) in hosts or _disk(each) in own}
+
+
+def _disk(server: ChunkServerInfo | MetaMember) -> tuple[str, int | None]:
+    return _host(server), server.disk.device if server.disk else None
+
+
+def metadata_loss(status: dict[str, Any], lost: set[str]) -> dict[str, Any]:
+    """What is left of the metadata servers.  One that does not answer now is not counted on."""
+    left = [each for each in status["meta"] if each["name"] not in lost and each["role"] != "unreachable"]
+    voters = sum(each["role"] != "learner" for each in status["meta"])
+    has_quorum = 2 * sum(each["role"] != "learner" for each in left) > voters
+    outcome = "serves" if has_quorum else "stops" if left else "lost"
+    return {"members": len(status["meta"]), "lost": sorted(lost), "left": len(left), "outcome": outcome}
 
 
 def _losing(
@@ -102,7 +145,7 @@ def _losing(
     if asked := frozenset(options.lose or options.drain or ()):
         names = {server.name for server in servers if asked & _names_of(server)}
         verb = "drain" if options.drain else "lose"
-        return lambda node: node.name in names, f"{verb} {', '.join(sorted(names))}"
+        return lambda node: node.name in names, f"{verb} {', '.join(sorted(names or asked))}"
     rack = options.lose_rack
     return lambda node: node.rack == rack or node.rack.startswith(f"{rack}/"), f"lose the rack {rack}"
 
@@ -126,6 +169,9 @@ def show(document: dict[str, Any], drain: bool) -> str:
         lines.append(f"  without place   {chunks}: too few nodes are left, {verdict} until you add a chunk server")
     if document["seconds"] is not None:
         lines.append(f"  time            {format_duration(document['seconds'])} at {document['rate_is']}")
+    if metadata := document.get("metadata"):
+        left = f"{metadata['left']} of {count(metadata['members'], 'server')} left"
+        lines.append(f"  metadata        {left}: {METADATA[metadata['outcome']]}")
     lines.append(f"  new uploads     {UPLOADS[document['uploads']]}")
     if document["already_lost"]:
         lines.append(f"  unreadable now  {count(document['already_lost'], 'chunk')}, whatever happens: see dfs fsck")
@@ -188,7 +234,7 @@ def survey_document(fold: AllLosses) -> dict[str, Any]:
 
 def _nodes(text: str) -> list[str]:
     """Names separated by commas, at least one."""
-    found = [name for name in text.split(",") if name]
+    found = [name.rstrip("/") or name for name in text.split(",") if name]
     if not found:
         raise argparse.ArgumentTypeError("name at least one node")
     return found
@@ -198,7 +244,7 @@ def _whatif_flags(parser: Parser) -> None:
     what = parser.add_mutually_exclusive_group(required=True)
     what.add_argument(
         "--lose", action="extend", metavar="NODE[,NODE...]", type=_nodes,
-        help="lose these chunk servers for good; give names, hosts or data folders",
+        help="lose these servers for good; give names, hosts, mount points or HOST:PATH",
     )
     what.add_argument("--lose-rack", metavar="RACK", help="lose this rack and all racks below it")
     what.add_argument(
