@@ -56,6 +56,7 @@ GROUPS: dict[str, tuple[Row, ...]] = {
     "look after a cluster": (
         Row("status", "commands.status:STATUS", "Leader, servers and their state, space, missing copies."),
         Row("console", "commands.console:CONSOLE", "Open the web console, signed in."),
+        Row("notify", "commands.notify:NOTIFY", "Call a webhook or run a command when a problem begins and ends."),
         Row("top", "commands.top:TOP", "Requests, bytes, errors and latencies of each server, live."),
         Row("fsck", "commands.fsck:FSCK", "Which files are affected by what is missing or bad, and what to do next."),
         Row(

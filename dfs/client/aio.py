@@ -205,6 +205,7 @@ class AsyncioClient:
     trees = part(api.Client.trees)
     users = part(api.Client.users)
     operator = part(api.Client.operator)
+    notify = part(api.Client.notify)
     monitor = part(api.Client.monitor)
     membership = part(api.Client.membership)
 

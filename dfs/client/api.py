@@ -32,6 +32,7 @@ from dfs.client.admin.fsck import Report, check_files
 from dfs.client.admin.members import Membership
 from dfs.client.admin.monitor import Monitor
 from dfs.client.admin.nodes import Operator
+from dfs.client.admin.notify import Notify
 from dfs.client.admin.survey import Part, parts
 from dfs.client.admin.users import Users
 from dfs.client.concurrency import ByteSemaphore, at_most
@@ -497,6 +498,11 @@ class Client:
     def operator(self) -> Operator:
         """Nodes and their states, rebalancing, events."""
         return Operator(self._context)
+
+    @property
+    def notify(self) -> Notify:
+        """The webhooks and commands that are notified of problems."""
+        return Notify(self._context)
 
     @property
     def monitor(self) -> Monitor:

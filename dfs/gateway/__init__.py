@@ -4,6 +4,8 @@ tap          ``twistd dfs-s3``: options, and the checks before the start
 server       listens, and passes each request to S3 or to the console
 s3/          the S3 API
 console/     the web console and the metrics
+notify/      notifications of problems, by webhook or command
+probes       /health
 services     what both are given: the configuration and a client of the cluster
 http         HTTP/1.1 that streams both ways
 memory       one bound on the memory of all connections

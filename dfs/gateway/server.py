@@ -14,6 +14,8 @@ from dfs.client.concurrency import pause
 from dfs.gateway.console.metrics import Reporter
 from dfs.gateway.console.routes import Console, is_for_console
 from dfs.gateway.http import Exchange, HttpServer, Request, Response
+from dfs.gateway.notify.notifier import Notifier
+from dfs.gateway.probes import Probes, is_probe
 from dfs.gateway.s3.api import S3
 from dfs.gateway.services import GatewayConfig, Services
 from dfs.runtime.interfaces import Runtime
@@ -34,8 +36,11 @@ class Gateway(Service):
         self._tls = tls
         self._s3 = S3(self.services)
         self._console, self._reporter = Console(self.services), Reporter(self.services)
+        self._probes, self._notifier = Probes(self.services), Notifier(self.services)
 
     async def respond(self, request: Request) -> Response:
+        if is_probe(request) and not self._s3.hosted_bucket(request):
+            return await self._probes.respond(request)
         if is_for_console(request) and not self._s3.hosted_bucket(request):
             return await self._console.respond(request)
         return await self._s3.respond(request)
@@ -63,10 +68,11 @@ class Gateway(Service):
     def startService(self) -> None:
         super().startService()  # type: ignore[no-untyped-call]
         self._reporter.start(self.ports[-1].getHost())
+        self._notifier.start(self._reporter.name)
 
     def stopService(self) -> Deferred[None]:
         super().stopService()  # type: ignore[no-untyped-call]
-        self._reporter.stop()
+        self._notifier.stop()
         return Deferred.fromCoroutine(self._stop())
 
     async def _stop(self) -> None:
@@ -80,4 +86,5 @@ class Gateway(Service):
         for connection in list(http.connections):
             connection.cut()
         await pause(reactor, 0.0)  # the connections end in the reactor's next turn
+        await self._reporter.stop()
         await self.services.close()

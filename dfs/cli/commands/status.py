@@ -5,9 +5,10 @@ from __future__ import annotations
 import argparse
 from typing import Any
 
-from dfs.cli.command import Command
+from dfs.cli.command import Command, Parser
 from dfs.cli.connect import folder_login
 from dfs.cli.output import count, print_json, printable, table
+from dfs.client.admin.problems import problems
 from dfs.client.admin.status import disk_state
 from dfs.client.admin.status import status as status
 from dfs.client.logins import Login
@@ -112,6 +113,8 @@ def show(document: dict[str, Any]) -> str:
     lines += ["", table(servers)]
     if warning := shared_machines(document):
         lines.append(warning)
+    if gateways := [(each["name"], each["url"], each["state"]) for each in document.get("gateways", ())]:
+        lines += ["", table([("gateway", "address", "state"), *gateways])]
     return "\n".join(lines)
 
 
@@ -126,7 +129,22 @@ async def show_status(runtime: Runtime, addresses: list[str], as_json: bool, log
 
 
 async def _status(runtime: Runtime, addresses: list[str], options: argparse.Namespace) -> int:
-    return await show_status(runtime, addresses, options.json, folder_login(options, addresses))
+    login = folder_login(options, addresses)
+    if not options.check:
+        return await show_status(runtime, addresses, options.json, login)
+    document = await status(runtime, addresses, login)
+    found = problems(document)
+    if options.json:
+        print_json(document | {"problems": found})
+    else:
+        print("".join(f"{printable(problem)}\n" for problem in found), end="")
+    return 1 if found else 0
 
 
-STATUS = Command(_status)
+def _flags(parser: Parser) -> None:
+    parser.add_argument(
+        "--check", action="store_true", help="for cron: print only the problems, and exit with 1 if there are any"
+    )
+
+
+STATUS = Command(_status, _flags)

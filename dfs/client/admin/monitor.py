@@ -23,7 +23,9 @@ from dfs.protocol.messages import (
     GetOverview,
     MetaMetrics,
     Metrics,
+    Notifications,
     Overview,
+    PollNotifications,
     ReportGateway,
     Usage,
 )
@@ -65,6 +67,10 @@ class Monitor:
     async def report(self, report: ReportGateway) -> None:
         """For gateways: send their counters to the leader."""
         await self._context.ask(report, Done)
+
+    async def poll_notifications(self, poll: PollNotifications) -> Notifications:
+        """For gateways: ask the leader who sends notifications, and to whom."""
+        return await self._context.ask(poll, Notifications)
 
     async def gateways(self) -> tuple[ReportGateway, ...]:
         """The gateways that report to the leader."""

@@ -183,6 +183,10 @@ def merge(views: list[Status], problems: Mapping[str, str] = MappingProxyType({}
             }
             for server in sorted(best.chunk_servers, key=lambda server: in_order(server.name))
         ],
+        "gateways": [
+            {"name": each.name, "url": each.url, "state": "silent" if each.is_silent else "alive"}
+            for each in best.gateways
+        ],
         "files": best.files,
         "bytes": best.bytes,
         "debt": {"chunks": best.debt_chunks, "bytes": best.debt_bytes, "single_copy": best.debt_single_copy},

@@ -15,12 +15,14 @@ from twisted.internet.task import LoopingCall
 from twisted.logger import Logger
 
 from dfs.client.errors import DFSError
+from dfs.gateway.console.call import within
 from dfs.gateway.http import Exchange
 from dfs.gateway.services import Services
 from dfs.protocol.counters import Durations, RequestCounters
 from dfs.protocol.messages import ReportGateway
 
 INTERVAL = 1.0
+FAREWELL = 1.0  # seconds that a stop waits for the leader
 _log = Logger()
 
 
@@ -30,7 +32,7 @@ class Reporter:
         self._counters = RequestCounters(services.runtime.reactor.seconds)
         self._first_byte = Durations()
         self._received = self._sent = 0
-        self._name = self._url = ""
+        self.name = self._url = ""
         self._reporting: Deferred[None] | None = None
         self._loop = LoopingCall(self._tick)
         self._loop.clock = services.runtime.reactor
@@ -41,16 +43,19 @@ class Reporter:
         config, machine = self._services.config, socket.gethostname()
         host = machine if address.host in ("0.0.0.0", "::") else address.host
         host = f"[{host}]" if ":" in host else host
-        self._name = f"{machine[:58]}:{address.port}"
+        self.name = f"{machine[:58]}:{address.port}"
         self._url = config.external_url or f"{'https' if config.https else 'http'}://{host}:{address.port}"
         running = self._loop.start(INTERVAL, now=False)
         _ = running.addErrback(lambda failure: _log.failure("the gateway has stopped reporting metrics", failure))
 
-    def stop(self) -> None:
+    async def stop(self) -> None:
+        """Tell the leader that this gateway ends on purpose, if it can be reached."""
         if self._loop.running:
             self._loop.stop()
         if self._reporting is not None:
             self._reporting.cancel()
+            with suppress(DFSError):
+                await within(self._services, FAREWELL, self._report(stopping=True))
 
     def _count(self, exchange: Exchange) -> None:
         if not exchange.operation:  # the console's own pages
@@ -67,7 +72,7 @@ class Reporter:
         self._reporting = Deferred.fromCoroutine(self._report())
         return self._reporting
 
-    async def _report(self) -> None:
+    async def _report(self, stopping: bool = False) -> None:
         with suppress(DFSError, CancelledError):  # the counters go on, and the next report has them
             monitor = (await self._services.client()).monitor
             metrics = evolve(
@@ -75,4 +80,4 @@ class Reporter:
                 in_flight=self._services.in_flight,
                 first_byte=self._first_byte.histogram("GetObject"),
             )
-            await monitor.report(ReportGateway(self._name, self._url, metrics))
+            await monitor.report(ReportGateway(self.name, self._url, metrics, stopping))

@@ -18,6 +18,7 @@ The rules, by what they are about; each gets a Transaction and a command, and re
     quota settings                            what holds for a top folder
     chunks trims garbage                      replicas
     nodes users events clock history rebuild  the cluster
+    notify                                    who is told of problems
 
 The sentence of a refusal is remembered in the tables.  Other words would give other members another state hash, so a
 sentence that was released stays as it is.

@@ -35,6 +35,7 @@ from dfs.metaserver.apply import (
     history,
     multipart,
     nodes,
+    notify,
     quota,
     ranges,
     rebuild,
@@ -130,6 +131,7 @@ COMMANDS: dict[int, Row] = {
     123: Row(m.AbortReserved, 4, ranges.abort),
     130: Row(c.SetClock, 5, clock.set_clock),
     131: Row(m.SetFolderProperties, 5, settings.set_properties),
+    200: Row(m.ChangeNotifyTarget, 5, notify.change_target),
 }
 
 FORMS: Forms = {

@@ -11,6 +11,7 @@
     explain.py          why a chunk is not healed yet
     status.py           `dfs status`; answered by any member at any time
     metrics.py          monitoring: counters, gateways, the overview of the console
+    notify.py           targets of notifications, and the gateway that sends them
     nodes.py            operators: chunk servers, rebalancing, redundancy, events
     members.py          operators: metadata members
     users.py            operators: users, their keys, protection; signing keys for gateways

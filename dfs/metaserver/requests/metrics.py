@@ -9,41 +9,64 @@ from dfs.metaserver.services import Services
 from dfs.protocol.counters import RequestCounters
 from dfs.protocol.errors import Busy
 from dfs.protocol.messages import CopyRoute, Done, GetMetrics, GetOverview, MetaMetrics, Overview, ReportGateway
-from dfs.protocol.messages.metrics import MAX_GATEWAYS
+from dfs.protocol.messages.metrics import MAX_GATEWAYS, GatewayInfo
 from dfs.protocol.values import NodeState
 
 GATEWAY_SILENCE = 10.0
-"""Seconds after its last report at which a gateway is forgotten."""
+"""Seconds after its last report at which a gateway counts as silent."""
+GATEWAY_MEMORY = 86400.0
+"""Seconds after which a silent gateway is forgotten, and its alarm ends."""
 
 
 class MetricsRequests:
     """:param leading: the present leadership; raises DFSError where there is none."""
 
-    def __init__(self, services: Services, leading: Callable[[], Leader]) -> None:
-        self._services, self._leading = services, leading
+    def __init__(self, services: Services, leading: Callable[[], Leader], leader: Callable[[], Leader | None]) -> None:
+        self._services, self._leading, self._leader = services, leading, leader
+        self._heard_by: Leader | None = None
         self.counters = RequestCounters(services.runtime.reactor.seconds)
         self._gateways: dict[str, tuple[float, ReportGateway]] = {}
 
     async def metrics(self, _: GetMetrics) -> MetaMetrics:
-        """See GetMetrics."""
-        self._forget_silent()
-        return MetaMetrics(self.counters.metrics(), tuple(report for _, report in self._gateways.values()))
+        reporting = tuple(self._gateways[each.name][1] for each in self.gateways() if not each.is_silent)
+        return MetaMetrics(self.counters.metrics(), reporting)
 
     async def report_gateway(self, report: ReportGateway) -> Done:
-        """See ReportGateway."""
         self._leading()
-        self._forget_silent()
-        if report.name not in self._gateways and len(self._gateways) >= MAX_GATEWAYS:
-            raise Busy(f"the limit of {MAX_GATEWAYS} gateways that report metrics is reached")
+        known = self.gateways()
+        if report.stopping:
+            self._gateways.pop(report.name, None)
+            return Done()
+        if report.name not in self._gateways:
+            silent = [each for each in known if each.is_silent]
+            replaced = [each for each in silent if each.url == report.url]  # a new container has a new name
+            if len(known) >= MAX_GATEWAYS and not silent:
+                raise Busy(f"the figures of {MAX_GATEWAYS} gateways are kept already")
+            for each in replaced or silent[: len(known) // MAX_GATEWAYS]:
+                del self._gateways[each.name]
         self._gateways[report.name] = self._services.seconds(), report
         return Done()
 
-    def _forget_silent(self) -> None:
-        since = self._services.seconds() - GATEWAY_SILENCE
-        self._gateways = {name: entry for name, entry in self._gateways.items() if entry[0] > since}
+    def gateways(self) -> tuple[GatewayInfo, ...]:
+        """Those that reported during this leadership.  It also brings their alarms up to date."""
+        now, leader = self._services.seconds(), self._leader()
+        if leader is not self._heard_by:
+            self._heard_by, self._gateways = leader, {}
+        self._gateways = {name: entry for name, entry in self._gateways.items() if now - entry[0] < GATEWAY_MEMORY}
+        found = tuple(
+            GatewayInfo(name, report.url, now - heard >= GATEWAY_SILENCE)
+            for name, (heard, report) in sorted(self._gateways.items())
+        )
+        alarms = {
+            f"gateway {each.name}": f"the gateway {each.name} has stopped without notice, so S3 and the console may be"
+            f" down at {each.url}; start it again and read its log"
+            for each in found
+            if each.is_silent
+        }
+        self._services.alarms.replace("gateways", alarms)
+        return found
 
     async def overview(self, _: GetOverview) -> Overview:
-        """See GetOverview."""
         leader, services = self._leading(), self._services
         head = await services.database.look(lambda _: services.machine.head)
         leader.check()

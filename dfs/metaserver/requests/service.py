@@ -32,6 +32,7 @@ from dfs.metaserver.requests.members import MemberRequests
 from dfs.metaserver.requests.metrics import MetricsRequests
 from dfs.metaserver.requests.multipart import MultipartRequests
 from dfs.metaserver.requests.nodes import NodeRequests
+from dfs.metaserver.requests.notify import NotifyRequests
 from dfs.metaserver.requests.status import StatusRequests
 from dfs.metaserver.requests.uploads import UploadRequests
 from dfs.metaserver.requests.users import UserRequests
@@ -56,10 +57,10 @@ class MetaService:
         self.services = services
         self.leader: Leader | None = None
         self._transport, self._raft = transport, raft
-        self.status = status = StatusRequests(services, raft.status, self._leader)
+        self.metrics = MetricsRequests(services, self.leading, self._leader)
+        self.status = status = StatusRequests(services, raft.status, self._leader, self.metrics.gateways)
         self.guard = Guard(services, audit, self.leading)
         self.keys = KeyRequests(services, rings, self.leading)
-        self.metrics = MetricsRequests(services, self.leading)
         self._grants = SessionGrants(services, lambda: status.cluster_time_ms)
         self._handlers = handlers_of(
             self,
@@ -75,6 +76,7 @@ class MetaService:
             MemberRequests(services, raft),
             MultipartRequests(services, self.leading),
             NodeRequests(services, self.leading),
+            NotifyRequests(services, self.leading),
             UploadRequests(services, self.leading),
             UserRequests(services, self.leading, self.guard.guests),
         )

@@ -26,6 +26,7 @@ from dfs.protocol.messages import (
     Checkpoint,
     Checkpoints,
     ChunkServerInfo,
+    GatewayInfo,
     GetCheckpoints,
     GetStatus,
     MetaMember,
@@ -70,7 +71,9 @@ class StatusRequests:
         services: Services,
         raft: Callable[[], RaftStatus],
         leader: Callable[[], Leader | None],
+        gateways: Callable[[], tuple[GatewayInfo, ...]],
     ) -> None:
+        self._gateways = gateways
         self._services, self._raft, self._leader = services, raft, leader
         self._view: View | None = None
         self._read_at = self._looked_at = 0.0
@@ -98,6 +101,7 @@ class StatusRequests:
         self._debt = leader.copies.debt() if leader is not None else NO_DEBT
         self._tell_unserved()
         self._tell_unled()
+        self._gateways()
         review_paths(self._services.roster, self._services.alarms, self._services.seconds())
         self._refresh()
 
@@ -180,6 +184,7 @@ class StatusRequests:
             debt_chunks=self._debt.chunks,
             debt_bytes=self._debt.bytes,
             debt_single_copy=self._debt.single,
+            gateways=self._gateways(),
             alarms=services.alarms.sentences(services.roster),
         )
 

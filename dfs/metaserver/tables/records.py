@@ -16,6 +16,7 @@ from dfs.codec.fields import U8, U16, U32, U64, AtMost, Bytes16, Bytes32, Raw, S
 from dfs.codec.record import record
 from dfs.protocol.limits import Sentence
 from dfs.protocol.messages import Expiry, FolderRename, FolderSettings
+from dfs.protocol.messages.notify import MAX_TARGETS, NotifyTarget
 from dfs.protocol.messages.users import MAX_KEYS, KeyInfo, User
 from dfs.protocol.values import NOTHING, Name, PartKey, Properties, Replaces, Spec
 
@@ -445,3 +446,10 @@ class Head:
 
 
 _head_values = attrgetter(*[attribute.name for attribute in fields(Head)])
+
+
+@record
+class NotifyRecord:
+    """Who is notified of problems."""
+
+    targets: Annotated[tuple[NotifyTarget, ...], AtMost(MAX_TARGETS)] = ()

@@ -60,6 +60,7 @@ ANSWERS = Table(b"A", "sQ", bytes)  # session, sequence: the remembered answer
 SESSION_USE = Table(b"T", "Qs", bytes)  # active_ms, session: by last use, for eviction
 USERS = Table(b"u", "n", r.AccountRecord)  # user name
 ACCESS = Table(b"a", "", r.AccessRecord)
+NOTIFY_TARGETS = Table(b"@", "", r.NotifyRecord)
 
 TABLES = {name: table for name, table in vars().items() if isinstance(table, Table)}
 

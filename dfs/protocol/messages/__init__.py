@@ -11,6 +11,7 @@
     nodes     operators: drain, maintenance, rebalancing, events, redundancy
     members   metadata servers: membership, status, checkpoints
     metrics   counters of requests; the overview of the console
+    notify    where notifications of problems go
     users     users, rights and keys; what gateways ask
     keys      tickets for chunk servers; the rotation of the cluster's key
     explain   why a chunk lies where it lies
@@ -37,6 +38,7 @@ from dfs.protocol.messages.members import *
 from dfs.protocol.messages.metrics import *
 from dfs.protocol.messages.multipart import *
 from dfs.protocol.messages.nodes import *
+from dfs.protocol.messages.notify import *
 from dfs.protocol.messages.rebuild import *
 from dfs.protocol.messages.recipes import *
 from dfs.protocol.messages.removal import *

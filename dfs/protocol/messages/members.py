@@ -9,6 +9,7 @@ from dfs.codec.fields import U16, U64, AtMost, Blob, Bytes16, Bytes32, Since
 from dfs.codec.record import record
 from dfs.protocol.limits import MAX_ALARMS, MAX_CHECKPOINTS, MAX_CHUNK_SERVERS, MAX_META_MEMBERS, Sentence
 from dfs.protocol.messages.health import DiskInfo
+from dfs.protocol.messages.metrics import MAX_GATEWAYS, GatewayInfo
 from dfs.protocol.values import Address, NodeName, NodeState
 
 
@@ -171,3 +172,4 @@ class Status:
     debt_bytes: U64
     debt_single_copy: U64
     alarms: Annotated[tuple[Sentence, ...], AtMost(MAX_ALARMS)]
+    gateways: Annotated[tuple[GatewayInfo, ...], AtMost(MAX_GATEWAYS), Since(5)] = ()

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Annotated
 
-from dfs.codec.fields import U32, U64, AtMost, Text
+from dfs.codec.fields import U32, U64, AtMost, Since, Text
 from dfs.codec.record import record
 from dfs.protocol.values import NodeName
 
@@ -54,11 +54,24 @@ class Metrics:
 
 @record
 class ReportGateway:
-    """A gateway tells the leader where it serves and what it counted.  The leader keeps that in memory."""
+    """A gateway tells the leader where it serves and what it counted.  The leader keeps that in memory.
+
+    :ivar stopping: the gateway is being stopped, so its silence is no alarm.
+    """
 
     name: NodeName
     url: Annotated[str, Text(1024)]
     metrics: Metrics
+    stopping: Annotated[bool, Since(5)] = False
+
+
+@record
+class GatewayInfo:
+    """A gateway that reported to the leader.  ``is_silent``: it has ceased to, without saying that it stops."""
+
+    name: NodeName
+    url: Annotated[str, Text(1024)]
+    is_silent: bool
 
 
 @record

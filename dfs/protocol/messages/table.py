@@ -171,6 +171,9 @@ REQUESTS: dict[int, Entry] = {
     0x12: _client(m.Rebalance, m.Rebalanced, ADMIN_CHANGE),
     0x32: _client(m.ChangeMember, m.Members, ADMIN_CHANGE),
     0x33: _client(m.TransferLeadership, m.Done, ADMIN_CHANGE),
+    0x7D: _client(m.ChangeNotifyTarget, m.Done, KEY_CHANGE),
+    0x7F: _client(m.GetNotifications, m.Notifications, Rights(rank=Rank.ADMIN, login=True)),
+    0x3B: _client(m.PollNotifications, m.Notifications, Rights(rank=Rank.GATEWAY, login=True)),
     # users
     0x66: _client(m.GetAccess, m.Access, Rights(rank=Rank.GUEST)),
     0x67: _client(m.ListUsers, m.AccountPage, ADMIN_READ),
@@ -282,6 +285,7 @@ ANSWERS: dict[int, type[Any]] = {
     0xF9: m.MetaMetrics,
     0xFA: m.Overview,
     0xFC: m.ReservedAborted,
+    0x160: m.Notifications,
 }
 
 TABLE = REQUESTS | {code: Entry(cls) for code, cls in ANSWERS.items()}

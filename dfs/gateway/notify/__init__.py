@@ -1,0 +1,11 @@
+"""Notifications: a gateway tells webhooks and commands when a problem begins and when it ends.
+
+::
+
+    notices     which problems began or ended, from one look at the status to the next (pure)
+    delivery    one notice to one webhook or command
+    notifier    the loop: who sends, what waits for which target, tests
+
+A gateway sends because it is outside the metadata servers, and so can also report that none of them answers.  The
+leader chooses one gateway, so that a notice comes once.  A notice may come twice when the sender changes.
+"""

@@ -1,0 +1,53 @@
+"""The addresses that load balancers and uptime monitors ask, without a login.  They reveal one word."""
+
+from __future__ import annotations
+
+from twisted.internet.defer import DeferredLock
+
+from dfs.client.admin.problems import problems
+from dfs.client.concurrency import locked
+from dfs.client.errors import DFSError
+from dfs.gateway.console.call import within
+from dfs.gateway.http import Request, Response
+from dfs.gateway.services import Services
+
+LIVE = ("/health/live", "/minio/health/live")
+READY = ("/health", "/healthz", "/minio/health/ready", "/minio/health/cluster", "/minio/health/cluster/read")
+FRESH = 1.0  # seconds for which all callers share one look at the cluster
+WAIT = 3.0
+
+
+def is_probe(request: Request) -> bool:
+    """A signed request, or one with a query, is for S3: buckets may be called `health` and `minio`."""
+    is_plain = request.method in ("GET", "HEAD") and not request.raw_query and "authorization" not in request.headers
+    return is_plain and request.path in LIVE + READY
+
+
+class Probes:
+    def __init__(self, services: Services) -> None:
+        self._services = services
+        self._lock = DeferredLock()
+        self._word, self._looked = "", float("-inf")
+
+    async def respond(self, request: Request) -> Response:
+        word = "ok"
+        if request.path in READY:
+            await locked(self._lock, self._look)
+            word = self._word
+        headers = {"Content-Type": "text/plain", "Cache-Control": "no-store"}
+        return Response(503 if word == "unavailable" else 200, headers, f"{word}\n".encode())
+
+    async def _look(self) -> None:
+        reactor = self._services.runtime.reactor
+        if reactor.seconds() - self._looked >= FRESH:
+            try:
+                self._word = await within(self._services, WAIT, self._judge())
+            except DFSError:
+                self._word = "unavailable"
+            self._looked = reactor.seconds()
+
+    async def _judge(self) -> str:
+        status = await (await self._services.client()).monitor.status()
+        if status["leader"] is None or all(server["state"] == "dead" for server in status["chunk_servers"]):
+            return "unavailable"
+        return "degraded" if problems(status) else "ok"

@@ -1,0 +1,69 @@
+"""Where notifications of problems go.  The tables keep the targets, and one gateway sends to them."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+from dfs.codec.fields import U64, AtMost, Text
+from dfs.codec.record import record
+from dfs.protocol.messages.files import Operation
+from dfs.protocol.values import NodeName
+
+MAX_TARGETS = 8
+MAX_TARGET_LENGTH = 2048
+
+
+@record
+class NotifyTarget:
+    """The URL of a webhook, or a shell command."""
+
+    text: Annotated[str, Text(MAX_TARGET_LENGTH)]
+    is_command: bool = False
+
+
+@record
+class Delivery:
+    """A target, and why the last attempt to notify it failed; "" if it did not."""
+
+    target: NotifyTarget
+    failure: Annotated[str, Text(512)] = ""
+
+
+@record
+class ChangeNotifyTarget:
+    """Add a target, or remove it."""
+
+    operation: Operation
+    target: NotifyTarget
+    remove: bool
+
+
+@record
+class GetNotifications:
+    """With ``test``, the sender is also asked to send a test to every target."""
+
+    test: bool
+
+
+@record
+class PollNotifications:
+    """A gateway asks whether it is the sender, and reports what became of its notifications.
+
+    :ivar tested: the number of the last test that it has finished.
+    """
+
+    gateway: NodeName
+    tested: U64
+    deliveries: Annotated[tuple[Delivery, ...], AtMost(MAX_TARGETS)]
+
+
+@record
+class Notifications:
+    """:ivar sender: the gateway that sends; None if no gateway runs.
+    :ivar test: the number of the last test that was asked for.  It is finished when ``tested`` is the same.
+    """
+
+    deliveries: Annotated[tuple[Delivery, ...], AtMost(MAX_TARGETS)]
+    sender: NodeName | None
+    test: U64
+    tested: U64

@@ -1,0 +1,70 @@
+"""A real cluster tells of trouble: by webhook, by exit code and by /health."""
+
+import os
+import signal
+from contextlib import closing
+from http.client import HTTPConnection
+
+from dfs.gateway.notify.test.receiver import Receiver
+from dfs.test.functional.cluster import TIMEOUT, RealClusterCase
+
+
+class NotifyTests(RealClusterCase):
+    def probe(self, path):
+        with closing(HTTPConnection(self.gateway, timeout=TIMEOUT)) as connection:
+            connection.request("GET", path)
+            response = connection.getresponse()
+            return response.status, response.read().decode().strip()
+
+    def complaint(self, *words):
+        done = self.run_dfs(*words, "--dir", self.dir)
+        self.assertEqual((done.returncode, done.stderr), (1, b""))
+        return done.stdout.decode()
+
+    def told(self, event, words):
+        self.until(lambda: any(words in each for each in self.receiver.messages(event)), f"{event}: {words}", 90)
+
+    def signal_gateway(self, number):
+        os.kill(self.document("cluster", "status")["gateway"]["pid"], number)
+
+    def test_notices(self):
+        """A dead server is told when it begins and ends, and so is the loss of all metadata servers."""
+        self.environment["DFS_DEAD_AFTER"] = "3"
+        self.dfs("cluster", "up", "-m", "1", "-s", "3")
+        self.receiver = Receiver(self)
+        self.dfs("notify", "add", "ntfy.sh/topic", code=2)
+        self.dfs("notify", "add", f"http://{self.receiver.address}/topic")
+        self.dfs("notify", "add", "--command", "exit 4")
+        login = self.document("user", "add", "bo", "--admin")["login"]
+        self.dfs("notify", "add", "--command", "true", code=7, DFS_LOGIN=login)
+        self.assertIn("FAILED: it exited with 4", self.complaint("notify", "test"))
+        self.assertEqual(len(self.receiver.messages("test")), 1)
+        self.dfs("notify", "remove", "2")
+
+        self.gateway = self.document("status")["gateways"][0]["url"].removeprefix("http://")
+        self.assertEqual((self.dfs("status", "--check"), self.probe("/health")), ("", (200, "ok")))
+        self.kill("chunk-2")
+        self.told("began", "chunk-2")
+        self.assertIn("chunk-2", self.complaint("status", "--check"))
+        self.assertEqual(self.probe("/health"), (200, "degraded"))
+        self.dfs("cluster", "restart", "chunk-2")
+        self.told("ended", "chunk-2")
+        self.assertEqual(len(self.receiver.calls), 3)
+
+        self.kill("meta-1")
+        self.told("began", "no metadata server answers")
+        self.assertEqual((self.probe("/health"), self.probe("/minio/health/live")), ((503, "unavailable"), (200, "ok")))
+
+    def test_gateways(self):
+        """A gateway that is killed is an alarm; one that is stopped is not."""
+        self.dfs("cluster", "up", "-m", "1", "-s", "1")
+        states = lambda: [each["state"] for each in self.document("status")["gateways"]]  # noqa: E731
+        self.until(lambda: states() == ["alive"], "the gateway reports")
+        self.signal_gateway(signal.SIGKILL)
+        self.until(lambda: states() == ["silent"], "the gateway is missed")
+        self.assertIn("gateway", self.complaint("status", "--check"))
+        self.dfs("cluster", "up")
+        self.until(lambda: states() == ["alive"], "the gateway is back")
+        self.signal_gateway(signal.SIGTERM)
+        self.until(lambda: states() == [], "the gateway has left")
+        self.dfs("status", "--check")
