@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import posixpath
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
+from contextlib import suppress
 from functools import partial
 
 from twisted.internet.defer import DeferredLock
@@ -19,8 +20,17 @@ from dfs.client.small.requests import SharedRequests
 from dfs.client.upload.begin import UploadOptions
 from dfs.disk.errors import DiskError
 from dfs.disk.interfaces import IDisk
-from dfs.protocol.errors import BadRequest, DFSError, FileNotFound, Unavailable
-from dfs.protocol.messages import FileInfo
+from dfs.protocol.errors import (
+    BadRequest,
+    DFSError,
+    FileNotFound,
+    FolderNotEmpty,
+    Forbidden,
+    Unavailable,
+    UnknownRequest,
+)
+from dfs.protocol.messages import Done, FileInfo
+from dfs.protocol.messages.folders import RemoveFolder, top_folder
 from dfs.protocol.values import ANYTHING, NOTHING
 from dfs.runtime.interfaces import IThreads
 
@@ -124,6 +134,10 @@ class Trees:
         if not under(prefix) and files is None:
             raise BadRequest("an empty name would remove every file there is", "name the folder to remove")
         await self._each(self._listing(under(prefix)) if files is None else files, self._delete, told, parallel)
+        if files is None and under(prefix) == top_folder(under(prefix)):
+            with suppress(FileNotFound, FolderNotEmpty, Forbidden, UnknownRequest):  # its settings end too
+                removal = partial(RemoveFolder, folder=under(prefix))
+                await self._requests.context.mutate(removal, Done, repeatable=False)
 
     async def rename(
         self,

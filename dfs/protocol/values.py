@@ -29,6 +29,7 @@ MAX_PROPERTIES = 8192  # bytes of UTF-8, keys and values together
 LOST = "lost+found"  # the folder of what a rebuild cannot give its own name
 MAX_OWN = 64  # own properties of a file
 MAX_NAME = 4096  # bytes of UTF-8
+LABEL_SPARE = 128  # bytes of a label's name that its note leaves free
 MAX_NODE_NAME = 255  # bytes of UTF-8, also of a rack
 MAX_ADDRESS = 300
 MAX_REPLICATION = 16
@@ -287,6 +288,27 @@ def label_name(name: str, part: PartKey | None) -> str:
         return name
     sha256 = "" if part.sha256 is None else f".{part.sha256.hex()}"
     return f"{part.owner:016x}.{part.number:05}{sha256}\0{name}".encode()[:MAX_NAME].decode(errors="ignore")
+
+
+def label_note(name: str, properties: Properties | None) -> str:
+    """What stands before the name in a label, so that a rebuild finds time, mode, content type and a link's target.
+
+    It is "" where there is nothing to keep, or where it does not fit beside the name."""
+    if properties is None:
+        return ""
+    kind, link = properties.content_type, properties.get(LINK)
+    note = f"a1.{properties.modified_ns}.{properties.mode}.{len(kind)}.{kind}{link}"
+    fits = "\0" not in note and len(f"{note}{name}".encode()) < MAX_NAME - LABEL_SPARE
+    return f"{note}\0" if fits and (properties.modified_ns or properties.mode or kind or link) else ""
+
+
+def split_label(text: str) -> tuple[Properties | None, str]:
+    """The properties that :func:`label_note` put before a label's name, and the rest."""
+    found = re.match(r"a1\.([0-9]{1,20})\.([0-9]{1,5})\.([0-9]{1,3})\.([^\0]*)\0", text)
+    if found is None:
+        return None, text
+    kind, link = found[4][: int(found[3])], found[4][int(found[3]) :]
+    return Properties(int(found[1]), int(found[2]), kind).changed({LINK: link or None}), text[found.end() :]
 
 
 def parse_label_name(text: str) -> tuple[str, PartKey | None]:

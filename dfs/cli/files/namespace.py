@@ -285,6 +285,7 @@ async def show_file(client: Client, info: FileInfo, options: argparse.Namespace)
                 "replication": info.replication,
                 "chunk_size": info.chunk_size,
                 "created": show_time(info.created_ms),
+                "changed": show_time(info.last_change_ms),
                 "properties": properties_of(info),
                 "chunks": chunks,
             }
@@ -296,6 +297,7 @@ async def show_file(client: Client, info: FileInfo, options: argparse.Namespace)
     print(f"digest       {show_digest(info.digest, is_composed(info))}")
     print(f"replication  {info.replication}")
     print(f"created      {show_time(info.created_ms)}")
+    print(f"changed      {show_time(info.last_change_ms)}")
     for key, value in properties_of(info).items():
         print(f"{key:<12} {printable(value)}")
     if not chunks:

@@ -456,6 +456,7 @@ class Rebuild:
                 candidate.created_ms,
                 first,
                 candidate.chunks[first : first + MAX_RECOVERED],
+                candidate.properties,
             )
             answer = await self._tell(metadata, part)
             new = new or (isinstance(answer, Recovered) and answer.new)

@@ -42,8 +42,10 @@ from dfs.protocol.values import (
     FileId,
     Label,
     PartKey,
+    Properties,
     file_digest,
     parse_label_name,
+    split_label,
 )
 
 MOST_TOLD = 20
@@ -80,6 +82,7 @@ class Candidate:
     contradictions: tuple[str, ...]
     rival: str = ""
     part: PartKey | None = None  # it is not the file of that name, but a part or a recipe of it
+    properties: Properties | None = None  # as far as its labels keep them
 
     @property
     def is_recipe(self) -> bool:
@@ -98,6 +101,7 @@ class Assembly:
         self._file_id = file_id
         self._chunks: list[CommittedChunk] = []
         self._label: Label | None = None
+        self._properties: Properties | None = None
         self._last: int | None = None
         self._written: list[int] = []
         self._copies = 1
@@ -118,10 +122,12 @@ class Assembly:
                 self._describe(index, replica.description)
 
     def _describe(self, index: int, said: Description) -> None:
+        properties, name = split_label(said.label.name)  # an older client that resumed the upload wrote none
+        label, self._properties = evolve(said.label, name=name), self._properties or properties
         if self._label is None:
-            self._label = said.label
-        elif self._label != said.label:
-            self._contradict(f"chunk {index} is said to be of {said.label.name!r}")
+            self._label = label
+        elif self._label != label:
+            self._contradict(f"chunk {index} is said to be of {name!r}")
         if said.last:
             self._last = index
         if said.written_ms:
@@ -157,6 +163,7 @@ class Assembly:
             count is None,
             tuple(self._contradictions),
             part=part,
+            properties=self._properties,
         )
 
     def _count(self, label: Label) -> int | None:

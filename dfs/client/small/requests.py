@@ -106,10 +106,11 @@ class BegunUpload:
     generation: Generation
     mac: bytes
     placement: BatchPlacement
+    note: str = ""  # stands before the name in its label
 
     def grant(self, name: str, size: int) -> Grant:
         """For putting its chunk alone."""
-        evidence = label_evidence(Label(name, size, self.placement.chunk_size, self.placement.replication))
+        evidence = label_evidence(Label(self.note + name, size, self.placement.chunk_size, self.placement.replication))
         return Grant(GrantKind.PUT, self.file_id, 0, self.generation, self.placement.expires_ms, evidence, self.mac)
 
 
@@ -303,7 +304,6 @@ class SharedRequests:
             raise InternalError(f"{placement.targets[0].name} answered a batch with {type(written).__name__}")
         return _as_many(written.outcomes, parts)
 
-
     async def _send_gets(self, parts: Sequence[SmallRead]) -> Sequence[bytes | DFSError]:
         context, replica = self.context, parts[0].replica
         self._to_ask.discard(replica.node)
@@ -402,7 +402,9 @@ def _shape(part: SmallUpload) -> tuple[int, int]:
 def _granted(answer: UploadsGranted, parts: Sequence[SmallUpload]) -> list[BegunUpload | None]:
     placement = BatchPlacement(answer.lease_ms, answer.targets, answer.quorum, answer.expires_ms, *_shape(parts[0]))
     granted = [outcome.granted for outcome in _as_many(answer.outcomes, parts)]
-    return [BegunUpload(each.file_id, each.generation, each.mac, placement) if each else None for each in granted]
+    return [
+        BegunUpload(each.file_id, each.generation, each.mac, placement, each.note) if each else None for each in granted
+    ]
 
 
 def _upload_bytes(part: SmallUpload) -> int:

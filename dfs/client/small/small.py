@@ -91,7 +91,8 @@ async def write_granted(
         upload.lease_ms, place.targets, place.quorum, place.grant.expires_ms, upload.chunk_size, upload.replication
     )
     writer, size = SmallWriter(requests, name, content, meter), len(content)
-    await writer.write_created(BegunUpload(upload.file_id, place.generation, place.grant.mac, batch), alone=False)
+    begun = BegunUpload(upload.file_id, place.generation, place.grant.mac, batch, place.note)
+    await writer.write_created(begun, alone=False)
     return UploadResult(name, upload.file_id, size, show_digest(writer.digest), 1, writer.degraded, size, 0, 0.0)
 
 
@@ -163,7 +164,8 @@ class SmallWriter:
     async def _put(self, begun: BegunUpload) -> bool:
         """One try in a batch; whether the file has its name."""
         content, crc = self._content, piece_crc(memoryview(self._content))
-        chunk = SmallChunk(begun.file_id, begun.generation, len(content), crc, self._sha256, begun.mac, self._name)
+        label = begun.note + self._name
+        chunk = SmallChunk(begun.file_id, begun.generation, len(content), crc, self._sha256, begun.mac, label)
         outcome = await self._requests.put(BatchedPut(begun.placement, chunk, content))
         self._meter.advance(len(content))
         self.degraded = len(outcome.replicas) < begun.placement.replication
@@ -198,7 +200,7 @@ def _granted(begun: BegunUpload, name: str, size: int) -> UploadGranted:
     placements: tuple[Placement, ...] = ()
     if size:
         grant = begun.grant(name, size)
-        placements = (Placement(0, begun.generation, placement.targets, placement.quorum, grant, None),)
+        placements = (Placement(0, begun.generation, placement.targets, placement.quorum, grant, None, begun.note),)
     return UploadGranted(
         file_id=begun.file_id,
         epoch=1,

@@ -181,6 +181,9 @@ class FakeMetadata:
     def _OpenFiles(self, request: m.OpenFiles) -> m.FilesOpened:
         return open_files(self, request)
 
+    def _RemoveFolder(self, request):
+        raise FileNotFound(f"there is no folder named {request.folder!r}")
+
     def _RenameFile(self, request: m.RenameFile) -> m.FileInfo:
         if not request.replace and any(file.info and file.info.name == request.target for file in self.files.values()):
             raise FileExists(f"{request.target!r} exists already")

@@ -67,6 +67,17 @@ PartOf = Callable[[int, int], FileBody | BufferedBody]
 
 
 @frozen
+class LateProperties:
+    """Properties of which only a part is ``known`` at the start, when the chunks get their label."""
+
+    known: Properties
+    complete: Callable[[Properties], Properties]
+
+    def __call__(self) -> Properties:
+        return self.complete(self.known)
+
+
+@frozen
 class UploadOptions:
     """What the user asked for; ``chunk_size`` and ``parallel`` are None where nobody did."""
 
@@ -96,7 +107,8 @@ class UploadOptions:
     def with_properties(self, given: GivenProperties) -> UploadOptions:
         """Checksums count only from a function: plain properties may be those of another file."""
         if callable(given):
-            return evolve(self, final_properties=given)
+            known = with_checksums(given.known, None) if isinstance(given, LateProperties) else self.properties
+            return evolve(self, properties=known, final_properties=given)
         return self if given is None else evolve(self, properties=with_checksums(given, None))
 
     def chunk_size_for(self, size: int | None) -> int:

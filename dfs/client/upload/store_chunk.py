@@ -10,7 +10,7 @@ from collections import deque
 from collections.abc import Collection
 from functools import partial
 
-from attrs import frozen
+from attrs import evolve, frozen
 from twisted.internet.defer import DeferredSemaphore
 
 from dfs.client.concurrency import every, locked
@@ -193,7 +193,7 @@ class ChunkUploader:
             placement.quorum,
             True,
             placement.grant,
-            Description(self._label, body.last, 0),
+            Description(evolve(self._label, name=placement.note + self._label.name), body.last, 0),
         )
 
         context, (primary, *others) = self._context, placement.targets

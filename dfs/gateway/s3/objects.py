@@ -11,6 +11,7 @@ from xml.etree.ElementTree import Element
 from attrs import evolve
 
 from dfs.client.concurrency import gather
+from dfs.client.upload.begin import LateProperties
 from dfs.gateway.http import Response
 from dfs.gateway.memory import MOST_AHEAD, stream
 from dfs.gateway.s3 import checksums, conditions, metadata
@@ -42,7 +43,7 @@ async def put_object(call: Call) -> Response:
         call.name,
         replication=call.services.config.replication,
         if_version=version,
-        properties=lambda: payload.describe(properties),
+        properties=LateProperties(properties, payload.describe),
     )
     return Response(headers={"ETag": f'"{payload.etag}"', **checksums.as_headers(payload.checksum)})
 

@@ -73,7 +73,7 @@ def recover(state: Transaction, command: RecoverFile) -> Changed:
     if command.first_index + len(command.chunks) < command.count:
         return Changed(new)
     fields = (file_id, RECOVERED, command.size, command.count, command.digest, command.created_ms)
-    commit.publish(state, CommitFile(NOBODY, *fields), upload)
+    commit.publish(state, CommitFile(NOBODY, *fields, command.properties), upload)
     return Changed(new + 1)
 
 

@@ -6,23 +6,29 @@ from collections.abc import Callable
 
 from attrs import evolve
 
+from dfs.metaserver.tables.records import UploadRecord
+from dfs.protocol.interfaces import PeerInfo
 from dfs.protocol.messages import (
+    CreateUpload,
     CreateUploads,
     GrantedUpload,
     NewUpload,
     Placement,
-    Placements,
     Removal,
     ReserveUploads,
-    UploadGranted,
     UploadOutcome,
     UploadsGranted,
 )
 from dfs.protocol.security.keys import NOWHERE, KeyRing, Spread
 from dfs.protocol.security.labels import label_evidence
-from dfs.protocol.values import FileId, Generation, Grant, GrantKind, Label
+from dfs.protocol.values import FileId, Generation, Grant, GrantKind, Label, label_note
 
 VALID_MS = 3_600_000
+
+
+def note_for(peer: PeerInfo, upload: NewUpload | CreateUpload | UploadRecord) -> str:
+    """What the labels keep of the file's properties.  An older writer would not put it there, and a part has none."""
+    return "" if peer.level < 5 or getattr(upload, "part", None) else label_note(upload.name, upload.properties)
 
 
 class Grants:
@@ -49,31 +55,21 @@ class Grants:
         """Permission to remove a replica, for an hour of cluster time."""
         return self._keys.sign_removal(evolve(removal, expires_ms=self._now_ms() + VALID_MS))
 
-    def placements(self, file_id: int, label: Label, placements: tuple[Placement, ...]) -> tuple[Placement, ...]:
+    def placements(
+        self, file_id: int, label: Label, note: str, placements: tuple[Placement, ...]
+    ) -> tuple[Placement, ...]:
         """The placements with a grant to write where there is something to write, for replicas with this label only."""
-        evidence = label_evidence(label)
-        return tuple(self._placement(file_id, evidence, placement) for placement in placements)
+        evidence = label_evidence(evolve(label, name=note + label.name))
 
-    def _placement(self, file_id: int, evidence: int, placement: Placement) -> Placement:
-        if not placement.targets:
-            return placement
-        spread = Spread(placement.targets, placement.quorum)
-        grant = self.sign(GrantKind.PUT, file_id, placement.index, placement.generation, evidence, spread)
-        return Placement(
-            placement.index, placement.generation, placement.targets, placement.quorum, grant, placement.committed
-        )
+        def signed(each: Placement) -> Placement:
+            spread = Spread(each.targets, each.quorum)
+            grant = self.sign(GrantKind.PUT, file_id, each.index, each.generation, evidence, spread)
+            return Placement(each.index, each.generation, each.targets, each.quorum, grant, each.committed, note)
 
-    def upload(self, name: str, granted: UploadGranted) -> UploadGranted:
-        """With grants for its placements; ``name`` is the file's."""
-        label = Label(name, granted.size, granted.chunk_size, granted.replication)
-        return evolve(granted, placements=self.placements(granted.file_id, label, granted.placements))
-
-    def placed(self, file_id: int, label: Label, placed: Placements) -> Placements:
-        """With grants for them."""
-        return Placements(self.placements(file_id, label, placed.placements))
+        return tuple(signed(each) if each.targets else each for each in placements)
 
     def uploads(
-        self, request: CreateUploads | ReserveUploads, granted: UploadsGranted, valid_ms: int = VALID_MS
+        self, peer: PeerInfo, request: CreateUploads | ReserveUploads, granted: UploadsGranted, valid_ms: int = VALID_MS
     ) -> UploadsGranted:
         """With a grant to write each chunk of the batch that ``request`` asked for."""
         expires_ms = self._now_ms() + min(valid_ms, VALID_MS)
@@ -82,11 +78,12 @@ class Grants:
         def signed(part: NewUpload, upload: GrantedUpload) -> GrantedUpload:
             if not upload.generation:
                 return upload
-            evidence = label_evidence(Label(part.name, part.size, request.chunk_size, request.replication))
+            note = note_for(peer, part)
+            evidence = label_evidence(Label(note + part.name, part.size, request.chunk_size, request.replication))
             grant = self._keys.sign(
                 GrantKind.PUT, upload.file_id, 0, upload.generation, expires_ms, evidence, spread
             )  # fmt: skip
-            return GrantedUpload(upload.file_id, upload.generation, grant.mac)
+            return GrantedUpload(upload.file_id, upload.generation, grant.mac, note)
 
         outcomes = tuple(
             UploadOutcome(signed(part, outcome.granted), None) if outcome.granted is not None else outcome

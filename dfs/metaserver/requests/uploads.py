@@ -21,6 +21,7 @@ from dfs.metaserver.apply.answers import RangeReserved
 from dfs.metaserver.apply.batches import NO_MAC
 from dfs.metaserver.apply.uploads import check_new, check_shape
 from dfs.metaserver.leader.allocation import Nodes, Reservation
+from dfs.metaserver.leader.grants import note_for
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables import multipart, queries
@@ -28,6 +29,7 @@ from dfs.metaserver.tables.records import UploadRecord
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, DFSError, UploadGone
+from dfs.protocol.interfaces import PeerInfo
 from dfs.protocol.limits import MAX_PLACEMENTS, MAX_SMALL
 from dfs.protocol.messages import (
     Done,
@@ -66,7 +68,7 @@ class UploadRequests:
         self._leading = leading
         self._reserving = DeferredLock()  # requests that need a new range at the same time share one
 
-    async def create(self, request: m.CreateUpload) -> UploadGranted:
+    async def create(self, peer: PeerInfo, request: m.CreateUpload) -> UploadGranted:
         leader = self._leading()
         leader.disk_space.check()
         check_replication(request.replication)
@@ -92,9 +94,9 @@ class UploadRequests:
             spec=request.spec,
         )
         granted = await self._placed(reservation, command, UploadGranted)
-        return self._granted(leader, label_name(request.name, request.part), granted)
+        return _granted(leader, peer, request, granted)
 
-    async def resume(self, request: m.ResumeUpload) -> UploadGranted:
+    async def resume(self, peer: PeerInfo, request: m.ResumeUpload) -> UploadGranted:
         leader = self._leading()
         upload = await self._upload(request.file_id)
         leader.check()
@@ -105,9 +107,9 @@ class UploadRequests:
             placements = reservation.chunks(0, count, upload.replication, upload.chunk_size, upload.size)
         command = commands.ResumeUpload(request.operation, request.file_id, placements)
         granted = await self._placed(reservation, command, UploadGranted)
-        return self._granted(leader, _label(upload or await self._existing(request.file_id)).name, granted)
+        return _granted(leader, peer, upload or await self._existing(request.file_id), granted)
 
-    async def allocate(self, request: m.AllocateChunks) -> Placements:
+    async def allocate(self, peer: PeerInfo, request: m.AllocateChunks) -> Placements:
         leader = self._leading()
         upload = await self._existing(request.file_id)
         leader.check()
@@ -120,9 +122,9 @@ class UploadRequests:
         placed = await self._placed(reservation, command, Placements)
         leader.check()
         leader.leases.granted(request.file_id, request.epoch, leader.now_ms())
-        return leader.grants.placed(request.file_id, _label(upload), placed)
+        return Placements(_signed(leader, peer, request.file_id, upload, placed))
 
-    async def replace(self, request: m.ReplaceChunk) -> Placements:
+    async def replace(self, peer: PeerInfo, request: m.ReplaceChunk) -> Placements:
         leader = self._leading()
         upload = await self._existing(request.file_id)
         leader.check()
@@ -137,7 +139,7 @@ class UploadRequests:
         )
         placed = await self._placed(reservation, command, Placements)
         leader.check()
-        return leader.grants.placed(request.file_id, _label(upload), placed)
+        return Placements(_signed(leader, peer, request.file_id, upload, placed))
 
     async def renew(self, request: m.RenewLease) -> Lease:
         """See RenewLease: from memory, unless the table knows no such upload or another epoch."""
@@ -203,7 +205,7 @@ class UploadRequests:
 
     # ---- many small files at once
 
-    async def create_batch(self, request: m.CreateUploads) -> UploadsGranted:
+    async def create_batch(self, peer: PeerInfo, request: m.CreateUploads) -> UploadsGranted:
         leader = self._leading()
         leader.disk_space.check()
         check_replication(request.replication)
@@ -231,9 +233,9 @@ class UploadRequests:
         for outcome in granted.outcomes:
             if outcome.granted is not None:
                 leader.leases.granted(outcome.granted.file_id, 1, leader.now_ms())
-        return leader.grants.uploads(request, evolve(granted, lease_ms=leader.leases.lease_ms))
+        return leader.grants.uploads(peer, request, evolve(granted, lease_ms=leader.leases.lease_ms))
 
-    async def reserve_batch(self, request: m.ReserveUploads) -> UploadsGranted:
+    async def reserve_batch(self, peer: PeerInfo, request: m.ReserveUploads) -> UploadsGranted:
         leader, config = self._leading(), self._services.config
         leader.disk_space.check()
         check_replication(request.replication)
@@ -258,7 +260,7 @@ class UploadRequests:
             leader.reserved_ids.remember(commands.ReservedUpload(file_id, *shape, request.uploads[at]))
             outcomes[at] = m.UploadOutcome(m.GrantedUpload(file_id, generation, NO_MAC), None)
         granted = UploadsGranted(leader.leases.lease_ms, targets, quorum, 0, tuple(outcomes))
-        return leader.grants.uploads(request, granted, int(1000 * (config.lease + config.upload_ttl)))
+        return leader.grants.uploads(peer, request, granted, int(1000 * (config.lease + config.upload_ttl)))
 
     async def _reserved_ids(self, leader: Leader, count: int, above: int) -> list[tuple[FileId, Generation]]:
         """So many, or none.  No range is reserved before the inventories show that metadata was not put back to an
@@ -314,11 +316,6 @@ class UploadRequests:
 
     # ---- parts of these
 
-    def _granted(self, leader: Leader, name: str, granted: UploadGranted) -> UploadGranted:
-        leader.check()
-        leader.leases.granted(granted.file_id, granted.epoch, leader.now_ms())
-        return leader.grants.upload(name, evolve(granted, lease_ms=leader.leases.lease_ms))
-
     async def _placed(self, reservation: Reservation, command: commands.Command, answer: type[Placed]) -> Placed:
         """The answer of a command that carries placements; nodes that it did not take are given back."""
         taken: tuple[m.Placement, ...] = ()
@@ -354,9 +351,21 @@ def _fitting(store: IKeyValueStore, parts: tuple[m.NewUpload, ...]) -> tuple[int
     return state.head.incarnation << 48 | state.head.file_counter, fitting
 
 
-def _label(upload: UploadRecord) -> Label:
-    """What the file's replicas say of it."""
-    return Label(label_name(upload.name, upload.part), upload.size, upload.chunk_size, upload.replication)
+def _granted(
+    leader: Leader, peer: PeerInfo, upload: m.CreateUpload | UploadRecord, granted: UploadGranted
+) -> UploadGranted:
+    leader.check()
+    leader.leases.granted(granted.file_id, granted.epoch, leader.now_ms())
+    placements = _signed(leader, peer, granted.file_id, upload, granted)
+    return evolve(granted, lease_ms=leader.leases.lease_ms, placements=placements)
+
+
+def _signed(
+    leader: Leader, peer: PeerInfo, file_id: int, upload: m.CreateUpload | UploadRecord, placed: Placed
+) -> tuple[Placement, ...]:
+    """The placements, with grants for replicas that carry the file's label."""
+    label = Label(label_name(upload.name, upload.part), upload.size, upload.chunk_size, upload.replication)
+    return leader.grants.placements(file_id, label, note_for(peer, upload), placed.placements)
 
 
 def check_replication(replication: int) -> None:

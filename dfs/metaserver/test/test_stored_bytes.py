@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import itertools
+import lzma
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
@@ -16,8 +17,10 @@ from dfs.codec.declare import declared
 from dfs.codec.test.values import values
 from dfs.metaserver.apply import answers, commands, table
 from dfs.metaserver.tables import schema, snapshot
+from dfs.metaserver.test.bench import Bench
 from dfs.protocol.errors import FileNotFound, InternalError
 from dfs.protocol.test.samples import sample
+from dfs.raft.interfaces import Command
 
 GOLDEN = Path(__file__).parent / "golden" / "stored.hex"
 """Written by the first release."""
@@ -45,6 +48,13 @@ class StoredBytesTests(SynchronousTestCase):
             value = sample(codec.layout, variant == "full", itertools.count(1))
             self.assertEqual(codec.encode(value).hex(), data, name)
             self.assertEqual(codec.decode(bytes.fromhex(data)), value)
+
+    def test_released_log(self) -> None:
+        """A log that commit 051896f9 wrote gives the state hash that it gave there, so a mixed cluster agrees."""
+        lines = lzma.decompress(GOLDEN.with_name("released-log.xz").read_bytes()).decode().split()
+        machine = Bench().machine
+        machine.apply([Command(index, 1, bytes.fromhex(line)) for index, line in enumerate(lines, 1)])
+        self.assertEqual(machine.state_hash().hex(), "38c618365310cd38e0481445ebdd640b4fb1c87bb83e3f2943f2ef057f0ae90c")
 
     def test_equal_to_the_declaration(self) -> None:
         """Any value has the same bytes by construct, and comes back by both."""

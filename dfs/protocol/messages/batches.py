@@ -93,6 +93,7 @@ class GrantedUpload:
     file_id: FileId
     generation: Generation
     mac: Bytes32
+    note: Annotated[Name, Since(5)] = ""  # as in a Placement
 
 
 @record

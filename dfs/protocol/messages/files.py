@@ -80,7 +80,8 @@ class CommittedChunk:
 @record
 class Placement:
     """Where a chunk is to be written: ``targets[0]`` is the primary.  Where the chunk is committed already,
-    ``committed`` says so and there are no targets and no grant."""
+    ``committed`` says so and there are no targets and no grant.  The grant is for a label with ``note`` before the
+    file's name (dfs.protocol.values.label_note)."""
 
     index: U32
     generation: Generation
@@ -88,6 +89,7 @@ class Placement:
     quorum: U8  # replicas that must be durable before a commit
     grant: Grant | None
     committed: CommittedChunk | None
+    note: Annotated[Name, Since(5)] = ""
 
 
 @record

@@ -7,12 +7,12 @@ from __future__ import annotations
 
 from typing import Annotated
 
-from dfs.codec.fields import U8, U16, U32, U64, AtMost, Blob, Bytes16
+from dfs.codec.fields import U8, U16, U32, U64, AtMost, Blob, Bytes16, Since
 from dfs.codec.record import record
 from dfs.protocol.limits import MAX_RECOVERED, MAX_REPLICA_PAGE
 from dfs.protocol.messages.chunks import HeldReplica
 from dfs.protocol.messages.files import CommittedChunk
-from dfs.protocol.values import Description, FileId, Generation, Name, NodeName, Position, Sha256
+from dfs.protocol.values import Description, FileId, Generation, Name, NodeName, Position, Properties, Sha256
 
 
 @record
@@ -78,6 +78,7 @@ class RecoverFile:
     created_ms: U64
     first_index: U32
     chunks: Annotated[tuple[CommittedChunk, ...], AtMost(MAX_RECOVERED)]
+    properties: Annotated[Properties | None, Since(5)] = None
 
 
 @record

@@ -12,12 +12,12 @@ from dfs.client import Properties, Source
 from dfs.client.admin.rebuild import Rebuild, Report, Settings
 from dfs.client.admin.recovery import Finding, Verdict
 from dfs.client.errors import Forbidden, PreconditionFailed, Unavailable
-from dfs.client.upload.begin import UploadOptions
+from dfs.client.upload.begin import LateProperties, UploadOptions
 from dfs.client.upload_route import upload_any
 from dfs.protocol.messages import GetRecipe, Recipe
 from dfs.protocol.messages.recipes import recipe_codec
 from dfs.protocol.security.keys import read_key_file
-from dfs.protocol.values import PartKey
+from dfs.protocol.values import LINK, MAX_NAME, PartKey
 from dfs.simulation.cluster.cluster import DATA, KEY_FILE, ClusterClient
 from dfs.simulation.cluster.inspection import machine_of
 from dfs.simulation.scenarios.scenario import Environment, Scenario, check, ending, refused
@@ -306,7 +306,24 @@ async def made_up_recipe(env: Environment) -> None:
     check([each.verdict for each in found] == [Verdict.RECOVERED, Verdict.INCOMPLETE], f"{found} was found")
 
 
+async def properties_come_back(env: Environment) -> None:
+    """Small and large files keep time, mode and content type, a link its target, and no file a key of its own."""
+    kept, link = Properties(10**18, 0o750, "text/é"), Properties().changed({LINK: "a1.0.0.0."})
+    files, size = env.client.files, env.cluster.settings.chunk_size
+    for name, length, properties in (("small", 5, kept), ("large", 20 * size, kept), ("link", 9, link)):
+        await files.upload(env.content(length), name, chunk_size=size, properties=properties.changed({"own": "key"}))
+    await files.upload(env.content(2 * size), "late", properties=LateProperties(kept, lambda known: known))
+    await files.upload(b"1", "n" * MAX_NAME, properties=kept)
+    env.durability.stop()  # it watches one history of the metadata
+    lose_metadata(env, moved=False)
+    await env.cluster.sleep(LOST_FOR)
+    await rebuilt(env, [])
+    found = [info.properties async for info in env.cluster.client().files.list()]
+    check(found == [kept, kept, link, None, kept], f"the files have {found}")
+
+
 SCENARIOS = (
+    Scenario("S16", "properties come back", properties_come_back, heals=False),
     Scenario("S16", "a made-up recipe", made_up_recipe, heals=False),
     Scenario("S16", "composed files come back", composed_files_come_back, heals=False),
     Scenario("S16", "metadata is lost", metadata_is_lost, heals=False),

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import hashlib
 import os
+import re
 import socket
 import tarfile
 from importlib.util import find_spec
 from pathlib import Path
 
+import boto3
 from twisted.trial.unittest import SkipTest
 
 from dfs.cli.cluster.config import must_read
@@ -25,13 +28,40 @@ with blocking.connect(sys.argv[1]) as fs:
 """
 
 
-class ReleasedTests(RealClusterCase):
-    """Clusters that commit d9dc498 left behind."""
+class ReleasedCase(RealClusterCase):
+    """Starts the cluster of an archive."""
 
     def setUp(self) -> None:
         self.lock = socket.socket(socket.AF_UNIX)
         self.addCleanup(self.lock.close)  # the last thing that is done: after the cluster was stopped
         super().setUp()
+
+    def start(self, path: Path) -> None:
+        with tarfile.open(path) as archive:
+            archive.extraction_filter = getattr(tarfile, "data_filter", None)  # Debian 12 has none
+            archive.extractall(self.folder)
+            self.dir = os.path.join(self.folder, archive.getnames()[0])
+        self.reserve_addresses(f"{path.parent.name}-{path.name}")
+        self.dfs("cluster", "up")
+
+    def reserve_addresses(self, archive: str) -> None:
+        """The members' addresses are part of what was stored: wait until nobody else on this machine uses them, a
+        second run of this test least of all, since it has the same keys."""
+
+        def reserved() -> bool:
+            try:
+                self.lock.bind(f"\0dfs-released-{archive}")
+            except OSError:
+                return False
+            return True
+
+        self.until(reserved, "the end of another run of this test")
+        ports = [node.port for node in must_read(self.dir).nodes]
+        self.until(lambda: all(map(is_free, ports)), f"an end of the programs that use the ports {ports}")
+
+
+class ReleasedTests(ReleasedCase):
+    """Clusters that commit d9dc498 left behind."""
 
     def test_berkeleydb(self) -> None:
         """A cluster whose metadata lies in Berkeley DB has each file, byte for byte."""
@@ -52,28 +82,71 @@ class ReleasedTests(RealClusterCase):
 
     def opens(self, engine: str) -> None:
         """Start the cluster of an archive, and compare names and digests of all files."""
-        with tarfile.open(ARCHIVES / f"{engine}.tar.xz") as archive:
-            archive.extraction_filter = getattr(tarfile, "data_filter", None)  # Debian 12 has none
-            archive.extractall(self.folder)
-            self.dir = os.path.join(self.folder, archive.getnames()[0])
-        self.reserve_addresses(engine)
-        self.dfs("cluster", "up")
+        self.start(ARCHIVES / f"{engine}.tar.xz")
         self.assertEqual(self.states(), {"chunk-1": "alive", "chunk-2": "alive", "chunk-3": "maintenance"})
         members = ",".join(node.address for node in must_read(self.dir).of_kind("meta"))
         expected = (ARCHIVES / "sums").read_text(encoding="utf-8")
         self.assertEqual(self.python(DIGESTS, members).splitlines(), expected.splitlines())
 
-    def reserve_addresses(self, engine: str) -> None:
-        """The members' addresses are part of what was stored: wait until nobody else on this machine uses them, a
-        second run of this test least of all, since it has the same keys."""
 
-        def reserved() -> bool:
-            try:
-                self.lock.bind(f"\0dfs-released-{engine}")
-            except OSError:
-                return False
-            return True
+class SecondReleaseTests(ReleasedCase):
+    """Clusters that commit 051896f9 left behind."""
 
-        self.until(reserved, "the end of another run of this test")
-        ports = [node.port for node in must_read(self.dir).nodes]
-        self.until(lambda: all(map(is_free, ports)), f"an end of the programs that use the ports {ports}")
+    def test_berkeleydb(self) -> None:
+        """A cluster whose metadata lies in Berkeley DB has all that it held."""
+        if find_spec("berkeleydb") is None:
+            raise SkipTest("berkeleydb is not installed")
+        self.opens("berkeleydb")
+
+    def test_semidbm(self) -> None:
+        """A cluster whose metadata lies in semidbm has all that it held."""
+        self.opens("semidbm")
+
+    def opens(self, engine: str) -> None:
+        self.start(ARCHIVES.with_name("051896f9") / f"{engine}.tar.xz")
+        self.dfs("cluster", "down")
+        gateway = self.document("cluster", "up")["gateway"]
+        self.check_files()
+        self.check_s3(gateway)
+        self.dfs("fsck", "--deep")
+
+    def check_files(self) -> None:
+        large = ("0123456789abcde\n" * 562_501)[:9_000_001]
+        self.dfs("trash", "restore", "data/deleted")
+        expected = dict.fromkeys(("data/a.bin", "data/copy", "bucket/parts"), large) | {
+            "data/holes": "\0" * (6 << 20),
+            "data/range": large[4_194_300:4_194_400],
+            "data/log": "one\ntwo\n",
+            "data/replaced": "two\n",
+            "data/deleted": "one\n",
+        }
+        for name, content in expected.items():
+            self.assertTrue(self.dfs("cat", name) == content, f"{name} has other bytes")
+        self.dfs("sync", "dfs:tree", "t")
+        tree = Path(self.folder, "t")
+        stat = (tree / "sub/x").stat()
+        self.assertEqual((os.readlink(tree / "link"), stat.st_mode & 0o777, stat.st_mtime), ("sub/x", 0o750, 10**9))
+        self.assertTrue((tree / "empty").is_dir())
+        self.assertIn("coast", self.dfs("stat", "data/copy"))
+        self.assertIn("1073741824", self.dfs("du", "--json"))
+        reader = os.path.join(self.dir, "reader.login")
+        self.assertEqual(self.dfs("cat", "data/replaced", DFS_LOGIN=reader), "two\n")
+        self.dfs("cat", "bucket/tagged", code=7, DFS_LOGIN=reader)
+
+    def check_s3(self, gateway: str) -> None:
+        keys = dict(re.findall(r"(AWS_ACCESS_KEY_ID|AWS_SECRET_ACCESS_KEY)='?([^'\s]+)", self.dfs("login", "--s3")))
+        session = boto3.Session(keys["AWS_ACCESS_KEY_ID"], keys["AWS_SECRET_ACCESS_KEY"], region_name="us-east-1")
+        s3 = session.client("s3", endpoint_url=gateway)
+        self.addCleanup(s3.close)
+        head = s3.head_object(Bucket="bucket", Key="tagged")
+        self.assertEqual((head["Metadata"], head["CacheControl"]), ({"k": "v"}, "no-cache"))
+        self.assertEqual(head["ETag"][1:-1], hashlib.md5(b"one\n", usedforsecurity=False).hexdigest())
+        self.assertEqual(s3.get_object_tagging(Bucket="bucket", Key="tagged")["TagSet"], [{"Key": "a", "Value": "b"}])
+        self.assertTrue(s3.head_object(Bucket="bucket", Key="parts")["ETag"].endswith('-2"'))
+        self.assertTrue(s3.get_bucket_cors(Bucket="bucket")["CORSRules"])
+        self.assertEqual(s3.get_bucket_lifecycle_configuration(Bucket="logs")["Rules"][0]["Expiration"]["Days"], 30)
+        upload_id = s3.list_multipart_uploads(Bucket="bucket")["Uploads"][0]["UploadId"]
+        upload = {"Bucket": "bucket", "Key": "open", "UploadId": upload_id}
+        parts = [{"PartNumber": 1, "ETag": s3.list_parts(**upload)["Parts"][0]["ETag"]}]
+        s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": parts})
+        self.assertEqual(s3.get_object(Bucket="bucket", Key="open")["Body"].read(), b"two\n")

@@ -34,3 +34,7 @@ class RebuildingScenarios(ScenarioCase):
     def test_made_up_recipe(self) -> None:
         """A rebuild believes only recipes that metadata vouched for (S16)."""
         self.play("S16", "a made-up recipe")
+
+    def test_properties(self) -> None:
+        """Time, mode, content type and being a link survive a rebuild."""
+        self.play("S16", "properties come back")
