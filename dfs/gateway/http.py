@@ -89,7 +89,7 @@ class Exchange:
 @frozen
 class Request:
     """``headers`` have lower-case names and Latin-1 values; ``body()`` gives the pieces of the body, once.
-    ``share`` is what the request holds of the gateway's memory."""
+    ``share`` is what the request holds of the gateway's memory; take it before reading a large body."""
 
     method: str
     raw_path: str
@@ -115,6 +115,7 @@ class Request:
 
     async def read(self, limit: int) -> bytes:
         """The whole body.  Raises HttpError where it is longer than ``limit``."""
+        await self.share.for_body(min(limit, self.length or limit))
         content = bytearray()
         async for piece in self.body():
             content += piece
@@ -158,6 +159,7 @@ class HttpServer:
         self.memory = Memory(runtime.reactor, memory)
         self.runtime, self.respond, self.finished = runtime, respond, finished
         self.connections: set[HttpConnection] = set()
+        self._guests: set[Share] = set()
         self.in_flight = 0
         self.stopping = False
 
@@ -168,13 +170,28 @@ class HttpServer:
         return factory
 
     def make_room(self) -> bool:
-        """Whether one more connection fits.  At the limit the one that has been idle longest is closed."""
-        if len(self.connections) < min(self.memory.connections, self.runtime.descriptors // 2):
+        """Whether one more connection fits.  At the limit the oldest one that is idle or serves a guest is closed."""
+        if len(self.connections) < self.most_connections:
             return True
-        idle = [each for each in self.connections if each.idle_since is not None]
-        if idle:
-            min(idle, key=lambda each: each.idle_since or 0.0).cut()
-        return bool(idle)
+        spare = [each for each in self.connections if not each.share.is_trusted]
+        if spare:
+            min(spare, key=lambda each: each.began).cut()
+        return bool(spare)
+
+    @property
+    def most_connections(self) -> int:
+        return min(self.memory.connections, self.runtime.descriptors // 2)
+
+    def admit_guest(self, request: Request) -> bool:
+        """Whether this unsigned request may go on.  Guests get half of the connections."""
+        if len(self._guests) < self.most_connections // 2:
+            self._guests.add(request.share)
+        return request.share in self._guests
+
+    def end(self, request: Request) -> None:
+        self.in_flight -= 1
+        self._guests.discard(request.share)
+        request.share.release()
 
 
 class HttpConnection(protocol.Protocol):
@@ -192,11 +209,12 @@ class HttpConnection(protocol.Protocol):
         self._unread = 0
         self._paused = False
         self._high_water = LOW_WATER
-        self._share = Share(server.memory)
+        self.share = Share(server.memory)
         self._writable = True
         self._gone = False
         self._waiter: Deferred[None] | None = None
         self.idle_since: float | None = None
+        self.began = 0.0  # when it began to wait for its present request
 
     def connectionMade(self) -> None:
         if not self._server.make_room():
@@ -268,7 +286,8 @@ class HttpConnection(protocol.Protocol):
     async def _exchange(self) -> bool:
         """One request and its response; whether another may follow."""
         server = self._server
-        self.idle_since = self._reactor.seconds()
+        self.idle_since = self.began = self._reactor.seconds()
+        self.share = Share(server.memory)
         head = None
         try:
             request = self._request(head := await self._event())
@@ -283,8 +302,7 @@ class HttpConnection(protocol.Protocol):
             response = await self._respond(request)
             await self._send(response, exchange, began, head_only=request.method == "HEAD")
         finally:
-            server.in_flight -= 1
-            self._share.release()
+            server.end(request)
             exchange.seconds = self._reactor.seconds() - began
             server.finished(exchange)
         return self._parser.our_state is h11.DONE and self._parser.their_state is h11.DONE
@@ -306,7 +324,7 @@ class HttpConnection(protocol.Protocol):
             while self._parser.their_state is h11.SEND_BODY:  # a short body that nobody read: keep the connection
                 await self._event()
         if request.method == "GET" and isinstance(response.body, bytes):
-            return response if self._share.for_answer(len(response.body)) else response.refusal(busy())
+            return response if self.share.for_answer(len(response.body)) else response.refusal(busy())
         return response
 
     async def _continue(self) -> None:
@@ -329,17 +347,14 @@ class HttpConnection(protocol.Protocol):
         exchange = Exchange()
 
         async def body() -> AsyncIterator[bytes]:
-            await self._share.for_body(
-                None if "transfer-encoding" in headers else int(headers.get("content-length", 0))
-            )
-            if self._share.held:
-                self._allow(HIGH_WATER)
             await self._continue()
-            while self._parser.their_state is h11.SEND_BODY and isinstance(event := await self._event(), h11.Data):
-                exchange.received += len(event.data)
-                yield event.data
+            while self._parser.their_state is h11.SEND_BODY:
+                self._allow(HIGH_WATER if self.share.held else LOW_WATER)
+                if isinstance(event := await self._event(), h11.Data):
+                    exchange.received += len(event.data)
+                    yield event.data
 
-        method, secure, share = head.method.decode(), self._tls is not None, self._share
+        method, secure, share = head.method.decode(), self._tls is not None, self.share
         return Request(method, raw_path, raw_query, path, query, headers, secure, self._peer, body, share, exchange)
 
     async def _event(self) -> Any:
@@ -414,7 +429,7 @@ class HttpConnection(protocol.Protocol):
     async def _write(self, *pieces: bytes) -> None:
         if self._tls is None:
             return await self._transmit(*pieces)
-        step = PIECE if self._share.held else TLS_RECORD  # TLS keeps a buffer of this size for the connection
+        step = PIECE if self.share.held else TLS_RECORD  # TLS keeps a buffer of this size for the connection
         for piece in [b"".join(pieces)] if sum(map(len, pieces)) <= step else pieces:
             for start in range(0, len(piece), step):
                 self._tls.write(memoryview(piece)[start : start + step])
@@ -454,7 +469,7 @@ class HttpConnection(protocol.Protocol):
         """Until something happens on the connection, or it is time to look again.  Raises ClientGone from ``end``
         on; sooner where a silent client holds memory that another request waits for."""
         left = end - self._reactor.seconds()
-        is_in_the_way = self._share.held and self._server.memory.is_wanted and left <= IDLE - STALLED
+        is_in_the_way = self.share.is_wanted and left <= IDLE - STALLED
         if self._gone or left <= 0 or is_in_the_way:
             raise ClientGone
         timer = self._reactor.callLater(left if self.idle_since is not None else min(left, LOOK), self._wake)

@@ -2,7 +2,8 @@
 
 The bound is divided in three.  A quarter is for the connections themselves: each may hold ALLOWANCE bytes without
 asking, so small requests never wait.  UPLOAD_MEMORY is for the chunks that are on their way to the chunk servers.  The
-rest is a pool, from which a request takes a :class:`Share` until it ends:
+rest is two pools: a quarter for guests, and the remainder for requests that have shown a key.  So guests can make only
+other guests wait.  A request takes a :class:`Share` of its pool until it ends:
 
 - A request with a large body waits for its share before the body is read.  It is refused after PATIENCE.
 - A download never waits.  It takes a part of what is spare, and reads in smaller pieces when that is little.
@@ -33,15 +34,20 @@ PATIENCE = 30.0  # seconds that a request waits for its share
 
 
 class Memory:
-    """The pool.  Those who wait are served in the order of asking.
-
-    :ivar connections: how many fit into their quarter.
-    """
+    """:ivar connections: how many fit into their quarter."""
 
     def __init__(self, reactor: Any, bound: int = DEFAULT_MEMORY) -> None:
-        self._reactor = reactor
+        pooled = bound - bound // 4 - UPLOAD_MEMORY
         self.connections = bound // 4 // ALLOWANCE
-        self.size = self.free = bound - bound // 4 - UPLOAD_MEMORY
+        self.guests, self.users = Pool(reactor, pooled // 4), Pool(reactor, pooled - pooled // 4)
+
+
+class Pool:
+    """Those who wait are served in the order of asking."""
+
+    def __init__(self, reactor: Any, size: int) -> None:
+        self._reactor = reactor
+        self.size = self.free = size
         self._waiting: deque[tuple[int, Deferred[None]]] = deque()
 
     @property
@@ -83,23 +89,37 @@ def _refuse(*_: object) -> None:
 
 
 class Share:
-    """What one request holds of the pool."""
+    """What one request holds of a pool.  It counts as a guest's until :meth:`trust` is called."""
 
     def __init__(self, memory: Memory) -> None:
-        self._memory = memory
+        self._memory, self._pool = memory, memory.guests
         self.held = 0
+
+    @property
+    def is_trusted(self) -> bool:
+        return self._pool is self._memory.users
+
+    @property
+    def is_wanted(self) -> bool:
+        """Whether another request waits for the memory that this one holds."""
+        return bool(self.held) and self._pool.is_wanted
+
+    def trust(self) -> None:
+        """The request has shown a valid key."""
+        self.release()
+        self._pool = self._memory.users
 
     async def for_body(self, length: int | None, chunk_size: int = CHUNK_SIZE) -> None:
         """Wait for the memory that a body of this length needs, unless the request has its share.  Raises Busy."""
         if not self.held and (length is None or length > ALLOWANCE // 2):
-            count = min(chunk_size + BODY_BUFFERS, 3 * (length or chunk_size))
-            await self._memory.take(count)
+            count = min(chunk_size + BODY_BUFFERS, 3 * (length or chunk_size), self._pool.size)
+            await self._pool.take(count)
             self.held = count
 
     def for_answer(self, length: int) -> bool:
         """Count an answer that is in memory already; whether it fits."""
         if length > ALLOWANCE:
-            if length > self._memory.free:
+            if length > self._pool.free:
                 return False
             self._hold(length)
         return True
@@ -108,20 +128,20 @@ class Share:
         """How many bytes a download may hold now, in place of its former share: all that it wants, or a power of two
         that is at most a quarter of what downloads may still take."""
         self.release()
-        spare = 0 if self._memory.is_wanted else (self._memory.free - self._memory.size // 2) // 4
+        spare = 0 if self._pool.is_wanted else (self._pool.free - self._pool.size // 2) // 4
         if wanted <= ALLOWANCE or spare < 2 * ALLOWANCE:
             return min(wanted, ALLOWANCE)
         self._hold(wanted if wanted <= spare else 1 << spare.bit_length() - 1)
         return self.held
 
     def _hold(self, count: int) -> None:
-        self._memory.free -= count
+        self._pool.free -= count
         self.held += count
 
     def release(self) -> None:
         held, self.held = self.held, 0
         if held:
-            self._memory.give_back(held)
+            self._pool.give_back(held)
 
 
 async def stream(

@@ -42,6 +42,11 @@ class GatewayConfig:
     patience: float = 30.0
     memory: int = DEFAULT_MEMORY
 
+    def bucket_of(self, host: str) -> str:
+        """The bucket that a Host header names, "" where the path names it."""
+        name = host.lower().partition(":")[0]
+        return name.removesuffix(f".{self.domain}") if self.domain and name.endswith(f".{self.domain}") else ""
+
 
 class Services:
     """:ivar observers: each hears of every request after its last byte."""

@@ -26,7 +26,8 @@ CLEAR = "\x1b[H\x1b[J"
 ROUTINE = frozenset(
     ("Heartbeat", "ReportHealth", "ReportGateway", "GetStatus", "GetRedundancy", "GetOverview", "GetMetrics",
      "GetChunkMetrics", "ListUsage", "GetMembers", "GetCheckpoints", "GetUnderstood", "GetRoom", "GetAccess",
-     "GetTicket", "GetSigningKey", "ListEvents", "ListNodes")
+     "GetTicket", "GetSigningKey", "GetChosenSigningKey", "CheckSignature",
+     "ListEvents", "ListNodes")
 )  # fmt: skip
 """What an idle cluster, an open console and this command ask all the time."""
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import getpass
 import sys
 import time
 from typing import Any
@@ -14,12 +15,13 @@ from dfs.cli.errors import UsageError
 from dfs.cli.output import print_json, printable, table
 from dfs.client.admin.users import show_rule
 from dfs.client.api import Client
-from dfs.client.errors import PermissionDenied
+from dfs.client.errors import BadRequest, PermissionDenied
 from dfs.client.logins import Login
-from dfs.protocol.messages.users import ADMIN, Account, KeyInfo, User
-from dfs.protocol.security.logins import access_key_id, key_number
+from dfs.protocol.messages.users import ADMIN, Account, ChosenKey, KeyInfo, User
+from dfs.protocol.security.logins import access_key_id, check_chosen, is_chosen, key_number
 from dfs.runtime.units import format_duration
 
+MAX_INPUT = 4096
 PROTECTION = {True: "protected: nobody gets in without a login", False: OPEN}
 
 
@@ -59,17 +61,19 @@ async def user(client: Client, options: argparse.Namespace) -> int:
             allow, admin, gateway = options.allow or (), bool(options.admin), bool(options.gateway)
             if not (allow or admin or gateway):
                 raise UsageError("say what the user may do", "give --allow PREFIX:RIGHTS, as in reports/:read,list")
-            adding = users.add(options.user, allow, admin=admin, gateway=gateway, lifetime=options.seconds)
-            _show_login(await adding, options.json)
+            adding = users.add(
+                options.user, allow, admin=admin, gateway=gateway, lifetime=options.seconds, s3_keys=options.s3_keys
+            )
+            _show_login(await adding, options)
         case "key":
-            _show_login(await users.new_key(options.user, options.seconds), options.json)
+            _show_login(await users.new_key(options.user, options.seconds, options.s3_keys), options)
         case "change":
             if (options.allow, options.admin, options.gateway) == (None, None, None):
                 raise UsageError("say what to change", "see dfs user change --help")
             changed = await users.change(options.user, options.allow, admin=options.admin, gateway=options.gateway)
             _say(options, describe(changed), f"rights of {changed.name}: {rights(changed)}")
         case "revoke":
-            await users.revoke(options.user, None if options.key is None else _key(options.key))
+            await users.revoke(options.user, None if options.key is None else await _key(client, options.key))
             text = f"revoked {options.key or 'all keys'} of {options.user}"
             _say(options, {"user": options.user, "revoked": options.key or "all"}, text)
         case "remove":
@@ -78,7 +82,12 @@ async def user(client: Client, options: argparse.Namespace) -> int:
     return 0
 
 
-def _key(text: str) -> int:
+async def _key(client: Client, text: str) -> int:
+    if is_chosen(text):
+        for account in await client.users.list():
+            for key in account.keys:
+                if key.access_key == text:
+                    return key.number
     try:
         return key_number(text)
     except PermissionDenied:
@@ -92,14 +101,31 @@ def _say(options: argparse.Namespace, document: dict[str, Any], text: str) -> No
         print(text)
 
 
-def _show_login(login: Login, as_json: bool) -> None:
+def _read_secret(options: argparse.Namespace) -> None:
+    """The secret of --access-key comes from stdin, so that it is in no list of processes and in no shell's history."""
+    options.s3_keys = None
+    if options.access_key is None:
+        return
+    try:
+        typed = getpass.getpass("secret key (it is not shown): ") if sys.stdin.isatty() else sys.stdin.read(MAX_INPUT)
+        options.s3_keys = options.access_key, typed.rstrip("\r\n")
+        check_chosen(ChosenKey(options.access_key, options.s3_keys[1].encode()))
+    except (BadRequest, UnicodeError, EOFError) as error:
+        message, hint = (error.message, error.hint) if isinstance(error, BadRequest) else ("no secret key was read", "")
+        raise UsageError(message, hint or "give it on stdin, as in `dfs user add ... < FILE`") from None
+
+
+def _show_login(login: Login, options: argparse.Namespace) -> None:
     """Only the line goes to stdout, so that it can be piped."""
-    if as_json:
-        print_json(secrets(login))
+    if options.json:
+        print_json(secrets(login) | ({"chosen_access_key_id": options.access_key} if options.s3_keys else {}))
         return
     print(login.line(), flush=True)
     print(f"Give this line to {login.user} for `dfs login`. It is a secret, and is not shown again.", file=sys.stderr)
-    print(f"S3 clients use the same login as these keys:\n{s3_exports(login)}", file=sys.stderr)
+    if options.s3_keys:
+        print(f"S3 clients use the access key {options.access_key} with the secret that you gave.", file=sys.stderr)
+    else:
+        print(f"S3 clients use the same login as these keys:\n{s3_exports(login)}", file=sys.stderr)
 
 
 def _show_accounts(accounts: list[Account], as_json: bool) -> None:
@@ -108,6 +134,7 @@ def _show_accounts(accounts: list[Account], as_json: bool) -> None:
         if as_json:
             keys = [
                 {"id": access_key_id(key.number), "created_ms": key.created_ms, "expires_ms": key.expires_ms or None}
+                | ({"chosen_id": key.access_key} if key.access_key else {})
                 for key in account.keys
             ]
             print_json({**describe(account.user), "keys": keys})
@@ -119,7 +146,7 @@ def _show_accounts(accounts: list[Account], as_json: bool) -> None:
 
 def _show_key(key: KeyInfo) -> str:
     until = time.strftime(" until %Y-%m-%d %H:%M", time.localtime(key.expires_ms / 1000)) if key.expires_ms else ""
-    return access_key_id(key.number) + until
+    return (key.access_key or access_key_id(key.number)) + until
 
 
 async def protect(client: Client, options: argparse.Namespace) -> int:
@@ -146,13 +173,16 @@ def _user_flags(parser: Parser) -> None:
     parser.add_argument("user", help="the user's name")
 
 
-def _lifetime_flags(parser: Parser) -> None:
+def _new_key_flags(parser: Parser) -> None:
     parser.add_argument(
         "--for",
         dest="seconds",
         type=flags.duration,
         metavar="TIME",
         help="the key expires after this time, such as 30d",
+    )
+    parser.add_argument(
+        "--access-key", metavar="ID", help="an S3 access key of your choice; its secret key is read from stdin"
     )
 
 
@@ -162,7 +192,7 @@ def _rights_flags(parser: Parser) -> None:
         "--allow",
         action="append",
         metavar="PREFIX:RIGHTS",
-        help="grant read, write, list, delete or all on a prefix, as in reports/:read,list; can be repeated",
+        help="grant read, write, list, delete, all or manage on a prefix, as in reports/:read,list; can be repeated",
     )
     parser.add_argument("--admin", action=argparse.BooleanOptionalAction, help="let the user do everything")
     parser.add_argument(
@@ -174,12 +204,12 @@ def _rights_flags(parser: Parser) -> None:
 
 def _add_user_flags(parser: Parser) -> None:
     _rights_flags(parser)
-    _lifetime_flags(parser)
+    _new_key_flags(parser)
 
 
 def _user_key_flags(parser: Parser) -> None:
     _user_flags(parser)
-    _lifetime_flags(parser)
+    _new_key_flags(parser)
 
 
 def _revoke_flags(parser: Parser) -> None:
@@ -195,9 +225,17 @@ def _protect_flags(parser: Parser) -> None:
 PROTECT = Command(protect, _protect_flags)
 USER = (
     Action("list", "List the users with their rights and keys.", Command(user)),
-    Action("add", "Create a user, and print the login and the S3 keys.", Command(user, _add_user_flags)),
+    Action(
+        "add",
+        "Create a user, and print the login and the S3 keys.",
+        Command(user, _add_user_flags, before=_read_secret),
+    ),
     Action("change", "Change a user's rights. --allow replaces all rules.", Command(user, _rights_flags)),
-    Action("key", "Create another login for a user. The older ones keep working.", Command(user, _user_key_flags)),
+    Action(
+        "key",
+        "Create another login for a user. The older ones keep working.",
+        Command(user, _user_key_flags, before=_read_secret),
+    ),
     Action("revoke", "Revoke a user's keys at once. The user and the rights remain.", Command(user, _revoke_flags)),
     Action("remove", "Remove a user and all of the user's keys.", Command(user, _user_flags)),
 )

@@ -11,9 +11,11 @@ from dfs.client.context import Context
 from dfs.client.errors import BadName, FileNotFound
 from dfs.client.names import check_name
 from dfs.protocol import messages as m
+from dfs.protocol.errors import UnknownRequest
 from dfs.protocol.messages import Right, Rule, User
 from dfs.protocol.messages.users import is_user_name
-from dfs.protocol.security.logins import Login, key_number
+from dfs.protocol.security.logins import Login, check_chosen, is_chosen, key_number
+from dfs.protocol.security.logins import access_key_id as id_of
 
 SIGNING_KEY_LIFE = 5.0  # seconds for which a signing key is not asked for again
 MAX_SIGNING_KEYS = 1024
@@ -26,7 +28,7 @@ def parse_rule(text: str) -> Rule:
     prefix, colon, words = text.rpartition(":")
     rights = [Right.__members__.get(word.strip().upper(), 0) for word in words.split(",")]
     if not colon or not all(rights):
-        hint = "write PREFIX:RIGHTS, as in reports/:read,list; the rights are read, write, list, delete and all"
+        hint = "write PREFIX:RIGHTS, as in reports/:read,list; the rights are read, write, list, delete, all and manage"
         raise BadName(f"{text!r} is not a rule", hint)
     prefix = prefix.removesuffix("*")
     if "*" in prefix or prefix.startswith("/"):
@@ -53,7 +55,7 @@ class Users:
 
     def __init__(self, context: Context) -> None:
         self._context = context
-        self._signing_keys: dict[m.GetSigningKey, tuple[float, bytes]] = {}
+        self._signing_keys: dict[object, tuple[float, str, bytes]] = {}
 
     async def whoami(self) -> m.Access:
         """This client's user and rights, and whether the cluster is protected."""
@@ -69,21 +71,38 @@ class Users:
             found += page.accounts
 
     async def add(
-        self, name: str, allow: Allow = (), *, admin: bool = False, gateway: bool = False, lifetime: float | None = None
+        self,
+        name: str,
+        allow: Allow = (),
+        *,
+        admin: bool = False,
+        gateway: bool = False,
+        lifetime: float | None = None,
+        s3_keys: tuple[str, str] | None = None,
     ) -> Login:
-        """Create a user with a first key.  The login is returned only this once.  Raises FileExists."""
+        """Create a user with a first key.  The login is returned only this once.  Raises FileExists.
+
+        :param s3_keys: an access key and a secret of your choice.  They work beside those of the login.
+        """
         if not is_user_name(name):
             raise BadName(f"no user can be called {name!r}", "use up to 64 letters, digits and . _ @ -, but not guest")
-        return await self._add_key(User(name, _rules(allow), admin, gateway), True, lifetime)
+        return await self._add_key(User(name, _rules(allow), admin, gateway), True, lifetime, s3_keys)
 
-    async def new_key(self, name: str, lifetime: float | None = None) -> Login:
+    async def new_key(self, name: str, lifetime: float | None = None, s3_keys: tuple[str, str] | None = None) -> Login:
         """Add a key.  The user's other keys go on working."""
-        return await self._add_key(User(name), False, lifetime)
+        return await self._add_key(User(name), False, lifetime, s3_keys)
 
-    async def _add_key(self, user: User, is_new: bool, lifetime: float | None) -> Login:
+    async def _add_key(
+        self, user: User, is_new: bool, lifetime: float | None, s3_keys: tuple[str, str] | None
+    ) -> Login:
+        chosen = m.ChosenKey(s3_keys[0], s3_keys[1].encode()) if s3_keys else None
+        if chosen is not None:
+            check_chosen(chosen)
         context, lifetime_ms = self._context, 0 if lifetime is None else max(1, int(lifetime * 1000))
         status = await context.ask(m.GetStatus(), m.Status)
-        key = await context.mutate(lambda operation: m.AddKey(operation, user, is_new, lifetime_ms), m.NewKey, False)
+        key = await context.mutate(
+            lambda operation: m.AddKey(operation, user, is_new, lifetime_ms, chosen), m.NewKey, False
+        )
         meta = tuple(member.address for member in status.members if member.address)
         return Login(status.cluster_id, user.name, key.number, key.secret, meta)
 
@@ -125,12 +144,36 @@ class Users:
         :raises PermissionDenied: the key is not known, or was revoked.
         :raises BadRequest: the day is not from a week ago to tomorrow.
         """
-        request = m.GetSigningKey(key_number(access_key_id), day, region, service)
+        return (await self.signer(access_key_id, day, region, service))[1]
+
+    async def signer(self, access_key_id: str, day: str, region: str, service: str = "s3") -> tuple[str, bytes]:
+        """For gateways: the id for ``acting_as``, which differs where the user chose the key, and the signing key."""
+        request: object
+        if is_chosen(access_key_id):
+            request = m.GetChosenSigningKey(access_key_id, day, region, service)
+        else:
+            request = m.GetSigningKey(key_number(access_key_id), day, region, service)
         now: float = self._context.runtime.reactor.seconds()
-        until, key = self._signing_keys.get(request, (now, b""))
+        until, given, key = self._signing_keys.get(request, (now, "", b""))
         if until <= now:
-            key = (await self._context.ask(request, m.SigningKey)).key
+            try:
+                answer = await self._context.ask(request, m.SigningKey)
+            except UnknownRequest:
+                key_number(access_key_id)  # older servers have no chosen keys, so this one is not known
+                raise
+            given, key = id_of(answer.number) if answer.number else access_key_id, answer.key
             if len(self._signing_keys) >= MAX_SIGNING_KEYS:
                 self._signing_keys.clear()
-            self._signing_keys[request] = now + SIGNING_KEY_LIFE, key
-        return key
+            self._signing_keys[request] = now + SIGNING_KEY_LIFE, given, key
+        return given, key
+
+    async def check_signature(self, access_key_id: str, text: bytes, signature: str) -> str | None:
+        """For gateways: the id for ``acting_as`` if this is the text's signature of S3's Version 2, else None.
+
+        :raises PermissionDenied: the key is not known, or was revoked.
+        """
+        if not is_chosen(access_key_id):
+            key_number(access_key_id)
+        request = m.CheckSignature(access_key_id, text, signature if len(signature.encode()) <= 64 else "")
+        answer = await self._context.ask(request, m.SignatureChecked)
+        return id_of(answer.number) if answer.matches else None

@@ -14,7 +14,10 @@ MAX_BUCKETS = 1000
 
 
 def _account(account: Account) -> Document:
-    keys = [{"key": access_key_id(key.number), "at": key.created_ms, "until": key.expires_ms} for key in account.keys]
+    keys = [
+        {"key": access_key_id(key.number), "chosen": key.access_key, "at": key.created_ms, "until": key.expires_ms}
+        for key in account.keys
+    ]
     return {**asdict(account.user), "keys": keys}
 
 
@@ -26,7 +29,7 @@ def _rule(call: Call) -> Rule:
     prefix = call.text("prefix")
     if "*" in prefix or prefix.startswith(("/", "s3://")):
         raise HttpError(400, "Name a folder as in photos/2026, or leave it empty for all files.")
-    return Rule(prefix, argument(call.arguments, "rights", int) & Right.ALL.value)
+    return Rule(prefix, argument(call.arguments, "rights", int) & (Right.ALL | Right.MANAGE).value)
 
 
 async def overview(call: Call) -> Document:

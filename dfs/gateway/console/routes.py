@@ -116,6 +116,7 @@ class Console:
         if path.startswith(SHARE):
             request.exchange.operation = "SharedLink"
             link, _ = await self._sessions.check(path.removeprefix(SHARE).partition("/")[0], "link")
+            request.share.trust()
             return await files.shared(request, (await self._services.client()).acting_as(link.access_key), link.subject)
         if not path.startswith(PAGES):
             return Response(302, {"Location": f".{PAGES}"})
@@ -128,6 +129,7 @@ class Console:
         if route == "POST login":
             return await self._login(request)
         session, signer = await self._sessions.by_cookie(request)
+        request.share.trust()
         if route == "GET session":
             return _json(self._describe(request, session, signer))
         if route == "POST logout":

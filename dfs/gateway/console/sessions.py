@@ -10,6 +10,7 @@ from __future__ import annotations
 import hashlib
 import hmac
 import re
+from contextlib import suppress
 
 from attrs import field, frozen
 
@@ -19,7 +20,7 @@ from dfs.gateway.console.tokens import LIFETIMES, SCOPE, Token, day_of
 from dfs.gateway.http import HttpError, Request
 from dfs.gateway.services import Services
 from dfs.protocol.messages.users import ADMIN, User
-from dfs.protocol.security.logins import Login, signing_key
+from dfs.protocol.security.logins import Login, is_chosen, signing_key
 
 MAX_REMEMBERED = 1024  # keys
 MAX_TICKETS = 32  # of one key that were used and have not ended
@@ -102,6 +103,8 @@ class Sessions:
 
     async def by_secret(self, access_key: str, secret: str) -> Signer:
         """``secret`` is that of the access key, or a whole login line."""
+        if is_chosen(access_key) and not secret.startswith("login1:"):
+            return await self._by_chosen(access_key, secret)
         if ":" in secret:
             try:
                 login = Login.parse(secret)
@@ -112,6 +115,21 @@ class Sessions:
         if signer is None or not hmac.compare_digest(signer.key, signing_key(secret, signer.day, *SCOPE)):
             raise HttpError(401, WRONG_KEY + self._advice)
         return signer
+
+    async def _by_chosen(self, access_key: str, secret: str) -> Signer:
+        """The session is that of the key to which these S3 keys belong."""
+
+        async def ask() -> tuple[str, bytes]:
+            return await (await self._services.client()).users.signer(access_key, day, *SCOPE)
+
+        day = day_of(self._now())
+        with suppress(PermissionDenied):
+            given, key = await within(self._services, 3 * WAIT, ask())
+            if hmac.compare_digest(key, signing_key(secret, day, *SCOPE)) and (
+                signer := await self._signer(given, day)
+            ):
+                return signer
+        raise HttpError(401, WRONG_KEY + self._advice)
 
     async def by_cookie(self, request: Request) -> tuple[Token, Signer]:
         found = re.search(rf"(?:^|[;, ]){self._cookie}=([\w.]*)", request.headers.get("cookie", ""))

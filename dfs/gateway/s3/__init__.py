@@ -8,6 +8,9 @@ headers      which headers are refused, because no operation would obey them
 payload      a request's body: ``aws-chunked``, and every check of its bytes
 conditions   If-Match and the like, and ranges
 metadata     headers as properties of a file, and back
-signature    Signature Version 4
+authentication, signature, signature_v2
+             who sent a request
+forms, form_data, form_policy
+             uploads by a browser's form
 checksums, documents, errors
 """

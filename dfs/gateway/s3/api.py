@@ -9,21 +9,22 @@ from attrs import evolve
 from twisted.logger import Logger
 
 from dfs.gateway.http import Request, Response
-from dfs.gateway.s3 import buckets, checksums, cors, lifecycle, listing, multipart, objects, tags
+from dfs.gateway.s3 import buckets, checksums, cors, forms, lifecycle, listing, multipart, objects, signature_v2, tags
+from dfs.gateway.s3.authentication import sender_of
 from dfs.gateway.s3.buckets import absent, fixed
 from dfs.gateway.s3.call import Buckets, Call
 from dfs.gateway.s3.documents import answer
 from dfs.gateway.s3.errors import S3Error, translate
 from dfs.gateway.s3.headers import check_headers
 from dfs.gateway.s3.metadata import header_value
-from dfs.gateway.s3.signature import read_signature, verify
 from dfs.gateway.services import Services
 from dfs.protocol.errors import DFSError, FileNotFound, PermissionDenied
 from dfs.protocol.values import MAX_NAME
 
 Operation = Callable[[Call], Awaitable[Response]]
 
-OPERATIONS: dict[str, tuple[str, Operation]] = {
+FORM = "PostObject"  # its key and its signature are in its body, so the form gives the operation
+OPERATIONS: dict[str, tuple[str, Operation | None]] = {
     "GET /": ("ListBuckets", buckets.list_buckets),
     "PUT /bucket": ("CreateBucket", buckets.create_bucket),
     "HEAD /bucket": ("HeadBucket", buckets.head_bucket),
@@ -53,6 +54,7 @@ OPERATIONS: dict[str, tuple[str, Operation]] = {
     "GET /bucket?policy": ("GetBucketPolicy", absent("NoSuchBucketPolicy")),
     "GET /bucket?encryption": ("GetBucketEncryption", absent("ServerSideEncryptionConfigurationNotFoundError")),
     "GET /bucket?object-lock": ("GetObjectLockConfiguration", absent("ObjectLockConfigurationNotFoundError")),
+    "POST /bucket": (FORM, None),
     "PUT /bucket/key": ("PutObject", objects.put_object),
     "PUT /bucket/key copy": ("CopyObject", objects.copy_object),
     "GET /bucket/key": ("GetObject", objects.get_object),
@@ -71,6 +73,13 @@ OPERATIONS: dict[str, tuple[str, Operation]] = {
     "DELETE /bucket/key?uploadId": ("AbortMultipartUpload", multipart.abort),
     "GET /bucket/key?uploadId": ("ListParts", multipart.list_parts),
 }
+
+FOR_GUESTS = {
+    "HeadBucket", "GetBucketLocation", "ListObjects", "ListObjectsV2", "GetObject", "HeadObject", "GetObjectAttributes",
+    "PutObject", FORM, "CopyObject", "DeleteObject", "DeleteObjects", "CreateMultipartUpload", "UploadPart",
+    "UploadPartCopy", "CompleteMultipartUpload", "AbortMultipartUpload", "ListParts",
+}  # fmt: skip
+"""All that an unsigned request may ask for, if the bucket's rules allow it."""
 
 SUBRESOURCES = {route.partition("?")[2].removesuffix(" copy") for route in OPERATIONS}
 MAY_BE_EMPTY = (
@@ -98,9 +107,12 @@ def route_of(request: Request, bucket: str, key: str) -> str:
 
 
 def _with_hoisted_headers(request: Request) -> Request:
-    """A link carries its x-amz- headers as parameters."""
+    """A link carries its x-amz- headers as parameters, and one of Signature Version 2 two more."""
     pairs = [(name.lower(), value) for name, value in request.query.items()]
     hoisted = {pair[0]: header_value(pair[1]) for pair in pairs if pair[0].startswith("x-amz-") and pair != EMPTY_CRC32}
+    if signature_v2.is_link(request):
+        content = {name: header_value(value) for name, value in pairs if name in signature_v2.CONTENT}
+        hoisted |= {name: value for name, value in content.items() if name not in request.headers}
     return evolve(request, headers=request.headers | hoisted) if hoisted else request
 
 
@@ -113,8 +125,7 @@ class S3:
 
     def hosted_bucket(self, request: Request) -> str:
         """The bucket that the host name names, "" where the path does."""
-        host, domain = request.headers.get("host", "").lower().partition(":")[0], self._services.config.domain
-        return host.removesuffix(f".{domain}") if domain and host.endswith(f".{domain}") else ""
+        return self._services.config.bucket_of(request.headers.get("host", ""))
 
     async def respond(self, request: Request) -> Response:
         bucket, key = self.hosted_bucket(request), request.path[1:]
@@ -123,10 +134,9 @@ class S3:
         headers = {"x-amz-request-id": f"{self._services.runtime.random.getrandbits(64):016X}", "Vary": "Origin"}
         refusal = partial(_refusal, request, headers)
         try:
-            if not request.path.startswith("/") or "/" in bucket or (key and not bucket) or "\0" in request.path:
-                raise S3Error("InvalidURI", "the path must be /BUCKET/KEY, without NUL")
-            if len(f"{bucket}/{key}".encode()) > MAX_NAME:
-                raise S3Error("KeyTooLongError", f"bucket and key have at most {MAX_NAME} bytes together")
+            if not request.path.startswith("/"):
+                raise S3Error("InvalidURI", "the path must be /BUCKET/KEY")
+            _check_name(bucket, key)
             if "origin" in request.headers and (found := await self._buckets.find(bucket, cached=True)):
                 headers |= cors.headers_for(request, found)
             if request.method == "OPTIONS":
@@ -143,25 +153,58 @@ class S3:
     async def _call(self, signed: Request, bucket: str, key: str) -> Response:
         services, request = self._services, _with_hoisted_headers(signed)
         route = route_of(request, bucket, key)
-        request.exchange.operation, operation = OPERATIONS.get(route, ("Unknown", None))
-        signature = read_signature(signed, services.runtime.wall_time())
-        own = await services.client()
-        try:
-            signing_key = await own.users.signing_key(signature.access_key, signature.day, signature.region)
-        except PermissionDenied as error:
-            raise S3Error("InvalidAccessKeyId", f"{error.message}; `dfs login --s3` prints your keys") from None
-        # a host that names the bucket must be the one that was signed
-        verify(signed, signature, signing_key, "" if self.hosted_bucket(signed) else services.config.external_url)
+        name, operation = OPERATIONS.get(route, ("Unknown", None))
+        request.exchange.operation = name
+        if name == FORM:
+            form = await forms.read_form(services, request, bucket)
+            sender, request, key, operation = form.sender, form.request, form.key, form.store
+            _check_name(bucket, key)
+        else:
+            sender = await sender_of(services, signed, name, self.hosted_bucket(signed))
+        if sender.is_guest:
+            await self._admit_guest(request, name, bucket)
+        else:
+            request.share.trust()
         if operation is None:
             raise S3Error("NotImplemented", f"dfs does not support {route}")
-        check_headers(request, request.exchange.operation)
+        check_headers(request, "PutObject" if name == FORM else name)
         objects.check_version(request.query.get("versionId"))
-        fs = own.acting_as(signature.access_key)
+        fs = (await services.client()).acting_as(sender.access_key)
+        call = Call(services, self._buckets, request, sender, fs, bucket, key)
         try:
-            return await operation(Call(services, self._buckets, request, signature, signing_key, fs, bucket, key))
+            return await operation(call)
         except FileNotFound:
             await self._buckets.get(bucket, cached=bool(key))
-            raise S3Error("NoSuchKey", "The specified key does not exist.", Key=key) from None
+            raise _no_such_key(key) from None
+        except PermissionDenied:
+            if not sender.is_guest:
+                raise
+            raise _no_such_key(key) if await objects.is_listed_as_missing(call) else _not_public() from None
+
+    async def _admit_guest(self, request: Request, operation: str, bucket: str) -> None:
+        """The cluster checks what guests may do.  This keeps from it what cannot be public at all."""
+        if operation not in FOR_GUESTS or request.query.get("versionId"):
+            raise _not_public()
+        if not self._services.http.admit_guest(request):
+            raise S3Error("SlowDown", "too many unsigned requests are under way; try again", {"Connection": "close"})
+        raise _not_public()
+
+
+def _check_name(bucket: str, key: str) -> None:
+    if "/" in bucket or (key and not bucket) or "\0" in bucket + key:
+        raise S3Error("InvalidURI", "the path must be /BUCKET/KEY, without NUL")
+    if len(f"{bucket}/{key}".encode()) > MAX_NAME:
+        raise S3Error("KeyTooLongError", f"bucket and key have at most {MAX_NAME} bytes together")
+
+
+def _no_such_key(key: str) -> S3Error:
+    return S3Error("NoSuchKey", "The specified key does not exist.", Key=key)
+
+
+def _not_public() -> S3Error:
+    return S3Error(
+        "AccessDenied", "the request is not signed, and this is not public; `dfs login --s3` prints your keys"
+    )
 
 
 def _refusal(request: Request, headers: dict[str, str], cause: S3Error | DFSError) -> Response:

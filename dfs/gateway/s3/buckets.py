@@ -59,7 +59,7 @@ async def create_bucket(call: Call) -> Response:
 
 async def head_bucket(call: Call) -> Response:
     await call.own_bucket()
-    return Response(headers={"x-amz-bucket-region": call.signature.region or REGION})
+    return Response(headers={"x-amz-bucket-region": call.sender.signature.region or REGION})
 
 
 async def delete_bucket(call: Call) -> Response:

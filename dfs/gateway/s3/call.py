@@ -5,17 +5,18 @@ from __future__ import annotations
 import re
 from collections.abc import Callable
 from contextlib import suppress
+from urllib.parse import quote
 from xml.etree.ElementTree import Element
 
-from attrs import field, frozen
+from attrs import frozen
 
 from dfs.client.api import Client
 from dfs.gateway.http import Request
 from dfs.gateway.s3 import checksums, documents
+from dfs.gateway.s3.authentication import Sender
 from dfs.gateway.s3.errors import S3Error, number
 from dfs.gateway.s3.metadata import properties_of
 from dfs.gateway.s3.payload import Payload
-from dfs.gateway.s3.signature import Signature
 from dfs.gateway.services import Services
 from dfs.protocol.errors import FileExists, PreconditionFailed
 from dfs.protocol.messages.folders import FolderSettings
@@ -90,8 +91,7 @@ class Call:
     services: Services
     buckets: Buckets
     request: Request
-    signature: Signature
-    signing_key: bytes = field(repr=False)
+    sender: Sender
     fs: Client
     bucket: str
     key: str
@@ -104,6 +104,15 @@ class Call:
     def name(self) -> str:
         """Of the object's file, or of the bucket's marker."""
         return self.folder + self.key
+
+    @property
+    def location(self) -> str:
+        """The object's address."""
+        config, host = self.services.config, self.headers.get("host", "")
+        if config.external_url:
+            return f"{config.external_url}/{quote(self.name)}"
+        path = self.key if config.bucket_of(host) else self.name
+        return f"{'https' if self.request.secure else 'http'}://{host}/{quote(path)}"
 
     @property
     def headers(self) -> dict[str, str]:
@@ -121,13 +130,15 @@ class Call:
         """:param own_checksum: a checksum in the headers is that of the body."""
         claimed = checksums.claimed(self.headers) if own_checksum else None
         threads = self.services.runtime.threads
-        return Payload(self.request, self.signature, self.signing_key, threads, claimed, algorithm)
+        return Payload(self.request, self.sender.signature, self.sender.signing_key, threads, claimed, algorithm)
 
     async def document(self, own_checksum: bool = True) -> Element:
         return await documents.parse(self.payload(own_checksum=own_checksum).pieces())
 
     async def visible(self) -> Callable[[str], bool]:
         """Tells of a folder whether the user has any right in it."""
+        if self.sender.is_guest:  # it comes this far only where something in the bucket is public
+            return lambda folder: folder == self.folder
         access = await self.fs.users.whoami()
         if access.user.admin or not access.protected:
             return lambda folder: True

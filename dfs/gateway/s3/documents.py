@@ -1,7 +1,8 @@
-"""The XML documents of requests and responses."""
+"""The XML and JSON documents of requests and responses."""
 
 from __future__ import annotations
 
+import json
 import re
 import time
 from collections.abc import AsyncIterator
@@ -14,6 +15,7 @@ from dfs.gateway.s3.errors import S3Error
 NAMESPACE = "http://s3.amazonaws.com/doc/2006-03-01/"
 MAX_DOCUMENT = 4 << 20  # 10,000 parts with their checksums fit
 MAX_ELEMENTS = 60_000
+MAX_DEPTH = 16  # of JSON
 OWNER = {"ID": "dfs", "DisplayName": "dfs"}
 """Files have no owner: rights go by prefix."""
 
@@ -42,8 +44,10 @@ def element(tag: str, value: Any) -> str:
     return f"<{tag}>{value}</{tag.partition(' ')[0]}>"
 
 
-def answer(root: str, value: Any, headers: dict[str, str] | None = None, status: int = 200) -> Response:
-    text = element(root if root == "Error" else f'{root} xmlns="{NAMESPACE}"', value)
+def answer(
+    root: str, value: Any, headers: dict[str, str] | None = None, status: int = 200, namespace: bool = True
+) -> Response:
+    text = element(f'{root} xmlns="{NAMESPACE}"' if namespace and root != "Error" else root, value)
     body = f'<?xml version="1.0" encoding="UTF-8"?>\n{text}'.encode()
     return Response(status, {"Content-Type": "application/xml", **(headers or {})}, body)
 
@@ -83,3 +87,24 @@ async def parse(pieces: AsyncIterator[bytes]) -> Element:
     except (ParseError, ValueError, LookupError) as error:  # the last two for its encoding
         raise S3Error("MalformedXML", f"the body is no valid document: {error}") from None
     return root
+
+
+def parse_json(text: bytes) -> Any:
+    """Of UTF-8.  A key that occurs twice is refused, since readers differ on which one counts.  Raises ValueError."""
+
+    def unique(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
+        if len(found := dict(pairs)) < len(pairs):
+            raise ValueError("a key occurs twice")
+        return found
+
+    try:
+        document = json.loads(text.decode(), object_pairs_hook=unique)
+    except RecursionError:
+        raise ValueError("it is nested too deeply") from None
+    level = [document]
+    for _ in range(MAX_DEPTH):
+        inner = (each.values() if isinstance(each, dict) else each for each in level if isinstance(each, dict | list))
+        level = [value for values in inner for value in values]
+    if level:
+        raise ValueError("it is nested too deeply")
+    return document

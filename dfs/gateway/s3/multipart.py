@@ -8,7 +8,6 @@ from contextlib import suppress
 from hashlib import md5
 from itertools import pairwise
 from typing import Any
-from urllib.parse import quote
 from xml.etree.ElementTree import Element
 
 from dfs.gateway.http import Response
@@ -126,10 +125,7 @@ async def complete(call: Call) -> Response:
         info = info or (await _upload(call)).file
     if info is None or metadata.etag_of(info) != etag:
         raise S3Error("NoSuchUpload", "the upload was completed with other parts")
-    scheme, external = "https" if call.request.secure else "http", call.services.config.external_url
-    here = f"{scheme}://{call.headers.get('host', '')}{call.request.raw_path}"
-    location = f"{external}/{quote(call.name)}" if external else here
-    result = {"Location": location, "Bucket": call.bucket, "Key": call.key, "ETag": f'"{etag}"'}
+    result = {"Location": call.location, "Bucket": call.bucket, "Key": call.key, "ETag": f'"{etag}"'}
     return answer("CompleteMultipartUploadResult", result | checksums.as_elements(checksums.stored(info.properties)))
 
 

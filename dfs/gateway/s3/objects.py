@@ -26,6 +26,8 @@ from dfs.protocol.values import ANYTHING
 
 CHUNKS_AHEAD = 16  # that all downloads together fetch ahead, but one each
 DELETES_AT_ONCE = 128
+PARTS_AT_ONCE = 32
+ATTRIBUTES = ("ETag", "Checksum", "ObjectParts", "StorageClass", "ObjectSize")
 NOT_MODIFIED = ("ETag", "Last-Modified", "Cache-Control", "Expires")
 
 
@@ -95,19 +97,57 @@ def _headers(call: Call, info: FileInfo) -> dict[str, str]:
     return headers
 
 
+async def is_listed_as_missing(call: Call) -> bool:
+    """Whether a reader who was refused may list, and so may learn that there is no such object."""
+    if call.key and call.request.method in ("GET", "HEAD"):
+        with suppress(Forbidden):
+            page = await call.fs.folders.page(call.name, delimiter="", limit=1)
+            return not any(info.name == call.name for info in page.files)
+    return False
+
+
 async def get_attributes(call: Call) -> Response:
+    """The attributes that the request names."""
+    wanted = call.headers.get("x-amz-object-attributes", "").replace(" ", "").split(",")
+    if not set(wanted) <= set(ATTRIBUTES):
+        raise S3Error("InvalidArgument", f"x-amz-object-attributes must name some of {', '.join(ATTRIBUTES)}")
     info = await call.fs.stat(call.name)
-    count = (await call.fs.multipart.part_range(info, 1)).count if "-" in etag_of(info) else 0
+    headers = {"Last-Modified": metadata.to_headers(info)["Last-Modified"]}
+    if not conditions.is_wanted(call.headers, info):
+        return Response(304, headers)
     attributes = {
         "ETag": etag_of(info),
         "Checksum": checksums.as_elements(checksums.stored(info.properties)) or None,
-        "ObjectParts": {"PartsCount": count} if count else None,
+        "ObjectParts": await _parts(call, info) if "ObjectParts" in wanted and "-" in etag_of(info) else None,
         "StorageClass": "STANDARD",
         "ObjectSize": info.size,
     }
-    wanted = call.headers.get("x-amz-object-attributes", "").replace(" ", "").split(",")
-    headers = {"Last-Modified": metadata.to_headers(info)["Last-Modified"]}
-    return answer("GetObjectAttributesResponse", {name: attributes.get(name) for name in wanted}, headers)
+    return answer("GetObjectAttributesResponse", {name: attributes[name] for name in wanted}, headers)
+
+
+async def _parts(call: Call, info: FileInfo) -> dict[str, Any] | None:
+    """One page of them.  They are numbered from 1 without gaps, as for a GET with partNumber."""
+    limit = min(MAX_PAGE, number(call.headers.get("x-amz-max-parts", str(MAX_PAGE)), "x-amz-max-parts"))
+    after = number(call.headers.get("x-amz-part-number-marker", "0"), "x-amz-part-number-marker", 0, MAX_PARTS)
+    if not (count := (await call.fs.multipart.part_range(info, 1)).count):
+        return None
+
+    async def describe(place: int) -> dict[str, Any]:
+        part = await call.fs.multipart.part_range(info, place)
+        checksum = checksums.as_elements(checksums.stored(part.properties))
+        return {"PartNumber": place, "Size": part.length, **checksum, "ChecksumType": None}
+
+    places, parts = range(after + 1, min(count, after + limit) + 1), []
+    for first in range(0, len(places), PARTS_AT_ONCE):
+        parts += await gather(call.services.runtime.reactor, map(describe, places[first : first + PARTS_AT_ONCE]))
+    return {
+        "PartsCount": count,
+        "PartNumberMarker": after,
+        "NextPartNumberMarker": after + len(parts),
+        "MaxParts": limit,
+        "IsTruncated": after + len(parts) < count,
+        "Part": parts,
+    }
 
 
 async def copy_source(call: Call) -> FileInfo:

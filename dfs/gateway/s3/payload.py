@@ -162,6 +162,7 @@ class Payload:
         self._compare(self._decoder.finish() if self._decoder else {})
 
     async def _batches(self) -> AsyncIterator[bytes]:
+        await self._request.share.for_body(self._request.length)
         batch: list[bytes | memoryview] = []
         length = given = 0
         async for received in self._request.body():

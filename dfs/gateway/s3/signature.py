@@ -1,4 +1,4 @@
-"""AWS Signature Version 4: in a header, in a link, and over the chunks of a body.
+"""AWS Signature Version 4: in a header, in a link, in a form, and over the chunks of a body.
 
 Everything here takes the signing key of one day and region, never a user's secret.
 """
@@ -66,7 +66,7 @@ def _canonical_query(query: Mapping[str, str]) -> str:
     return "&".join(map("=".join, pairs))
 
 
-def _moment(seconds: float) -> str:
+def moment_of(seconds: float) -> str:
     return time.strftime("%Y%m%dT%H%M%SZ", time.gmtime(seconds))
 
 
@@ -86,16 +86,14 @@ def read_signature(request: Request, now: float) -> Signature:
         fields = dict(field.strip().partition("=")[::2] for field in rest.split(","))
         fields["Date"] = headers.get("x-amz-date") or headers.get("date", "")
         payload = headers.get("x-amz-content-sha256", EMPTY)
-    elif scheme or "AWSAccessKeyId" in query or "X-Amz-Algorithm" in query:
+    else:
         raise S3Error(  # s3cmd and others look for the first two sentences
             "InvalidRequest",
             f"The authorization mechanism you have provided is not supported. Please use {ALGORITHM}.",
             Hint='with boto3: config=Config(signature_version="s3v4")',
         )
-    else:
-        raise S3Error("AccessDenied", "the request is not signed; `dfs login --s3` prints your keys")
     signed_at = _seconds(fields.get("Date", ""))
-    moment, names = _moment(signed_at), fields.get("SignedHeaders", "")
+    moment, names = moment_of(signed_at), fields.get("SignedHeaders", "")
     credential = _CREDENTIAL.fullmatch(fields.get("Credential", ""))
     if not credential or credential[2] != moment[:8]:
         code = "AuthorizationQueryParametersError" if is_link else "AuthorizationHeaderMalformed"
@@ -108,6 +106,26 @@ def read_signature(request: Request, now: float) -> Signature:
     return Signature(credential[1], credential[3], moment, names, payload, fields.get("Signature", ""))
 
 
+def read_form_signature(fields: Mapping[str, str]) -> Signature:
+    """The claim of a form that has all four fields.  Its policy says how long it is good.  Raises S3Error."""
+    if fields["x-amz-algorithm"] != ALGORITHM:
+        raise S3Error("InvalidArgument", f"the field x-amz-algorithm must be {ALGORITHM}")
+    moment, credential = fields["x-amz-date"], _CREDENTIAL.fullmatch(fields["x-amz-credential"])
+    if not credential or credential[2] != moment[:8]:
+        raise S3Error(
+            "InvalidArgument", "x-amz-credential must be KEY/DAY/REGION/s3/aws4_request, with x-amz-date's day"
+        )
+    return Signature(credential[1], credential[3], moment, "", UNSIGNED, fields["x-amz-signature"])
+
+
+def verify_form(policy: str, signature: Signature, key: bytes) -> None:
+    """Raises S3Error."""
+    if not _same(hmac.digest(key, policy.encode(), "sha256").hex(), signature.value):
+        raise S3Error(
+            "SignatureDoesNotMatch", "the signature of the form's policy does not match: check the secret key"
+        )
+
+
 def _seconds(date: str) -> float:
     try:
         return (datetime.fromisoformat(date) if date.endswith("Z") else parsedate_to_datetime(date)).timestamp()
@@ -117,14 +135,14 @@ def _seconds(date: str) -> float:
 
 def _check_time(signed_at: float, now: float, expires: str | None) -> None:
     if signed_at > now + MAX_SKEW or (expires is None and signed_at < now - MAX_SKEW):
-        theirs, ours = _moment(signed_at), _moment(now)
+        theirs, ours = moment_of(signed_at), moment_of(now)
         sentence = f"the request was signed at {theirs}, and the gateway's time is {ours}: set the clock that is wrong"
         raise S3Error("RequestTimeTooSkewed", sentence, RequestTime=theirs, ServerTime=ours)
     if expires is not None:
         if not re.fullmatch("[0-9]{1,6}", expires) or int(expires) > MAX_EXPIRES:
             raise S3Error("AccessDenied", f"X-Amz-Expires must be from 1 to {MAX_EXPIRES} seconds")
         if now >= signed_at + int(expires):
-            raise S3Error("AccessDenied", "Request has expired", Expires=_moment(signed_at + int(expires)))
+            raise S3Error("AccessDenied", "Request has expired", Expires=moment_of(signed_at + int(expires)))
 
 
 def verify(request: Request, signature: Signature, key: bytes, external_url: str = "") -> None:
@@ -181,7 +199,7 @@ def presign(
     query: Mapping[str, str] | None = None,
 ) -> str:
     """A link to a file at the gateway ``url``.  ``key`` is the signing key of the day of ``now``, and of REGION."""
-    base, signature = urlsplit(url), Signature(access_key, REGION, _moment(now), "host", UNSIGNED)
+    base, signature = urlsplit(url), Signature(access_key, REGION, moment_of(now), "host", UNSIGNED)
     path = f"{base.path}/{quote(name)}"
     query = {
         **(query or {}),

@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from xml.etree.ElementTree import Element
+
 from dfs.gateway.http import Response
 from dfs.gateway.s3.call import Call
 from dfs.gateway.s3.documents import answer
@@ -19,10 +21,15 @@ async def get(call: Call) -> Response:
     return answer("Tagging", {"TagSet": {"Tag": [{"Key": key, "Value": value} for key, value in tags]}})
 
 
-async def put(call: Call) -> Response:
-    if (given := (await call.document()).find("TagSet")) is None:
+def tags_in(document: Element) -> list[tuple[str, str]]:
+    """Raises S3Error."""
+    if (given := document.find("TagSet")) is None:
         raise S3Error("MalformedXML", "the document has no TagSet")
-    tags = [(tag.findtext("Key", ""), tag.findtext("Value", "")) for tag in given]
+    return [(tag.findtext("Key", ""), tag.findtext("Value", "")) for tag in given]
+
+
+async def put(call: Call) -> Response:
+    tags = tags_in(await call.document())
     await call.change_properties(lambda former: with_tags(former, tags, MAX_TAGS if call.key else MAX_BUCKET_TAGS))
     return Response(200 if call.key else 204)
 

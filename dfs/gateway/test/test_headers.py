@@ -16,8 +16,6 @@ WITHOUT_EFFECT = {
     "x-amz-object-annotation-directive": "objects have no annotations",
     "x-amz-optional-object-attributes": "no object is archived",
     "x-amz-transition-default-minimum-object-size": "rules with transitions are refused",
-    "x-amz-max-parts": "parts are only counted",
-    "x-amz-part-number-marker": "parts are only counted",
 }
 COMPOSED = ("x-amz-checksum-", "x-amz-copy-source-if-", "x-amz-metadata-directive", "x-amz-tagging-directive")
 """The operations read these by names that they put together."""

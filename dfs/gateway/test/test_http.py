@@ -44,6 +44,8 @@ class HttpTests(SynchronousTestCase):
         self.server = HttpServer(runtime, lambda request: self.respond(request), self.finished.append)
 
     async def respond(self, request):
+        if request.path != "/guest":
+            request.share.trust()
         return self.response
 
     def connect(self, data, room=Socket.room):
@@ -137,6 +139,11 @@ class HttpTests(SynchronousTestCase):
         """At the limit an idle connection makes room, and a busy one stays."""
         sockets = [self.connect(GET, room=1), self.connect(GET), self.connect(GET, room=1), self.connect(GET)]
         self.assertEqual([socket.connected for socket in sockets], [True, False, True, False])
+
+    def test_guests_make_room(self):
+        """At the limit a guest's connection is closed for a new one, though it is busy."""
+        sockets = [self.connect(each, room=1) for each in (GET, GET.replace(b"/ ", b"/guest "), GET)]
+        self.assertEqual([socket.connected for socket in sockets], [True, False, True])
 
     def test_pipelining(self):
         """One request in each turn of the reactor."""

@@ -16,7 +16,7 @@ class MemoryTests(GatewayCase):
 
     def setUp(self):
         super().setUp()
-        self.memory, self.advance = self.gateway.services.http.memory, self.cluster.world.clock.advance
+        self.memory, self.advance = self.gateway.services.http.memory.users, self.cluster.world.clock.advance
 
     def upload(self, key):
         """One that announces LARGE and sends nothing yet."""
@@ -44,9 +44,9 @@ class MemoryTests(GatewayCase):
 
     def test_uploads_take_turns(self):
         """Beyond the pool an upload is not asked for its body.  A silent one gives way to it; small ones never wait."""
-        sockets = [self.upload(number) for number in range(5)]
+        sockets = [self.upload(number) for number in range(4)]
         self.advance(1)
-        self.assertEqual(sorted(b" 100 " in socket.value() for socket in sockets), [False, True, True, True, True])
+        self.assertEqual(sorted(b" 100 " in socket.value() for socket in sockets), [False, True, True, True])
         (last,) = (socket for socket in sockets if not socket.value())
         self.s3.put_object(**BOX, Key="small", Body=b"at once")
         self.assertEqual(last.value(), b"")
@@ -56,7 +56,7 @@ class MemoryTests(GatewayCase):
 
     def test_refusal(self):
         """An upload that finds no memory in time is told to slow down."""
-        moving = [self.upload(number) for number in range(4)]
+        moving = [self.upload(number) for number in range(3)]
         self.advance(1)
         last = self.upload("last")
         for _ in range(int(PATIENCE) // 5 + 1):

@@ -143,7 +143,7 @@ class Guard:
             gateway = self._user(caller.gateway)
             _check_rank(gateway, table.rights_of(m.AsUser).rank)
             if user.admin and not gateway.admin:
-                return User(user.name, (m.Rule("", Right.ALL),))
+                return User(user.name, (m.Rule("", Right.ALL | Right.MANAGE),))
         return user
 
     def _note(self, peer: PeerInfo, caller: Caller, row: Rights, request: object, outcome: object) -> None:

@@ -7,13 +7,14 @@ so no pad is used twice.  A copy of a metadata folder lets nobody log in.
 
 from __future__ import annotations
 
+import hashlib
 import hmac
 
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables.records import KeyRecord
 from dfs.protocol.errors import NotReady, PermissionDenied
-from dfs.protocol.messages.users import ADMIN, KeyInfo, User
-from dfs.protocol.security.logins import FIRST_USER_KEY, Login, access_key_id, admin_login
+from dfs.protocol.messages.users import ADMIN, MAX_CHOSEN, ChosenKey, KeyInfo, User
+from dfs.protocol.security.logins import FIRST_USER_KEY, Login, access_key_id, admin_login, is_chosen, key_number
 
 
 class UserKeys:
@@ -47,24 +48,42 @@ class UserKeys:
             return admin_login(self._ring.ring.encode(), number)
         return Login(cluster, user.name, number, self.unseal(found[1]))
 
-    def new(self, lifetime_ms: int) -> KeyRecord:
+    def s3_secret(self, access_key: str) -> tuple[int, str]:
+        """The key's number, and the secret that goes with this id.  Raises PermissionDenied."""
+        if not is_chosen(access_key):
+            return key_number(access_key), self.login(key_number(access_key)).secret_access_key
+        if (key := self._services.machine.accounts.by_chosen.get(access_key)) is None:
+            raise PermissionDenied(f"permission denied: the key {access_key} was revoked, has expired or is not known")
+        return key.info.number, self._unseal_chosen(key).decode(errors="replace")
+
+    def new(self, lifetime_ms: int, chosen: ChosenKey | None = None) -> KeyRecord:
         entropy, now_ms = self._services.runtime.entropy, self._services.wall_ms()
         number = int.from_bytes(entropy(8)) | FIRST_USER_KEY
-        return self._seal(KeyInfo(number, now_ms, lifetime_ms and now_ms + lifetime_ms), entropy(32))
+        info = KeyInfo(number, now_ms, lifetime_ms and now_ms + lifetime_ms, chosen.access_key if chosen else "")
+        return self._seal(info, entropy(32), chosen.secret if chosen else b"")
 
     def resealed(self, key: KeyRecord) -> KeyRecord:
         """Under the present cluster key; the very same object if it is so already."""
-        return key if key.sealed_by >= self._ring.current else self._seal(key.info, self.unseal(key))
+        if key.sealed_by >= self._ring.current:
+            return key
+        return self._seal(key.info, self.unseal(key), self._unseal_chosen(key))
 
     def unseal(self, key: KeyRecord) -> bytes:
         return self._xor(key.sealed, key.info.number, key.sealed_by)
 
-    def _seal(self, info: KeyInfo, secret: bytes) -> KeyRecord:
-        present = self._ring.current
-        return KeyRecord(info, present, self._xor(secret, info.number, present))
+    def _unseal_chosen(self, key: KeyRecord) -> bytes:
+        return self._xor(key.sealed_chosen, key.info.number, key.sealed_by, is_chosen=True).rstrip(b"\0")
 
-    def _xor(self, data: bytes, number: int, cluster_key: int) -> bytes:
+    def _seal(self, info: KeyInfo, secret: bytes, chosen: bytes) -> KeyRecord:
+        present, padded = self._ring.current, chosen and chosen.ljust(MAX_CHOSEN, b"\0")  # its length is secret too
+        sealed_chosen = self._xor(padded, info.number, present, is_chosen=True)
+        return KeyRecord(info, present, self._xor(secret, info.number, present), sealed_chosen)
+
+    def _xor(self, data: bytes, number: int, cluster_key: int, is_chosen: bool = False) -> bytes:
         if cluster_key not in self._ring.secrets:
             raise NotReady(f"{self._services.config.node} does not have cluster key {cluster_key}")
-        pad = hmac.digest(self._ring.secrets[cluster_key], b"dfs user key 1" + number.to_bytes(8), "sha256")
+        purpose = b"dfs chosen key 1" if is_chosen else b"dfs user key 1"
+        pad = hmac.digest(self._ring.secrets[cluster_key], purpose + number.to_bytes(8), "sha256")
+        if is_chosen:
+            pad = hashlib.shake_256(pad).digest(len(data))
         return bytes(a ^ b for a, b in zip(data, pad, strict=True))

@@ -20,12 +20,17 @@ def add_key(state: Transaction, command: commands.AddKey) -> KeyRecord:
     name = account.user.name
     if len(account.keys) >= MAX_KEYS:
         raise BadRequest(f"{name} has {MAX_KEYS} keys already", hint=f"end one: `dfs user revoke {name} --key ID`")
+    if chosen := command.key.info.access_key:
+        for (other,) in state.keys(schema.USERS, MAX_USERS + 1):
+            if any(key.info.access_key == chosen for key in _account(state, other).keys):
+                hint = f"revoke it first: `dfs user revoke {other} --key {chosen}`"
+                raise FileExists(f"{other} has the access key {chosen} already", hint)
     state.put_account(name, evolve(account, keys=(*account.keys, command.key)))
     return command.key
 
 
 def change(state: Transaction, command: ChangeUser) -> Done:
-    _check(command.user)
+    _check(state, command.user)
     account = _account(state, command.user.name)
     if account.user == ADMIN:
         raise BadRequest("the rights of admin cannot be changed", hint="add another user with `dfs user add`")
@@ -81,7 +86,7 @@ def _account(state: Transaction, name: str) -> AccountRecord:
 
 
 def _new_account(state: Transaction, user: User) -> AccountRecord:
-    _check(user)
+    _check(state, user)
     if user.name == ADMIN.name or state.account(user.name) is not None:
         raise FileExists(f"there is a user {user.name} already", hint=f"`dfs user key {user.name}` makes a new key")
     access = state.access()
@@ -91,10 +96,11 @@ def _new_account(state: Transaction, user: User) -> AccountRecord:
     return AccountRecord(user)
 
 
-def _check(user: User) -> None:
+def _check(state: Transaction, user: User) -> None:
     if not is_user_name(user.name):
         raise BadRequest(f"no user can be called {quoted(user.name)}", hint="use letters, digits and . _ @ -")
-    if any(not 0 < rule.rights <= Right.ALL for rule in user.rules):
+    known = Right.ALL | Right.MANAGE if state.has_level(5) else Right.ALL
+    if any(not 0 < rule.rights <= known for rule in user.rules):
         raise BadRequest("a rule gives no right, or one that is not known")
     if sum(len(rule.prefix.encode()) for rule in user.rules) > MAX_RULE_BYTES:
         raise BadRequest(f"the prefixes of one user have at most {MAX_RULE_BYTES} bytes together")

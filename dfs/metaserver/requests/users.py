@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import hmac
+from base64 import b64encode
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
 
@@ -15,6 +17,7 @@ from dfs.metaserver.tables.records import KeyRecord
 from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, PermissionDenied, VersionMismatch
 from dfs.protocol.messages.users import MAX_ACCOUNTS
+from dfs.protocol.security.logins import access_key_id, check_chosen, signing_key
 
 SIGNING_DAYS = range(-7, 2)
 """From today: a presigned link lives for up to a week, and a client's clock may be ahead."""
@@ -39,18 +42,29 @@ class UserRequests:
 
     async def add_key(self, request: m.AddKey) -> m.NewKey:
         """See AddKey."""
-        self._leading()
-        command = commands.AddKey(request.operation, request.user, request.is_new, self._keys.new(request.lifetime_ms))
-        key = await self._database.propose(command, KeyRecord)
+        await self._check_rights_known(request.user)
+        if request.chosen is not None:
+            check_chosen(request.chosen)
+        key = self._keys.new(request.lifetime_ms, request.chosen)
+        key = await self._database.propose(
+            commands.AddKey(request.operation, request.user, request.is_new, key), KeyRecord
+        )
         return m.NewKey(key.info.number, self._keys.unseal(key))
 
     async def change(self, request: m.ChangeUser | m.RevokeKeys | m.Protect) -> m.Done:
         """The request is the command."""
         self._leading()
+        if isinstance(request, m.ChangeUser):
+            await self._check_rights_known(request.user)
         if isinstance(request, m.Protect) and request.on and (outdated := self._services.roster.outdated()):
             sentence = f"an older release, which cannot check logins, runs on {', '.join(outdated[:8])}"
             raise VersionMismatch(sentence, hint="upgrade all chunk servers first")
         return await self._database.propose(request, m.Done)
+
+    async def _check_rights_known(self, user: m.User) -> None:
+        leader = self._leading()
+        if any(rule.rights & m.Right.MANAGE for rule in user.rules):
+            await leader.feature_level.require(5)
 
     async def guests(self, request: m.ListGuests) -> m.Guests:
         """See ListGuests."""
@@ -58,17 +72,29 @@ class UserRequests:
         theirs = [guest for answer in others.values() for guest in answer.guests]
         return m.Guests(self._guests.merged(theirs, self._services.seconds()))
 
-    async def signing_key(self, request: m.GetSigningKey, user: m.User) -> m.SigningKey:
-        """See GetSigningKey."""
+    async def signing_key(self, request: m.GetSigningKey | m.GetChosenSigningKey, user: m.User) -> m.SigningKey:
+        """The key that signs for one day, which tells nothing of the secret."""
         await self._accounts()
-        if request.service != "s3" and self._keys.owner(request.key).admin and not user.admin:
+        is_given = isinstance(request, m.GetSigningKey)
+        number, secret = self._keys.s3_secret(
+            access_key_id(request.key) if isinstance(request, m.GetSigningKey) else request.access_key
+        )
+        if request.service != "s3" and self._keys.owner(number).admin and not user.admin:
             # with the console's key it could sign in as that admin at another gateway
-            raise PermissionDenied(f"permission denied: {user.name} is not an admin, so cannot get an admin's S3 key")
-        login = self._keys.login(request.key)
+            raise PermissionDenied(f"permission denied: {user.name} is not an admin, so gets only S3 keys of admins")
         today = datetime.fromtimestamp(self._services.runtime.wall_time(), UTC)
         if request.day not in [f"{today + timedelta(days):%Y%m%d}" for days in SIGNING_DAYS]:
             raise BadRequest(f"the date {request.day!r} is not within the last week", hint="check the client's clock")
-        return m.SigningKey(login.signing_key(request.day, request.region, request.service))
+        return m.SigningKey(
+            signing_key(secret, request.day, request.region, request.service), 0 if is_given else number
+        )
+
+    async def check_signature(self, request: m.CheckSignature) -> m.SignatureChecked:
+        """Only yes or no: a gateway can check links and forms of Signature Version 2, but cannot make them."""
+        await self._accounts()
+        number, secret = self._keys.s3_secret(request.access_key)
+        expected = b64encode(hmac.digest(secret.encode(), request.text, "sha1"))
+        return m.SignatureChecked(number, hmac.compare_digest(expected, request.signature.encode()))
 
     async def _accounts(self) -> Accounts:
         """As new as this call."""

@@ -20,6 +20,7 @@ class Accounts:
     revoked: tuple[int, ...]
     by_name: Mapping[str, AccountRecord]
     by_key: Mapping[int, tuple[User, KeyRecord]]
+    by_chosen: Mapping[str, KeyRecord]
 
     @property
     def sealed_by(self) -> set[int]:
@@ -35,4 +36,5 @@ def read_accounts(store: IKeyValueStore) -> Accounts:
         access.revoked,
         {record.user.name: record for record in records},
         {key.info.number: (record.user, key) for record in records for key in record.keys},
+        {key.info.access_key: key for record in records for key in record.keys if key.info.access_key},
     )

@@ -12,12 +12,12 @@ from typing import Annotated
 
 from attrs import define, fields, frozen
 
-from dfs.codec.fields import U8, U16, U32, U64, AtMost, Bytes16, Bytes32, Raw, Since, Text
+from dfs.codec.fields import U8, U16, U32, U64, AtMost, Blob, Bytes16, Bytes32, Raw, Since, Text
 from dfs.codec.record import record
 from dfs.protocol.limits import Sentence
 from dfs.protocol.messages import Expiry, FolderRename, FolderSettings
 from dfs.protocol.messages.notify import MAX_TARGETS, NotifyTarget
-from dfs.protocol.messages.users import MAX_KEYS, KeyInfo, User
+from dfs.protocol.messages.users import MAX_CHOSEN, MAX_KEYS, KeyInfo, User
 from dfs.protocol.values import NOTHING, Name, PartKey, Properties, Replaces, Spec
 
 MAX_NODES_OF_A_CHUNK = 64  # replicas and tried targets together
@@ -389,11 +389,13 @@ class EventsAndBalance:
 
 @frozen
 class KeyRecord:
-    """A user's key; its secret is sealed with the cluster key of number ``sealed_by``."""
+    """A user's key; its secret is sealed with the cluster key of number ``sealed_by``, and so is the secret of
+    the S3 keys that were chosen for it."""
 
     info: KeyInfo
     sealed_by: U32
     sealed: Bytes32
+    sealed_chosen: Annotated[bytes, Blob(MAX_CHOSEN), Since(5)] = b""
 
 
 @frozen

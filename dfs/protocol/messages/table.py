@@ -183,6 +183,8 @@ REQUESTS: dict[int, Entry] = {
     0x6A: _client(m.RevokeKeys, m.Done, KEY_CHANGE),
     0x6B: _client(m.Protect, m.Done, KEY_CHANGE),
     0x6D: _client(m.GetSigningKey, m.SigningKey, Rights(rank=Rank.GATEWAY, login=True)),
+    0x64: _client(m.GetChosenSigningKey, m.SigningKey, Rights(rank=Rank.GATEWAY, login=True)),
+    0x65: _client(m.CheckSignature, m.SignatureChecked, Rights(rank=Rank.GATEWAY, login=True)),
     0x6E: _client(m.AsUser, m.Done, Rights(rank=Rank.GATEWAY)),  # and whatever answers the request within
     # chunk streams: a grant in the request is the permission
     0x40: _bulk(m.PutChunk, m.ChunkWritten),
@@ -280,6 +282,7 @@ ANSWERS: dict[int, type[Any]] = {
     0xE8: m.NewKey,
     0xE9: m.Guests,
     0xEA: m.SigningKey,
+    0x140: m.SignatureChecked,
     0xF6: m.Echoed,
     0xF8: m.Metrics,
     0xF9: m.MetaMetrics,

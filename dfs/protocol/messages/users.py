@@ -6,7 +6,7 @@ import enum
 import re
 from typing import Annotated
 
-from dfs.codec.fields import U8, U64, AtMost, Blob, Bytes32, Text
+from dfs.codec.fields import U8, U64, AtMost, Blob, Bytes32, Since, Text
 from dfs.codec.record import record
 from dfs.protocol.messages.files import Operation
 from dfs.protocol.values import Address, Name
@@ -17,20 +17,24 @@ MAX_RULE_BYTES = 8192  # of the prefixes of one user
 MAX_KEYS = 8  # of one user
 MAX_ACCOUNTS = 50  # on one page
 MAX_GUESTS = 256
+MAX_CHOSEN = 128  # bytes of an access key, and of a secret, that a user chose
+MAX_SIGNED = 32 << 10  # bytes of a text whose signature metadata checks
 PIECE_LENGTH = 0xFFFF
 
 UserName = Annotated[str, Text(64)]
 Word = Annotated[str, Text(64)]
+AccessKey = Annotated[str, Text(MAX_CHOSEN)]
 
 
 class Right(enum.IntFlag):
-    """What a rule allows; doc/security.md says what each one covers."""
+    """What a rule allows; doc/security.md says what each one covers.  MANAGE is not part of ALL."""
 
     READ = 1
     WRITE = 2
     LIST = 4
     DELETE = 8
     ALL = 15
+    MANAGE = 16
 
 
 @record
@@ -74,11 +78,21 @@ def is_user_name(name: str) -> bool:
 
 @record
 class KeyInfo:
-    """One key of a user.  Times are wall time; ``expires_ms`` 0 is never."""
+    """One key of a user.  Times are wall time; ``expires_ms`` 0 is never.  ``access_key`` is the id of
+    the S3 keys that were chosen for it, if any."""
 
     number: U64
     created_ms: U64
     expires_ms: U64
+    access_key: Annotated[AccessKey, Since(5)] = ""
+
+
+@record
+class ChosenKey:
+    """S3 keys of one's own choice.  They work beside those that follow from the key's login."""
+
+    access_key: AccessKey
+    secret: Annotated[bytes, Blob(MAX_CHOSEN)]
 
 
 @record
@@ -121,11 +135,12 @@ class AddKey:
     user: User
     is_new: bool
     lifetime_ms: U64
+    chosen: Annotated[ChosenKey | None, Since(5)] = None
 
 
 @record
 class NewKey:
-    """The only message that has a user's secret."""
+    """The only answer that has a user's secret."""
 
     number: U64
     secret: Bytes32
@@ -191,8 +206,38 @@ class GetSigningKey:
 
 
 @record
+class GetChosenSigningKey:
+    """As GetSigningKey, for S3 keys that a user chose."""
+
+    access_key: AccessKey
+    day: Word
+    region: Word
+    service: Word
+
+
+@record
 class SigningKey:
+    """``number`` is that of the user's key, in the answer to GetChosenSigningKey."""
+
     key: Bytes32
+    number: Annotated[U64, Since(5)] = 0
+
+
+@record
+class CheckSignature:
+    """Is this the signature (Version 2, in base64) of the text?  It takes the secret, which a gateway never gets."""
+
+    access_key: AccessKey
+    text: Annotated[bytes, Blob(MAX_SIGNED)]
+    signature: Word
+
+
+@record
+class SignatureChecked:
+    """``number`` is that of the user's key."""
+
+    number: U64
+    matches: bool
 
 
 @record

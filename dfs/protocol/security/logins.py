@@ -16,14 +16,19 @@ from functools import lru_cache
 
 from attrs import field, frozen
 
-from dfs.protocol.errors import PermissionDenied
-from dfs.protocol.messages.users import ADMIN
+from dfs.protocol.errors import BadRequest, PermissionDenied
+from dfs.protocol.messages.users import ADMIN, MAX_CHOSEN, ChosenKey
 from dfs.protocol.security.ring import Ring
 
 FIRST_USER_KEY = 1 << 32
 """A lower number is that of a cluster key, and stands for the key of admin that follows from it."""
 
+ANONYMOUS = FIRST_USER_KEY - 1
+"""The key that a gateway names for unsigned requests.  It opens only what is public, even in an open cluster."""
+
 _KEY = struct.Struct(">16sQ32s")
+_GIVEN = re.compile("DFS0[0-9A-F]{16}")
+_CHOSEN = re.compile(f"[A-Za-z0-9._@+-]{{3,{MAX_CHOSEN}}}")
 _LINE = re.compile(r"login1:([!-9;-~]+):([a-z2-7]{96})(?:@([!-~]+))?")
 
 
@@ -80,9 +85,23 @@ def access_key_id(key: int) -> str:
     return f"DFS{key:017X}"
 
 
+def is_chosen(access_key: str) -> bool:
+    """Whether it is an id that a user may choose.  Those that the cluster gives are not."""
+    return bool(_CHOSEN.fullmatch(access_key)) and not _GIVEN.fullmatch(access_key)
+
+
+def check_chosen(key: ChosenKey) -> None:
+    """Raises BadRequest, which does not repeat the secret."""
+    if not is_chosen(key.access_key):
+        hint = f"use 3 to {MAX_CHOSEN} letters, digits and . _ @ + -, but not the form of the ids that dfs gives"
+        raise BadRequest(f"{key.access_key[:MAX_CHOSEN]!r} cannot be an access key", hint)
+    if not re.fullmatch(rb"[ -~\x80-\xff]{8,%d}" % MAX_CHOSEN, key.secret):
+        raise BadRequest(f"a secret key must be one line of 8 to {MAX_CHOSEN} bytes")
+
+
 def key_number(access_key: str) -> int:
     """Raises PermissionDenied."""
-    if not re.fullmatch(r"DFS0[0-9A-F]{16}", access_key):
+    if not _GIVEN.fullmatch(access_key):
         raise PermissionDenied("permission denied: this is not a dfs access key id", "`dfs login --s3` prints yours")
     return int(access_key[3:], 16)
 

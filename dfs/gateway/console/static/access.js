@@ -6,7 +6,7 @@ import {
   button, cells, choice, copyable, date, dialog, field, fill, h, meter, named, size, table, toast,
 } from "./ui.js";
 
-const RIGHTS = { read: 1, list: 4, write: 2, delete: 8 };
+const RIGHTS = { read: 1, list: 4, write: 2, delete: 8, manage: 16 };
 const PRESETS = [[15, "read, write and delete"], [7, "read and write"], [5, "read only"]];
 let root, current;
 
@@ -83,9 +83,9 @@ function userDetails(user) {
     ],
     h("h3", {}, "Keys"),
     name === "admin" && h("p.soft", {}, "Its first key follows from the cluster's: dfs login --s3 prints it."),
-    user.keys.map(({ key, at, until }) => h("div.row", {}, h("code", {}, key),
+    user.keys.map(({ key, chosen, at, until }) => h("div.row", {}, h("code", {}, chosen || key),
       h("small.grow", {}, until ? `ends ${date(until)}` : `made ${date(at)}`),
-      button("Revoke", end("Revoke", key, "revoke", { name, key }), "bare"))),
+      button("Revoke", end("Revoke", chosen || key, "revoke", { name, key }), "bare"))),
     h("p", {}, button("Add a key", async () => showKey(name, await post("key", { name })), "bare")));
 }
 

@@ -1,0 +1,105 @@
+"""Who sent a request or signed a form.  The gateway never has a secret: it gets the signing key of one day, and for
+Signature Version 2 the cluster compares."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Iterable
+from typing import TypeVar
+
+from attrs import field, frozen
+
+from dfs.gateway.http import Request
+from dfs.gateway.s3 import signature_v2
+from dfs.gateway.s3.errors import S3Error
+from dfs.gateway.s3.signature import (
+    ALGORITHM,
+    UNSIGNED,
+    Signature,
+    read_form_signature,
+    read_signature,
+    verify,
+    verify_form,
+)
+from dfs.gateway.services import Services
+from dfs.protocol.errors import PermissionDenied, UnknownRequest
+from dfs.protocol.security.logins import ANONYMOUS, access_key_id
+
+T = TypeVar("T")
+GUEST_KEY = access_key_id(ANONYMOUS)
+V2_FIELDS = ("awsaccesskeyid", "signature", "policy")
+V4_FIELDS = ("x-amz-algorithm", "x-amz-credential", "x-amz-date", "x-amz-signature", "policy")
+
+
+@frozen
+class Sender:
+    """``access_key`` is the id by which the cluster knows the key, also where the user chose another.
+    ``signature`` and ``signing_key`` serve to check the chunks of a body."""
+
+    access_key: str
+    signature: Signature = Signature("", "", "", "", UNSIGNED)
+    signing_key: bytes = field(default=b"", repr=False)
+
+    @property
+    def is_guest(self) -> bool:
+        return self.access_key == GUEST_KEY
+
+
+def _without_key(access_key: str, request: Request) -> Sender:
+    return Sender(access_key, Signature("", "", "", "", request.headers.get("x-amz-content-sha256", UNSIGNED)))
+
+
+async def sender_of(services: Services, request: Request, operation: str, hosted_bucket: str) -> Sender:
+    """A guest where nothing is signed.  Raises S3Error."""
+    now = services.runtime.wall_time()
+    external_url = "" if hosted_bucket else services.config.external_url  # a host that names the bucket is signed
+    if signature_v2.is_link(request):
+        link = signature_v2.read_link(request, operation, now, hosted_bucket, external_url)
+        return _without_key(await _check_v2(services, link.access_key, link.texts, link.signature), request)
+    if not request.headers.get("authorization") and not {"X-Amz-Algorithm", "X-Amz-Signature"} & set(request.query):
+        return _without_key(GUEST_KEY, request)
+    signature = read_signature(request, now)
+    access_key, key = await _signer(services, signature)
+    verify(request, signature, key, external_url)
+    return Sender(access_key, signature, key)
+
+
+async def signer_of_form(services: Services, fields: dict[str, str]) -> Sender:
+    """A guest where the form has no field of a signature.  Raises S3Error."""
+    if not any(name in fields for name in V2_FIELDS + V4_FIELDS):
+        return Sender(GUEST_KEY)
+    needed = V4_FIELDS if any(name in fields for name in V4_FIELDS[:-1]) else V2_FIELDS
+    if missing := [name for name in needed if not fields.get(name)]:
+        raise S3Error("InvalidArgument", f"a signed form needs the field {missing[0]} before its file")
+    if needed is V2_FIELDS:
+        texts = [fields["policy"].encode()]
+        return Sender(await _check_v2(services, fields["awsaccesskeyid"], texts, fields["signature"]))
+    signature = read_form_signature(fields)
+    access_key, key = await _signer(services, signature)
+    verify_form(fields["policy"], signature, key)
+    return Sender(access_key)
+
+
+async def _signer(services: Services, signature: Signature) -> tuple[str, bytes]:
+    users = (await services.client()).users
+    return await _of_known_key(users.signer(signature.access_key, signature.day, signature.region))
+
+
+async def _check_v2(services: Services, access_key: str, texts: Iterable[bytes], signature: str) -> str:
+    users, tried = (await services.client()).users, []
+    for text in texts:
+        try:
+            if known := await _of_known_key(users.check_signature(access_key, text, signature)):
+                return known
+        except UnknownRequest:
+            sentence = f"Signature Version 2 needs newer metadata servers; until then use {ALGORITHM}"
+            raise S3Error("InvalidRequest", sentence) from None
+        tried.append(text.decode("latin-1"))
+    sentence = "the signature does not match: check the secret key, and send the Content-Type that was signed"
+    raise S3Error("SignatureDoesNotMatch", sentence, StringToSign=tried[0])
+
+
+async def _of_known_key(asking: Awaitable[T]) -> T:
+    try:
+        return await asking
+    except PermissionDenied as error:
+        raise S3Error("InvalidAccessKeyId", f"{error.message}; `dfs login --s3` prints your keys") from None

@@ -1,0 +1,114 @@
+"""PostObject: a browser uploads by a form that an application has signed.
+
+The fields are read and checked first.  The form then becomes a PutObject of its signer, so it passes the same checks of
+headers and rights as any other, and its file streams into the upload.
+"""
+
+from __future__ import annotations
+
+import re
+from collections.abc import AsyncIterator
+from urllib.parse import quote, urlencode, urlsplit, urlunsplit
+
+from attrs import evolve, frozen
+
+from dfs.gateway.http import Request, Response
+from dfs.gateway.s3 import documents, metadata, objects, tags
+from dfs.gateway.s3.authentication import Sender, signer_of_form
+from dfs.gateway.s3.call import Call
+from dfs.gateway.s3.errors import S3Error
+from dfs.gateway.s3.form_data import MAX_FIELDS, STEP, FormData
+from dfs.gateway.s3.form_policy import ANY_SIZE, parse_form_policy
+from dfs.gateway.services import Services
+from dfs.protocol.limits import MAX_SMALL
+
+AS_HEADERS = {"content-type", "content-md5", "if-match", "if-none-match", *map(str.lower, metadata.KEPT)}
+RENAMED = {"acl": "x-amz-acl", "x-amz-checksum-algorithm": "x-amz-sdk-checksum-algorithm"}
+NOT_IN_FORMS = ("x-amz-copy-source", "x-amz-decoded-content-length", "x-amz-trailer")
+
+
+@frozen
+class Form:
+    """A form whose signature and policy hold.  ``request`` is the PutObject that it stands for."""
+
+    sender: Sender
+    request: Request
+    fields: dict[str, str]
+
+    @property
+    def key(self) -> str:
+        return self.fields["key"]
+
+    async def store(self, call: Call) -> Response:
+        """Upload the file, and answer as the form asks."""
+        redirect = self._redirect()
+        headers = (await objects.put_object(call)).headers
+        if redirect:
+            stored = urlencode({"bucket": call.bucket, "key": call.key, "etag": headers["ETag"]})
+            target = urlsplit(redirect)
+            location = urlunsplit(target._replace(query=f"{target.query}&{stored}".lstrip("&")))
+            return Response(303, headers | {"Location": location})
+        headers["Location"], status = call.location, self.fields.get("success_action_status")
+        if status == "201":
+            result = {"Location": call.location, "Bucket": call.bucket, "Key": call.key, "ETag": headers["ETag"]}
+            return documents.answer("PostResponse", result, headers, 201, namespace=False)
+        return Response(200 if status == "200" else 204, headers)
+
+    def _redirect(self) -> str:
+        """As in S3, an address that cannot be read counts as absent."""
+        address = quote(self.fields.get("success_action_redirect") or self.fields.get("redirect", ""), "%/:?&=#+@,;~")
+        return address if re.fullmatch(r"https?://[\w.:@-]+([/?#].*)?", address, re.ASCII) else ""
+
+
+async def read_form(services: Services, request: Request, bucket: str) -> Form:
+    """Read the body up to its file.  Raises S3Error."""
+    data = FormData(request.headers.get("content-type", ""), request.body())
+    fields = await data.fields()
+    if not fields.get("key"):
+        raise S3Error("InvalidArgument", "the form needs the field key before its file")
+    policy = parse_form_policy(fields["policy"]) if fields.get("policy") else None
+    sender = await signer_of_form(services, fields)
+    if fields.setdefault("bucket", bucket) != bucket:
+        raise S3Error("AccessDenied", "the form is for another bucket than its address names")
+    if policy is not None:
+        policy.check(fields, services.runtime.wall_time())
+    least, most = policy.sizes if policy else ANY_SIZE
+    if request.length is not None and request.length > most + 2 * (MAX_FIELDS + STEP):
+        raise _too_large(most)
+    file, headers = _limited(data.file(), least, most), await _headers(fields)
+    headers["host"] = request.headers.get("host", "")
+    if request.length is not None and request.length <= MAX_SMALL:  # so that it can travel together with others
+        content = b"".join([piece async for piece in file])
+        file, headers["content-length"] = _once(content), str(len(content))
+    else:
+        headers["transfer-encoding"] = "chunked"
+    return Form(sender, evolve(request, method="PUT", query={}, headers=headers, body=lambda: file), fields)
+
+
+async def _headers(fields: dict[str, str]) -> dict[str, str]:
+    if unfit := [name for name in fields if name.startswith(NOT_IN_FORMS)]:
+        raise S3Error("InvalidArgument", f"a form cannot have the field {unfit[0][:100]}")
+    named = {RENAMED.get(name, name): value for name, value in fields.items()}
+    headers = {name: value for name, value in named.items() if name in AS_HEADERS or name.startswith("x-amz-")}
+    if fields.get("tagging"):
+        headers["x-amz-tagging"] = urlencode(tags.tags_in(await documents.parse(_once(fields["tagging"].encode()))))
+    return {name: metadata.header_value(value) for name, value in headers.items()}
+
+
+async def _once(content: bytes) -> AsyncIterator[bytes]:
+    yield content
+
+
+def _too_large(most: int) -> S3Error:
+    return S3Error("EntityTooLarge", f"the form allows files of at most {most} bytes", MaxSizeAllowed=str(most))
+
+
+async def _limited(pieces: AsyncIterator[bytes], least: int, most: int) -> AsyncIterator[bytes]:
+    """A wrong size raises before the end, so the upload never commits."""
+    size = 0
+    async for piece in pieces:
+        if (size := size + len(piece)) > most:
+            raise _too_large(most)
+        yield piece
+    if size < least:
+        raise S3Error("EntityTooSmall", f"the form needs a file of at least {least} bytes", MinSizeAllowed=str(least))
