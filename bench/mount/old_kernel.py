@@ -8,6 +8,7 @@ writes to its own memory, and has no network but its own loopback.
 
 from __future__ import annotations
 
+import os
 import re
 import shlex
 import shutil
@@ -18,7 +19,7 @@ from pathlib import Path
 
 KERNEL, MODULES = "linux.uml", Path("/usr/lib/uml/modules")
 TIMEOUT = 1800
-TESTS = [sys.executable, "-m", "twisted.trial", "--temp-directory=/run/trial", "dfs.mount"]
+TESTS = [sys.executable, "-m", "twisted.trial", "--temp-directory=/run/trial", "--reporter=bwverbose", "dfs.mount"]
 
 LOAD = "import ctypes, sys; m = open(sys.argv[1], 'rb').read(); sys.exit(ctypes.CDLL(None).init_module(m, len(m), b''))"
 INIT = """#!/bin/sh
@@ -36,6 +37,7 @@ def main() -> int:
     if module is None or not shutil.which(KERNEL):
         print("the mount on an older Linux: skipped, because the package user-mode-linux is not installed")
         return 0
+    os.sched_setaffinity(0, {max(os.sched_getaffinity(0))})  # the guest's processes only ever wait for each other
     with tempfile.TemporaryDirectory(prefix="dfs-uml-") as folder:
         load, command = shlex.join([sys.executable, "-c", LOAD, str(module)]), shlex.join(sys.argv[1:] or TESTS)
         init = Path(folder, "init")

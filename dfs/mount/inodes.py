@@ -114,6 +114,7 @@ class Inode:
     :ivar version: the file id, that of its marker for a folder; 0 while nothing is stored.
     :ivar info: the version as the cluster last told it; this mount may have stored another since.
     :ivar edited_at: when this mount last changed it, by the reactor's clock.  Older answers of the cluster are void.
+    :ivar told_change_ms: the cluster's time of its last change; None after a change by this mount.
     :ivar readers: how many handles have it open for reading.
     :ivar cached: the kernel has no pages of it from this offset on.
     :ivar is_dirty: it has changes that are not stored.
@@ -133,6 +134,7 @@ class Inode:
     info: FileInfo | None = None
     lookups: int = 0
     edited_at: float = 0.0
+    told_change_ms: int | None = 0
     readers: int = 0
     cached: int = 0
     is_dirty: bool = False
@@ -242,8 +244,15 @@ class Inodes:
         return inode
 
     def update(self, inode: Inode, info: FileInfo | None) -> None:
-        """Take over what the cluster told of it."""
+        """Take over what the cluster told of it.
+
+        After a change of its own the mount keeps its ctime.  The cluster's is a little later, and ``tar`` or ``git``
+        would take it for a second change."""
         properties = (info.properties if info else None) or Properties()
+        if info is not None:
+            if inode.told_change_ms not in (None, info.last_change_ms) or properties != inode.properties:
+                inode.changed_ns = max(inode.changed_ns, info.last_change_ms * 10**6)
+            inode.told_change_ms = info.last_change_ms
         if properties.modified_ns not in (0, inode.properties.modified_ns):
             inode.modified_ns = properties.modified_ns
         inode.info, inode.properties = info, properties
@@ -255,7 +264,7 @@ class Inodes:
 
     def edited(self, inode: Inode, modified: bool = False) -> None:
         """This mount changed its attributes or its name; if ``modified``, its bytes or the names in it."""
-        inode.edited_at, inode.changed_ns = self.reactor.seconds(), time.time_ns()
+        inode.edited_at, inode.changed_ns, inode.told_change_ms = self.reactor.seconds(), time.time_ns(), None
         if modified:
             inode.accessed_ns = inode.modified_ns if inode.accessed_ns is None else inode.accessed_ns
             inode.modified_ns = inode.changed_ns

@@ -179,7 +179,7 @@ class Namespace:
                 raise
             folder.properties = evolve(folder.properties, modified_ns=modified_ns)
             folder.modified_ns = self.touched.get(folder, modified_ns)
-            folder.edited_at = self._inodes.reactor.seconds()
+            folder.edited_at, folder.told_change_ms = self._inodes.reactor.seconds(), None
 
     async def sync_folder(self, folder: Inode) -> None:
         """Make its names durable: those of new files that are still open are not yet."""

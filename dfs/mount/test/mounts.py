@@ -7,10 +7,11 @@ from threading import Event
 
 from twisted.trial.unittest import SkipTest
 
+from dfs.cli.cluster import lifecycle
 from dfs.client.errors import LocalFileError
 from dfs.mount import fusermount
 from dfs.mount.inodes import FRESH
-from dfs.test.functional.cluster import RealClusterCase
+from dfs.test.functional import cluster
 
 
 def outlast_cache():
@@ -18,7 +19,9 @@ def outlast_cache():
     Event().wait(FRESH + 0.1)
 
 
-class MountCase(RealClusterCase):
+class MountCase(cluster.RealClusterCase):
+    """The limits of time are wide, because these tests also run in User-Mode Linux, which starts programs slowly."""
+
     def setUp(self):
         super().setUp()
         try:
@@ -26,7 +29,10 @@ class MountCase(RealClusterCase):
         except LocalFileError as error:
             raise SkipTest(f"FUSE is not available here: {error.message}") from error
         fusermount.unmount(self.folder)
-        self.up(meta=1, chunks=1, DFS_REPLICATION="1", DFS_READ_GRACE="600", DFS_PATIENCE="4")
+        self.patch(lifecycle, "START_TIMEOUT", 300)  # commands are forks of this process
+        self.patch(cluster, "TIMEOUT", 600)
+        times = {"DFS_DEAD_AFTER": "600", "DFS_SUSPECT_AFTER": "60", "DFS_HEARTBEAT_INTERVAL": "2"}
+        self.up(meta=1, chunks=1, DFS_REPLICATION="1", DFS_READ_GRACE="600", **times)
 
     def mount(self, name, **settings):
         """The folder of a new mount."""

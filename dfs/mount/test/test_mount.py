@@ -18,7 +18,7 @@ MIB = 1 << 20
 class MountTests(MountCase):
     def test_mount(self):
         """What one mount closed the other opens, whole; what cannot be stored fails and is kept."""
-        self.patch(channel, "MOST_INODES", 300)  # commands are forks of this process
+        self.patch(channel, "MOST_INODES", 300)
         self.a, self.b = self.mount("a"), self.mount("b")
         for step in (
             self.close_to_open, self.two_writers, self.large_files, self.names, self.many_names,
@@ -140,14 +140,14 @@ class MountTests(MountCase):
         self.assertEqual(os.listdir(folder), [])
 
     def lost_cluster(self):
-        content = os.urandom(5 * MIB)
-        with (self.a / "file").open("wb", 0) as file:
+        content, hasty = os.urandom(5 * MIB), self.mount("hasty", DFS_PATIENCE="4")
+        with (hasty / "file").open("wb", 0) as file:
             self.kill("meta-1")
             file.write(content)
-            listing = subprocess.Popen(["ls", self.b], stderr=subprocess.PIPE, env={**os.environ, "LC_ALL": "C"})
+            listing = subprocess.Popen(["ls", hasty], stderr=subprocess.PIPE, env={**os.environ, "LC_ALL": "C"})
             self.refused(errno.EIO, file.close)
         self.assertIn(b"Input/output error", listing.communicate()[1])
         self.assertTrue(self.kept() == content)
         self.heal()
-        self.assertEqual((self.a / "file").read_bytes(), b"saved")
+        self.assertEqual([(each / "file").read_bytes() for each in (self.a, hasty)], [b"saved"] * 2)
         self.assertEqual(len(os.listdir(Path(self.folder, "state/mount"))), 3)

@@ -51,7 +51,7 @@ class IdentityTests(PromiseCase):
         self.a, self.b = self.mount("a"), self.mount("b")
         for step in (
             self.growing_file, self.children, self.copies, self.locks, self.record_locks, self.shared_logs,
-            self.folder_race, self.new_mount,
+            self.folder_race, self.change_times, self.new_mount,
         ):  # fmt: skip
             step()
         self.log()
@@ -175,6 +175,19 @@ signal.sigwait([signal.SIGUSR1]); open({str(path)!r}).close(); print(flush=True)
                 outcomes = pool.map(publish, (self.a, self.b), [number] * 2, [Barrier(2, timeout=60)] * 2)
                 self.assertEqual(sorted(outcomes), [(0, True), (errno.ENOTEMPTY, True)])
 
+    def change_times(self):
+        self.dfs("put", "-", "timed", data=b"bytes")
+        (self.a / "own").write_bytes(b"bytes")
+        before, own = (self.a / "timed").stat(), (self.a / "own").stat()
+        (self.b / "timed").rename(self.b / "renamed")
+        renamed = (self.a / "renamed").stat()
+        (self.b / "renamed").chmod(0o600)
+        outlast_cache()
+        changed = (self.a / "renamed").stat()
+        self.assertTrue(before.st_ctime_ns < renamed.st_ctime_ns < changed.st_ctime_ns)
+        self.assertEqual(changed.st_mtime_ns, before.st_mtime_ns)
+        self.assertEqual((self.a / "own").stat().st_ctime_ns, own.st_ctime_ns)
+
     def new_mount(self):
         for name in ("january", "march"):
             (self.a / "p" / name).mkdir(parents=True)
@@ -248,7 +261,7 @@ class DurabilityTests(PromiseCase):
             self.until(lambda: (self.witness / "service.log").read_bytes() == b"before\nafter\n", "its next line")
 
     def outage(self):
-        patient, hasty = self.mount("patient", DFS_PATIENCE="600"), self.witness
+        patient, hasty = self.mount("patient", DFS_PATIENCE="600"), self.mount("hasty", DFS_PATIENCE="4")
         log, table = self.opened(hasty / "log"), self.opened(hasty / "table", "w+b")
         for file in (log, table):
             file.write(b"1")
