@@ -39,6 +39,7 @@ PAGE = os.sysconf("SC_PAGE_SIZE")
 
 # Ranges of st_ino above those of file ids.  All stay below 2**53, which JavaScript can still tell apart.
 HASHED, SPARE = 1 << 51, 1 << 52
+MOST_PASSED_ON = 1024
 
 
 def refusal(number: int) -> OSError:
@@ -196,6 +197,7 @@ class Inodes:
         self._numbers = count(2)
         self._spare_serials = count(SPARE + secrets.randbelow(HASHED))
         self._serials = Counter[int]()
+        self._passed_on: dict[tuple[int, str], tuple[int, float]] = {}
         self._user = os.getuid(), os.getgid()
         self._began_ns = now = time.time_ns()
         self.root = Inode(1, 1, modes.S_IFDIR, Dentry(None, prefix), Properties(), now, now, lookups=1)
@@ -221,11 +223,7 @@ class Inodes:
     def learn(self, parent: Inode, part: str, info: FileInfo | None, asked_at: float, opening: bool = False) -> Inode:
         """The inode for what the cluster told: a file, a marker, or with None a folder that has no marker.
 
-        A new version keeps the serial of the former one, unless a program is reading that: ``tail -F`` takes a new
-        serial as its sign to open the file again.
-
-        :param opening: the kernel repeats an ``open``.  Then the serial stays in any case, because ``cp`` and others
-            compare it with the one that they saw just before.
+        :param opening: the kernel repeats an ``open`` that found a newer version.
         """
         inode = parent.child(part)
         if inode is not None and self.is_ahead(inode, asked_at):
@@ -233,15 +231,32 @@ class Inodes:
         properties = (info.properties if info else None) or Properties()
         kind = type_of(properties) if info and not info.name.endswith("/") else modes.S_IFDIR
         if inode is None or inode.type != kind or (info and not inode.is_folder and inode.version != info.file_id):
-            former = parent.children[part].inodes[-1] if part in parent.children else None
-            if former and kind == former.type == modes.S_IFREG and (opening or not former.readers):
-                serial = former.serial
-            elif (serial := serial_of(parent.name + part, info.file_id if info else 0)) in self._serials:
+            serial = self._inherit(parent, part, asked_at, opening) if kind == modes.S_IFREG else 0
+            if not serial and (serial := serial_of(parent.name + part, info.file_id if info else 0)) in self._serials:
                 serial = 0  # a file that was renamed elsewhere has left it to its former name
             changed_ns = info.created_ms * 10**6 if info else self._began_ns
             inode = self.add(parent, part, kind, properties, changed_ns, serial)
         self.update(inode, info)
         return inode
+
+    def _inherit(self, parent: Inode, part: str, asked_at: float, opening: bool) -> int:
+        """The serial of the file's former version, or 0.  ``cp`` compares the serials before and after its ``open``.
+
+        A version that is being read keeps its serial to itself where it can: ``tail -F`` takes a new one as its sign to
+        open the file again.  The kernel forgets a replaced inode and then looks the name up once more, so the serial is
+        remembered for a moment."""
+        key, dentry = (parent.number, part), parent.children.get(part)
+        serial, noted_at = self._passed_on.pop(key, (0, 0.0))
+        if dentry is not None:
+            former = dentry.inodes[-1]
+            serial = former.serial if former.type == modes.S_IFREG and (opening or not former.readers) else 0
+        elif asked_at - noted_at > FRESH or serial in self._serials:
+            serial = 0
+        if serial:
+            self._passed_on[key] = serial, self.reactor.seconds()
+            if len(self._passed_on) > MOST_PASSED_ON:
+                del self._passed_on[next(iter(self._passed_on))]
+        return serial
 
     def update(self, inode: Inode, info: FileInfo | None) -> None:
         """Take over what the cluster told of it.

@@ -87,12 +87,20 @@ class IdentityTests(PromiseCase):
 
     def copies(self):
         here, there, copy = self.a / "copied", self.b / "copied", Path(self.folder, "copy")
-        here.write_bytes(b"0")
-        with there.open("rb") as reader:
+
+        def change_and_copy():
             for text in (b"1", b"22", b"333"):
                 here.write_bytes(text)
                 subprocess.run(["cp", there, copy], check=True)
                 self.assertEqual(copy.read_bytes(), text)
+
+        change_and_copy()
+        number = there.stat().st_ino
+        here.write_bytes(b"0")
+        self.until(lambda: there.stat().st_size == 1, "the new version")
+        self.assertEqual(there.stat().st_ino, number)
+        with there.open("rb") as reader:
+            change_and_copy()
             self.assertEqual(reader.read(), b"0")
         with there.open("rb") as follower:  # as `tail -F`
             here.write_bytes(b"4444")
