@@ -44,13 +44,16 @@ def main() -> int:
         init.write_text(INIT.format(load=load, folder=shlex.quote(str(Path.cwd())), command=command))
         init.chmod(0o700)
         options = ["mem=1536M", "rootfstype=hostfs", "ro", f"init={init}", f"uml_dir={folder}", "quiet"]
-        output = subprocess.run(
+        code = 1
+        with subprocess.Popen(
             ["timeout", str(TIMEOUT), KERNEL, *options, "con=null", "con0=null,fd:1"], stdin=subprocess.DEVNULL,
-            stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, errors="replace", check=False,
-        ).stdout  # fmt: skip
-    print(re.sub(r"\n\n", "\n", output[max(0, output.find("\nLinux ")) :]).strip())
-    codes = re.findall(r"^exit code (\d+)", output, re.MULTILINE)
-    return int(codes[-1]) if codes else 1
+            stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True, errors="replace",
+        ) as guest:  # fmt: skip
+            for line in filter(str.strip, guest.stdout or ()):
+                print(line, end="", flush=True)
+                if found := re.fullmatch(r"exit code (\d+)\n", line):
+                    code = int(found[1])
+    return code
 
 
 if __name__ == "__main__":

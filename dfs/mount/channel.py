@@ -6,7 +6,7 @@ import errno
 import os
 import traceback
 from collections.abc import Awaitable, Callable
-from contextlib import AbstractAsyncContextManager, suppress
+from contextlib import suppress
 from functools import partial
 from itertools import islice
 from struct import Struct, iter_unpack, pack, unpack_from
@@ -20,8 +20,8 @@ from dfs.client.concurrency import ByteSemaphore, gather, pause
 from dfs.client.errors import DFSError, Unavailable
 from dfs.mount.callers import has_signal
 from dfs.mount.files import PASSED_ON
-from dfs.mount.inodes import Inode, holding
-from dfs.mount.operations import AT_ONCE, BLOCK, LARGEST_WRITE, OPERATIONS, RENAME, RENAME2, Operations, Request
+from dfs.mount.inodes import Holding, Inode
+from dfs.mount.operations import AT_ONCE, BLOCK, LARGEST_WRITE, OPERATIONS, RENAME, RENAME2, WRITE, Operations, Request
 from dfs.runtime.interfaces import IThreads
 
 REQUEST = Struct("=4xIQQIII4x")  # fuse_in_header: operation, its number, inode, uid, gid, pid
@@ -93,8 +93,8 @@ class Channel:
         if jobs:
             await gather(self._reactor, (work() for _ in jobs[:STORES]))
 
-    def _turn(self, turns: int) -> AbstractAsyncContextManager[None]:
-        return holding(self._reactor, self._turns.acquire(turns), lambda: self._turns.release(turns))
+    def _turn(self, turns: int) -> Holding:
+        return Holding(self._reactor, self._turns.acquire(turns), lambda: self._turns.release(turns))
 
     def fileno(self) -> int:
         return self._descriptor
@@ -137,6 +137,8 @@ class Channel:
         self._running[number] = request
         code, body = 0, None
         try:
+            if operation == WRITE and self._operations.before_write(request, *fields):
+                await self._invalidate()
             moved = request.inode.child(request.names[0]) if operation in (RENAME, RENAME2) else None
             async with self._turn(AT_ONCE if moved and moved.is_folder else 1):
                 if not request.is_abandoned:
@@ -149,7 +151,7 @@ class Channel:
             code = errno.EINTR
         except Exception as error:  # noqa: BLE001 - the calling program is told
             code = errno.EINTR if request.is_abandoned else self._number_of(error, request.inode)
-        if request.needs_fresh_pages:
+        if request.needs_fresh_pages and (self._inodes.stale or self._invalidating.locked):
             await self._invalidate()
         self._finish(number, code, body)
         self._buffer = self._buffer or lent
@@ -209,12 +211,11 @@ class Channel:
     async def _invalidate(self) -> None:
         """Return when the kernel has dropped all stale pages.  No request that holds a page may wait for this."""
         stale, lock = self._inodes.stale, self._invalidating
-        if stale or lock.locked:
-            async with holding(self._reactor, lock.acquire(), lock.release):
-                notices = [pack("=Qq8x", inode.number, offset) for inode, offset in stale.items()]
-                stale.clear()
-                if notices:
-                    await self._notify(INVALIDATE_INODE, notices)
+        async with Holding(self._reactor, lock.acquire(), lock.release):
+            notices = [pack("=Qq8x", inode.number, offset) for inode, offset in stale.items()]
+            stale.clear()
+            if notices:
+                await self._notify(INVALIDATE_INODE, notices)
 
     async def _evict(self) -> None:
         """Have the kernel forget the oldest files."""

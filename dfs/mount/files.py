@@ -33,8 +33,8 @@ from dfs.client.remote_file import RemoteFile
 from dfs.client.results import UploadResult
 from dfs.disk.errors import DiskError
 from dfs.mount.callers import UNKNOWN, process_of
-from dfs.mount.inodes import FRESH, Inode, Inodes, holding, refusal, type_of
-from dfs.mount.local_copy import TAIL, CopySource, LocalCopy
+from dfs.mount.inodes import FRESH, Holding, Inode, Inodes, refusal, type_of
+from dfs.mount.local_copy import TAIL, CopyFolder, CopySource, LocalCopy
 from dfs.protocol.messages import Access, Right, Source
 from dfs.protocol.values import CHUNK_SIZE, S3_TIME, Properties, for_other_bytes
 from dfs.runtime.interfaces import IThreads
@@ -118,7 +118,8 @@ class Files:
     def __init__(
         self, client: Client, threads: IThreads, inodes: Inodes, options: WriteOptions, warn: Callable[[str], None]
     ) -> None:
-        self._client, self._threads, self._inodes, self._warn = client, threads, inodes, warn
+        self._client, self._inodes, self._warn = client, inodes, warn
+        self._copies = CopyFolder(threads, options.folder)
         self.options = options
         self.opened: dict[Inode, OpenFile] = {}
         self._access: Access | None = None
@@ -147,7 +148,8 @@ class Files:
         if not (is_fresh or inode.is_dirty or inode.is_removed):
             reader = await self._check(inode)
         file = self.opened.setdefault(inode, OpenFile(inode, inode.size, self._inodes.reactor.seconds()))
-        reads, is_direct = flags & os.O_ACCMODE != os.O_WRONLY, writes and bool(flags & os.O_APPEND)
+        reads = flags & os.O_ACCMODE != os.O_WRONLY
+        is_direct = writes and (not reads or bool(flags & os.O_APPEND))
         file.handles.add(handle := Handle(file, reads, writes, is_direct, reader, file.losses))
         inode.readers += reads
         if not inode.version and file.copy is None:
@@ -191,7 +193,7 @@ class Files:
     async def _read_stored(self, handle: Handle, offset: int, length: int) -> bytes:
         if not handle.file.inode.version:
             return b""
-        async with holding(self._inodes.reactor, handle.lock.acquire(), handle.lock.release):
+        async with Holding(self._inodes.reactor, handle.lock.acquire(), handle.lock.release):
             if handle.reader is None or handle.reader.info.file_id != handle.file.inode.version:
                 handle.reader = await self._reader(handle.file.inode)
             handle.reader.seek(offset)
@@ -242,7 +244,7 @@ class Files:
 
     def _copy(self, file: OpenFile) -> LocalCopy:
         if file.copy is None:
-            file.copy = LocalCopy(self._threads, self.options.folder, file.inode.name, file.stored)
+            file.copy = LocalCopy(self._copies, file.inode.name, file.stored)
         return file.copy
 
     async def _prepare(self, file: OpenFile, offset: int, needed: int) -> None:

@@ -18,8 +18,8 @@ import secrets
 import stat as modes
 import time
 from collections import Counter
-from collections.abc import AsyncIterator, Callable
-from contextlib import AbstractAsyncContextManager, asynccontextmanager, nullcontext
+from collections.abc import Callable
+from contextlib import AbstractAsyncContextManager, nullcontext
 from itertools import count
 from typing import Any
 
@@ -75,16 +75,22 @@ def serial_of(name: str, version: int) -> int:
     return HASHED + int.from_bytes(hashlib.sha256(name.encode()).digest()) % HASHED
 
 
-@asynccontextmanager
-async def holding(reactor: Any, acquired: Deferred[Any], release: Callable[[], None]) -> AsyncIterator[None]:
-    """Hold a lock.  A caller that had to wait goes on in a new turn of the reactor, so that the stack stays short."""
-    if not acquired.called:
-        await acquired
-        await pause(reactor, 0)
-    try:
-        yield
-    finally:
-        release()
+@define
+class Holding:
+    """Holds a lock in ``async with``.  A caller that had to wait goes on in a new turn of the reactor, so that the
+    stack stays short.  It is a class because each request uses it, and a generator costs several times as much."""
+
+    reactor: Any
+    acquired: Deferred[Any]
+    release: Callable[[], None]
+
+    async def __aenter__(self) -> None:
+        if not self.acquired.called:
+            await self.acquired
+            await pause(self.reactor, 0)
+
+    async def __aexit__(self, *_: object) -> None:
+        self.release()
 
 
 @define(eq=False)
@@ -305,7 +311,7 @@ class Inodes:
 
     def locked(self, dentry: Dentry | None) -> AbstractAsyncContextManager[None]:
         """Held by whatever changes the file, in any of its versions."""
-        return holding(self.reactor, dentry.lock.acquire(), dentry.lock.release) if dentry else nullcontext()
+        return Holding(self.reactor, dentry.lock.acquire(), dentry.lock.release) if dentry else nullcontext()
 
     def owner(self, inode: Inode) -> tuple[int, int]:
         return (pair(inode.properties.get(OWNER)) if inode.properties.own else None) or self._user

@@ -11,20 +11,43 @@ import tempfile
 import time
 from collections.abc import Callable
 from contextlib import suppress
+from functools import partial
+from typing import TypeVar
 
 from zope.interface import implementer
 
 from dfs.client.concurrency import Gate
 from dfs.client.upload.sources import FileBody, ISource
 from dfs.disk.real import RealDisk, RealFile
-from dfs.disk.sparse import write_sparse
+from dfs.disk.sparse import BLOCK, write_sparse
 from dfs.runtime.interfaces import IThreads
+
+T = TypeVar("T")
 
 TAIL = 256 << 10
 """Bytes at the end of a copy that its upload leaves for later, because programs often go back a little."""
-SMALL, QUICK = 128 << 10, 0.002
-"""Handing a small write to a thread costs several times as much as the write, which only fills the page cache.  So up
-to SMALL bytes are written on the reactor, as long as the call before took less than QUICK seconds."""
+SMALL, QUICK = 128 << 10, 0.002  # bytes and seconds
+
+
+class CopyFolder:
+    """Where the local copies are.
+
+    Handing a small job to a thread costs several times as much as the job, which only changes the page cache.  So jobs
+    of up to SMALL bytes run on the reactor, as long as the job before took less than QUICK seconds."""
+
+    def __init__(self, threads: IThreads, path: str) -> None:
+        self.threads, self.path = threads, path
+        self._is_quick = True
+
+    async def run(self, size: int, job: Callable[[], T]) -> T:
+        return self._timed(job) if self._is_quick and size <= SMALL else await self.threads.run(self._timed, job)
+
+    def _timed(self, job: Callable[[], T]) -> T:
+        began = time.monotonic()
+        try:
+            return job()
+        finally:
+            self._is_quick = time.monotonic() - began < QUICK
 
 
 def abandoned(folder: str) -> list[str]:
@@ -45,9 +68,9 @@ class LocalCopy:
     :ivar file: None until the first change.
     """
 
-    def __init__(self, threads: IThreads, folder: str, name: str, missing: int) -> None:
-        self._threads, self._folder, self._name = threads, folder, name
-        self._is_quick = False
+    def __init__(self, folder: CopyFolder, name: str, missing: int) -> None:
+        self._folder, self._name = folder, name
+        self._descriptor = -1
         self.file: RealFile | None = None
         self.missing = self.size = missing
 
@@ -56,26 +79,25 @@ class LocalCopy:
         if offset >= self.size:
             return b""
         assert self.file is not None
-        data: bytes = await self._threads.run(self.file.pread, min(length, self.size - offset), offset)
-        return data
+        length = min(length, self.size - offset)
+        return await self._folder.run(length, partial(self.file.pread, length, offset))
 
     async def write(self, offset: int, data: memoryview) -> None:
         size = max(self.size, offset + len(data))
 
         def write() -> None:
             file = self._opened()
+            if len(data) < BLOCK and os.pwrite(self._descriptor, data, offset) == len(data):
+                return
             write_sparse(file, [data], offset)
-            if not data[-1] and file.size() < size:  # zeros at the end were left out
+            if file.size() < size:  # zeros at the end were left out
                 file.truncate(size)
 
-        if self._is_quick and len(data) <= SMALL:
-            self._timed(write)
-        else:
-            await self._threads.run(self._timed, write)
+        await self._folder.run(len(data), write)
         self.size = size
 
     async def truncate(self, size: int) -> None:
-        await self._threads.run(lambda: self._opened().truncate(size))
+        await self._folder.run(self.size, lambda: self._opened().truncate(size))
         self.size = size
 
     async def keep(self) -> str:
@@ -86,10 +108,10 @@ class LocalCopy:
             self.file = None
             file.sync()
             file.close()
-            RealDisk().sync_folder(self._folder)
+            RealDisk().sync_folder(self._folder.path)
             return file.path
 
-        path: str = await self._threads.run(keep)
+        path: str = await self._folder.threads.run(keep)
         return path
 
     async def discard(self) -> None:
@@ -100,19 +122,14 @@ class LocalCopy:
 
         file, self.file = self.file, None
         if file is not None:
-            await self._threads.run(discard, file)
-
-    def _timed(self, work: Callable[[], None]) -> None:
-        began = time.monotonic()
-        work()
-        self._is_quick = time.monotonic() - began < QUICK
+            await self._folder.run(self.size, partial(discard, file))
 
     def _opened(self) -> RealFile:
         if self.file is None:
             label = self._name.replace("/", "%2F").encode()[-200:].decode(errors="ignore")
-            descriptor, path = tempfile.mkstemp(prefix=f"{label}.", dir=self._folder)
-            self.file = RealFile(path, descriptor)
-            fcntl.flock(descriptor, fcntl.LOCK_EX)  # tells other mounts that it is in use
+            self._descriptor, path = tempfile.mkstemp(prefix=f"{label}.", dir=self._folder.path)
+            self.file = RealFile(path, self._descriptor)
+            fcntl.flock(self._descriptor, fcntl.LOCK_EX)  # tells other mounts that it is in use
             if self.size:
                 self.file.truncate(self.size)
         return self.file

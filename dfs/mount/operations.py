@@ -3,8 +3,8 @@
 A request has the fixed fields of its kind, then names or bytes, all in the machine's byte order.  What OPERATIONS lacks
 the kernel does by itself (``copy_file_range``) or refuses (extended attributes, ``fallocate``).
 
-Reads and writes go through the kernel's page cache, which passes each write on at once.  Only handles with O_APPEND go
-past it, and the kernel is told to drop the pages that such a write changes.  doc/adr/mount.md says why.
+Handles that only write, or that append, go past the kernel's page cache.  For them the mount does what the kernel does
+for the others: it obeys O_SYNC, and keeps the cached pages right.  doc/adr/mount.md says why.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ NAME = Struct("=QQII")  # fuse_dirent: inode, the next position, length of the n
 LOCK = Struct("=QQQQIII4x")  # fuse_lk_in: handle, owner, first and last byte, type, process, flags
 NO_ENTRY = bytes(ENTRY.size + ATTRIBUTES.size)
 
-RENAME, RENAME2 = 12, 45
+RENAME, WRITE, RENAME2 = 12, 16, 45
 POSIX_LOCKS, ATOMIC_O_TRUNC, BIG_WRITES, FLOCK_LOCKS = (1 << bit for bit in (1, 3, 5, 10))
 READDIRPLUS, PARALLEL_DIROPS, MAX_PAGES = (1 << bit for bit in (13, 18, 22))
 FEATURES = POSIX_LOCKS | ATOMIC_O_TRUNC | BIG_WRITES | FLOCK_LOCKS | READDIRPLUS | PARALLEL_DIROPS | MAX_PAGES
@@ -209,6 +209,14 @@ class Operations:
     async def read(self, request: Request, handle: int, offset: int, length: int) -> bytes:
         return await self.files.read(self._handles[handle], offset, length)
 
+    def before_write(self, request: Request, number: int, offset: int, kind: int, flags: int) -> bool:
+        """Whether pages must be dropped first: one that was changed through a map would overwrite a direct write."""
+        inode = request.inode
+        if offset >= inode.cached or kind & FROM_CACHE or flags & os.O_APPEND or not self._handles[number].is_direct:
+            return False
+        self.inodes.invalidate(inode, offset)
+        return True
+
     async def write(self, request: Request, number: int, offset: int, kind: int, flags: int) -> bytes:
         """The kernel follows a cached write with ``fsync`` for O_SYNC and O_DSYNC.  For a direct one it does not."""
         handle, is_mapped = self._handles[number], bool(kind & FROM_CACHE)
@@ -308,7 +316,7 @@ OPERATIONS = {
     13: Operation(Operations.link),
     14: Operation(Operations.open, Struct("=I"), TOLD_TO_END),
     15: Operation(Operations.read, Struct("=QQI"), TOLD_TO_END),
-    16: Operation(Operations.write, Struct("=QQ4xI8xI4x")),
+    WRITE: Operation(Operations.write, Struct("=QQ4xI8xI4x")),
     17: Operation(Operations.statfs, signals=TOLD_TO_END),
     18: Operation(Operations.release, Struct("=Q")),
     20: Operation(Operations.fsync, Struct("=Q"), KILLED),

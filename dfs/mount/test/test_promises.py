@@ -66,6 +66,12 @@ class IdentityTests(PromiseCase):
                 with mmap.mmap(reader.fileno(), 0, prot=mmap.PROT_READ) as mapped:
                     self.assertEqual((mapped[:], reader.read()), (b"one\ntwo\n", b"two\n"))
             self.assertEqual(path.read_bytes(), b"one\ntwo\n")
+        with path.open("r+b", 0) as file, mmap.mmap(file.fileno(), 0) as mapped:
+            with open(os.open(path, os.O_WRONLY), "wb", 0) as writer:
+                mapped[4:7] = b"TWO"
+                writer.write(b"ONE")
+                self.assertEqual(mapped[:], b"ONE\nTWO\n")
+        self.assertEqual((self.b / path.name).read_bytes(), b"ONE\nTWO\n")
         with (self.a / "both").open("ab", 0) as log, (self.a / "both").open("rb", 0) as reader:
             log.write(b"here")
             self.assertEqual(reader.read(), b"here")
