@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from attrs import frozen
 
-from dfs.disk import probe
+from dfs.disk.keys import DiskKeys
 from dfs.protocol.interfaces import SPOKEN
 from dfs.runtime import options
 from dfs.runtime.settings import from_setting, settings_of
@@ -18,6 +18,7 @@ class ChunkServerConfig:
     :ivar listen: an endpoint description; ``advertise`` is the host:port that others use.
     :ivar meta: host:port of the metadata servers.
     :ivar key: the cluster key, 32 bytes.
+    :ivar disk_keys: with these the folder is encrypted.
     :ivar reserve: bytes that writes leave free.
     :ivar compaction: the pause between two segments whose space is given back.
     :ivar versions: the lowest and the highest version of the protocol that it speaks.
@@ -40,9 +41,11 @@ class ChunkServerConfig:
     compaction: float = 30.0
     short_circuit: bool = from_setting(options.SHORT_CIRCUIT, true_for="on")
     versions: tuple[int, int] = SPOKEN
-    probe_interval: float = probe.INTERVAL
+    probe_interval: float = from_setting(options.PROBE_INTERVAL)
+    disk_keys: DiskKeys | None = None
+    disk_is_encrypted: bool = from_setting(options.DISK_IS_ENCRYPTED, true_for="yes")
     all_hash: bool = from_setting(options.WRITE_HASH, true_for="all")
 
 
-TABLE = (options.META, *settings_of(ChunkServerConfig), options.LOG_FORMAT)
+TABLE = (options.META, *settings_of(ChunkServerConfig), options.DISK_KEY_FILE, options.LOG_FORMAT)
 """The settings that a chunk server looks at."""

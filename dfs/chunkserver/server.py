@@ -21,6 +21,7 @@ from twisted.logger import Logger
 from dfs.chunkserver.clock import ClusterClock
 from dfs.chunkserver.config import ChunkServerConfig
 from dfs.chunkserver.errors import RefusedStart
+from dfs.chunkserver.files import encryption
 from dfs.chunkserver.files.identity import FolderIdentity, OpenFolder, claim, explain, open_folder
 from dfs.chunkserver.files.paths import Layout
 from dfs.chunkserver.files.writer import WriteRules
@@ -44,6 +45,7 @@ from dfs.chunkserver.upkeep.quarantine import QuarantineReview
 from dfs.chunkserver.upkeep.scrub import Scrubber
 from dfs.disk.errors import DiskError
 from dfs.disk.interfaces import IDisk
+from dfs.disk.keys import WARNING
 from dfs.disk.probe import SOUND, Condition, DiskWatch, Probe
 from dfs.protocol.connecting.leader import LeaderCaller
 from dfs.protocol.connecting.listen import ServerFactory
@@ -135,13 +137,11 @@ class ChunkServer(Service):
         """Lock the folder, check whose it is, and open its store.  Raises RefusedStart."""
         config, threads = self.config, self.runtime.threads
         self._folder = await threads.run(open_folder, self.disk, config.data, config.node, self.cluster)
-        identity = self._folder.identity
-        if identity is None:
-            incarnation = self.runtime.entropy(16)
-            identity = await threads.run(claim, self.disk, self._folder, config.node, self.cluster, incarnation)
+        identity: FolderIdentity = await threads.run(self._prepare, self._folder)
+        files = encryption.files_of(self.disk, config.data, identity, config.disk_keys, self.runtime.entropy)
         layout = Layout(config.data, self.cluster)
         rules = WriteRules(config.reserve, config.durable, config.segments, config.segment_size)
-        store = ChunkStore(self.runtime, self.disk, layout, config.node, rules)
+        store = ChunkStore(self.runtime, files, layout, config.node, rules)
         try:
             report = await store.open(fresh=self._folder.identity is None)
         except DFSError as error:
@@ -156,6 +156,21 @@ class ChunkServer(Service):
         store.disk.on_failure = lambda sentence: self._kick()  # metadata must know at once
         self.store = store
         await self._watch_disk(store)
+        return identity
+
+    def _prepare(self, folder: OpenFolder) -> FolderIdentity:
+        """Format a new folder, or move an encrypted one to the current disk key.  Blocks.  Raises RefusedStart."""
+        config, identity, keys, entropy = self.config, folder.identity, self.config.disk_keys, self.runtime.entropy
+        if identity is None and keys is None:
+            return claim(self.disk, folder, config.node, self.cluster, entropy(16))
+        if identity is None:
+            assert keys is not None
+            _log.warn(WARNING, path=keys.path)
+            new = FolderIdentity(config.node, self.cluster, entropy(16))
+            return encryption.claim(self.disk, folder, new, keys, entropy)
+        if keys is not None and not keys.is_current(identity.sealed_key):
+            identity = encryption.seal_again(self.disk, config.data, identity, keys, entropy)
+            _log.info("{data} is sealed with the disk key {key} now", data=config.data, key=keys.current.hex())
         return identity
 
     async def _watch_disk(self, store: ChunkStore) -> None:
@@ -214,6 +229,8 @@ class ChunkServer(Service):
         worker = Worker(runtime.reactor, config.node, store, self._pool, remover, lambda: status.number)
         jobs = self._jobs = JobQueue(runtime.reactor, worker.perform, config.copies, self._kick)
         who = NodeInfo(config.node, config.advertise, folder.incarnation, runtime.entropy(16), config.rack)
+        if config.disk_keys is not None or config.disk_is_encrypted:
+            who = evolve(who, encrypted=True, disk_key=config.disk_keys.current if config.disk_keys else b"")
         status = NodeStatus(runtime, who, store, jobs, self.clock, lambda: service.streams, founding, gate, self.rings)
         if config.scrub_period:
             status.scrubber = Scrubber(runtime, store, config.scrub_period, lambda: service.streams > 0)

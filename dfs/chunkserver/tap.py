@@ -9,16 +9,18 @@ from __future__ import annotations
 
 import os
 import sys
-from typing import Any
+from typing import Any, NoReturn
 
 from twisted.application.service import IService
 
 from dfs.chunkserver.config import TABLE, ChunkServerConfig
 from dfs.chunkserver.errors import RefusedStart
+from dfs.chunkserver.files.encryption import folder_key
 from dfs.chunkserver.files.identity import open_folder
 from dfs.chunkserver.server import ChunkServer
 from dfs.disk.errors import DiskError
 from dfs.disk.interfaces import IDisk
+from dfs.disk.keys import WARNING, DiskKeys, WrongKey
 from dfs.disk.real import RealDisk
 from dfs.protocol.errors import DFSError
 from dfs.protocol.security.keys import read_key_file
@@ -37,11 +39,12 @@ from dfs.runtime.errors import SettingError
 from dfs.runtime.listening import check_port_free, everywhere
 from dfs.runtime.logging import choose_log
 from dfs.runtime.options import (
+    DISK_KEY_FILE,
     LOG_FORMAT,
     META,
     SHARED,
 )
-from dfs.runtime.owners import warn_of_open_key
+from dfs.runtime.owners import warn_of_key_on_disk, warn_of_open_key
 from dfs.runtime.real import serving_runtime
 from dfs.runtime.settings import resolve, text_of, values_for
 
@@ -71,20 +74,20 @@ class Options(DaemonOptions):
         try:
             self.config, log_format = config_of(self, dict(os.environ), RealDisk())
             self.check_user(self.config.data, "identity")
-        except (RefusedStart, DFSError, DiskError) as error:
+        except (RefusedStart, WrongKey, DFSError, DiskError) as error:
             refuse(str(error))
         if self.parent is not None:
             choose_log(self.parent, log_format == "json")
 
 
-def refuse(sentence: str) -> None:
+def refuse(sentence: str) -> NoReturn:
     """End the process with one sentence on stderr and exit code 1."""
     raise SystemExit(f"dfs-chunk: {sentence}")
 
 
 def config_of(options: Any, environment: dict[str, str], disk: IDisk) -> tuple[ChunkServerConfig, str]:
     """The configuration and the log's format, from flags, environment, file, defaults.
-    Raises SettingError, RefusedStart, DFSError, DiskError."""
+    Raises SettingError, RefusedStart, WrongKey, DFSError, DiskError."""
     name = check_node_name(options["node-id"])
     data = os.path.abspath(options["data"])
     file_name = options["config"] or ""
@@ -99,6 +102,12 @@ def config_of(options: Any, environment: dict[str, str], disk: IDisk) -> tuple[C
     key_file = os.path.abspath(options["key-file"] or environment.get("DFS_KEY_FILE") or beside)
     key = read_key_file(disk, key_file)
     warn_of_open_key(key_file)
+    disk_keys = None
+    if settings[DISK_KEY_FILE]:
+        disk_keys = DiskKeys.read(disk, os.path.abspath(settings[DISK_KEY_FILE]))
+        warn_of_open_key(disk_keys.path, "the disk key")
+        warn_of_key_on_disk(disk_keys.path, data)
+        warn_of_key_on_disk(key_file, data)
     config = ChunkServerConfig(
         node=name,
         data=data,
@@ -106,6 +115,7 @@ def config_of(options: Any, environment: dict[str, str], disk: IDisk) -> tuple[C
         advertise=advertise,
         meta=meta,
         key=key,
+        disk_keys=disk_keys,
         rack=check_rack(options["rack"] or ""),
         **values_for(ChunkServerConfig, settings),
     )
@@ -123,10 +133,15 @@ def read_text(disk: IDisk, path: str) -> str:
         file.close()
 
 
-def check_start(config: ChunkServerConfig, disk: IDisk) -> None:
-    """Try folder, lock and port, and give them back.  Raises RefusedStart, SettingError."""
-    open_folder(disk, config.data, config.node, cluster_id_of(config.key)).lock.release()
+def check_start(config: ChunkServerConfig, disk: IDisk) -> bool:
+    """Try folder, lock, disk key and port, and give them back.  Returns whether the folder is new.  Raises
+    RefusedStart, SettingError."""
+    folder = open_folder(disk, config.data, config.node, cluster_id_of(config.key))
+    folder.lock.release()
+    if folder.identity is not None:
+        folder_key(config.data, folder.identity, config.disk_keys)
     check_port_free(config.listen)
+    return folder.identity is None
 
 
 def makeService(options: Options) -> IService:
@@ -137,9 +152,12 @@ def makeService(options: Options) -> IService:
     spare_garbage_collector(reactor)
     disk = RealDisk()
     try:
-        check_start(options.config, disk)
+        is_new = check_start(options.config, disk)
     except (RefusedStart, SettingError) as error:
         refuse(str(error))
+    keys, is_in_background = options.config.disk_keys, options.parent is not None and not options.parent["nodaemon"]
+    if is_new and keys is not None and is_in_background:  # there nobody sees the same warning in the log
+        print(f"dfs-chunk: {WARNING.format(path=keys.path)}", file=sys.__stderr__)
 
     def fatal(sentence: str) -> None:
         """The start was refused after all, or metadata will not have us: stop in order, and exit 1."""

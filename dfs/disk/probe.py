@@ -30,8 +30,6 @@ _log = Logger()
 
 NAME = "probe"
 PAGE = 4096
-INTERVAL = 5.0
-"""Seconds between two probes."""
 PATIENCE = 3
 """Intervals after which a disk that has not answered a probe hangs."""
 PROCESS_ERRORS = frozenset((errno.EMFILE, errno.ENFILE, errno.ENOMEM))

@@ -7,7 +7,6 @@ from typing import Any
 
 from attrs import field, frozen
 
-from dfs.disk import probe
 from dfs.disk.interfaces import IDisk
 from dfs.kv.folder import StoreFolder
 from dfs.metaserver.tables.snapshot import IStoreFolder
@@ -69,7 +68,7 @@ class MetaConfig:
     node_move_rate: int = from_setting(options.NODE_MOVE_RATE)
     settle_after: float = from_setting(options.SETTLE_AFTER)
     jobs_per_answer: int = 64
-    probe_interval: float = probe.INTERVAL
+    probe_interval: float = from_setting(options.PROBE_INTERVAL)
     tick: float = 0.05
     election_ticks: int = 10
     trailing_entries: int = 10_000

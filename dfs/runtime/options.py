@@ -36,6 +36,14 @@ class WriteQuorum:
         return str(self.count) if self.kind == "count" else self.kind
 
 
+def probe_interval(text: str) -> float:
+    """A second at least: with less, a busy disk would count as failed."""
+    seconds = parse_duration(text)
+    if seconds < 1:
+        raise SettingError(f"{text!r} is too short: write 1s or more")
+    return seconds
+
+
 def parse_write_quorum(text: str) -> WriteQuorum:
     """``majority``, ``all`` or a number from 1 on."""
     if text in ("majority", "all"):
@@ -225,6 +233,25 @@ SHORT_CIRCUIT: Setting[str] = Setting(
     one_of("on", "off"),
     "on",
     "on: clients read chunks from the files of chunk servers on their own machine; off: all goes over the network.",
+)
+DISK_KEY_FILE: Setting[str] = Setting(
+    "DFS_DISK_KEY_FILE",
+    str,
+    "",
+    "A file from `dfs disk-key create`. A chunk server encrypts a new folder with it, and needs it at each start.",
+)
+DISK_IS_ENCRYPTED: Setting[str] = Setting(
+    "DFS_DISK_IS_ENCRYPTED",
+    one_of("yes", "no"),
+    "no",
+    "yes: you vouch that the chunk server's disk is encrypted below the file system, as with dm-crypt.",
+)
+PROBE_INTERVAL: Setting[float] = Setting(
+    "DFS_PROBE_INTERVAL",
+    probe_interval,
+    "5",
+    "How often a server tests its disk with a write. A disk that takes three times as long to answer has failed.",
+    "seconds",
 )
 PROTECT: Setting[str] = Setting(
     "DFS_PROTECT",

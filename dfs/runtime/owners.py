@@ -59,7 +59,24 @@ def open_key(path: str, what: str = "the cluster key") -> str:
     return f"{danger}: chmod 600 {shlex.quote(path)}" if is_open else ""
 
 
-def warn_of_open_key(path: str) -> None:
+def warn_of_open_key(path: str, what: str = "the cluster key") -> None:
     """A line in the log."""
-    if sentence := open_key(path):
+    if sentence := open_key(path, what):
+        _log.warn("{sentence}", sentence=sentence)
+
+
+def key_on_disk(path: str, folder: str) -> str:
+    """What to say of a key file on the same file system as an encrypted folder, "" for another one."""
+    while not os.path.exists(folder) and folder != os.path.dirname(folder):
+        folder = os.path.dirname(folder)
+    try:
+        is_shared = os.stat(path).st_dev == os.stat(folder).st_dev
+    except OSError:
+        return ""
+    return f"whoever takes the disk of {folder} gets the key {path} with it: move the key away" if is_shared else ""
+
+
+def warn_of_key_on_disk(path: str, folder: str) -> None:
+    """A line in the log."""
+    if sentence := key_on_disk(path, folder):
         _log.warn("{sentence}", sentence=sentence)

@@ -3,13 +3,14 @@
 Identity file (written once, when the folder is formatted), big endian::
 
     offset size
-       0     1   version, 1; 2 where the folder has segments
+       0     1   version, 1; 2 where the folder has segments; 3 where it is encrypted
        1     3   magic, "DFI"
        4    16   cluster id
       20    16   incarnation, random
       36     1   length n of the node's name, 1 to 255
       37     n   name of the node, UTF-8
-    37+n     4   CRC-32C of all bytes before
+    37+n    92   in version 3 only: the sealed folder key (see dfs.chunkserver.files.encryption)
+     end     4   CRC-32C of all bytes before
 
 What is on disk wins over what flags say: a folder of another node or
 cluster is refused with a sentence.  Everything here blocks.
@@ -23,14 +24,18 @@ from crc32c import crc32c
 from dfs.chunkserver.errors import RefusedStart
 from dfs.chunkserver.files.numbers import format_numbers
 from dfs.chunkserver.files.paths import HEX, chunk_folders
+from dfs.disk import keys
 from dfs.disk.errors import DiskError, DiskFull, Locked, NotFound, ReadOnly
 from dfs.disk.interfaces import IDisk, IDiskLock
 
 VERSION = 1
 SEGMENTS_VERSION = 2
 """A program that knows no segments would start without what they hold."""
+ENCRYPTED_VERSION = 3
+"""Such a folder may have segments too."""
+SEALED_KEY = keys.OVERHEAD + keys.KEY
 MAGIC = b"DFI"
-MAX_FILE = 37 + 255 + 4
+MAX_FILE = 37 + 255 + SEALED_KEY + 4
 
 
 @frozen
@@ -41,6 +46,7 @@ class FolderIdentity:
     cluster: bytes
     incarnation: bytes
     version: int = VERSION
+    sealed_key: bytes = b""
 
 
 @frozen
@@ -57,14 +63,15 @@ def encode(identity: FolderIdentity) -> bytes:
     name = identity.node.encode()
     assert 1 <= len(name) <= 255, identity.node
     body = bytes([identity.version]) + MAGIC + identity.cluster + identity.incarnation + bytes([len(name)]) + name
+    body += identity.sealed_key
     return body + crc32c(body).to_bytes(4, "big")
 
 
 def decode(content: bytes, path: str) -> FolderIdentity:
     """Raises RefusedStart with a sentence."""
-    if content[1:4] == MAGIC and content[0] not in (VERSION, SEGMENTS_VERSION):
+    if content[1:4] == MAGIC and content[0] not in (VERSION, SEGMENTS_VERSION, ENCRYPTED_VERSION):
         raise RefusedStart(
-            f"{path} has version {content[0]}, not {VERSION} or {SEGMENTS_VERSION}: upgrade dfs to the version that "
+            f"{path} has version {content[0]}, not {VERSION} to {ENCRYPTED_VERSION}: upgrade dfs to the version that "
             "wrote it"
         )
     if len(content) < 42 or crc32c(content[:-4]).to_bytes(4, "big") != content[-4:] or content[1:4] != MAGIC:
@@ -72,10 +79,10 @@ def decode(content: bytes, path: str) -> FolderIdentity:
             f"{path} is damaged: restore it from a backup, or start with an empty folder and let the cluster repair"
         )
     length = content[36]
-    if len(content) != 41 + length:
+    if len(content) != 41 + length + (SEALED_KEY if content[0] == ENCRYPTED_VERSION else 0):
         raise RefusedStart(f"{path} is damaged: the length of its name is wrong")
     name = content[37 : 37 + length].decode("utf-8", "replace")
-    return FolderIdentity(name, content[4:20], content[20:36], content[0])
+    return FolderIdentity(name, content[4:20], content[20:36], content[0], content[37 + length : -4])
 
 
 def open_folder(disk: IDisk, root: str, node: str, cluster: bytes) -> OpenFolder:
@@ -100,9 +107,14 @@ def open_folder(disk: IDisk, root: str, node: str, cluster: bytes) -> OpenFolder
 def claim(disk: IDisk, folder: OpenFolder, node: str, cluster: bytes, incarnation: bytes) -> FolderIdentity:
     """Format an empty folder for this node of this cluster; the identity is durable when it returns.
     Raises RefusedStart."""
+    return format_folder(disk, folder, FolderIdentity(node, cluster, incarnation))
+
+
+def format_folder(disk: IDisk, folder: OpenFolder, identity: FolderIdentity) -> FolderIdentity:
+    """As :func:`claim`, with any identity."""
     assert folder.identity is None
     try:
-        return _format(disk, folder.root, FolderIdentity(node, cluster, incarnation))
+        return _format(disk, folder.root, identity)
     except DiskError as error:
         raise RefusedStart(explain(folder.root, error)) from error
 
@@ -150,8 +162,8 @@ def mark_segments(disk: IDisk, root: str) -> None:
     """From now on the folder may have segments: a program that knows none refuses it.  Durable when this
     returns.  Raises RefusedStart, DiskError."""
     found = read(disk, root)
-    if found.version != SEGMENTS_VERSION:
-        _write(disk, root, evolve(found, version=SEGMENTS_VERSION))
+    if found.version < SEGMENTS_VERSION:
+        write(disk, root, evolve(found, version=SEGMENTS_VERSION))
 
 
 def _check_empty(disk: IDisk, root: str) -> None:
@@ -175,11 +187,12 @@ def _format(disk: IDisk, root: str, identity: FolderIdentity) -> FolderIdentity:
     for folder in _parents(root):  # a format cut short may have made them and not have synced what names them
         disk.sync_folder(folder)
     format_numbers(disk, f"{root}/numbers")
-    _write(disk, root, identity)
+    write(disk, root, identity)
     return identity
 
 
-def _write(disk: IDisk, root: str, identity: FolderIdentity) -> None:
+def write(disk: IDisk, root: str, identity: FolderIdentity) -> None:
+    """Replace the file atomically and durably.  Raises DiskError."""
     file = disk.open(f"{root}/identity.tmp", create=True)
     try:
         file.truncate(0)

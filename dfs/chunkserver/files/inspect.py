@@ -6,6 +6,7 @@ removes meanwhile may be listed as unfinished, or be missing.
 
 from __future__ import annotations
 
+import os
 from collections.abc import Iterator
 from itertools import chain
 
@@ -13,6 +14,7 @@ from attrs import evolve, frozen
 
 from dfs.chunkserver.errors import Unreadable
 from dfs.chunkserver.files import reader, segment_scan, startup
+from dfs.chunkserver.files.encryption import files_of
 from dfs.chunkserver.files.footer import BadFooter
 from dfs.chunkserver.files.identity import read
 from dfs.chunkserver.files.paths import Layout, chunk_folders, is_temporary
@@ -20,6 +22,7 @@ from dfs.chunkserver.files.segment_format import BODY, Place, RecordHead
 from dfs.chunkserver.files.segment_writer import name_of, number_of
 from dfs.disk.errors import DiskError, NotFound
 from dfs.disk.interfaces import IDisk
+from dfs.disk.keys import DiskKeys
 from dfs.protocol.errors import ReplicaCorrupt
 from dfs.protocol.values import ChunkRef, chunk_id
 
@@ -48,6 +51,11 @@ class FoundReplica:
 def layout_of(disk: IDisk, root: str) -> Layout:
     """Of a chunk server's data folder, by its identity.  Raises RefusedStart, DiskError."""
     return Layout(root, read(disk, root).cluster)
+
+
+def open_files(disk: IDisk, root: str, keys: DiskKeys | None) -> IDisk:
+    """The disk through which the folder is read.  Raises RefusedStart, DiskError."""
+    return files_of(disk, root, read(disk, root), keys, os.urandom)
 
 
 def inspect_folder(disk: IDisk, layout: Layout, prefix: str = "", verify: bool = False) -> Iterator[FoundReplica]:

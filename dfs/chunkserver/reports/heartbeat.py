@@ -81,6 +81,8 @@ class NodeInfo:
     incarnation: bytes
     boot: bytes
     rack: str
+    encrypted: bool = False
+    disk_key: bytes = b""
 
 
 class NodeStatus:
@@ -145,7 +147,7 @@ class NodeStatus:
 
     def health(self) -> ReportHealth:
         """The health of the disk and the network."""
-        damage, disk = self.store.damage, self.store.disk
+        damage, disk, who = self.store.damage, self.store.disk, self.who
         done, total = self.scrubber.progress if self.scrubber is not None else (0, 0)
         return ReportHealth(
             self.number,
@@ -157,7 +159,7 @@ class NodeStatus:
             total,
             self.store.quarantine.bytes,
             self.bad_paths(),
-            None if disk.watch is None else disk_info(disk.watch.probe, disk.condition),
+            None if disk.watch is None else disk_info(disk.watch.probe, disk.condition, who.encrypted, who.disk_key),
         )
 
     def durable(self, held: HeldReplica) -> ChunkCommit:
@@ -336,7 +338,10 @@ class Reporter:
         """Register; a node that does not lead may not be able to, and is asked again with the next heartbeat."""
         self._status.founding.check(connection)
         try:
-            answer = await connection.call(await self._status.register(), CALL_TIMEOUT)
+            request = await self._status.register()
+            if connection.peer.level >= DISK_LEVEL:
+                request = evolve(request, encrypted=self._status.who.encrypted)
+            answer = await connection.call(request, CALL_TIMEOUT)
         except NotLeader:
             self._registered = self._status.number != 0
             if not self._registered:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import os
 import random
 from collections.abc import Callable
 from typing import Any
@@ -12,14 +13,17 @@ from twisted.internet.defer import Deferred, maybeDeferred, succeed
 from twisted.internet.task import Clock
 from zope.interface import implementer
 
-from dfs.chunkserver.files.identity import claim, open_folder
+from dfs.chunkserver.files import encryption, identity
+from dfs.chunkserver.files.identity import FolderIdentity, claim, open_folder
 from dfs.chunkserver.files.paths import Layout
 from dfs.chunkserver.files.writer import WriteRules
 from dfs.chunkserver.store.store import ChunkStore
 from dfs.disk.interfaces import IDisk, IDiskFile
+from dfs.disk.keys import DiskKeys
 from dfs.protocol.interfaces import Block
 from dfs.protocol.values import BLOCK, PIECE, ChunkRef, FileId, Generation
 from dfs.runtime.interfaces import ILane, IThreads, Runtime
+from dfs.simulation.world.disk import SimulatedDisk
 
 CLUSTER = bytes(range(16))
 REF = ChunkRef(FileId(7), 3, Generation(11))
@@ -161,12 +165,32 @@ def formatted(disk: IDisk, root: str, node: str = "chunk-1") -> Layout:
     return Layout(root, CLUSTER)
 
 
+DISK_KEYS = DiskKeys("/key", (b"d" * 32,))
+
+
+def encrypted_disk(root: str) -> SimulatedDisk:
+    """A disk with an encrypted folder."""
+    disk = SimulatedDisk()
+    folder = open_folder(disk, root, "chunk-1", CLUSTER)
+    encryption.claim(disk, folder, FolderIdentity("chunk-1", CLUSTER, b"i" * 16), DISK_KEYS, os.urandom)
+    folder.lock.release()
+    return disk
+
+
+def store_on(runtime: Runtime, disk: IDisk, root: str, node: str, rules: WriteRules) -> ChunkStore:
+    """A store on the folder, which may be encrypted and is formatted if need be."""
+    layout = formatted(disk, root, node)
+    if (found := identity.read(disk, root)).sealed_key:
+        disk = encryption.files_of(disk, root, found, DISK_KEYS, os.urandom)
+    return ChunkStore(runtime, disk, layout, node, rules)
+
+
 async def opened(
     runtime: Runtime, disk: IDisk, root: str, node: str = "chunk-1", rules: WriteRules = RULES
 ) -> ChunkStore:
     """A store on the folder, formatted if need be, open."""
     fresh = not disk.exists(f"{root}/identity")
-    store = ChunkStore(runtime, disk, formatted(disk, root, node), node, rules)
+    store = store_on(runtime, disk, root, node, rules)
     await store.open(fresh)
     return store
 

@@ -14,7 +14,7 @@ from dfs.chunkserver.files.paths import Layout
 from dfs.chunkserver.files.segment_writer import SmallPut, name_of
 from dfs.chunkserver.files.writer import WriteRules
 from dfs.chunkserver.store.store import ChunkStore, OpenReport
-from dfs.chunkserver.test.fakes import CLUSTER, content_of, fake_runtime, formatted, put, sha256_of
+from dfs.chunkserver.test.fakes import CLUSTER, content_of, fake_runtime, put, sha256_of, store_on
 from dfs.disk.interfaces import IDisk
 from dfs.protocol.values import ChunkRef, FileId, Generation
 from dfs.runtime.interfaces import IThreads
@@ -49,7 +49,7 @@ async def open_packed(
     clock: Clock | None = None,
 ) -> tuple[ChunkStore, OpenReport]:
     """A store on the folder, formatted if need be."""
-    store = ChunkStore(fake_runtime(clock, threads), disk, formatted(disk, root), "chunk-1", rules)
+    store = store_on(fake_runtime(clock, threads), disk, root, "chunk-1", rules)
     return store, await store.open()
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from pathlib import Path
 from typing import Any
 
 from twisted.application.service import IServiceMaker
@@ -11,11 +12,15 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.chunkserver.config import TABLE
 from dfs.chunkserver.errors import RefusedStart
+from dfs.chunkserver.files import encryption
+from dfs.chunkserver.files.identity import FolderIdentity, open_folder
 from dfs.chunkserver.tap import Options, check_start, config_of
 from dfs.disk.errors import NotFound
+from dfs.disk.keys import WrongKey
 from dfs.disk.real import RealDisk
 from dfs.protocol.errors import Forbidden
 from dfs.protocol.security.keys import write_key_file
+from dfs.protocol.values import cluster_id_of
 from dfs.runtime.errors import SettingError
 
 KEY = b"k" * 32
@@ -85,6 +90,26 @@ class OptionsTests(SynchronousTestCase):
         lock = self.disk.lock(f"{config.data}/lock")
         self.assertRaises(RefusedStart, check_start, config, self.disk)
         lock.release()
+
+    def test_wrong_disk_key(self) -> None:
+        """A start with a wrong or missing disk key is refused and changes no file."""
+        for name in ("right", "wrong"):
+            write_key_file(self.disk, f"{self.folder}/{name}", name.encode().ljust(32))
+        config, _ = self.config({"DFS_DISK_KEY_FILE": f"{self.folder}/right"}, meta="h:1")
+        folder = open_folder(self.disk, config.data, config.node, cluster_id_of(KEY))
+        identity = FolderIdentity(config.node, cluster_id_of(KEY), bytes(16))
+        encryption.claim(self.disk, folder, identity, config.disk_keys, os.urandom)
+        folder.lock.release()
+
+        def files() -> dict[Path, int]:
+            return {path: path.stat().st_ctime_ns for path in Path(self.folder).rglob("*")}
+
+        before = files()
+        check_start(config, self.disk)
+        for flags in ({}, {"disk_key_file": f"{self.folder}/wrong"}):
+            self.assertRaises(RefusedStart, check_start, self.config(meta="h:1", **flags)[0], self.disk)
+        self.assertRaises(WrongKey, self.config, meta="h:1", disk_key_file=f"{self.folder}/none")
+        self.assertEqual(files(), before)
 
 
 class PluginTests(SynchronousTestCase):

@@ -83,7 +83,8 @@ def _folder(server: dict[str, Any]) -> str:
     state = disk_state(server)
     if state == "sound":
         state = "full" if server.get("free") == 0 else ""
-    return printable(server["disk"]["folder"]) + (f" ({state.upper()})" if state else "")
+    notes = ", ".join(filter(None, (state.upper(), "encrypted" if server["disk"]["encrypted"] else "")))
+    return printable(server["disk"]["folder"]) + (f" ({notes})" if notes else "")
 
 
 def show(document: dict[str, Any]) -> str:

@@ -9,11 +9,12 @@ from itertools import islice
 from typing import Any
 
 from dfs.chunkserver.errors import RefusedStart
-from dfs.chunkserver.files.inspect import FoundReplica, inspect_folder, layout_of
+from dfs.chunkserver.files.inspect import FoundReplica, inspect_folder, layout_of, open_files
 from dfs.cli.command import Action, Command, Parser
 from dfs.cli.errors import CommandFailed
 from dfs.cli.output import print_json
 from dfs.disk.errors import DiskError
+from dfs.disk.keys import DiskKeys, WrongKey
 from dfs.disk.real import RealDisk
 from dfs.kv.convert import convert as convert_store
 from dfs.kv.errors import StoreError
@@ -49,7 +50,8 @@ async def replicas(options: argparse.Namespace, runtime: Runtime, say: Callable[
     disk, root, bad = RealDisk(), os.path.abspath(options.data), 0
 
     def begin() -> Iterator[FoundReplica]:
-        return inspect_folder(disk, layout_of(disk, root), options.chunk, options.verify)
+        keys = DiskKeys.read(disk, os.path.abspath(options.disk_key_file)) if options.disk_key_file else None
+        return inspect_folder(open_files(disk, root, keys), layout_of(disk, root), options.chunk, options.verify)
 
     try:
         found = await runtime.threads.run(begin)
@@ -60,7 +62,7 @@ async def replicas(options: argparse.Namespace, runtime: Runtime, say: Callable[
                     print_json(document_of(each))
                 else:
                     say(sentence_of(each))
-    except (RefusedStart, DiskError) as error:
+    except (RefusedStart, WrongKey, DiskError) as error:
         raise CommandFailed(str(error), "give the --data folder of a chunk server, as its user or root") from error
     return 1 if bad else 0
 
@@ -97,6 +99,7 @@ def _convert_flags(parser: Parser) -> None:
 def _replicas_flags(parser: Parser) -> None:
     parser.add_argument("--data", required=True, metavar="DIR", help="the chunk server's folder; it is only read")
     parser.add_argument("--chunk", default="", metavar="ID", help="only chunks whose id begins with ID (see dfs stat)")
+    parser.add_argument("--disk-key-file", metavar="FILE", help="the key of an encrypted folder")
     parser.add_argument("--verify", action="store_true", help="read every byte, and compare it with the checksums")
 
 

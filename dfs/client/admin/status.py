@@ -199,7 +199,8 @@ def _disk(disk: DiskInfo | None) -> dict[str, Any] | None:
     if disk is None:
         return None
     state = disk.state.name.lower().replace("_", "-")
-    return {"folder": disk.folder, "device": disk.device, "state": state, "reason": disk.reason}
+    encryption = {"encrypted": disk.encrypted, "key": disk.key.hex() or None}
+    return {"folder": disk.folder, "device": disk.device, "state": state, "reason": disk.reason, **encryption}
 
 
 def bad_disks(servers: Iterable[ChunkServerInfo]) -> list[dict[str, Any]]:

@@ -39,6 +39,7 @@ class Register:
     total: U64
     free: U64
     number: U64
+    encrypted: Annotated[bool, Since(5)] = False  # its folder, as in DiskInfo
 
 
 @record

@@ -62,18 +62,21 @@ class BadPath:
 @record
 class DiskInfo:
     """The disk of a server.  ``folder`` is the path of its data folder.  Folders of one machine with the same
-    ``device`` share their free space.  ``reason`` says why the disk is not sound."""
+    ``device`` share their free space.  ``reason`` says why the disk is not sound.  It is ``encrypted`` with the
+    disk key whose id is ``key``, or without a key below the file system, as its operator says."""
 
     folder: Annotated[str, Text(MAX_FOLDER)]
     device: U64
     state: DiskState
     reason: Sentence
+    encrypted: bool = False
+    key: Annotated[bytes, Blob(8)] = b""
 
 
-def disk_info(probe: Probe, condition: Condition) -> DiskInfo:
+def disk_info(probe: Probe, condition: Condition, encrypted: bool = False, key: bytes = b"") -> DiskInfo:
     """Describe a probed disk.  The path is cut to fit, and bytes of it that are not UTF-8 are escaped."""
     folder = probe.folder.encode(errors="backslashreplace")[:MAX_FOLDER].decode(errors="ignore")
-    return DiskInfo(folder, probe.device, condition.state, condition.reason)
+    return DiskInfo(folder, probe.device, condition.state, condition.reason, encrypted, key)
 
 
 @record

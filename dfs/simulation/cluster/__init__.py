@@ -6,5 +6,6 @@
     nodes.py          one server on one host: started, stopped, killed, crashed
     inspection.py     a look into the memory and tables of running servers
     disk_view.py      a look at files on simulated disks
+    decrypted.py      the same in an encrypted folder
     replica_view.py   which replicas lie on a disk, and where
 """

@@ -26,6 +26,7 @@ from dfs.protocol.security.keys import new_cluster_key, read_key_file, write_key
 from dfs.protocol.security.logins import admin_login
 from dfs.protocol.values import NodeState, cluster_id_of
 from dfs.runtime.interfaces import Runtime
+from dfs.simulation.cluster.decrypted import DISK_KEYS
 from dfs.simulation.cluster.disk_view import write_file
 from dfs.simulation.cluster.inspection import chunk_server_states, leads, raft_term
 from dfs.simulation.cluster.nodes import Program, SimulatedNode
@@ -69,6 +70,7 @@ class ClusterSettings:
     quarantine: float = 30.0
     segments: bool = True
     keep_deleted: float = 0.0
+    encrypted: bool = False
 
 
 class HostDown(Exception):
@@ -184,6 +186,7 @@ class SimulatedCluster:
     :ivar clients: in the order of their making, ``client-1`` on.
     :ivar versions: of the protocol that a server speaks from its next start on, by name; see Identity.
     :ivar packs: whether a chunk server packs small replicas from its next start on, by name; see ClusterSettings.
+    :ivar encrypts: the same for whether it is given the disk key.
     :ivar metadata_history: every request of a client about names, with its answer.
     """
 
@@ -198,6 +201,7 @@ class SimulatedCluster:
         self.clients: list[ClusterClient] = []
         self.versions: dict[str, tuple[int, int]] = {}
         self.packs: dict[str, bool] = {}
+        self.encrypts: dict[str, bool] = {}
         self.metadata_history = MetadataHistory()
         hosts = [self._server(f"meta-{n + 1}", key) for n in range(self.settings.meta_nodes)]
         self.peers = {host.name: f"{host.ip}:{PORT}" for host in hosts}
@@ -317,6 +321,7 @@ class SimulatedCluster:
                 segments=self.packs.get(host.name, settings.segments),
                 segment_size=256 << 10,
                 compaction=2.0,
+                disk_keys=DISK_KEYS if self.encrypts.get(host.name, settings.encrypted) else None,
                 probe_interval=settings.probe_interval,
                 versions=self.versions.get(host.name, SPOKEN),
             )

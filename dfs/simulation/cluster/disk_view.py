@@ -1,8 +1,15 @@
-"""What lies on a simulated disk, seen by the simulator: no operation is counted, takes time or fails."""
+"""What lies on a simulated disk, seen by the simulator: no operation is counted, takes time or fails.
+
+Encrypted files are seen decrypted, but by :func:`peek`, which gives what a thief would see.
+"""
 
 from __future__ import annotations
 
+import hashlib
+
+from dfs.disk.encrypted import EncryptedFile
 from dfs.disk.interfaces import IDisk
+from dfs.simulation.cluster.decrypted import StoredBytes, view
 from dfs.simulation.world.disk import SimulatedDisk
 from dfs.simulation.world.folders import Folder
 from dfs.simulation.world.inode import Inode
@@ -17,25 +24,27 @@ def peek(disk: SimulatedDisk, path: str) -> bytes | None:
 def peek_part(disk: SimulatedDisk, path: str, offset: int, length: int) -> bytes:
     """Some of a file's bytes; none if there is no file."""
     inode = disk.tree.find(path)
-    return bytes(inode.content[offset : offset + length]) if isinstance(inode, Inode) else b""
+    return view(disk, inode).pread(length, offset) if isinstance(inode, Inode) else b""
 
 
 def sum_of(disk: SimulatedDisk, path: str, length: int) -> bytes:
     """SHA-256 of a file's first ``length`` bytes; b"" if the file is shorter or missing."""
     inode = disk.tree.find(path)
+    if isinstance(inode, Inode) and isinstance(file := view(disk, inode), EncryptedFile):
+        return hashlib.sha256(file.pread(length, 0)).digest() if file.size() >= length else b""
     return inode.sum(length) if isinstance(inode, Inode) and len(inode.content) >= length else b""
 
 
 def durable_part(disk: SimulatedDisk, path: str, offset: int, length: int) -> bytes:
     """The bytes that would be in the file after a power cut now."""
     inode = disk.tree.find_durable(path)
-    return bytes(inode.durable()[offset : offset + length]) if isinstance(inode, Inode) else b""
+    return view(disk, inode, durable=True).pread(length, offset) if isinstance(inode, Inode) else b""
 
 
 def length_of(disk: SimulatedDisk, path: str) -> int:
     """The length of a file, 0 if there is none."""
     inode = disk.tree.find(path)
-    return len(inode.content) if isinstance(inode, Inode) else 0
+    return view(disk, inode).size() if isinstance(inode, Inode) else 0
 
 
 def paths(disk: SimulatedDisk, folder: str) -> list[str]:
@@ -89,11 +98,15 @@ def remove_file(disk: IDisk, path: str) -> None:
         disk.sync_folder(path.rpartition("/")[0])
 
 
-def overwrite(disk: SimulatedDisk, path: str, offset: int, content: bytes) -> bytes:
-    """Change bytes on the disk itself, as damage does, without an operation of the system; returns what was there."""
+def overwrite(disk: SimulatedDisk, path: str, offset: int, content: bytes, raw: bool = False) -> bytes:
+    """Change bytes on the disk itself, as damage does, without an operation of the system; returns what was there.
+
+    :param raw: offset and content are those of :func:`peek`.
+    """
     inode = disk.tree.find(path)
     assert isinstance(inode, Inode), path
-    before = bytes(inode.content[offset : offset + len(content)])
+    file = StoredBytes(inode, inode.content) if raw else view(disk, inode)
+    before = file.pread(len(content), offset)
     assert len(before) == len(content), f"{path} ends before {offset + len(content)}"
-    inode.overwrite(offset, content)
+    file.pwrite([content], offset)
     return before

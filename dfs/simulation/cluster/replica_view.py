@@ -16,7 +16,7 @@ from dfs.chunkserver.files.segment_writer import name_of, number_of
 from dfs.protocol.messages import HeldReplica
 from dfs.protocol.values import ChunkRef, chunk_id
 from dfs.simulation.cluster.cluster import DATA, SimulatedCluster
-from dfs.simulation.cluster.disk_view import length_of, paths, peek_part
+from dfs.simulation.cluster.disk_view import length_of, overwrite, paths, peek_part
 from dfs.simulation.world.disk import SimulatedDisk
 
 
@@ -90,7 +90,8 @@ class StoredReplica:
 
     def rot(self, disk: SimulatedDisk, at: int) -> None:
         """Damage the chunk's byte at ``at``."""
-        disk.flip_bits(self.path, self.start + at)
+        (byte,) = peek_part(disk, self.path, self.start + at, 1)
+        overwrite(disk, self.path, self.start + at, bytes([byte ^ 1]))
 
 
 def stored(disk: SimulatedDisk, cluster_id: bytes) -> list[StoredReplica]:

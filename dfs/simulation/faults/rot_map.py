@@ -43,7 +43,7 @@ class Spot:
         disk = self.node.host.disk
         found = peek(disk, self.path)
         if found is not None and found[self.offset : self.offset + len(self.after)] == self.after:
-            overwrite(disk, self.path, self.offset, self.before)
+            overwrite(disk, self.path, self.offset, self.before, raw=True)
 
 
 class RotMap:
@@ -80,9 +80,9 @@ class RotMap:
         ]
 
     def spoil(self, node: SimulatedNode, path: str, offset: int, content: bytes) -> Spot:
-        """Damage bytes on a disk."""
+        """Damage bytes on a disk.  In a replica the offset is that in the decrypted file."""
         self.spoilt[node.name] = None
-        before = overwrite(node.host.disk, path, offset, content)
+        before = overwrite(node.host.disk, path, offset, content, raw=not path.startswith((CHUNKS, SEGMENTS)))
         return Spot(node, path, offset, before, content)
 
     def may_spoil(self, node: SimulatedNode) -> bool:

@@ -11,7 +11,6 @@ from attrs import evolve
 from dfs.client.admin.check import Damage, Finding
 from dfs.client.admin.status import disk_state
 from dfs.disk.errors import DiskError
-from dfs.disk.probe import INTERVAL
 from dfs.metaserver.tables import queries
 from dfs.protocol.messages import EventKind
 from dfs.protocol.values import NodeState
@@ -22,6 +21,7 @@ from dfs.simulation.scenarios.scenario import Environment, Scenario, check, outc
 from dfs.simulation.world.disk import SimulatedDisk
 from dfs.simulation.world.inode import SECTOR
 
+INTERVAL = 5.0
 FOUR = ClusterSettings(chunk_servers=4)
 DEFAULTS = evolve(
     FOUR, meta_nodes=1, tick=0.5, heartbeat_interval=3.0, suspect_after=10.0, dead_after=30.0, probe_interval=INTERVAL

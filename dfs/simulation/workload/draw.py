@@ -39,6 +39,7 @@ def plan_of(seed: int) -> Plan:
         latency=min(dice.pick([0.0003, 0.0003, 0.003, 0.02]), settings.election_ticks * settings.tick / ROUND_TRIPS),
     )
     settings, changers = evolve(settings, segments=dice.chance(0.5)), dice.pick([0, 0, 0, 3])
+    settings = evolve(settings, encrypted=Dice(World(seed).random("encryption")).chance(0.25))
     if changers:
         settings = evolve(settings, keep_deleted=dice.pick([0.0, 3.0, 3.0]))
     return evolve(plan, settings=settings, changers=changers, folder_changers=dice.pick([0, 0, 2, 0]))

@@ -22,6 +22,7 @@ from dfs.chunkserver.test.fakes import (
     InlineThreads,
     blocks_of,
     content_of,
+    encrypted_disk,
     fake_runtime,
     formatted,
     opened,
@@ -29,6 +30,7 @@ from dfs.chunkserver.test.fakes import (
     sha256_of,
 )
 from dfs.chunkserver.upkeep.quarantine import QuarantineReview
+from dfs.disk import encrypted
 from dfs.disk.real import RealDisk
 from dfs.protocol.errors import DiskFailed
 from dfs.protocol.interfaces import Block
@@ -90,9 +92,12 @@ def trimmed(disk: SimulatedDisk) -> None:
 
 
 class CrashTests(SynchronousTestCase):
+    new_disk = SimulatedDisk
+    header = 0
+
     def machine(self) -> tuple[SimulatedDisk, ChunkStore, DyingThreads]:
         """A disk with one replica of OTHER, and its store."""
-        disk, threads = SimulatedDisk(), DyingThreads()
+        disk, threads = self.new_disk(), DyingThreads()
         store = self.successResultOf(Deferred.fromCoroutine(opened(fake_runtime(threads=threads), disk, ROOT)))
         self.successResultOf(Deferred.fromCoroutine(put(store, OTHER, CONTENT)))
         return disk, store, threads
@@ -163,7 +168,7 @@ class CrashTests(SynchronousTestCase):
         """A power cut at any operation of a setting aside loses no file: it is in its place or in the quarantine."""
 
         def spoil(disk: SimulatedDisk) -> None:
-            disk.flip_bits(Layout(ROOT, CLUSTER).path(OTHER), 5)
+            disk.flip_bits(Layout(ROOT, CLUSTER).path(OTHER), self.header + 5)
 
         for count in range(1, MOST):
             store, _, died = self.cut(count, lambda store: store.damage.look_again(OTHER, "a test"), spoil)
@@ -360,3 +365,12 @@ class KillThenCutTests(SynchronousTestCase):
         for end in ends:
             self.failureResultOf(end, DiskFailed)
         self.flushLoggedErrors()
+
+
+class EncryptedCrashTests(CrashTests):
+    """The same in an encrypted folder."""
+
+    header = encrypted.START
+
+    def new_disk(self):
+        return encrypted_disk(ROOT)

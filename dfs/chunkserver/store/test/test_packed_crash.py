@@ -17,7 +17,7 @@ from dfs.chunkserver.files.segment_scan import SegmentContent
 from dfs.chunkserver.store import packed
 from dfs.chunkserver.store.store import ChunkStore
 from dfs.chunkserver.store.test.test_crash import DyingThreads, keeper_of
-from dfs.chunkserver.test.fakes import CLUSTER, put, sha256_of
+from dfs.chunkserver.test.fakes import CLUSTER, encrypted_disk, put, sha256_of
 from dfs.chunkserver.test.packed import ROOT, PackedCase, bytes_of, open_packed, ref, small
 from dfs.disk.errors import DiskError
 from dfs.protocol.errors import DiskFailed, ReplicaCorrupt
@@ -40,13 +40,15 @@ async def delete_nine(store: ChunkStore) -> object:
 class PowerCutTests(PackedCase):
     """Replica 9 is there, durably, before each step."""
 
+    new_disk = SimulatedDisk
+
     def cut(self, count: int, step: Step, fresh: bool = False, seed: int = 0) -> tuple[bool, bool]:
         """Cut the power in the place of the step's ``count``-th operation, and start again; whether the step was
         answered before, and whether the power went at all.
 
         :param fresh: the step begins a segment.
         """
-        self.disk, threads = SimulatedDisk(), DyingThreads()
+        self.disk, threads = self.new_disk(), DyingThreads()
         self.store = self.start(threads)
         self.run_now(put(self.store, ref(9), bytes_of(9)))
         if fresh:
@@ -161,6 +163,13 @@ class PowerCutTests(PackedCase):
         except ReplicaCorrupt:
             return False
         return True
+
+
+class EncryptedPowerCutTests(PowerCutTests):
+    """The same in an encrypted folder."""
+
+    def new_disk(self):
+        return encrypted_disk(ROOT)
 
 
 class KillThenCutTests(PackedCase):

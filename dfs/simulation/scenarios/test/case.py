@@ -14,11 +14,13 @@ SEED = 1
 class ScenarioCase(SynchronousTestCase):
     """Runs scenarios; `dfs sim --scenario S24` runs the same."""
 
-    def play(self, line: str, name: str, segments: bool = True) -> None:
+    def play(self, line: str, name: str, segments: bool = True, encrypted: bool = False) -> None:
         """Run one scenario of a line; no violation may be found.  ``segments``: False gives each replica a file."""
         (scenario,) = [scenario for scenario in SCENARIOS[line] if scenario.name == name]
         if not segments:
             scenario = evolve(scenario, settings=evolve(scenario.settings, segments=False))
+        if encrypted:
+            scenario = evolve(scenario, settings=evolve(scenario.settings, encrypted=True))
         result = run_scenario(scenario, SEED)
         self.flushLoggedErrors()  # what is a defect among them is a violation
         self.assertEqual(result.violations, (), f"repeat it: dfs sim --scenario {line} --seed {SEED}")

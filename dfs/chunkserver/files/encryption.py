@@ -1,0 +1,79 @@
+"""Encrypted data folders.  doc/adr/encryption-at-rest.md gives the reasons.
+
+A folder is encrypted from its formatting or never.  It has a random *folder key*, which lies in its identity, sealed
+with the disk key.  So a change of the disk key rewrites only that file.  Everything here blocks.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import closing
+
+from attrs import evolve
+
+from dfs.chunkserver.errors import RefusedStart
+from dfs.chunkserver.files import identity as identities
+from dfs.chunkserver.files.identity import ENCRYPTED_VERSION, FolderIdentity, OpenFolder
+from dfs.disk.encrypted import EncryptedDisk
+from dfs.disk.errors import DiskError
+from dfs.disk.interfaces import IDisk
+from dfs.disk.keys import KEY, DiskKeys, WrongKey
+
+Entropy = Callable[[int], bytes]
+
+
+def is_encrypted(disk: IDisk, root: str) -> bool | None:
+    """None for a folder that is not formatted yet.  Raises RefusedStart, DiskError."""
+    return bool(identities.read(disk, root).sealed_key) if disk.exists(f"{root}/identity") else None
+
+
+def _purpose(identity: FolderIdentity) -> bytes:
+    return b"folder key" + identity.cluster + identity.incarnation
+
+
+def folder_key(root: str, identity: FolderIdentity, keys: DiskKeys | None) -> bytes:
+    """b"" for a folder that is not encrypted.  Raises RefusedStart if the keys do not fit the folder."""
+    if keys is None and identity.sealed_key:
+        raise RefusedStart(f"{root} is encrypted: give its key with --disk-key-file")
+    if keys is None:
+        return b""
+    if not identity.sealed_key:
+        raise RefusedStart(
+            f"{root} is not encrypted, and only an empty folder can be: start without --disk-key-file, or see "
+            "doc/encryption.md for how to convert a disk"
+        )
+    try:
+        return keys.unseal(_purpose(identity), identity.sealed_key, root)
+    except WrongKey as error:
+        raise RefusedStart(str(error)) from error
+
+
+def files_of(disk: IDisk, root: str, identity: FolderIdentity, keys: DiskKeys | None, entropy: Entropy) -> IDisk:
+    """The disk through which the store of this folder works.  Raises RefusedStart."""
+    key = folder_key(root, identity, keys)
+    return EncryptedDisk(disk, key, entropy, (f"{root}/identity", f"{root}/identity.tmp")) if key else disk
+
+
+def claim(
+    disk: IDisk, folder: OpenFolder, identity: FolderIdentity, keys: DiskKeys, entropy: Entropy
+) -> FolderIdentity:
+    """Format an empty folder as an encrypted one.  Raises RefusedStart."""
+    sealed = keys.seal(_purpose(identity), entropy(KEY), entropy)
+    identity = evolve(identity, version=ENCRYPTED_VERSION, sealed_key=sealed)
+    return identities.format_folder(files_of(disk, folder.root, identity, keys, entropy), folder, identity)
+
+
+def seal_again(disk: IDisk, root: str, identity: FolderIdentity, keys: DiskKeys, entropy: Entropy) -> FolderIdentity:
+    """Seal the folder key with the current disk key.  After a crash either key opens the folder, and the key file has
+    both.  The former identity is then overwritten, so that the former key finds nothing in the disk's free space.
+    Raises RefusedStart."""
+    sealed = keys.seal(_purpose(identity), folder_key(root, identity, keys), entropy)
+    identity = evolve(identity, sealed_key=sealed)
+    try:
+        with closing(disk.open(f"{root}/identity")) as former:
+            identities.write(disk, root, identity)
+            former.pwrite([bytes(former.size())], 0)
+            former.sync()
+    except DiskError as error:
+        raise RefusedStart(identities.explain(root, error)) from error
+    return identity

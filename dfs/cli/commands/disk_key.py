@@ -1,0 +1,109 @@
+"""`dfs disk-key`: make and change the key file with which chunk servers encrypt their disks."""
+
+from __future__ import annotations
+
+import argparse
+import os
+from collections.abc import Callable, Sequence
+from functools import partial
+
+from attrs import evolve
+
+from dfs.cli.command import Action, Command, Parser
+from dfs.cli.errors import CommandFailed
+from dfs.cli.output import print_json
+from dfs.client.api import Client
+from dfs.disk.errors import DiskError, Exists
+from dfs.disk.keys import KEY, MAX_KEYS, WARNING, DiskKeys, WrongKey, key_id
+from dfs.disk.real import RealDisk, translated
+from dfs.protocol.messages import ChunkServerInfo
+from dfs.protocol.security.keys import replace_file, write_key_file
+from dfs.runtime.interfaces import Runtime
+
+
+async def create(options: argparse.Namespace, runtime: Runtime, say: Callable[[str], None]) -> int:
+    """Write a new key file; an existing file is never replaced."""
+    keys = DiskKeys(os.path.abspath(options.file), (runtime.entropy(KEY),))
+    try:
+        await runtime.threads.run(write_key_file, RealDisk(), keys.path, keys.keys[0])
+    except Exists:
+        raise CommandFailed(f"{keys.path} exists already", "`dfs disk-key rotate` changes its key") from None
+    except DiskError as error:
+        raise CommandFailed(str(error), "choose a file that you may write") from error
+    use = f"Start chunk servers or `dfs serve` on new disks with --disk-key-file {keys.path}."
+    return _done(options, keys, say, f"{use}\n{WARNING.format(path=keys.path)}")
+
+
+async def rotate(options: argparse.Namespace, runtime: Runtime, say: Callable[[str], None]) -> int:
+    """Put a new key in front of those in the file."""
+    keys = await runtime.threads.run(_read, options.file)
+    if len(keys.keys) == MAX_KEYS:
+        raise CommandFailed(f"{keys.path} has {MAX_KEYS} keys already", "run `dfs disk-key retire` first")
+    keys = evolve(keys, keys=(runtime.entropy(KEY), *keys.keys))
+    await runtime.threads.run(_replace, keys)
+    steps = "Renew your copy of this file, restart the servers that use it, and then run `dfs disk-key retire`."
+    return _done(options, keys, say, f"The new key is {keys.current.hex()}. {steps}")
+
+
+async def retire(client: Client, options: argparse.Namespace, runtime: Runtime, say: Callable[[str], None]) -> int:
+    """Remove the former keys from the file, once no chunk server needs them."""
+    keys = await runtime.threads.run(_read, options.file)
+    if len(keys.keys) > 1:
+        check_unused(keys, (await client.status()).chunk_servers)
+        keys = evolve(keys, keys=keys.keys[:1])
+        await runtime.threads.run(_replace, keys)
+    return _done(options, keys, say, f"{keys.path} has only the key {keys.current.hex()} now.")
+
+
+def check_unused(keys: DiskKeys, servers: Sequence[ChunkServerInfo]) -> None:
+    """Raises CommandFailed unless the cluster shows that its disks can do without the former keys."""
+    former = {key_id(key) for key in keys.keys[1:]}
+    if behind := [each.name for each in servers if each.disk is not None and each.disk.key in former]:
+        raise CommandFailed(f"a former key is still in use on {', '.join(behind)}", f"restart them with {keys.path}")
+    if unknown := [each.name for each in servers if each.disk is None]:
+        raise CommandFailed(
+            f"it is not known which key {', '.join(unknown)} use", "start them, or remove them with `dfs node remove`"
+        )
+    if not any(each.disk is not None and each.disk.key == keys.current for each in servers):
+        raise CommandFailed(f"no server of this cluster uses {keys.path}", "check the file's name, and --meta")
+
+
+def _read(path: str) -> DiskKeys:
+    try:
+        return DiskKeys.read(RealDisk(), os.path.realpath(path))
+    except WrongKey as error:
+        raise CommandFailed(str(error), "") from error
+
+
+def _replace(keys: DiskKeys) -> None:
+    try:
+        replace_file(RealDisk(), keys.path, keys.text(), partial(_give_like, keys.path))
+    except DiskError as error:
+        raise CommandFailed(str(error), "run this as the owner of the file and its folder") from error
+
+
+def _give_like(old: str, new: str) -> None:
+    """The servers must still be able to read the file after root has changed it."""
+    with translated(new):
+        found = os.stat(old)
+        os.chown(new, found.st_uid, found.st_gid)
+        os.chmod(new, found.st_mode & 0o777)
+
+
+def _done(options: argparse.Namespace, keys: DiskKeys, say: Callable[[str], None], text: str) -> int:
+    if options.json:
+        print_json({"file": keys.path, "keys": [key_id(key).hex() for key in keys.keys]})
+    else:
+        say(text)
+    return 0
+
+
+def _flags(parser: Parser) -> None:
+    parser.add_argument("file", help="the disk key file; keep it on another disk than the data")
+
+
+DISK_KEY = (
+    Action("create", "Write a new disk key file.", Command(create, _flags)),
+    Action("rotate", "Add a new key, which the servers use from their next start.", Command(rotate, _flags)),
+    Action("retire", "Remove the former keys once no server needs them.", Command(retire, _flags)),
+)

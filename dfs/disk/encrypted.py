@@ -1,0 +1,232 @@
+"""A disk whose files are encrypted with AES-256-XTS.  doc/adr/encryption-at-rest.md gives the reasons.
+
+A file on the disk below, big endian::
+
+    offset size
+         0   68   header
+      4096   68   the same again, in another page
+      8192  n+16  the n bytes of the file, encrypted, then filler
+
+    header:
+         0    1   version, 1
+         1    3   magic, "DFE"
+         4   32   salt, random
+        36   32   HMAC-SHA256 of "dfs file header" and bytes 0 to 35, with the folder key
+
+The file's key is the HMAC-SHA512 of "dfs file key" and the salt, with the folder key.  The data unit of XTS has 64 KiB,
+and its tweak is its number in the file.  XTS encrypts each block of 16 bytes by itself, so:
+
+- Any range can be written again with other bytes.  Two versions show only which blocks are equal.
+- A write changes no block outside its range, and a block never crosses a sector.  A torn write therefore damages
+  nothing that it would leave alone in a plain file.
+
+The last block is padded with zeros, which the 16 extra bytes have room for.  So the length on the disk tells the exact
+length, and no ciphertext is stolen.  An empty file has no header.  Gaps are filled with encrypted zeros, not holes.
+
+Unlike a plain file, a range that was not synced before a power cut may read as noise instead of zeros.  A file whose
+header is lost reads as zeros.  Nothing here detects damage or forgery: the checksums above this layer find damage.
+Only one open file at a time may change a file's length.
+"""
+
+from __future__ import annotations
+
+import hmac
+import threading
+from collections.abc import Callable, Container, Iterable, Iterator, Sequence
+from itertools import chain, islice
+
+from attrs import evolve
+from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
+from twisted.python.components import proxyForInterface
+from zope.interface import implementer
+
+from dfs.disk.errors import MEDIA_ERRORS, DiskError
+from dfs.disk.interfaces import FileStat, IDisk, IDiskFile
+
+HEAD = b"\x01DFE"
+SALT = 32
+HEADER = len(HEAD) + SALT + 32
+COPIES = (0, 4096)
+START = 8192
+BLOCK = 16
+UNIT = 64 << 10
+UNITS_A_WRITE = 32
+ZEROS = memoryview(bytes(UNIT))
+
+Piece = bytes | memoryview | bytearray
+
+
+def _length(stored: int) -> int:
+    """The length of a file that has so many bytes on the disk."""
+    return max(0, stored - START - BLOCK)
+
+
+def _zeros(length: int) -> Iterator[memoryview]:
+    return (ZEROS[: length - at] for at in range(0, length, UNIT))
+
+
+def _units(pieces: Iterable[Piece], offset: int) -> Iterator[tuple[int, Piece]]:
+    """The same bytes, cut where data units end, each with its offset.  Only a unit of several pieces is copied."""
+    parts: list[memoryview] = []
+    start = offset
+    for piece in pieces:
+        view = memoryview(piece).cast("B")
+        while view:
+            part = view[: UNIT - offset % UNIT]
+            view, offset = view[len(part) :], offset + len(part)
+            parts.append(part)
+            if offset % UNIT == 0:
+                yield start, parts[0] if len(parts) == 1 else b"".join(parts)
+                parts, start = [], offset
+    if parts:
+        yield start, b"".join(parts)
+
+
+def _transform(key: algorithms.AES, pieces: Iterable[Piece], offset: int, encrypt: bool) -> Iterator[bytes]:
+    """Encrypt or decrypt whole blocks.  The library always begins at the start of a unit, so a range that begins later
+    gets zeros in front, whose result is dropped."""
+    for start, content in _units(pieces, offset):
+        number, skip = divmod(start, UNIT)
+        cipher = Cipher(key, modes.XTS(number.to_bytes(16, "little")))
+        context = cipher.encryptor() if encrypt else cipher.decryptor()
+        yield context.update(b"".join((ZEROS[:skip], content)))[skip:] if skip else context.update(content)
+
+
+@implementer(IDiskFile)
+class EncryptedFile:
+    """An open file.  Made by :meth:`EncryptedDisk.open` only."""
+
+    def __init__(self, file: IDiskFile, folder_key: bytes, entropy: Callable[[int], bytes]) -> None:
+        self.path = file.path
+        self._file, self._folder_key, self._entropy = file, folder_key, entropy
+        self._key: algorithms.AES | None = None  # once its header is known to be written
+        self._writing = threading.Lock()  # ranges that do not overlap may share a block
+
+    def _header(self, salt: bytes) -> bytes:
+        return HEAD + salt + hmac.digest(self._folder_key, b"dfs file header" + HEAD + salt, "sha256")
+
+    def _key_of(self, salt: bytes) -> algorithms.AES:
+        return algorithms.AES(hmac.digest(self._folder_key, b"dfs file key" + salt, "sha512"))
+
+    def stored_key(self) -> algorithms.AES | None:
+        """None if the file has no valid header.  Raises DiskError if a copy that might be valid cannot be read."""
+        if self._key is not None:
+            return self._key
+        unread = None
+        for offset in COPIES:
+            try:
+                header = self._file.pread(HEADER, offset)
+            except DiskError as error:
+                if error.errno not in MEDIA_ERRORS:
+                    raise
+                unread = error
+                continue
+            salt = header[len(HEAD) : len(HEAD) + SALT]
+            if hmac.compare_digest(header, self._header(salt)):
+                self._key = self._key_of(salt)
+                return self._key
+        if unread is not None:
+            raise unread
+        return None
+
+    def size(self) -> int:
+        return _length(self._file.size())
+
+    def pread(self, length: int, offset: int) -> bytes:
+        key, skip = self.stored_key(), offset % BLOCK
+        stored = self._file.pread(skip + length + BLOCK, START + offset - skip)
+        end = len(stored) - BLOCK
+        if end <= skip:
+            return b""
+        if key is None:
+            return bytes(end - skip)
+        blocks = memoryview(stored)[: end + -end % BLOCK]
+        return b"".join(_transform(key, [blocks], offset - skip, encrypt=False))[skip:end]
+
+    def pwrite(self, pieces: Sequence[Piece], offset: int) -> int:
+        length = sum(memoryview(piece).nbytes for piece in pieces)
+        if length:
+            with self._writing:
+                self._write(pieces, offset, offset + length)
+        return length
+
+    def _write(self, pieces: Iterable[Piece], offset: int, end: int) -> None:
+        """Write the range with the gap before it and the rest of its first and last block, and a header if needed."""
+        size, key = self.size(), self.stored_key()
+        start = min(offset, size)
+        before = self.pread(start % BLOCK, start - start % BLOCK) if start % BLOCK else b""
+        after = self.pread(-end % BLOCK, end) if end % BLOCK and end < size else b""
+        plain = chain([before], _zeros(offset - start), pieces, [after.ljust(-end % BLOCK, b"\0")])
+        at, first = START + start - len(before), []
+        if key is None:
+            salt = self._entropy(SALT)
+            key, header = self._key_of(salt), self._header(salt)
+            first = [(header.ljust(COPIES[1], b"\0") + header).ljust(START, b"\0")]
+            if at > START:
+                self._file.pwrite(first, 0)
+                first = []
+        stored = chain(first, _transform(key, plain, at - START, encrypt=True))
+        if end > size:
+            stored = chain(stored, [bytes(BLOCK - -end % BLOCK)])
+        at -= START * len(first)
+        while batch := list(islice(stored, UNITS_A_WRITE)):
+            at += self._file.pwrite(batch, at)
+        self._key = key
+
+    def allocate(self, length: int) -> None:
+        self._file.allocate(START + length + BLOCK)
+
+    def truncate(self, length: int) -> None:
+        if not length:
+            self._key = None
+            self._file.truncate(0)
+        elif length > self.size():
+            self._write((), length, length)
+        else:
+            self._file.truncate(START + length + BLOCK)
+
+    def sync(self) -> None:
+        self._file.sync()
+
+    def begin_writeback(self, length: int, offset: int) -> None:
+        self._file.begin_writeback(length, START + offset)
+
+    def forget(self, length: int, offset: int) -> None:
+        """The header is read again too, so that a scrub finds damage to it."""
+        self._file.forget(START, 0)
+        self._file.forget(length + BLOCK, START + offset)
+        self._key = None
+
+    def close(self) -> None:
+        self._file.close()
+
+
+class EncryptedDisk(proxyForInterface(IDisk, "_disk")):  # type: ignore[misc]
+    """Encrypts the content of files.  Names, times and lengths stay readable.  It passes no files to other processes.
+
+    :param folder_key: 32 random bytes.
+    :param entropy: gives unguessable bytes, on any thread.
+    :param clear: the paths of files that are not encrypted.
+    """
+
+    def __init__(
+        self, disk: IDisk, folder_key: bytes, entropy: Callable[[int], bytes], clear: Container[str] = ()
+    ) -> None:
+        self._disk, self._folder_key, self._entropy, self._clear = disk, folder_key, entropy, clear
+
+    def open(self, path: str, create: bool = False, exclusive: bool = False, writable: bool = True) -> IDiskFile:
+        file = self._disk.open(path, create, exclusive, writable)
+        if path in self._clear:
+            return file
+        encrypted = EncryptedFile(file, self._folder_key, self._entropy)
+        try:
+            if not writable:  # a header that cannot be read is one error, not one for each page that a scan tries
+                encrypted.stored_key()
+        except DiskError:
+            file.close()
+            raise
+        return encrypted
+
+    def stat(self, path: str) -> FileStat:
+        found = self._disk.stat(path)
+        return found if found.is_folder or path in self._clear else evolve(found, length=_length(found.length))

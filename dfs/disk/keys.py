@@ -1,0 +1,124 @@
+"""The disk key file, and small secrets that are sealed with it.  doc/adr/encryption-at-rest.md gives the reasons.
+
+The file has one key on each line, as 64 hexadecimal digits.  The first key seals.  The others are former keys, which
+only open what has not been sealed again yet.  A sealed secret::
+
+    offset size
+       0     1   version, 1
+       1     3   magic, "DFK"
+       4     8   id of the disk key: the first bytes of the HMAC-SHA256 of "dfs disk key id" with that key
+      12    32   salt, random, new each time
+      44  n+16   the secret, encrypted with AES-256-GCM
+
+The key of GCM is the HMAC-SHA256 of "dfs seal" and the salt, with the disk key.  It encrypts only once, so the nonce is
+zero.  Bytes 0 to 43 and the purpose of the secret are authenticated with it.
+"""
+
+from __future__ import annotations
+
+import hmac
+import re
+from collections.abc import Callable
+from contextlib import closing
+
+from attrs import field, frozen
+from cryptography.exceptions import InvalidTag
+from cryptography.hazmat.primitives.ciphers.aead import AESGCM
+
+from dfs.disk.errors import DiskError, NotFound
+from dfs.disk.interfaces import IDisk
+
+HEAD = b"\x01DFK"
+KEY = 32
+ID = 8
+SALT = 32
+START = len(HEAD) + ID + SALT
+OVERHEAD = START + 16
+MAX_KEYS = 16
+NONCE = bytes(12)
+
+WARNING = (
+    "The files are encrypted with the key in {path}. If that key is lost, the files are lost. Keep a copy of it away"
+    " from this machine."
+)
+
+
+class WrongKey(Exception):
+    """The disk key is missing or is not the right one.  The message says what to do."""
+
+
+def key_id(key: bytes) -> bytes:
+    """Names a key without giving it away."""
+    return hmac.digest(key, b"dfs disk key id", "sha256")[:ID]
+
+
+def is_sealed(content: bytes) -> bool:
+    return content.startswith(HEAD)
+
+
+def sealed_with(sealed: bytes) -> bytes:
+    """The id of the key that sealed it."""
+    return sealed[len(HEAD) : len(HEAD) + ID]
+
+
+def _cipher(key: bytes, head: bytes) -> AESGCM:
+    return AESGCM(hmac.digest(key, b"dfs seal" + head[-SALT:], "sha256"))
+
+
+@frozen
+class DiskKeys:
+    """The keys of the file at ``path``, the current one first."""
+
+    path: str
+    keys: tuple[bytes, ...] = field(repr=False)
+
+    @classmethod
+    def read(cls, disk: IDisk, path: str) -> DiskKeys:
+        """Blocks.  Raises WrongKey."""
+        try:
+            with closing(disk.open(path, writable=False)) as file:
+                lines = file.pread(4 * KEY * (MAX_KEYS + 1), 0).split()
+        except NotFound:
+            raise WrongKey(
+                f"the disk key file {path} is missing: put it back, or for new disks run `dfs disk-key create {path}`"
+            ) from None
+        except DiskError as error:
+            raise WrongKey(f"the disk key file {path} cannot be read: {error.reason}") from error
+        if not 1 <= len(lines) <= MAX_KEYS or not all(re.fullmatch(rb"[0-9a-fA-F]{64}", line) for line in lines):
+            raise WrongKey(f"{path} is not a disk key file: it needs 1 to {MAX_KEYS} lines of 64 hexadecimal digits")
+        return cls(path, tuple(bytes.fromhex(line.decode()) for line in lines))
+
+    def text(self) -> bytes:
+        """The content of the file."""
+        return "".join(f"{key.hex()}\n" for key in self.keys).encode()
+
+    @property
+    def current(self) -> bytes:
+        """The id of the key that seals."""
+        return key_id(self.keys[0])
+
+    def is_current(self, sealed: bytes) -> bool:
+        """False if the secret should be sealed again, because a former key sealed it."""
+        return sealed_with(sealed) == self.current
+
+    def seal(self, purpose: bytes, secret: bytes, entropy: Callable[[int], bytes]) -> bytes:
+        """:param purpose: what the secret is for; it is needed to open it."""
+        head = HEAD + self.current + entropy(SALT)
+        return head + _cipher(self.keys[0], head).encrypt(NONCE, secret, head + purpose)
+
+    def unseal(self, purpose: bytes, sealed: bytes, what: str = "it") -> bytes:
+        """Raises WrongKey.
+
+        :param what: names the secret's file or folder in the message.
+        """
+        head, wanted = sealed[:START], sealed_with(sealed)
+        key = next((key for key in self.keys if key_id(key) == wanted), None)
+        if key is None:
+            raise WrongKey(
+                f"{what} is encrypted with the disk key {wanted.hex()}, which is not in {self.path}: give the right"
+                " --disk-key-file"
+            )
+        try:
+            return _cipher(key, head).decrypt(NONCE, sealed[START:], head + purpose)
+        except InvalidTag:
+            raise WrongKey(f"{what} is damaged: the disk key is right, but does not open it") from None

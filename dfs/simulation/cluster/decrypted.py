@@ -1,0 +1,58 @@
+"""The simulator looks at an encrypted data folder as its server does, so that every check works on both kinds."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+from typing import Any
+from weakref import WeakKeyDictionary
+
+from dfs.chunkserver.errors import RefusedStart
+from dfs.chunkserver.files import encryption, identity
+from dfs.disk.encrypted import HEAD, EncryptedFile, Piece
+from dfs.disk.keys import DiskKeys
+from dfs.simulation.world.disk import SimulatedDisk
+from dfs.simulation.world.inode import Inode
+
+DISK_KEYS = DiskKeys("/etc/disk.key", (b"the key of every simulated disk.",))
+IDENTITY = "/data/identity"
+
+_keys: WeakKeyDictionary[SimulatedDisk, tuple[bytes, bytes]] = WeakKeyDictionary()
+
+
+class StoredBytes:
+    """As much of IDiskFile as the simulator needs, on the bytes of the disk itself."""
+
+    path = ""
+
+    def __init__(self, inode: Inode, content: bytearray) -> None:
+        self._inode, self._content = inode, content
+
+    def size(self) -> int:
+        return len(self._content)
+
+    def pread(self, length: int, offset: int) -> bytes:
+        return bytes(self._content[offset : offset + length])
+
+    def pwrite(self, pieces: Sequence[Piece], offset: int) -> int:
+        content = b"".join(pieces)
+        self._inode.overwrite(offset, content)
+        return len(content)
+
+
+def view(disk: SimulatedDisk, inode: Inode, durable: bool = False) -> StoredBytes | EncryptedFile:
+    """A file's content, decrypted if need be.  ``durable``: as it would be after a power cut."""
+    content = inode.durable() if durable else inode.content
+    stored: Any = StoredBytes(inode, content)
+    return EncryptedFile(stored, _folder_key(disk), bytes) if content.startswith(HEAD) else stored
+
+
+def _folder_key(disk: SimulatedDisk) -> bytes:
+    """While the identity is damaged or gone, the key that it had."""
+    inode = disk.tree.find(IDENTITY)
+    read, key = _keys.get(disk, (b"", b""))
+    if isinstance(inode, Inode) and inode.content != read:
+        with suppress(RefusedStart):
+            key = encryption.folder_key("", identity.decode(bytes(inode.content), ""), DISK_KEYS)
+        _keys[disk] = bytes(inode.content), key
+    return key
