@@ -159,7 +159,7 @@ class PowerCutTests(PackedCase):
 
     def is_whole(self, name: str) -> bool:
         try:
-            reader.verify(self.disk, self.layout, ref(9), f"{self.layout.quarantine}/{name}")
+            reader.verify(self.store.disk.files, self.layout, ref(9), f"{self.layout.quarantine}/{name}")
         except ReplicaCorrupt:
             return False
         return True
