@@ -242,6 +242,11 @@ class RaiseIncarnation:
 
 
 @frozen
+class SkipIds:
+    """Entries may have been lost: skip the file ids and generations that they could have issued."""
+
+
+@frozen
 class BeginHistory:
     """A cluster's first command: chance decides what its file ids and generations begin with, so that they are not
     those of an older history of the same key whose metadata was lost."""

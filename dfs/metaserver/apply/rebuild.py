@@ -18,7 +18,7 @@ from attrs import evolve
 
 from dfs.metaserver.apply import commit, extents, files, names
 from dfs.metaserver.apply.answers import Changed
-from dfs.metaserver.apply.commands import CommitFile
+from dfs.metaserver.apply.commands import CommitFile, SkipIds
 from dfs.metaserver.apply.quoting import quoted
 from dfs.metaserver.apply.uploads import RECOVERED, check_shape
 from dfs.metaserver.tables import schema
@@ -50,6 +50,14 @@ def begin(state: Transaction, command: BeginRebuild) -> Changed:
     state.put(schema.REBUILD, RebuildRecord(file_id, generation))
     head.incarnation, head.file_counter = divmod(file_id, 1 << 48)
     head.generation = generation
+    return Changed(1)
+
+
+def skip_ids(state: Transaction, command: SkipIds) -> Changed:
+    """Chunk servers may hold chunks of the lost entries. No new file may be confused with those."""
+    head = state.head
+    head.file_counter = max(head.file_counter, head.reserved) + LEAP
+    head.generation += LEAP
     return Changed(1)
 
 
