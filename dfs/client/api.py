@@ -152,12 +152,13 @@ class Client:
         context = self._context
         try:
             await context.log_in()
-            servers = (await self.status()).chunk_servers
+            status = await self.status()
+            await context.search.follow(context.runtime, status)
         except Exception:
             await self.close()
             raise
         context.pool.identity = evolve(context.pool.identity, cluster=context.caller.cluster)
-        context.connect_early(servers)
+        context.connect_early(status.chunk_servers)
         return self
 
     async def __aexit__(

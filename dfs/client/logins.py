@@ -11,6 +11,8 @@ import tempfile
 from collections.abc import Collection
 from contextlib import suppress
 
+from attrs import evolve
+
 from dfs.client.errors import LocalFileError
 from dfs.protocol.security.logins import Login as Login
 from dfs.runtime.errors import SettingError
@@ -89,6 +91,13 @@ def make_default(login: Login) -> None:
     if os.path.lexists(link):
         os.unlink(link)
     os.symlink(os.path.basename(path_of(login.cluster)), link)
+
+
+def move(login: Login, addresses: tuple[str, ...]) -> None:
+    """Give a saved login other addresses. If that fails, the former ones still serve."""
+    with suppress(LocalFileError, SettingError):
+        if read(path_of(login.cluster)) == login:
+            write(evolve(login, meta=addresses))
 
 
 def path_of(cluster: bytes) -> str:

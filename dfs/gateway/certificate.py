@@ -1,38 +1,132 @@
-"""The certificate for HTTPS: the operator's, or one that the gateway makes at its first start."""
+"""The certificate for HTTPS: the operator's, or one that the cluster's authority signs.
+
+It is replaced while the gateway runs: the operator's when its files change, the cluster's before it expires and when
+the authority changes. A gateway without the cluster's key signs its own, once.
+"""
 
 from __future__ import annotations
 
 import datetime
-import ipaddress
+import fcntl
 import os
+import socket
 import ssl
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import suppress
 
 from cryptography import x509
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
+from twisted.internet.task import LoopingCall
+from twisted.logger import Logger
 
+from dfs.disk.errors import DiskError
+from dfs.disk.real import RealDisk
+from dfs.protocol.errors import DFSError
+from dfs.protocol.security import authority
+from dfs.protocol.security.keys import read_key_file
+from dfs.protocol.security.ring import ClusterKey, Ring
 from dfs.runtime.errors import SettingError
+from dfs.runtime.interfaces import Runtime
 from dfs.runtime.settings import text_of
 
-VALIDITY = datetime.timedelta(days=36500)  # clients trust this very file, so its expiry would only stop them
+VALIDITY = datetime.timedelta(days=36500)  # of a self-signed one: clients trust this very file, so it must not expire
+SELF_SIGNED = "certificate.pem"
+CHECK_INTERVAL = 5.0
+SIOCGIFADDR = 0x8915
+
+Source = Callable[[], bytes]
+"""Gives the present certificate and its key as PEM. Blocks; raises SettingError."""
+
+_log = Logger()
 
 
-def load(certificate_file: str, key_file: str) -> ssl.SSLContext:
-    """From PEM files; the first may hold a chain.  Blocks; raises SettingError."""
-    context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
-    context.options |= ssl.OP_NO_RENEGOTIATION
-    with open(os.memfd_create("certificate"), "wb", buffering=0) as both:  # ssl reads only files, and only ASCII ones
-        both.write(b"\n".join(map(_read, dict.fromkeys((certificate_file, key_file)))))
+class Certificate:
+    """:ivar context: for the listening port. Each new connection gets the newest certificate.
+    :param complaint: what to say if the source gives no usable certificate.
+    """
+
+    def __init__(self, source: Source, complaint: str = "") -> None:
+        """Blocks; raises SettingError."""
+        self._source, self._complaint = source, complaint
+        self._pem = source()
+        self.context = self._newest = self._load(self._pem)
+        self.context.sni_callback = self._choose
+        self._trouble = ""
+
+    def _choose(self, connection: ssl.SSLObject | ssl.SSLSocket, name: str | None, context: object) -> None:
+        connection.context = self._newest
+
+    def _load(self, pem: bytes) -> ssl.SSLContext:
+        context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
+        context.options |= ssl.OP_NO_RENEGOTIATION
+        with open(os.memfd_create("certificate"), "wb", buffering=0) as both:  # ssl reads only files
+            both.write(pem)
+            try:
+                context.load_cert_chain(f"/proc/self/fd/{both.fileno()}", password=b"")
+            except ssl.SSLError:
+                raise SettingError(self._complaint) from None
+        return context
+
+    def refresh(self) -> None:
+        """Take the source's certificate if it is new and usable. Blocks."""
         try:
-            context.load_cert_chain(f"/proc/self/fd/{both.fileno()}", password=b"")
-        except ssl.SSLError:
-            raise SettingError(
-                f"{certificate_file} must hold a certificate in PEM format, and {key_file} its key without a password; "
-                "check --cert and --cert-key"
-            ) from None
-    return context
+            if (pem := self._source()) != self._pem:
+                self._newest, self._pem = self._load(pem), pem
+                _log.info("a new certificate is in use")
+            self._trouble = ""
+        except SettingError as error:
+            if str(error) != self._trouble:
+                _log.warn("the former certificate stays in use: {error}", error=error)
+            self._trouble = str(error)
+
+    def keep_fresh(self, runtime: Runtime) -> None:
+        """Refresh it from now on."""
+        loop = LoopingCall(runtime.threads.run, self.refresh)
+        loop.clock = runtime.reactor
+        running = loop.start(CHECK_INTERVAL, now=False)
+        _ = running.addErrback(lambda failure: _log.failure("the certificate is no longer renewed", failure))
+
+
+def from_files(certificate_file: str, key_file: str) -> Certificate:
+    """From PEM files; the first may hold a chain. Blocks; raises SettingError."""
+    paths = list(dict.fromkeys(map(os.path.abspath, (certificate_file, key_file))))
+    return Certificate(
+        lambda: b"\n".join(map(_read, paths)),
+        f"{certificate_file} must hold a certificate in PEM format, and {key_file} its key without a password; "
+        "check --cert and --cert-key",
+    )
+
+
+class Issuer:
+    """A source of certificates from the cluster's authority. It renews them after two thirds of their life."""
+
+    def __init__(self, key_file: str, hosts: Iterable[str], wall_time: Callable[[], float]) -> None:
+        self._key_file, self._hosts, self._wall_time = key_file, list(hosts), wall_time
+        self._issued: tuple[ClusterKey, datetime.datetime, bytes] | None = None
+
+    def __call__(self) -> bytes:
+        try:
+            ring = Ring.decode(read_key_file(RealDisk(), self._key_file))
+        except (DiskError, DFSError) as error:
+            raise SettingError(f"--key-file: {error}") from None
+        now = datetime.datetime.fromtimestamp(self._wall_time(), datetime.UTC)
+        if self._issued is not None:
+            signer, since, pem = self._issued
+            if signer == ring.keys[0] and -authority.CLOCK_SKEW / 2 < now - since < authority.VALIDITY * 2 / 3:
+                return pem
+        self._issued = ring.keys[0], now, authority.issue(ring, self._hosts, now)
+        return self._issued[2]
+
+
+def own_hosts() -> Iterator[str]:
+    """The names and IPv4 addresses under which clients may know this machine."""
+    name = socket.gethostname()
+    yield from ("localhost", "127.0.0.1", "::1", name, f"{name.partition('.')[0]}.local")
+    for _, interface in socket.if_nameindex():
+        with suppress(OSError), socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:  # it has no address
+            yield socket.inet_ntoa(fcntl.ioctl(probe, SIOCGIFADDR, interface.encode().ljust(256, b"\0"))[20:24])
 
 
 def _read(path: str) -> bytes:
@@ -48,7 +142,7 @@ def _read(path: str) -> bytes:
 def self_signed(folder: str, hosts: Iterable[str]) -> tuple[str, str]:
     """The files of a certificate and its key in ``folder``, made for ``hosts`` unless they are there.  Blocks; raises
     SettingError."""
-    certificate_file, key_file = os.path.join(folder, "certificate.pem"), os.path.join(folder, "certificate.key")
+    certificate_file, key_file = os.path.join(folder, SELF_SIGNED), os.path.join(folder, "certificate.key")
     if os.path.exists(certificate_file):
         return certificate_file, key_file
     key = ec.generate_private_key(ec.SECP256R1())
@@ -56,7 +150,7 @@ def self_signed(folder: str, hosts: Iterable[str]) -> tuple[str, str]:
     begin = datetime.datetime.now(datetime.UTC) - datetime.timedelta(days=1)
     certificate = (
         x509.CertificateBuilder(name, name, key.public_key(), x509.random_serial_number(), begin, begin + VALIDITY)
-        .add_extension(x509.SubjectAlternativeName(map(_name_of, dict.fromkeys(hosts))), critical=False)
+        .add_extension(x509.SubjectAlternativeName(map(authority.name_of, dict.fromkeys(hosts))), critical=False)
         .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
         .add_extension(x509.ExtendedKeyUsage([x509.OID_SERVER_AUTH]), critical=False)
         .sign(key, hashes.SHA256())
@@ -68,13 +162,6 @@ def self_signed(folder: str, hosts: Iterable[str]) -> tuple[str, str]:
     except OSError as error:
         raise SettingError(f"cannot keep a certificate in {folder}: {error.strerror}; choose another --data") from None
     return certificate_file, key_file
-
-
-def _name_of(host: str) -> x509.GeneralName:
-    try:
-        return x509.IPAddress(ipaddress.ip_address(host))
-    except ValueError:
-        return x509.DNSName(host.encode("idna").decode())
 
 
 def _write(path: str, content: bytes, mode: int) -> None:

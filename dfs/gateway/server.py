@@ -67,7 +67,7 @@ class Gateway(Service):
 
     def startService(self) -> None:
         super().startService()  # type: ignore[no-untyped-call]
-        self._reporter.start(self.ports[-1].getHost())
+        self._reporter.start([port.getHost() for port in self.ports])
         self._notifier.start(self._reporter.name)
 
     def stopService(self) -> Deferred[None]:

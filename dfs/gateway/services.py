@@ -38,6 +38,7 @@ class GatewayConfig:
     https: str = ""
     domain: str = ""
     external_url: str = ""
+    advertise: str = ""
     replication: int = 3
     patience: float = 30.0
     memory: int = DEFAULT_MEMORY

@@ -4,8 +4,7 @@ from __future__ import annotations
 
 import os
 import re
-import socket
-from ssl import SSLContext
+import time
 from urllib.parse import urlsplit
 
 from twisted.application.service import IService
@@ -41,9 +40,10 @@ class Options(DaemonOptions):
         ["key-file", None, None, "The cluster's key file; default: the login in DFS_LOGIN, else DFS_KEY_FILE."],
         ["listen", None, None, f"Where to serve HTTP; default: {DEFAULT_LISTEN}, and nowhere with --https."],
         ["https", None, None, "Where to serve HTTPS, as in tcp:9443."],
-        ["cert", None, None, "PEM file of the certificate and its chain; without it one is made in --data."],
+        ["cert", None, None, "PEM file of the certificate and its chain; default: one signed by the cluster."],
         ["cert-key", None, None, "PEM file of the certificate's key; default: the file of --cert."],
-        ["data", None, None, "Folder for the certificate that the gateway makes."],
+        ["data", None, None, "Folder for a self-signed certificate, for a gateway without --key-file."],
+        ["advertise", None, None, "The address or name of this machine that clients are told; default: its host name."],
         ["domain", None, None, "Serve BUCKET.DOMAIN as well as DOMAIN/BUCKET."],
         ["external-url", None, None, "The address that clients use, where a proxy stands in between."],
         ["memory", None, format_size(DEFAULT_MEMORY), "Most memory that all transfers may hold together."],
@@ -63,10 +63,13 @@ class Options(DaemonOptions):
             https=self["https"] or "",
             domain=(self["domain"] or "").lower(),
             external_url=(self["external-url"] or "").rstrip("/"),
+            advertise=self["advertise"] or "",
             replication=settings[REPLICATION],
             patience=settings[PATIENCE],
             memory=self._memory(),
         )
+        if not re.fullmatch(rf"({HOST}|[0-9a-f:]+)?", config.advertise):
+            raise SettingError(f"--advertise {config.advertise} is not a host name or an IP address")
         if config.domain and not re.fullmatch(HOST, config.domain):
             raise SettingError(f"--domain {config.domain} is no host name; write it as in s3.example.org")
         if not re.fullmatch(rf"(https?://({HOST}|\[[0-9a-f:]+\])(:\d+)?(/[^?#]*)?)?", config.external_url):
@@ -75,7 +78,7 @@ class Options(DaemonOptions):
             if not description.startswith(("tcp:", "tcp6:")):
                 raise SettingError(f"cannot listen at {description}; write it as in {DEFAULT_LISTEN}")
             check_port_free(description)
-        self.tls = self._tls(config)
+        self.certificate = self._certificate(config)
 
     def _memory(self) -> int:
         try:
@@ -96,18 +99,23 @@ class Options(DaemonOptions):
         except (DFSError, DiskError) as error:
             raise SettingError(f"--key-file: {error}") from None
 
-    def _tls(self, config: GatewayConfig) -> SSLContext | None:
+    def _certificate(self, config: GatewayConfig) -> certificate.Certificate | None:
         if not config.https:
             if self["cert"] or self["cert-key"]:
                 raise SettingError("a certificate needs a port for HTTPS: add --https tcp:9443")
             return None
         if self["cert"] or self["cert-key"]:
-            return certificate.load(self.required("cert")[0], self["cert-key"] or self["cert"])
-        if not self["data"]:
-            raise SettingError("--https needs --cert FILE, or --data FOLDER for a certificate that is made there")
-        hosts = ["localhost", "127.0.0.1", "::1", socket.gethostname(), urlsplit(config.external_url).hostname]
-        hosts += [config.domain, f"*.{config.domain}"] if config.domain else []
-        return certificate.load(*certificate.self_signed(os.path.abspath(self["data"]), filter(None, hosts)))
+            return certificate.from_files(self.required("cert")[0], self["cert-key"] or self["cert"])
+        interface = re.search(r"interface=([\d.]+)", config.https)
+        named = [config.advertise, interface and interface[1], urlsplit(config.external_url).hostname]
+        named += [config.domain, f"*.{config.domain}"] if config.domain else []
+        hosts = [*certificate.own_hosts(), *filter(None, named)]
+        folder = self["data"] and os.path.abspath(self["data"])
+        if config.key_file and not (folder and os.path.exists(os.path.join(folder, certificate.SELF_SIGNED))):
+            return certificate.Certificate(certificate.Issuer(config.key_file, hosts, time.time))
+        if not folder:
+            raise SettingError("--https needs --key-file, --cert FILE, or --data FOLDER for a self-signed certificate")
+        return certificate.from_files(*certificate.self_signed(folder, hosts))
 
 
 def makeService(options: Options) -> IService:
@@ -116,4 +124,7 @@ def makeService(options: Options) -> IService:
     install_monotonic(reactor)
     spare_garbage_collector(reactor)
     keep_freed_memory()
-    return Gateway(options.config, serving_runtime(reactor), options.tls)
+    runtime, found = serving_runtime(reactor), options.certificate
+    if found is not None:
+        found.keep_fresh(runtime)
+    return Gateway(options.config, runtime, found.context if found else None)

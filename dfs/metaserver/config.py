@@ -51,6 +51,7 @@ class MetaConfig:
     folder: str
     cluster_key: bytes = field(repr=False)
     join: bool = False
+    invitations: bool = False  # whoever an admin invites gets the cluster's key
     advertise: str = ""
     store: str = from_setting(options.STORE)
     write_quorum: options.WriteQuorum = from_setting(options.WRITE_QUORUM)

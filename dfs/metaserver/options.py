@@ -71,6 +71,7 @@ class Options(DaemonOptions):
     optFlags = [
         ["join", "j", "Join a running cluster: wait for `dfs meta add`, and give its current members as --peers. "
          "The flag has no effect if the folder already belongs to a member."],
+        ["invitations", None, "Give the cluster's key to machines that an admin invites; `dfs serve` sets this."],
     ]  # fmt: skip
 
     def check(self, settings: Settings) -> None:
@@ -105,6 +106,7 @@ class Options(DaemonOptions):
             node=node,
             peers=peers,
             join=join,
+            invitations=bool(self["invitations"]),
             advertise=str(parse_address(advertise)),
             listen=self["listen"] or everywhere(parse_address(advertise)),
             folder=os.path.abspath(data),

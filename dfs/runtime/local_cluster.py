@@ -17,6 +17,9 @@ DEFAULT_FOLDER = "dfs-cluster"
 
 CLUSTER_FILE = "cluster.toml"
 
+DISK_FILE = "disk.json"
+"""In each disk of `dfs serve`."""
+
 
 def read_cluster_file(folder: str) -> dict[str, Any] | None:
     """What is written of the cluster in ``folder``, None where there is none.  Blocks; raises SettingError."""
@@ -80,3 +83,21 @@ def is_free(port: int) -> bool:
         except OSError:
             return False
         return True
+
+
+# ---- the names that `dfs serve` gives: the disk nas-2 of the machine nas has the member nas-2.m1
+
+
+def member_name(disk: str, number: int) -> str:
+    return f"{disk}.m{number}"
+
+
+def disk_of(member: str) -> str:
+    """The name of a member's disk, or "" for a member that `dfs serve` did not make."""
+    disk, _, number = member.rpartition(".m")
+    return disk if number.isdecimal() else ""
+
+
+def machine_of(disk: str) -> str:
+    """The name of the machine on which a disk was first used."""
+    return disk.rpartition("-")[0]

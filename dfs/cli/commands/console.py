@@ -9,6 +9,7 @@ import subprocess
 import sys
 
 from dfs.cli.command import Command, Parser
+from dfs.cli.commands.endpoint import best_url
 from dfs.cli.connect import cluster_folder, read_cluster_file
 from dfs.cli.errors import CommandFailed
 from dfs.cli.output import print_json, printable
@@ -29,14 +30,14 @@ async def _find_gateway(client: Client, addresses: list[str], options: argparse.
             raise CommandFailed(f"the gateway in {folder} is stopped", "start it with `dfs cluster up`", 5)
         return url
     try:
-        gateways = await client.monitor.gateways()
+        url = best_url(await client.monitor.status())
     except Unavailable as error:
         raise Unavailable(
             error.message, "give a gateway's address with --url; its console works without the metadata servers"
         ) from None
-    if not gateways:
+    if not url:
         raise CommandFailed("no gateway reports to this cluster", "start one with `twistd dfs-s3`, or give --url", 5)
-    return min((gateway.url for gateway in gateways), key=lambda url: "//127." in url)
+    return url
 
 
 async def console(client: Client, addresses: list[str], runtime: Runtime, options: argparse.Namespace) -> int:

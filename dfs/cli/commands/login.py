@@ -15,13 +15,15 @@ from contextlib import suppress
 from attrs import evolve
 
 from dfs.cli.command import Command, Parser
+from dfs.cli.commands.endpoint import Endpoint, find_endpoint
 from dfs.cli.commands.user import describe, rights, s3_exports, secrets
-from dfs.cli.connect import folder_login, key_login, meta_addresses, open_client
+from dfs.cli.connect import cluster_folder, folder_login, key_login, meta_addresses, open_client, read_cluster_file
 from dfs.cli.errors import CommandFailed, UsageError
 from dfs.cli.output import print_json
 from dfs.client import logins
 from dfs.client.logins import Login
 from dfs.runtime.interfaces import Runtime
+from dfs.runtime.local_cluster import gateway_url
 from dfs.runtime.options import META
 from dfs.runtime.settings import Settings, text_of
 
@@ -70,20 +72,31 @@ async def login(options: argparse.Namespace, settings: Settings, runtime: Runtim
     addresses = meta_addresses(options, settings, META, new)
     async with open_client(addresses, settings, runtime, new or folder_login(options, addresses)) as client:
         access = await client.users.whoami()
+        endpoint = await find_endpoint(client, runtime, _local_url(options, addresses)) if options.s3 else Endpoint()
     if client.login is None:
         raise CommandFailed("you are not logged in, and the cluster is open", "run `dfs login`", 7)
     if new is not None and (options.key_file or not (options.show or options.s3)):
         logins.make_default(evolve(new, meta=tuple(addresses)))
         if os.environ.get("DFS_LOGIN"):
             print("dfs: DFS_LOGIN is set and overrides the saved login", file=sys.stderr)
-    if options.json:
-        print_json(secrets(client.login) if options.s3 else describe(access.user))
+    if options.json and options.s3:
+        print_json({**secrets(client.login), "endpoint": endpoint.url or None, "authority": endpoint.authority or None})
+    elif options.json:
+        print_json(describe(access.user))
     elif options.s3:
         print(f"These are the S3 keys of the user {access.user.name}.", file=sys.stderr, flush=True)
-        print(s3_exports(client.login))
+        if endpoint.authority:
+            print(f"For HTTPS, trust the cluster's authority: {endpoint.authority}", file=sys.stderr, flush=True)
+        print("\n".join([s3_exports(client.login), *endpoint.exports()]))
     else:
         print(f"logged in as {access.user.name} at {','.join(addresses)}; rights: {rights(access.user)}")
     return 0
+
+
+def _local_url(options: argparse.Namespace, addresses: list[str]) -> str:
+    """The gateway of the local cluster, if that is the one that is meant."""
+    document = read_cluster_file(cluster_folder(options)) or {}
+    return gateway_url(document) if any(node.get("address") in addresses for node in document.get("node", ())) else ""
 
 
 async def logout(options: argparse.Namespace, settings: Settings, runtime: Runtime) -> int:
@@ -101,7 +114,9 @@ def _login_flags(parser: Parser) -> None:
     parser.add_argument(
         "--show", action="store_true", help="show the user and rights of your login, or of one on stdin"
     )
-    parser.add_argument("--s3", action="store_true", help="print the S3 keys of your login, or of one on stdin")
+    parser.add_argument(
+        "--s3", action="store_true", help="print the S3 endpoint, and the keys of your login or of one on stdin"
+    )
 
 
 def _read_login(options: argparse.Namespace) -> None:

@@ -22,6 +22,7 @@ from dfs.client.admin.whatif import AllLosses, Pair, WhatIf
 from dfs.client.api import Client
 from dfs.protocol.messages import ChunkServerInfo, MetaMember, Status, SurveyedNode
 from dfs.protocol.values import NodeState
+from dfs.runtime.local_cluster import disk_of, machine_of
 from dfs.runtime.options import REPLICATION
 from dfs.runtime.settings import Settings
 from dfs.runtime.units import format_duration, format_size
@@ -106,7 +107,10 @@ def _names_of(server: ChunkServerInfo | MetaMember) -> set[str]:
     """What a question may call a server: its name, its host, its data folder or one above that, or HOST:FOLDER."""
     folder = PurePosixPath(server.disk.folder if server.disk else "/")
     paths = [str(path) for path in (folder, *folder.parents) if path.name]
-    return {server.name, _host(server), *paths, *(f"{_host(server)}:{path}" for path in paths)}
+    hosts = {_host(server)}
+    if folder.name in ("chunks", "metadata"):  # `dfs serve` names its disks after their machine
+        hosts.add(machine_of(disk_of(server.name) or server.name))
+    return {server.name, *hosts, *paths, *(f"{host}:{path}" for host in hosts for path in paths)}
 
 
 def _host(server: ChunkServerInfo | MetaMember) -> str:

@@ -11,7 +11,17 @@ from collections.abc import Callable
 from dfs.client.concurrency import cancellable, pause
 from dfs.client.context import Context
 from dfs.client.errors import BadRequest, DFSError, Unavailable
-from dfs.protocol.messages import ChangeMember, Done, GetMembers, MemberChange, MemberInfo, Members, TransferLeadership
+from dfs.protocol.messages import (
+    ChangeMember,
+    Done,
+    GetMembers,
+    Join,
+    Joined,
+    MemberChange,
+    MemberInfo,
+    Members,
+    TransferLeadership,
+)
 
 POLL = 0.2
 """Seconds between questions how far a learner is."""
@@ -110,6 +120,14 @@ class Membership:
             raise BadRequest(f"{to} is a learner and cannot lead", f"`dfs meta promote --name {to}` makes it a voter")
         await self._context.ask(TransferLeadership(to), Done)
         return to
+
+    async def join(self, name: str) -> tuple[bytes, str]:
+        """For `dfs serve --join`: use up the invitation that this client is logged in with.
+
+        Returns the cluster's key, and a name like ``name`` that no other machine has. Raises PermissionDenied.
+        """
+        joined = await self._context.mutate(lambda operation: Join(operation, name), Joined, False)
+        return joined.ring, joined.name
 
     async def _removed_before(self, found: Members, name: str) -> Members:
         """The cluster remembers removed names, and refuses one that it never knew."""

@@ -17,7 +17,9 @@ from dfs.client.context import Context
 from dfs.client.errors import DFSError
 from dfs.client.folders import Folders
 from dfs.protocol.messages import (
+    Authority,
     Done,
+    GetAuthority,
     GetChunkMetrics,
     GetMetrics,
     GetOverview,
@@ -77,6 +79,10 @@ class Monitor:
         document = await self.status()
         leading = [member for member in document["meta"] if member["name"] == document["leader"]]
         return (await self._ask_member(leading[0])).gateways if leading else ()
+
+    async def authority(self) -> bytes:
+        """The certificate authority that signs the gateways' certificates, as PEM."""
+        return (await self._context.ask(GetAuthority(), Authority)).certificates
 
     async def snapshot(self) -> Snapshot:
         """The status, and the counters of every process that answers."""

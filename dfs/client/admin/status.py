@@ -184,7 +184,12 @@ def merge(views: list[Status], problems: Mapping[str, str] = MappingProxyType({}
             for server in sorted(best.chunk_servers, key=lambda server: in_order(server.name))
         ],
         "gateways": [
-            {"name": each.name, "url": each.url, "state": "silent" if each.is_silent else "alive"}
+            {
+                "name": each.name,
+                "url": each.url,
+                "plain_url": each.plain_url or None,
+                "state": "silent" if each.is_silent else "alive",
+            }
             for each in best.gateways
         ],
         "files": best.files,

@@ -6,6 +6,7 @@ So any `dfs metrics` or `dfs top` has the figures of all gateways, and `dfs cons
 from __future__ import annotations
 
 import socket
+from collections.abc import Sequence
 from contextlib import suppress
 from typing import Any
 
@@ -20,6 +21,7 @@ from dfs.gateway.http import Exchange
 from dfs.gateway.services import Services
 from dfs.protocol.counters import Durations, RequestCounters
 from dfs.protocol.messages import ReportGateway
+from dfs.runtime.address import Address
 
 INTERVAL = 1.0
 FAREWELL = 1.0  # seconds that a stop waits for the leader
@@ -32,19 +34,21 @@ class Reporter:
         self._counters = RequestCounters(services.runtime.reactor.seconds)
         self._first_byte = Durations()
         self._received = self._sent = 0
-        self.name = self._url = ""
+        self.name = self._url = self._plain_url = ""
         self._reporting: Deferred[None] | None = None
         self._loop = LoopingCall(self._tick)
         self._loop.clock = services.runtime.reactor
         services.observers.append(self._count)
 
-    def start(self, address: Any) -> None:
-        """:param address: where the gateway listens; that of HTTPS if it has both."""
-        config, machine = self._services.config, socket.gethostname()
-        host = machine if address.host in ("0.0.0.0", "::") else address.host
-        host = f"[{host}]" if ":" in host else host
-        self.name = f"{machine[:58]}:{address.port}"
-        self._url = config.external_url or f"{'https' if config.https else 'http'}://{host}:{address.port}"
+    def start(self, addresses: Sequence[Any]) -> None:
+        """:param addresses: where the gateway listens; that of HTTPS comes last."""
+        config = self._services.config
+        machine = config.advertise or socket.gethostname()
+        places = [Address(machine if each.host in ("0.0.0.0", "::") else each.host, each.port) for each in addresses]
+        self.name = f"{machine[:58]}:{places[-1].port}"
+        self._url = config.external_url or f"{'https' if config.https else 'http'}://{places[-1]}"
+        if config.advertise and config.listen:  # only then, because an older leader refuses the field
+            self._plain_url = f"http://{places[0]}"
         running = self._loop.start(INTERVAL, now=False)
         _ = running.addErrback(lambda failure: _log.failure("the gateway has stopped reporting metrics", failure))
 
@@ -80,4 +84,4 @@ class Reporter:
                 in_flight=self._services.in_flight,
                 first_byte=self._first_byte.histogram("GetObject"),
             )
-            await monitor.report(ReportGateway(self.name, self._url, metrics, stopping))
+            await monitor.report(ReportGateway(self.name, self._url, metrics, stopping, self._plain_url))

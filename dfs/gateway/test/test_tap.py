@@ -33,19 +33,19 @@ class OptionsTests(SynchronousTestCase):
     def test_certificate_saved_on_windows(self):
         """Key and certificate may share a file, in UTF-16 with CRLF."""
         self.certificate.write_text(self.key.read_text() + self.certificate.read_text(), "utf-16", newline="\r\n")
-        self.assertIsNotNone(self.parse(HTTPS, f"--cert={self.certificate}").tls)
+        self.assertIsNotNone(self.parse(HTTPS, f"--cert={self.certificate}").certificate)
 
     def test_mistakes(self):
         """Each ends the start with a sentence."""
         other_key = self_signed(self.folder / "other", ["localhost"])[1]
         for sentence, *words in [
-            ("needs --cert FILE", HTTPS),
             ("add --https", "--listen=tcp:0:interface=127.0.0.1", f"--cert={self.certificate}"),
             ("cannot read", HTTPS, "--cert=missing"),
             ("its key", HTTPS, f"--cert={self.certificate}", f"--cert-key={other_key}"),
             ("write it as in tcp:", "--listen=9000"),
             ("no host name", "--domain=http://s3.test"),
             ("no address", "--external-url=s3.test"),
+            ("not a host name", "--advertise=http://nas"),
             ("--key-file", "--key-file=missing"),
         ]:
             self.assertIn(sentence, str(self.assertRaises(SystemExit, self.parse, *words)))

@@ -28,6 +28,7 @@ from dfs.metaserver.requests.folders import FolderRequests
 from dfs.metaserver.requests.handlers import handlers_of
 from dfs.metaserver.requests.inventories import InventoryRequests
 from dfs.metaserver.requests.keys import KeyRequests
+from dfs.metaserver.requests.machines import MachineRequests
 from dfs.metaserver.requests.members import MemberRequests
 from dfs.metaserver.requests.metrics import MetricsRequests
 from dfs.metaserver.requests.multipart import MultipartRequests
@@ -73,6 +74,7 @@ class MetaService:
             FileRequests(services, self.leading, self._leader),
             FolderRequests(services, self.leading),
             InventoryRequests(services, self.leading),
+            MachineRequests(services, self.leading),
             MemberRequests(services, raft),
             MultipartRequests(services, self.leading),
             NodeRequests(services, self.leading),

@@ -9,6 +9,7 @@
     chunks    chunk servers: registration, heartbeats and jobs, inventories; streams of chunks
     health    damage, disks, quarantine, comparison of inventories
     nodes     operators: drain, maintenance, rebalancing, events, redundancy
+    machines  invitations; the certificate authority
     members   metadata servers: membership, status, checkpoints
     metrics   counters of requests; the overview of the console
     notify    where notifications of problems go
@@ -34,6 +35,7 @@ from dfs.protocol.messages.files import *
 from dfs.protocol.messages.folders import *
 from dfs.protocol.messages.health import *
 from dfs.protocol.messages.keys import *
+from dfs.protocol.messages.machines import *
 from dfs.protocol.messages.members import *
 from dfs.protocol.messages.metrics import *
 from dfs.protocol.messages.multipart import *

@@ -118,6 +118,8 @@ REQUESTS: dict[int, Entry] = {
     0x5B: _client(m.ListParts, m.PartPage, needs(lambda r: [(WRITE | LIST, r.name)])),
     0x5C: _client(m.ListMultiparts, m.MultipartPage, needs(lambda r: [(LIST, Below(r.prefix))])),
     0x60: _client(m.GetTicket, m.Ticket, Rights(login=True)),
+    0xA7: _client(m.Join, m.Joined, Rights(changes=True, login=True)),
+    0xA8: _client(m.GetAuthority, m.Authority, ANY_USER),
     # reads
     0x5F: _client(m.OpenRange, m.RangeOpened, needs(lambda r: [(READ, r.name)])),
     0x5D: _client(m.LocatePart, m.PartRange, needs(lambda r: [(READ, r.file_id)])),
@@ -242,6 +244,8 @@ ANSWERS: dict[int, type[Any]] = {
     0x98: m.SurveyPage,
     0x99: m.Explanation,
     0x9A: m.Redundancy,
+    0x150: m.Joined,
+    0x151: m.Authority,
     0xA0: m.Registered,
     0xA2: m.InventoryTaken,
     0xA3: m.CommitOutcomes,

@@ -1,0 +1,85 @@
+"""Which gateway a person should use, and the files with which S3 clients trust it."""
+
+from __future__ import annotations
+
+import os
+import socket
+import ssl
+import sys
+from contextlib import suppress
+from ipaddress import ip_address
+from shlex import quote
+from typing import Any
+from urllib.parse import urlsplit
+
+from attrs import frozen
+
+from dfs.client import logins
+from dfs.client.api import Client
+from dfs.protocol.errors import UnknownRequest
+from dfs.runtime.interfaces import Runtime
+
+
+@frozen
+class Endpoint:
+    """Each is "" if there is none.
+
+    :ivar authority: the file of the cluster's certificate authority.
+    :ivar bundle: a file with that and the system's authorities, so that it also suits other certificates.
+    """
+
+    url: str = ""
+    authority: str = ""
+    bundle: str = ""
+
+    def exports(self) -> list[str]:
+        """Lines for a shell."""
+        lines = [f"export AWS_ENDPOINT_URL={quote(self.url)}"] if self.url else []
+        return [*lines, f"export AWS_CA_BUNDLE={quote(self.bundle)}"] if self.bundle else lines
+
+
+def _is_here(url: str) -> bool:
+    with suppress(ValueError, OSError):
+        host = ip_address(urlsplit(url).hostname or "")
+        with socket.socket(socket.AF_INET6 if host.version == 6 else socket.AF_INET) as probe:
+            probe.bind((str(host), 0))
+        return True
+    return False
+
+
+def best_url(status: dict[str, Any]) -> str:
+    """A gateway on this machine, by HTTP if it serves that; else any gateway, by HTTPS if it serves that."""
+    alive = [each for each in status["gateways"] if each["state"] == "alive"]
+    here = [each["plain_url"] for each in alive if each["plain_url"] and _is_here(each["plain_url"])]
+    urls = here or sorted((each["url"] for each in alive), key=lambda url: ("//127." in url, not _is_here(url)))
+    return str(urls[0]) if urls else ""
+
+
+async def find_endpoint(client: Client, runtime: Runtime, known_url: str = "") -> Endpoint:
+    """:param known_url: that of a local cluster's gateway."""
+    status = await client.monitor.status()
+    url = known_url or best_url(status)
+    if not any(each["url"].startswith("https:") for each in status["gateways"]):
+        return Endpoint(url)
+    base = logins.path_of(bytes.fromhex(status["cluster_id"])).removesuffix(".login")
+    authority, bundle = f"{base}.authority.pem", f"{base}.bundle.pem" if url.startswith("https:") else ""
+    try:
+        await runtime.threads.run(_save, await client.monitor.authority(), authority, bundle)
+    except UnknownRequest:  # the servers are of a release without an authority
+        return Endpoint(url)
+    except OSError as error:
+        print(f"dfs: cannot save the certificate authority in {authority}: {error.strerror}", file=sys.stderr)
+        return Endpoint(url)
+    return Endpoint(url, authority, bundle)
+
+
+def _save(certificates: bytes, authority: str, bundle: str) -> None:
+    contents = {authority: certificates}
+    if bundle:
+        system = ssl.create_default_context().get_ca_certs(binary_form=True)
+        contents[bundle] = certificates + "".join(map(ssl.DER_cert_to_PEM_cert, system)).encode()
+    os.makedirs(os.path.dirname(authority), mode=0o700, exist_ok=True)
+    for path, content in contents.items():
+        with open(f"{path}.{os.getpid()}", "wb") as file:
+            file.write(content)
+        os.replace(file.name, path)

@@ -1,0 +1,88 @@
+"""Certificates, judged by real handshakes in memory."""
+
+import os
+import ssl
+import time
+from contextlib import suppress
+from pathlib import Path
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from dfs.gateway.certificate import Certificate, Issuer, from_files, self_signed
+from dfs.protocol.security.authority import authorities
+from dfs.protocol.security.ring import ClusterKey, Ring
+
+DAY = 86400
+
+
+def handshake(certificate, trusted, host="10.1.2.3"):
+    """The certificate that a strict client is shown. Raises SSLCertVerificationError."""
+    context = ssl.create_default_context(cadata=trusted.decode())
+    context.verify_flags |= ssl.VERIFY_X509_STRICT
+    up, down = ssl.MemoryBIO(), ssl.MemoryBIO()
+    client = context.wrap_bio(down, up, server_hostname=host)
+    server = certificate.context.wrap_bio(up, down, server_side=True)
+    for side in (client, server, client, server):
+        with suppress(ssl.SSLWantReadError):
+            side.do_handshake()
+    return client.getpeercert()
+
+
+class CertificateTests(SynchronousTestCase):
+    def setUp(self):
+        self.folder = Path(self.mktemp()).absolute()
+        self.folder.mkdir()
+        self.ring, self.now = Ring.decode(os.urandom(32)), time.time()
+
+    def issued(self):
+        self.write(self.ring)
+        return Certificate(Issuer(str(self.folder / "key"), ["10.1.2.3", "nas"], lambda: self.now))
+
+    def write(self, ring):
+        (self.folder / "key").write_text(ring.encode().hex())
+
+    def test_one_authority(self):
+        """All gateways of a cluster pass under their own names only, for at most 825 days, and for no other cluster."""
+        trusted = authorities(self.ring)
+        for certificate in (self.issued(), self.issued()):
+            shown = handshake(certificate, trusted, "nas")
+            life = ssl.cert_time_to_seconds(shown["notAfter"]) - ssl.cert_time_to_seconds(shown["notBefore"])
+            self.assertLessEqual(life, 825 * DAY)
+        self.assertRaises(ssl.SSLCertVerificationError, handshake, certificate, trusted, "other")
+        stranger = authorities(Ring.decode(os.urandom(32)))
+        self.assertRaises(ssl.SSLCertVerificationError, handshake, certificate, stranger)
+
+    def test_renewal(self):
+        """One that was made long ago, or while the clock was far ahead, is replaced; a fresh one is kept."""
+        trusted = authorities(self.ring)
+        for days in (-400, 30):
+            self.now = time.time() + days * DAY
+            certificate = self.issued()
+            self.assertRaises(ssl.SSLCertVerificationError, handshake, certificate, trusted)
+            self.now = time.time()
+            certificate.refresh()
+            shown = handshake(certificate, trusted)
+            self.now += 100 * DAY
+            certificate.refresh()
+            self.assertEqual(handshake(certificate, trusted), shown)
+
+    def test_rotation(self):
+        """The old authority signs until its key is retired, and clients can fetch the new one before that."""
+        certificate, new = self.issued(), ClusterKey(1, os.urandom(32))
+        both = Ring(self.ring.cluster, 2, 1, (*self.ring.keys, new))
+        self.write(both)
+        certificate.refresh()
+        handshake(certificate, authorities(self.ring))
+        self.write(Ring(self.ring.cluster, 3, 1, (new,)))
+        certificate.refresh()
+        handshake(certificate, authorities(both))
+        self.assertRaises(ssl.SSLCertVerificationError, handshake, certificate, authorities(self.ring))
+
+    def test_files_are_read_again(self):
+        """The operator's new certificate is used once its key is there too; until then the former one serves."""
+        old, new = (list(map(Path, self_signed(self.folder / name, [name]))) for name in ("old", "new"))
+        certificate, trusted = from_files(*old), old[0].read_bytes() + new[0].read_bytes()
+        for target, source, host in zip(old, new, ("old", "new"), strict=True):
+            target.write_bytes(source.read_bytes())
+            certificate.refresh()
+            self.assertEqual(handshake(certificate, trusted, host)["subjectAltName"], (("DNS", host),))

@@ -1,0 +1,51 @@
+"""Invitations, and the certificate authority; see dfs.protocol.messages.machines."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable
+from itertools import count
+
+from dfs.metaserver.services import Services
+from dfs.protocol import messages as m
+from dfs.protocol.errors import PermissionDenied
+from dfs.protocol.interfaces import PeerInfo
+from dfs.protocol.messages.machines import INVITED
+from dfs.protocol.security.ring import Ring
+
+MAX_NAME = 16
+
+
+def _authorities(ring: Ring) -> bytes:
+    from dfs.protocol.security.authority import authorities
+
+    return authorities(ring)
+
+
+class MachineRequests:
+    """:param leading: raises NotLeader or Unavailable unless this member leads."""
+
+    def __init__(self, services: Services, leading: Callable[[], object]) -> None:
+        self._services, self._leading = services, leading
+        self._given: deque[str] = deque(maxlen=64)  # names of machines whose disks may not have registered yet
+        self._authority: tuple[Ring, bytes] | None = None
+
+    async def join(self, peer: PeerInfo, request: m.Join) -> m.Joined:
+        """The invitation is ended through the log before the keys leave, so only one machine gets them."""
+        services = self._services
+        self._leading()
+        if not (services.config.invitations and peer.user.startswith(INVITED)):
+            raise PermissionDenied("permission denied: this needs an invitation to a cluster of `dfs serve`")
+        await services.database.propose(m.RevokeKeys(request.operation, peer.user, None, True), m.Done)
+        taken = {services.roster.name(number).rpartition("-")[0] for number in services.roster.numbers()}
+        wished = request.name[:MAX_NAME]
+        names = (f"{wished}{number if number > 1 else ''}" for number in count(1))
+        name = next(each for each in names if each not in taken and each not in self._given)
+        self._given.append(name)
+        return m.Joined(services.keys.ring.encode(), name)
+
+    async def authority(self, request: m.GetAuthority) -> m.Authority:
+        ring = self._services.keys.ring
+        if self._authority is None or self._authority[0] != ring:
+            self._authority = ring, await self._services.runtime.threads.run(_authorities, ring)
+        return m.Authority(self._authority[1])

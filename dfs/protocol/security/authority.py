@@ -1,0 +1,85 @@
+"""The cluster's certificate authority, which signs the certificates of its gateways.
+
+Its key is derived from the cluster's key. So every gateway that has the key file has the same authority, and nothing
+is stored or copied. Each key of the ring has an authority of its own; the oldest signs. A rotation therefore changes
+the authority at `dfs key retire`, and clients can fetch both of them before that.
+
+``cryptography.x509`` takes long to import, so servers import this module only when they need it.
+"""
+
+from __future__ import annotations
+
+import hmac
+import ipaddress
+from collections.abc import Iterable
+from datetime import UTC, datetime, timedelta
+
+from cryptography import x509
+from cryptography.hazmat.primitives import hashes
+from cryptography.hazmat.primitives.asymmetric import ec
+from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
+
+from dfs.protocol.security.ring import ClusterKey, Ring
+
+VALIDITY = timedelta(days=397)
+"""Of a gateway's certificate. Apple's systems refuse more than 825 days, even from a private authority."""
+
+CLOCK_SKEW = timedelta(days=1)
+_SINCE, _UNTIL = datetime(2020, 1, 1, tzinfo=UTC), datetime(2120, 1, 1, tzinfo=UTC)
+_P256_ORDER = 0xFFFFFFFF00000000FFFFFFFFFFFFFFFFBCE6FAADA7179E84F3B9CAC2FC632551
+
+
+def _private_key(key: ClusterKey) -> ec.EllipticCurvePrivateKey:
+    number = int.from_bytes(hmac.digest(key.secret, b"dfs authority 1", "sha512"))
+    return ec.derive_private_key(number % (_P256_ORDER - 1) + 1, ec.SECP256R1())
+
+
+def _name(text: str) -> x509.Name:
+    return x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, text)])
+
+
+def _authority_name(ring: Ring, key: ClusterKey) -> x509.Name:
+    return _name(f"dfs cluster {ring.cluster.hex()[:16]} key {key.number}")
+
+
+def _usage(is_authority: bool) -> x509.KeyUsage:
+    return x509.KeyUsage(not is_authority, False, False, False, False, is_authority, is_authority, False, False)
+
+
+def authorities(ring: Ring) -> bytes:
+    """What clients have to trust, as PEM. Two calls give different signatures, and either serves."""
+    found = []
+    for key in ring.keys:
+        private, name = _private_key(key), _authority_name(ring, key)
+        certificate = (
+            x509.CertificateBuilder(name, name, private.public_key(), key.number + 1, _SINCE, _UNTIL)
+            .add_extension(x509.BasicConstraints(ca=True, path_length=0), critical=True)
+            .add_extension(_usage(is_authority=True), critical=True)
+            .add_extension(x509.SubjectKeyIdentifier.from_public_key(private.public_key()), critical=False)
+            .sign(private, hashes.SHA256())
+        )
+        found.append(certificate.public_bytes(Encoding.PEM))
+    return b"".join(found)
+
+
+def issue(ring: Ring, hosts: Iterable[str], now: datetime) -> bytes:
+    """A new certificate for these names and addresses, followed by its key, as PEM."""
+    signer, key, begin = _private_key(ring.keys[0]), ec.generate_private_key(ec.SECP256R1()), now - CLOCK_SKEW
+    issuer, serial = _authority_name(ring, ring.keys[0]), x509.random_serial_number()
+    certificate = (
+        x509.CertificateBuilder(issuer, _name("dfs gateway"), key.public_key(), serial, begin, begin + VALIDITY)
+        .add_extension(x509.SubjectAlternativeName(map(name_of, dict.fromkeys(hosts))), critical=False)
+        .add_extension(x509.BasicConstraints(ca=False, path_length=None), critical=True)
+        .add_extension(_usage(is_authority=False), critical=True)
+        .add_extension(x509.ExtendedKeyUsage([x509.OID_SERVER_AUTH]), critical=False)
+        .add_extension(x509.AuthorityKeyIdentifier.from_issuer_public_key(signer.public_key()), critical=False)
+        .sign(signer, hashes.SHA256())
+    )
+    return certificate.public_bytes(Encoding.PEM) + key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
+
+
+def name_of(host: str) -> x509.GeneralName:
+    try:
+        return x509.IPAddress(ipaddress.ip_address(host))
+    except ValueError:
+        return x509.DNSName(host.encode("idna").decode())
