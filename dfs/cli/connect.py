@@ -140,6 +140,8 @@ def meta_addresses(
     if named and not (options.dir and flag(options, meta) is None):
         return named
     folder = cluster_folder(options)
+    if options.dir and is_served_disk(folder):
+        return disk_addresses(folder)
     document = read_cluster_file(folder)
     if document is None and options.dir:
         raise no_cluster(folder, 2)
@@ -161,8 +163,27 @@ def meta_addresses(
     return addresses
 
 
+def is_served_disk(folder: str) -> bool:
+    """Whether the folder is a disk of `dfs serve`."""
+    return os.path.exists(os.path.join(folder, local_cluster.DISK_FILE))
+
+
+def disk_addresses(folder: str) -> list[str]:
+    """The metadata servers of the cluster that a disk of `dfs serve` belongs to. Raises CommandFailed."""
+    from dfs.client import logins
+
+    path = os.path.join(folder, logins.ADMIN_FILE)
+    if (admin := logins.read(path)) is not None:
+        return list(admin.meta)
+    if not os.path.exists(path):
+        raise CommandFailed(f"{folder} is no longer part of a cluster", "name another disk", 2)
+    raise CommandFailed(f"{folder} belongs to another user", "use sudo, or run `dfs login` and leave out --dir", 7)
+
+
 def no_cluster(folder: str, exit_code: int) -> CommandFailed:
     """The error of a folder that is none of a cluster."""
+    if is_served_disk(folder):
+        return CommandFailed(f"{folder} is a disk of `dfs serve`", "`dfs cluster` does not work on those", exit_code)
     below = os.path.join(folder, local_cluster.DEFAULT_FOLDER)
     if os.path.exists(os.path.join(below, local_cluster.CLUSTER_FILE)):
         hint = f"did you mean --dir {shlex.quote(below)}?"

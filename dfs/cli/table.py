@@ -89,6 +89,9 @@ GROUPS: dict[str, tuple[Row, ...]] = {
         Row("key", "cluster.key:KEY", "Change the cluster's key without a pause."),
     ),
     "start a cluster": (
+        Row("serve", "serve.command:SERVE", "Serve these disks: S3, the web console, and all that they need."),
+        Row("invite", "serve.invite:INVITE", "Print a line with which one more machine joins."),
+        Row("retire", "serve.retire:RETIRE", "Move everything off a disk or a machine, and forget it."),
         Row("cluster", "cluster.command:CLUSTER", "A local cluster of real processes."),
         Row("init", "commands.init:INIT", "Make the key of a new cluster, for machines of your own."),
         Row("store", "commands.store:STORE", "Tools for a stopped server's data folder."),

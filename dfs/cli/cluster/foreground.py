@@ -4,12 +4,15 @@ from __future__ import annotations
 
 import argparse
 import os
-import signal
 import sys
+import time
+
+from attrs import frozen
 
 from dfs.cli.cluster import config as layouts
 from dfs.cli.cluster.lifecycle import STOP_TIMEOUT, Say, alone, down, start_all, start_nodes
 from dfs.cli.cluster.processes import last_words, running_pid, stop
+from dfs.cli.cluster.supervisor import Ending, Supervisor, stop_signals
 from dfs.cli.connect import cluster_folder, is_starting
 from dfs.cli.errors import CommandFailed
 from dfs.client.concurrency import pause
@@ -23,36 +26,52 @@ async def run(options: argparse.Namespace, runtime: Runtime, say: Say) -> int:
     folder = cluster_folder(options)
     found = layouts.read(folder)
     ran_before = found is not None and any(running_pid(node) for node in found.processes)
-    signals: list[int] = []
-    for number in (signal.SIGINT, signal.SIGTERM):
-        signal.signal(number, lambda number, _: signals.append(number))
+    signals = stop_signals()
     try:
         await start_all(options, runtime, say, must_be_whole=False)
     except CommandFailed:
         if not ran_before and (layout := layouts.read(folder)) is not None and not is_starting(folder):
             await runtime.threads.run(stop, list(layout.processes), STOP_TIMEOUT)  # nobody would supervise them
         raise
-    stopped: set[str] = set()
-    while not signals and await runtime.threads.run(_supervise, folder, stopped):
+    supervisor = Supervisor(time.monotonic, _complain)
+    while not signals and await runtime.threads.run(_supervise, folder, supervisor):
         await pause(runtime.reactor, INTERVAL)
     return await down(options, runtime, say)
 
 
-def _supervise(folder: str, stopped: set[str]) -> bool:
-    """Whether any server runs.  One that crashed left its pid file; one that stopped in order had a reason, such as a
-    failed disk, and stays stopped.  ``stopped`` are those that were reported.  Blocks."""
+def _complain(sentence: str) -> None:
+    print(f"dfs: {sentence}", file=sys.stderr)
+
+
+def _supervise(folder: str, supervisor: Supervisor) -> bool:
+    """Returns whether any node runs or is started again. Blocks."""
     layout = layouts.must_read(folder)
-    for node in layout.processes:
-        if running_pid(node) is not None:
-            stopped.discard(node.name)
-        elif os.path.exists(node.pid_file):
-            print(f"dfs: {node.name} died and is started again", file=sys.stderr)
-            try:
-                with alone(folder):
-                    start_nodes(layout, [node])
-            except CommandFailed as failure:
-                print(f"dfs: {failure.message}", file=sys.stderr)
-        elif node.name not in stopped:
-            stopped.add(node.name)
-            print(f"dfs: {node.name} stopped: {last_words(node) or f'see {node.log}'}", file=sys.stderr)
-    return any(node.name not in stopped for node in layout.nodes)
+    supervisor.keep(_Daemon(layout, node) for node in layout.processes)
+    return any(running_pid(node) or os.path.exists(node.pid_file) for node in layout.nodes)
+
+
+@frozen
+class _Daemon:
+    """A node for the supervisor. One that crashed left its pid file. One that stopped in order stays stopped, because
+    `dfs cluster down` and `restart` stop nodes from outside."""
+
+    layout: layouts.Layout
+    node: layouts.Node
+
+    @property
+    def name(self) -> str:
+        return self.node.name
+
+    def ending(self) -> Ending | None:
+        if running_pid(self.node) is not None:
+            return None
+        if os.path.exists(self.node.pid_file):
+            return Ending("it died")
+        return Ending(last_words(self.node) or f"see {self.node.log}", is_final=True)
+
+    def start(self) -> None:
+        try:
+            with alone(self.layout.folder):
+                start_nodes(self.layout, [self.node])
+        except CommandFailed as failure:
+            _complain(failure.message)

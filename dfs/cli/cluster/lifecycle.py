@@ -18,7 +18,7 @@ from dfs.cli.cluster.config import Layout, Node
 from dfs.cli.cluster.join import let_in_the_rest
 from dfs.cli.cluster.processes import died, kill, running_pid, start, started, stop
 from dfs.cli.commands import status as cluster_status
-from dfs.cli.connect import KEY_FILE, LOCK_FILE, cluster_folder, key_login, save_admin
+from dfs.cli.connect import KEY_FILE, LOCK_FILE, cluster_folder, is_served_disk, key_login, no_cluster, save_admin
 from dfs.cli.errors import CommandFailed
 from dfs.cli.output import count, print_json, table
 from dfs.client import logins
@@ -69,6 +69,8 @@ def make_folder(folder: str) -> bytes:
 def lay_out(options: argparse.Namespace, folder: str, runtime: Runtime) -> Layout:
     """The cluster of the folder, made now if there is none.  Raises CommandFailed."""
     layout = layouts.read(folder)
+    if layout is None and is_served_disk(folder):
+        raise no_cluster(folder, 2)
     if layout is None:
         cluster_id = make_folder(folder).hex()
         meta, chunks = options.meta_nodes or 3, options.chunk_servers or 5

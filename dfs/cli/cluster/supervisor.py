@@ -1,0 +1,75 @@
+"""Keeps servers running, for `dfs serve` and `dfs cluster run`."""
+
+from __future__ import annotations
+
+import signal
+from collections.abc import Callable, Iterable
+from typing import Protocol
+
+from attrs import define, frozen
+
+FIRST_DELAY, LONGEST_DELAY = 1.0, 30.0
+STEADY_AFTER = 10.0
+"""Seconds that a server must run until its next end counts as a first one."""
+
+
+@frozen
+class Ending:
+    """Why a server does not run. ``is_final``: it is not to be started again."""
+
+    words: str
+    is_final: bool = False
+
+
+class Server(Protocol):
+    @property
+    def name(self) -> str: ...
+
+    def ending(self) -> Ending | None:
+        """None while it runs."""
+
+    def start(self) -> None:
+        """Start it again. A failure shows in the next :meth:`ending`."""
+
+
+@define
+class _History:
+    started: float
+    delay: float = 0.0
+    told: str = ""
+
+
+class Supervisor:
+    """Starts a server again when it ends: at once the first time, then after ever longer delays.
+
+    :param tell: gets one sentence for each end, unless the reason is that of the time before.
+    """
+
+    def __init__(self, seconds: Callable[[], float], tell: Callable[[str], None]) -> None:
+        self._seconds, self._tell = seconds, tell
+        self._histories: dict[str, _History] = {}
+
+    def keep(self, servers: Iterable[Server]) -> None:
+        """Look after these servers once, and forget all others."""
+        now, former, self._histories = self._seconds(), self._histories, {}
+        for server in servers:
+            history = self._histories[server.name] = former.get(server.name) or _History(now)
+            ending = server.ending()
+            if ending is None:
+                if now - history.started > STEADY_AFTER:
+                    history.delay, history.told = 0.0, ""
+                continue
+            if ending.words != history.told:
+                history.told = ending.words
+                self._tell(f"{server.name} {'stopped' if ending.is_final else 'is started again'}: {ending.words}")
+            if not ending.is_final and now >= history.started + history.delay:
+                history.started, history.delay = now, min(LONGEST_DELAY, max(FIRST_DELAY, 2 * history.delay))
+                server.start()
+
+
+def stop_signals() -> list[int]:
+    """Take over SIGTERM and Ctrl-C. The list gets each one that arrives."""
+    signals: list[int] = []
+    for number in (signal.SIGINT, signal.SIGTERM):
+        signal.signal(number, lambda number, _: signals.append(number))
+    return signals

@@ -1,0 +1,74 @@
+"""Whether an empty folder is a new disk. Pure.
+
+An empty mount point looks like a new disk, but what is stored there fills the system disk and vanishes under the next
+mount. So an empty folder is refused whenever something says that a file system belongs there.
+"""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Collection, Mapping
+
+from attrs import frozen
+
+from dfs.cli.serve.mounts import FileSystem, is_within
+from dfs.cli.serve.record import KnownDisk
+
+
+@frozen
+class Surroundings:
+    """What is known beside the folder itself.
+
+    :ivar used: the file systems of the disks in use, by path.
+    :ivar absent: the disks of this machine that were not found.
+    :ivar mount_points: those that /etc/fstab or an earlier start name.
+    :ivar named_mounts: the named folders that are mount points now.
+    """
+
+    used: Mapping[str, FileSystem]
+    absent: Collection[KnownDisk] = ()
+    mount_points: Collection[str] = ()
+    named_mounts: Collection[str] = ()
+
+
+def objection(path: str, exists: bool, found: FileSystem, around: Surroundings, any_folder: bool = False) -> str:
+    """Why an empty or missing folder is not taken as a new disk, or "" if it is.
+
+    :param path: a real path.
+    :param any_folder: the user said that each folder is a disk, whatever it lies on.
+    """
+    if not exists and any(disk.path == path for disk in around.absent):
+        return "is missing: mount its disk there, or a new one"
+    if any_folder:
+        return ""
+    if _is_unmounted(path, found, around):
+        return "is an empty folder where a disk should be mounted: mount it (--any-folder uses the folder as it is)"
+    for other, used in around.used.items():
+        if used.device == found.device:
+            return f"is on the same disk as {other}, so both count as one and it stays unused"
+    return ""
+
+
+def _is_unmounted(path: str, found: FileSystem, around: Surroundings) -> bool:
+    if found.mount == path:
+        return False
+    parent = os.path.dirname(path)
+    expected = {*around.mount_points, *(disk.mount for disk in around.absent)}
+    if any(is_within(path, mount) and not is_within(found.mount, mount) for mount in expected):
+        return True
+    if any(os.path.dirname(mount) == parent for mount in around.named_mounts):
+        return True
+    if found.mount == parent != "/":
+        return False
+    a_mounted_disk_is_absent = any(disk.mount in (disk.path, os.path.dirname(disk.path)) for disk in around.absent)
+    return a_mounted_disk_is_absent or parent in ("/mnt", "/media")
+
+
+def replaced_by(path: str, absent: Mapping[str, KnownDisk], named: Collection[str]) -> str:
+    """The absent disk whose place a new disk at ``path`` takes, or "".
+
+    That is the one that was last at this path, or else one whose path is no longer named.
+    """
+    waiting = {name: disk for name, disk in sorted(absent.items()) if not disk.is_replaced}
+    here = [name for name, disk in waiting.items() if disk.path == path]
+    return next(iter(here or [name for name, disk in waiting.items() if disk.path not in named]), "")

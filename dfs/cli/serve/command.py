@@ -1,0 +1,189 @@
+"""`dfs serve`: its flags, and what happens before the first server starts."""
+
+from __future__ import annotations
+
+import argparse
+import json
+import os
+import re
+import sys
+from collections.abc import Callable
+from contextlib import suppress
+from functools import partial
+from ipaddress import ip_address
+
+from dfs.cli.cluster.supervisor import stop_signals
+from dfs.cli.command import Command, Parser
+from dfs.cli.connect import KEY_FILE, settings_of
+from dfs.cli.errors import CommandFailed, UsageError
+from dfs.cli.serve import install, invite, network, recover
+from dfs.cli.serve.launcher import Launcher, LauncherGone
+from dfs.cli.serve.machine import MAX_NAME, Machine, Wishes
+from dfs.cli.serve.servers import Doors, KeyFile, Servers
+from dfs.cli.serve.service import Service
+from dfs.runtime.address import Address, parse_address, parse_addresses
+from dfs.runtime.errors import SettingError
+from dfs.runtime.interfaces import Runtime
+from dfs.runtime.options import DEAD_AFTER, LOG_FORMAT, META, PROTECT, SHARED, TRASH
+from dfs.runtime.owners import check_owner
+from dfs.runtime.settings import Settings
+
+TRASH_DEFAULT = "7d"
+EXAMPLES = """examples:
+  dfs serve ./data
+  dfs serve /mnt/disk1 /mnt/disk2 /mnt/disk3 /mnt/disk4
+  dfs serve --join INVITATION /mnt/a /mnt/b       on a further machine; `dfs invite` prints the invitation
+  sudo dfs serve --install /mnt/disk*             the same as a systemd service"""
+
+
+def _ip(text: str) -> str:
+    with suppress(ValueError):
+        if not ip_address(text.strip("[]")).is_unspecified:
+            return str(ip_address(text.strip("[]")))
+    raise argparse.ArgumentTypeError(f"{text!r} is not an IP address of a machine, such as 192.168.1.5")
+
+
+def _door(text: str) -> str:
+    host, _, port = text.rpartition(":")
+    with suppress(ValueError):
+        if port.isdecimal() and 0 < int(port) < 65536:
+            return str(Address(str(ip_address(host.strip("[]"))), int(port))) if host else port
+    raise argparse.ArgumentTypeError(f"write {text!r} as a port such as 9000, or as in 127.0.0.1:9000")
+
+
+def _name(text: str) -> str:
+    if not re.fullmatch(rf"[a-z0-9][a-z0-9-]{{0,{MAX_NAME - 1}}}", text):
+        raise argparse.ArgumentTypeError(f"a name has up to {MAX_NAME} lower-case letters, digits and dashes")
+    return text
+
+
+VARIABLES: dict[str, Callable[[str], str]] = {
+    "address": _ip,
+    "gateway": _door,
+    "https": lambda text: text if text == "off" else _door(text),
+}
+"""Flags that may be given as DFS_ADDRESS and so on."""
+
+
+def _flags(parser: Parser) -> None:
+    parser.take_names("[flags] DISK [DISK ...]", EXAMPLES)
+    add = parser.add_argument
+    add("--address", metavar="IP", type=_ip, help="listen on this address only (DFS_ADDRESS; default: on all)")
+    add("--gateway", metavar="[IP:]PORT", type=_door, help="S3 and the console by HTTP (DFS_GATEWAY; default: 9000)")
+    add("--https", metavar="[IP:]PORT", type=VARIABLES["https"], help="by HTTPS, or off (DFS_HTTPS; default: 9443)")
+    add("--cert", metavar="FILE", help="your own certificate for HTTPS; it is read again when it changes")
+    add("--cert-key", metavar="FILE", help="the key of --cert, if it is in a file of its own")
+    add("--external-url", metavar="URL", help="the address that S3 clients use, if that is a name or a proxy")
+    add("--join", metavar="INVITATION", help="join the cluster that printed this with `dfs invite`; - reads stdin")
+    add("--name", type=_name, help="this machine's name in the names of its new disks (default: the host name)")
+    add("--any-folder", action="store_true", help="use each folder as a disk, even on the system disk or a shared one")
+    add("--existing", action="store_true", help="never make a new cluster: wait until one of the disks is there")
+    add("--recover", action="store_true", help="most metadata members are lost for good: go on from the one here")
+    add("--install", action="store_true", help="as root: write, enable and start a systemd unit that does the same")
+    add("-v", "--verbose", action="store_true", help="log what the servers do, and not only their warnings")
+
+
+def _check(options: argparse.Namespace) -> None:
+    if not options.names:
+        raise UsageError("name the folder of each disk", "as in `dfs serve ./data` or `dfs serve /mnt/disk*`")
+    for path in options.names:
+        if re.match(r"[^/]+:/", path) or re.search(r"\{\d+\.\.\.\d+\}", path):
+            hint = "name local folders, as in /mnt/disk{1..4}; other machines join with `dfs invite`"
+            raise UsageError(f"{path} is not a folder", hint)
+        if not path or "\n" in path:
+            raise UsageError(f"{path!r} is not a folder", "")
+    if options.dir:
+        raise UsageError("`dfs serve` takes no --dir", "name the folders plainly")
+    if options.recover and (options.join or options.install):
+        raise UsageError("--recover goes with neither --join nor --install", "")
+    for name, parse in VARIABLES.items():
+        if getattr(options, name) is None and (text := os.environ.get(f"DFS_{name.upper()}")):
+            try:
+                setattr(options, name, parse(text))
+            except argparse.ArgumentTypeError as error:
+                raise UsageError(f"DFS_{name.upper()}: {error}", "") from None
+    if options.https == "off" and (options.cert or options.cert_key):
+        raise UsageError("a certificate needs a port for HTTPS", "leave out --https off")
+    options.cert, options.cert_key = (path and os.path.abspath(path) for path in (options.cert, options.cert_key))
+    options.names = list(dict.fromkeys(map(os.path.abspath, options.names)))
+
+
+def given_settings(settings: Settings) -> dict[str, str]:
+    """The settings that the user chose, as environment variables."""
+    origins = {setting.name: settings.origin(setting) for setting in SHARED if setting is not META}
+    return {name: origin.text for name, origin in origins.items() if not origin.place.endswith("(default)")}
+
+
+def _before(options: argparse.Namespace) -> None:
+    """Fork the launcher while there is neither a reactor nor a thread."""
+    settings = settings_of(options)
+    if settings[PROTECT] == "off":
+        raise SettingError("`dfs serve` makes protected clusters only, because S3 needs logins: unset DFS_PROTECT")
+    if options.join == "-":
+        options.join = sys.stdin.readline().strip()
+    if not options.install:
+        os.environ.update({TRASH.name: TRASH_DEFAULT, **given_settings(settings)})
+        options.key_file = KeyFile()
+        options.launcher = Launcher(options.verbose, settings[LOG_FORMAT] == "json")
+
+
+def _tell(is_json: bool, sentence: str) -> None:
+    line = json.dumps({"level": "warn", "logger": "serve", "message": sentence}) if is_json else f"dfs: {sentence}"
+    with suppress(OSError):  # a closed terminal stops no server
+        print(line, file=sys.stderr, flush=True)
+
+
+def doors_of(options: argparse.Namespace, interface: str, tell: Callable[[str], None]) -> Doors:
+    """Raises CommandFailed if a port that is needed is in use."""
+
+    def place(text: str, host: str) -> Address:
+        return parse_address(text) if ":" in text else Address(host, int(text))
+
+    http = place(options.gateway or str(network.S3_PORT), interface)
+    https = None if options.https == "off" else place(options.https or str(network.HTTPS_PORT), http.host)
+    if reason := network.why_not_free(http):
+        raise CommandFailed(f"S3 cannot be served at {http}: {reason}", "choose another port with --gateway PORT")
+    if https and (reason := "HTTP is served there" if https.port == http.port else network.why_not_free(https)):
+        if options.https or options.cert:
+            raise CommandFailed(f"HTTPS cannot be served at {https}: {reason}", "choose another port with --https PORT")
+        tell(f"HTTPS is not served at {https}: {reason}; choose another port with --https PORT")
+        https = None
+    flags = {"cert": options.cert, "cert-key": options.cert_key, "external-url": options.external_url}
+    return Doors(http, https, tuple(f"--{flag}={value}" for flag, value in flags.items() if value))
+
+
+async def serve(options: argparse.Namespace, settings: Settings, runtime: Runtime) -> int:
+    tell = partial(_tell, settings[LOG_FORMAT] == "json")
+    if options.address and (reason := network.why_not_free(Address(options.address, 0))):
+        raise CommandFailed(f"--address {options.address}: {reason}", "name an address of this machine", 2)
+    hints = tuple(map(str, parse_addresses(options.meta or "")))
+    wishes = Wishes(tuple(options.names), options.address or "", options.name or "", options.any_folder, hints)
+    machine = Machine(wishes, runtime, tell)
+    if options.install:
+        return await install.install(options, machine, given_settings(settings), runtime)
+    is_there = await machine.find_disks()
+    if options.existing and not is_there and not options.join:
+        tell(f"waiting for a disk of the cluster at {', '.join(options.names)}")
+        while not (is_there := await machine.find_disks()):
+            await machine.tend_once()
+    for disk, _ in machine.in_use():
+        await disk.lane.run(check_owner, disk.path, KEY_FILE)
+    if options.recover and await recover.request(machine, runtime):
+        return 0
+    if is_there:
+        await machine.saved()
+    doors = doors_of(options, machine.interface, tell)
+    if options.join:
+        await invite.join(machine, options.join, runtime)
+    elif not is_there:
+        machine.found()
+    await machine.saved()
+    servers = Servers(machine, doors, options.launcher, options.key_file, runtime, tell)
+    service = Service(machine, servers, runtime, settings[DEAD_AFTER], options.json, tell)
+    try:
+        return await service.run(stop_signals(), is_new=not is_there, must_recover=options.recover)
+    except LauncherGone:
+        raise CommandFailed("the process that starts the servers was killed", "start `dfs serve` again") from None
+
+
+SERVE = Command(serve, _flags, check=_check, before=_before)

@@ -1,0 +1,244 @@
+"""One folder that was named on the command line.
+
+Only the folder's own thread touches it, so a disk that hangs delays nothing else. The rest of `dfs serve` reads
+:attr:`Disk.sighting`, sets :attr:`Disk.record`, and never waits for the disk.
+"""
+
+from __future__ import annotations
+
+import errno
+import fcntl
+import os
+import shutil
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+
+from attrs import field, frozen
+from twisted.internet.defer import Deferred
+
+from dfs.cli.connect import KEY_FILE
+from dfs.cli.serve import record as records
+from dfs.cli.serve.mounts import FileSystem, file_system_of
+from dfs.cli.serve.record import CHUNKS, METADATA, DiskRecord
+from dfs.client.logins import ADMIN_FILE
+from dfs.disk.errors import DiskError
+from dfs.disk.real import RealDisk
+from dfs.protocol.errors import DFSError
+from dfs.protocol.security.keys import read_key_file
+from dfs.protocol.security.ring_store import RingStore
+from dfs.runtime.interfaces import Runtime
+from dfs.runtime.local_cluster import DISK_FILE
+from dfs.runtime.owners import name_of
+
+LOOK_INTERVAL = 1.0
+HANGS_AFTER = 10.0  # seconds without an answer
+RECOVER_FILE = "recover.requested"
+SET_ASIDE = f"{METADATA}.before-recovery"
+IN_USE = "is in use by another `dfs serve`"
+
+
+@frozen
+class Sighting:
+    """What a folder holds: a ``record`` and its ``key``, a ``problem``, or nothing.
+
+    :ivar problem: the end of a sentence that begins with the folder's path.
+    :ivar inode: device and inode of the folder. It changes when another file system is mounted there.
+    """
+
+    path: str
+    file_system: FileSystem = field(factory=lambda: FileSystem("/", ""))
+    inode: tuple[int, int] | None = None
+    record: DiskRecord | None = None
+    key: bytes = field(default=b"", repr=False)
+    problem: str = ""
+    wants_recovery: bool = False
+
+    @property
+    def is_empty(self) -> bool:
+        return self.record is None and not self.problem
+
+
+def look(path: str, runtime: Runtime) -> Sighting:
+    """Blocks."""
+    try:
+        path = os.path.realpath(path)
+        file_system = file_system_of(path)
+        try:
+            status, names = os.stat(path), set(os.listdir(path))
+        except FileNotFoundError:
+            return Sighting(path, file_system)
+        inode = status.st_dev, status.st_ino
+        if DISK_FILE not in names:
+            return Sighting(path, file_system, inode, problem=_why_unusable(path, names))
+        with open(os.path.join(path, DISK_FILE), "rb") as file:
+            record = records.decode(file.read(records.MAX_FILE))
+        key = b"" if record.is_retired else _newest_key(path, runtime)
+        return Sighting(path, file_system, inode, record, key, wants_recovery=RECOVER_FILE in names)
+    except OSError as error:
+        return Sighting(path, problem=f"cannot be read: {error.strerror}")
+    except (DiskError, DFSError) as error:
+        return Sighting(path, problem=f"has no usable key ({error}): copy {KEY_FILE} there from another disk")
+    except ValueError as error:
+        return Sighting(path, problem=f"has a {DISK_FILE} that {error}")
+
+
+def _why_unusable(path: str, names: set[str]) -> str:
+    strangers = names - {"lost+found", ".snapshots", ".zfs"}
+    if f"{DISK_FILE}.new" in names:  # an earlier start was cut short
+        strangers -= {f"{name}{end}" for name in (DISK_FILE, KEY_FILE, ADMIN_FILE) for end in ("", ".new")}
+    if CHUNKS in strangers and KEY_FILE in strangers:
+        return f"has lost its {DISK_FILE}: erase the disk, and it is filled again from the others"
+    if strangers:
+        return f"is not empty ({min(strangers)}): name a new folder in it, such as {os.path.join(path, 'dfs')}"
+    if not os.access(path, os.W_OK | os.X_OK):
+        user = name_of(os.geteuid())
+        return f"cannot be written: mount it writable, and run `sudo chown {user} {path}`"
+    return ""
+
+
+def _newest_key(path: str, runtime: Runtime) -> bytes:
+    """The key file's key, or the newer one that the chunk server was given by `dfs key rotate`."""
+    rings = RingStore(runtime, RealDisk(), os.path.join(path, CHUNKS), read_key_file(RealDisk(), f"{path}/{KEY_FILE}"))
+    rings.load()
+    return rings.keys.ring.encode()
+
+
+class Disk:
+    """:ivar sighting: the latest look, None before the first.
+    :ivar record: what the disk should say, None while it is not in use.
+    :ivar saved: what it is known to say. Servers run as this says.
+    :ivar failure: why the last attempt to lock or write it failed.
+    :ivar sets_member_aside: a member that is dropped from the record keeps its folder, under another name.
+    """
+
+    def __init__(self, path: str, runtime: Runtime, secrets: Callable[[], Mapping[str, bytes]]) -> None:
+        self.path = path
+        self.sighting: Sighting | None = None
+        self.record: DiskRecord | None = None
+        self.saved: DiskRecord | None = None
+        self.failure = ""
+        self.sets_member_aside = False
+        self.lane = runtime.threads.lane(f"disk {path}")
+        self._runtime, self._secrets = runtime, secrets
+        self._saved_secrets: Mapping[str, bytes] = {}
+        self._folder: int | None = None  # locked while the disk is in use; only the lane uses it
+        self._inode: tuple[int, int] | None = None
+        self._busy_since: float | None = None
+        self._next_look = 0.0
+        self._last_seen = 0.0
+
+    @property
+    def is_present(self) -> bool:
+        """Whether the disk is in use and was there at the latest look."""
+        seen = self.sighting
+        return self.saved is not None and seen is not None and seen.record is not None and seen.inode == self._inode
+
+    @property
+    def is_busy(self) -> bool:
+        """Whether its thread is at work, so that the sighting may be older than the record."""
+        return self._busy_since is not None
+
+    @property
+    def away_for(self) -> float:
+        """Seconds since a disk in use was last present, or was taken into use."""
+        return float(self._runtime.reactor.seconds() - self._last_seen)
+
+    @property
+    def problem(self) -> str:
+        """What is wrong, as the end of a sentence that begins with the path; "" if nothing is."""
+        if self._busy_since is not None and self._runtime.reactor.seconds() - self._busy_since > HANGS_AFTER:
+            return "does not answer: check the disk and its cable"
+        return (self.sighting.problem if self.sighting else "") or self.failure
+
+    def use(self, record: DiskRecord) -> None:
+        """Lock the folder, and keep this record in it."""
+        self.record, self._last_seen = record, self._runtime.reactor.seconds()
+
+    def release(self) -> None:
+        """Stop using the disk, so that it can be unmounted."""
+        self.record = self.saved = self.sighting = None
+        self.failure = ""
+        self.lane.run(self._close).addErrback(self._unexpected)  # type: ignore[unused-awaitable]
+
+    def tend(self) -> None:
+        """Begin to save the record if it changed, and to look at the folder if that is due."""
+        now = self._runtime.reactor.seconds()
+        is_unsaved = self.record is not None and (self.record, self._secrets()) != (self.saved, self._saved_secrets)
+        if self._busy_since is None and (now >= self._next_look or (is_unsaved and not self.failure)):
+            self._busy_since = now
+            tending = Deferred.fromCoroutine(self._tend(is_unsaved))
+            tending.addErrback(self._unexpected)  # type: ignore[unused-awaitable]
+
+    async def _tend(self, is_unsaved: bool) -> None:
+        record, secrets, before = self.record, self._secrets() if is_unsaved else {}, self.sighting
+        try:
+            failure = await self._save(before, record, secrets) if is_unsaved and before and record else None
+            self.sighting = await self.lane.run(look, self.path, self._runtime)
+        finally:
+            self._busy_since = None
+            self._next_look = self._runtime.reactor.seconds() + LOOK_INTERVAL
+        if failure is not None and before is not None and self.record is not None:
+            self.failure = failure
+            if not failure:
+                self.saved, self._saved_secrets = record, secrets
+            elif self.saved is None and failure != IN_USE:
+                self.saved = before.record  # a full or read-only disk still serves what it holds
+        if self.is_present:
+            self._last_seen = self._runtime.reactor.seconds()
+
+    async def _save(self, seen: Sighting, record: DiskRecord, secrets: Mapping[str, bytes]) -> str:
+        """Returns why it failed, or ""."""
+        try:
+            await self.lane.run(self._write, seen, record, secrets)
+        except OSError as error:
+            return IN_USE if error.errno == errno.EAGAIN else f"cannot be written: {error.strerror}"
+        return ""
+
+    def _write(self, seen: Sighting, record: DiskRecord, secrets: Mapping[str, bytes]) -> None:
+        folder = self._folder = self._lock(seen) if self._folder is None else self._folder
+        if record.member and (seen.record is None or not seen.record.member):
+            self._clear_member(folder)  # what a crash left of an earlier member
+        records.write_files(folder, record, {} if record.is_retired else secrets)
+        if not record.member:
+            self._clear_member(folder)
+        for name in secrets if record.is_retired else ():
+            with suppress(FileNotFoundError):
+                os.unlink(name, dir_fd=folder)
+
+    def _clear_member(self, folder: int) -> None:
+        with suppress(FileNotFoundError):
+            os.stat(METADATA, dir_fd=folder)
+            if self.sets_member_aside:
+                shutil.rmtree(SET_ASIDE, ignore_errors=True, dir_fd=folder)
+                os.rename(METADATA, SET_ASIDE, src_dir_fd=folder, dst_dir_fd=folder)
+            else:
+                shutil.rmtree(METADATA, dir_fd=folder)
+            os.fsync(folder)
+
+    def _lock(self, seen: Sighting) -> int:
+        if seen.inode is None:
+            try:
+                RealDisk().make_folders(seen.path)
+            except DiskError as error:
+                raise OSError(errno.EIO, error.reason) from error
+        folder = os.open(seen.path, os.O_RDONLY | os.O_DIRECTORY)
+        try:
+            status = os.fstat(folder)
+            if seen.inode not in (None, (status.st_dev, status.st_ino)):
+                raise OSError(errno.ESTALE, "it was mounted or unmounted just now")
+            fcntl.flock(folder, fcntl.LOCK_EX | fcntl.LOCK_NB)
+            if seen.record is None and DISK_FILE in os.listdir(folder):
+                raise OSError(errno.EAGAIN, IN_USE)
+        except OSError:
+            os.close(folder)
+            raise
+        self._inode = status.st_dev, status.st_ino
+        return folder
+
+    def _close(self) -> None:
+        if self._folder is not None:
+            os.close(self._folder)
+        self._folder = self._inode = None
+
+    def _unexpected(self, failure: object) -> None:
+        self.failure = f"failed unexpectedly: {getattr(failure, 'value', failure)!r}"

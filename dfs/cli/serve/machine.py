@@ -1,0 +1,308 @@
+"""The disks of this machine, and what they know together."""
+
+from __future__ import annotations
+
+import os
+import re
+import socket
+from collections import Counter
+from collections.abc import Callable, Collection, Mapping
+from functools import lru_cache
+from typing import Any
+
+from attrs import evolve, frozen
+
+from dfs.cli.connect import KEY_FILE
+from dfs.cli.errors import CommandFailed
+from dfs.cli.serve import mounts, network
+from dfs.cli.serve.admission import Surroundings, objection, replaced_by
+from dfs.cli.serve.disk import HANGS_AFTER, IN_USE, Disk, Sighting
+from dfs.cli.serve.record import DiskRecord, KnownDisk, Notes
+from dfs.client.concurrency import pause
+from dfs.client.logins import ADMIN_FILE
+from dfs.protocol.security.keys import key_file_text, new_cluster_key
+from dfs.protocol.security.logins import Login, admin_login
+from dfs.protocol.security.ring import Ring
+from dfs.runtime.address import Address, parse_address
+from dfs.runtime.interfaces import Runtime
+from dfs.runtime.local_cluster import disk_of, machine_of
+
+POLL = 0.02
+SLOW_START = 3.0
+"""Seconds that a start waits for a slow disk once another one has answered. It is taken up when it does answer."""
+
+RELEASE_AFTER = 45.0
+"""Seconds for which the servers of a failed disk keep running, so that they can report what happened."""
+
+MAX_NAME = 16
+
+
+@frozen
+class Wishes:
+    """What the command line says. An empty ``address`` or ``name`` is found out.
+
+    :ivar hints: addresses of members on other machines, for when those have moved.
+    """
+
+    paths: tuple[str, ...]
+    address: str = ""
+    name: str = ""
+    any_folder: bool = False
+    hints: tuple[str, ...] = ()
+
+
+def host_name() -> str:
+    """This machine's name, as far as it suits a disk's name."""
+    return re.sub(r"[^a-z0-9-]", "", socket.gethostname().lower().partition(".")[0])[:MAX_NAME].strip("-") or "disk"
+
+
+@lru_cache(1)
+def _secrets(key: bytes, meta: tuple[str, ...]) -> Mapping[str, bytes]:
+    return {KEY_FILE: key_file_text(key), ADMIN_FILE: f"{evolve(admin_login(key), meta=meta).line()}\n".encode()}
+
+
+class Machine:
+    """:ivar key: the newest cluster key of any disk.
+    :ivar host: the address under which others reach this machine.
+    :param tell: gets a sentence when the state of a disk changes.
+    """
+
+    def __init__(self, wishes: Wishes, runtime: Runtime, tell: Callable[[str], None]) -> None:
+        self.wishes = wishes
+        self.disks = [Disk(path, runtime, lambda: _secrets(self.key, self.addresses)) for path in wishes.paths]
+        self.key = b""
+        self.notes = Notes()
+        self.name = wishes.name or host_name()
+        self.host = wishes.address or network.LOOPBACK
+        self._runtime, self._tell = runtime, tell
+        self._told: dict[str, str] = {}
+        self._mount_points = mounts.listed_in_fstab() | set(mounts.remembered().values())
+
+    # ---- what is known
+
+    @property
+    def interface(self) -> str:
+        """Where the servers listen."""
+        return self.wishes.address or ("::" if ":" in self.host else network.EVERYWHERE)
+
+    @property
+    def cluster(self) -> str:
+        return Ring.decode(self.key).cluster.hex()
+
+    @property
+    def addresses(self) -> tuple[str, ...]:
+        """Of the cluster's metadata members."""
+        return tuple(dict.fromkeys((*self.notes.members.values(), *self.wishes.hints)))
+
+    @property
+    def login(self) -> Login:
+        return evolve(admin_login(self.key), meta=self.addresses)
+
+    def in_use(self) -> list[tuple[Disk, DiskRecord]]:
+        return [(disk, disk.record) for disk in self.disks if disk.record is not None and not disk.record.is_retired]
+
+    def absent(self) -> dict[str, KnownDisk]:
+        """The disks that this machine had and that are not in use now."""
+        here = {disk.record.name for disk in self.disks if disk.record is not None}
+        return {name: known for name, known in self.notes.disks.items() if name not in here}
+
+    def is_local(self, member: str) -> bool:
+        return disk_of(member) in self.notes.disks
+
+    # ---- the start
+
+    async def find_disks(self) -> bool:
+        """Take up the disks among the folders. Returns whether there is any. Raises CommandFailed."""
+        seconds, begun = self._runtime.reactor.seconds, self._runtime.reactor.seconds()
+        while any(disk.sighting is None for disk in self.disks) and seconds() - begun <= HANGS_AFTER + 1:
+            if seconds() - begun > SLOW_START and self._sightings():
+                break
+            await self.tend_once()
+        found = self._sightings()
+        if not found:
+            return False
+        by_cluster = {seen.record.cluster: seen.path for seen in found if seen.record}
+        if len(by_cluster) > 1:
+            one, other, *_ = by_cluster.values()
+            raise CommandFailed(f"{one} and {other} belong to different clusters", "name the disks of one cluster", 2)
+        records = [seen.record for seen in found if seen.record]
+        self.key = found[0].key
+        self.notes = max((record.notes for record in records), key=lambda notes: (notes.epoch, notes.revision))
+        self.name = self.wishes.name or Counter(machine_of(record.name) for record in records).most_common(1)[0][0]
+        self.find_address()
+        self._take_up()
+        return True
+
+    def _sightings(self) -> list[Sighting]:
+        return [disk.sighting for disk in self.disks if disk.sighting and disk.sighting.key]
+
+    async def tend_once(self) -> None:
+        for disk in self.disks:
+            disk.tend()
+        await pause(self._runtime.reactor, POLL)
+
+    async def saved(self) -> None:
+        """Wait a little until the records are on the disks. Raises CommandFailed if no disk can be used."""
+        begun = self._runtime.reactor.seconds()
+        while waiting := [disk for disk, record in self.in_use() if disk.saved != record and not disk.problem]:
+            if self._runtime.reactor.seconds() - begun > SLOW_START and len(waiting) < len(self.in_use()):
+                break
+            await self.tend_once()
+        for disk in self.disks:
+            if disk.failure == IN_USE:
+                raise CommandFailed(f"{disk.path} {IN_USE}", "stop that one first", 4)
+        if not any(disk.saved for disk in self.disks):
+            raise CommandFailed("; ".join(f"{disk.path} {disk.problem}" for disk in self.disks if disk.problem))
+
+    def first_disk(self) -> Disk:
+        """The folder for the first disk of a new machine. Raises CommandFailed if a cluster may be there already."""
+        for disk in self.disks:
+            if complaint := self.complaint(disk):
+                raise CommandFailed(f"{disk.path} {complaint}", "nothing was changed", 2)
+        return self.disks[0]
+
+    def found(self) -> None:
+        """Make a new cluster on the first disk. The steward adds the others, as it adds any new disk."""
+        disk = self.first_disk()
+        self.key = new_cluster_key(os.urandom)
+        self.find_address()
+        self.notes = Notes(is_founding=True)
+        self.adopt(disk, ())
+        self.add_member(disk)
+        assert disk.record is not None
+        self.note(members={disk.record.member: str(Address(self.host, disk.record.member_port))})
+
+    # ---- changes
+
+    def note(self, **changes: Any) -> None:
+        """Change the notes, on all disks."""
+        if evolve(self.notes, **changes) != self.notes:
+            self.notes = evolve(self.notes, **changes, revision=self.notes.revision + 1)
+        for disk, record in self.in_use():
+            disk.record = evolve(record, notes=self.notes)
+
+    def find_address(self) -> None:
+        others = [address for name, address in self.notes.members.items() if not self.is_local(name)]
+        self.host = self.wishes.address or network.own_address([*self.wishes.hints, *others])
+
+    def adopt(self, disk: Disk, names: Collection[str]) -> None:
+        """Make an empty folder a disk. ``names`` are those of the cluster's disks."""
+        assert disk.sighting is not None
+        numbers = [name.rpartition("-")[2] for name in (*names, *self.notes.disks) if machine_of(name) == self.name]
+        name = f"{self.name}-{1 + max((int(each) for each in numbers if each.isdecimal()), default=0)}"
+        named = [each.sighting.path for each in self.disks if each.sighting]
+        if former := replaced_by(disk.sighting.path, self.absent(), named):
+            self.note(disks={**self.notes.disks, former: evolve(self.notes.disks[former], is_replaced=True)})
+            self._tell(f"{disk.path} is a new disk, {name}, in the place of {former}")
+        elif self.notes.disks:
+            self._tell(f"{disk.path} is a new disk, {name}")
+        self._use(disk, DiskRecord(self.cluster, name, 0, self.notes))
+
+    def add_member(self, disk: Disk) -> None:
+        assert disk.record is not None
+        number = disk.record.member_number + 1
+        disk.record = evolve(disk.record, member_number=number, member_port=self._member_port())
+        disk.sets_member_aside = False
+
+    def drop_member(self, disk: Disk, keeps_folder: bool = False) -> None:
+        assert disk.record is not None
+        disk.record, disk.sets_member_aside = evolve(disk.record, member_port=0), keeps_folder
+
+    def retire(self, disk: Disk) -> None:
+        """The cluster has forgotten this disk."""
+        assert disk.record is not None
+        disk.record = evolve(disk.record, member_port=0, is_retired=True)
+        self.forget(disk.record.name)
+
+    def forget(self, name: str) -> None:
+        self.note(disks={other: known for other, known in self.notes.disks.items() if other != name})
+
+    def _member_port(self) -> int:
+        """Members have different ports even on different machines, so a disk can move to any of them."""
+        taken = {parse_address(address).port for address in self.notes.members.values()}
+        taken |= {record.member_port for _, record in self.in_use()}
+        return network.free_port(self.interface, network.MEMBER_PORTS, taken)
+
+    def _use(self, disk: Disk, record: DiskRecord) -> None:
+        seen = disk.sighting
+        assert seen is not None
+        taken = {other.port for _, other in self.in_use()}
+        if not record.port or record.port in taken or network.why_not_free(Address(self.interface, record.port)):
+            record = evolve(record, port=network.free_port(self.interface, network.CHUNK_PORTS, taken))
+        is_alone = all(map(self.is_local, self.notes.members))  # so nobody else has to learn a new port
+        if record.member and is_alone and network.why_not_free(Address(self.interface, record.member_port)):
+            record = evolve(record, member_port=self._member_port())
+        disk.use(record)
+        if record.member and record.notes.epoch < self.notes.epoch and record.member not in self.notes.members:
+            self.drop_member(disk, keeps_folder=True)  # the cluster went on from a survivor without it
+        self.note(disks={**self.notes.disks, record.name: KnownDisk(seen.path, seen.file_system.mount)})
+        self.note(members=self.with_local_addresses(self.notes.members))
+
+    def with_local_addresses(self, members: Mapping[str, str]) -> dict[str, str]:
+        """The same members, with this machine's present address for those on its disks."""
+        ports = {name: parse_address(address).port for name, address in members.items() if self.is_local(name)}
+        ports |= {record.member: record.member_port for _, record in self.in_use() if record.member in members}
+        return {**members, **{name: str(Address(self.host, port)) for name, port in ports.items()}}
+
+    # ---- while it runs
+
+    def tend(self) -> None:
+        """Follow the disks as they fail, leave and return."""
+        for disk in self.disks:
+            seen = disk.sighting
+            if disk.record is not None and seen is not None and not disk.is_present:
+                is_another = seen.record is not None or (seen.is_empty and self._is_new_disk(seen))
+                has_left = disk.saved is not None and (is_another or disk.away_for > RELEASE_AFTER)
+                cannot_be_had = disk.saved is None and bool(disk.failure) and disk.away_for > RELEASE_AFTER
+                if (has_left or cannot_be_had) and not disk.is_busy:
+                    disk.release()
+        self._take_up()
+        for disk in self.disks:
+            complaint = self.complaint(disk) if disk.sighting or disk.problem else ""
+            if complaint != self._told.get(disk.path, "") and (complaint or disk.is_present):
+                self._told[disk.path] = complaint
+                self._tell(f"{disk.path} {complaint or 'is in use'}")
+            disk.tend()
+
+    def _is_new_disk(self, seen: Sighting) -> bool:
+        return seen.file_system.mount == seen.path or (self.wishes.any_folder and seen.inode is not None)
+
+    def _take_up(self) -> None:
+        for disk in self.disks:
+            seen = disk.sighting
+            if seen is None or seen.record is None or not seen.key or seen.record.cluster != self.cluster:
+                continue
+            self.key = max(self.key, seen.key, key=lambda key: Ring.decode(key).version)
+            if disk.record is None and not self.complaint(disk):
+                self._use(disk, seen.record)
+
+    def new_disks(self) -> list[Disk]:
+        """The empty folders that may become disks."""
+        empty = [disk for disk in self.disks if disk.record is None and disk.sighting and disk.sighting.is_empty]
+        return [disk for disk in empty if not self.complaint(disk)]
+
+    def complaint(self, disk: Disk) -> str:
+        """Why a folder is not used or not well, as the end of a sentence that begins with its path; else ""."""
+        seen = disk.sighting
+        if disk.problem or seen is None:
+            return disk.problem or "does not answer"
+        if seen.record is None and disk.saved is not None:
+            return "is gone: mount its disk again, or a new one"
+        if seen.record is None:
+            return "" if disk.record else self._objection(seen)
+        if seen.record.is_retired:
+            return "was removed from the cluster: unplug it, or erase it to use it as a new disk"
+        if self.key and seen.record.cluster != self.cluster:
+            return "belongs to another cluster and is not used"
+        twin = next((each for each, record in self.in_use() if record.name == seen.record.name), disk)
+        return "" if twin is disk else f"holds the same disk as {twin.path} and is not used"
+
+    def _objection(self, seen: Sighting) -> str:
+        named = [disk.sighting for disk in self.disks if disk.sighting]
+        around = Surroundings(
+            used={disk.path: disk.sighting.file_system for disk, _ in self.in_use() if disk.sighting},
+            absent=self.absent().values(),
+            mount_points=self._mount_points,
+            named_mounts=[each.path for each in named if each.file_system.mount == each.path],
+        )
+        return objection(seen.path, seen.inode is not None, seen.file_system, around, self.wishes.any_folder)

@@ -1,0 +1,126 @@
+"""Where the metadata members belong, and the next step to get them there. Pure.
+
+There are three voters, or as many as there are disks. Each lies on a disk of its own, and they are spread over as many
+machines as possible. A member is added and has caught up before the one that it replaces is removed.
+
+Every machine computes the same step from what the leader says. The machine of the disk adds a member; the machine of
+the leader promotes and removes. Raft refuses any step that would cost the majority.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection, Mapping
+
+from attrs import frozen
+
+from dfs.client.admin.status import in_order
+from dfs.runtime.local_cluster import disk_of
+
+VOTERS = 3
+ROOM = 400 << 20
+"""Free bytes that a disk needs for a new member. With less than 256 MiB a member raises an alarm."""
+
+MACHINE_WAIT = 3600.0
+"""Seconds for which the member of a silent machine keeps its vote, if its successor would share a machine. Each
+replacement uses up a name for good, so a reboot should not cause one."""
+
+
+@frozen
+class Place:
+    """A disk. ``is_leaving``: it is being drained or removed. ``is_excused``: its absence was announced."""
+
+    machine: str
+    is_alive: bool = True
+    is_leaving: bool = False
+    is_excused: bool = False
+    free: int = ROOM
+
+
+@frozen
+class Seat:
+    """A member. ``silent_for`` is in seconds, and None while it answers."""
+
+    name: str
+    is_voter: bool = True
+    is_caught_up: bool = True
+    silent_for: float | None = None
+
+
+@frozen
+class Add:
+    disk: str
+
+
+@frozen
+class Promote:
+    member: str
+
+
+@frozen
+class Remove:
+    member: str
+
+
+@frozen
+class Wait:
+    """A learner is catching up."""
+
+
+Step = Add | Promote | Remove | Wait | None
+
+
+def next_step(places: Mapping[str, Place], seats: Collection[Seat], patience: float) -> Step:
+    """None if the members are where they belong, or if somebody added one by hand.
+
+    :param patience: seconds of silence after which a member counts as lost.
+    """
+    if not all(disk_of(seat.name) for seat in seats):
+        return None
+    seats = sorted(seats, key=lambda seat: in_order(seat.name))
+    place_of = {seat.name: places.get(disk_of(seat.name), Place("", False, True)) for seat in seats}
+    leaving = [seat for seat in seats if place_of[seat.name].is_leaving]
+    lost = [seat for seat in seats if (seat.silent_for or 0) > patience and not place_of[seat.name].is_excused]
+    voters = [seat for seat in seats if seat.is_voter]
+    good = [seat for seat in voters if seat not in leaving and seat not in lost]
+    crowd = Counter(place_of[seat.name].machine for seat in good)
+
+    if len(voters) > VOTERS:
+        worst = max(
+            reversed(voters),
+            key=lambda seat: (seat not in good, seat.silent_for is not None, crowd[place_of[seat.name].machine]),
+        )
+        return Remove(worst.name)
+    for seat in (seat for seat in seats if not seat.is_voter):
+        if seat in leaving or (seat in lost and not place_of[seat.name].is_alive):
+            return Remove(seat.name)
+        if seat not in lost:  # one that is lost on a live disk keeps its place, or it would be made anew without end
+            return Promote(seat.name) if seat.is_caught_up and seat.silent_for is None else Wait()
+
+    taken = {disk_of(seat.name) for seat in seats}
+    free = [
+        name
+        for name, place in places.items()
+        if name not in taken and place.is_alive and not place.is_leaving and place.free >= ROOM
+    ]
+    if not free:
+        useless = [seat for seat in voters if seat in leaving and place_of[seat.name].is_alive]
+        useless += [seat for seat in voters if seat not in good and len(voters) == VOTERS and _is_gone(seat, places)]
+        return Remove(useless[0].name) if useless and len(voters) > 1 else None
+    best = min(free, key=lambda name: (crowd[places[name].machine], in_order(name)))
+    neighbours = crowd[places[best].machine]
+    running = {place.machine for place in places.values() if place.is_alive}
+    for seat in (seat for seat in voters if seat not in good):
+        is_due = seat in leaving or place_of[seat.name].machine in running or (seat.silent_for or 0) > MACHINE_WAIT
+        if is_due or not neighbours:
+            return Add(best)
+    is_whole = len(good) == len(voters) and all(seat.silent_for is None for seat in voters)
+    if is_whole and (len(voters) < VOTERS or neighbours + 1 < max(crowd.values())):
+        return Add(best)
+    return None
+
+
+def _is_gone(seat: Seat, places: Mapping[str, Place]) -> bool:
+    """Whether a member that is lost will not return: its disk is being forgotten, or works without it."""
+    place = places.get(disk_of(seat.name))
+    return place is None or place.is_leaving or place.is_alive

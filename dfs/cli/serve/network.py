@@ -1,0 +1,61 @@
+"""This machine's address, and the ports of its servers."""
+
+from __future__ import annotations
+
+import fcntl
+import socket
+from collections.abc import Container, Iterable
+from contextlib import suppress
+
+from dfs.cli.errors import CommandFailed
+from dfs.runtime.address import Address, parse_address
+
+MEMBER_PORTS = range(7001, 7100)
+CHUNK_PORTS = range(7101, 7400)
+S3_PORT, HTTPS_PORT = 9000, 9443
+LOOPBACK, EVERYWHERE = "127.0.0.1", "0.0.0.0"
+SIOCGIFADDR = 0x8915
+
+
+def own_address(peers: Iterable[str] = ()) -> str:
+    """The address from which this machine reaches other members, else that of its default route. Sends nothing."""
+    for peer in map(parse_address, peers):
+        if peer.is_ip:
+            with suppress(OSError), socket.socket(_family(peer.host), socket.SOCK_DGRAM) as probe:
+                probe.connect((peer.host, peer.port))
+                return str(probe.getsockname()[0])
+    with suppress(OSError), open("/proc/net/route", encoding="ascii", errors="replace") as file:
+        routes = [line.split() for line in file.readlines()[1:]]
+        for interface, *_ in sorted(routes, key=lambda route: (int(route[7], 16) != 0, int(route[6]))):
+            with suppress(OSError), socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
+                return socket.inet_ntoa(fcntl.ioctl(probe, SIOCGIFADDR, interface.encode().ljust(256, b"\0"))[20:24])
+    return LOOPBACK
+
+
+def _family(host: str) -> socket.AddressFamily:
+    return socket.AF_INET6 if ":" in host else socket.AF_INET
+
+
+def why_not_free(place: Address) -> str:
+    """Why a server could not listen there, or "" if it could."""
+    try:
+        with socket.socket(_family(place.host)) as probe:
+            probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+            probe.bind((place.host, place.port))
+    except OSError as error:
+        return error.strerror or str(error)
+    return ""
+
+
+def free_port(interface: str, ports: range, taken: Container[int]) -> int:
+    """The first of these ports that is neither ``taken`` nor in use. Raises CommandFailed."""
+    for port in ports:
+        if port not in taken and not why_not_free(Address(interface, port)):
+            return port
+    raise CommandFailed(f"no port from {ports[0]} to {ports[-1]} is free on {interface}", "stop what uses them")
+
+
+def endpoint(place: Address) -> str:
+    """The description that the plugins' --listen takes."""
+    escaped = place.host.replace(":", r"\:")
+    return f"{'tcp6' if ':' in place.host else 'tcp'}:{place.port}:interface={escaped}"

@@ -1,0 +1,128 @@
+"""What `dfs serve` keeps on each disk, beside the folders of the servers.
+
+::
+
+    DISK/disk.json      the record below
+    DISK/cluster.key    the cluster's key
+    DISK/admin.login    admin's login, with the present addresses of the metadata members
+    DISK/chunks/        the folder of the disk's chunk server
+    DISK/metadata/      the folder of its metadata member, if it has one
+
+``disk.json`` is written last, so a folder that has it is a whole disk. Everything here blocks and raises OSError.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+from collections.abc import Mapping
+from contextlib import suppress
+
+from attrs import asdict, field, frozen
+
+from dfs.runtime.local_cluster import DISK_FILE, member_name
+
+VERSION = 1
+CHUNKS = "chunks"
+METADATA = "metadata"
+MAX_FILE = 1 << 20
+
+
+@frozen
+class KnownDisk:
+    """Where a disk of this machine was last seen.
+
+    :ivar mount: the mount point of its file system at that time.
+    :ivar is_replaced: a new disk took its place, so the cluster may forget it.
+    """
+
+    path: str
+    mount: str
+    is_replaced: bool = False
+
+
+@frozen
+class Notes:
+    """What a machine knows. Each of its disks has a copy, and the newest copy counts.
+
+    :ivar disks: by name.
+    :ivar members: the addresses of the cluster's metadata members, by name.
+    :ivar epoch: how often the cluster went on from a survivor.
+    :ivar is_founding: the first member has not led yet.
+    """
+
+    disks: Mapping[str, KnownDisk] = field(factory=dict)
+    members: Mapping[str, str] = field(factory=dict)
+    epoch: int = 0
+    revision: int = 0
+    is_founding: bool = False
+
+
+@frozen
+class DiskRecord:
+    """One disk.
+
+    :ivar cluster: the cluster's id in hex.
+    :ivar name: of the disk and of its chunk server: the machine's name, a dash and a number.
+    :ivar port: of the chunk server.
+    :ivar member_number: counts the members that were ever made on this disk.
+    :ivar member_port: of its member, or 0 if it has none.
+    :ivar is_retired: the cluster has forgotten this disk.
+    """
+
+    cluster: str
+    name: str
+    port: int
+    notes: Notes
+    member_number: int = 0
+    member_port: int = 0
+    is_retired: bool = False
+
+    @property
+    def member(self) -> str:
+        """The name of its metadata member, or "" if it has none."""
+        return member_name(self.name, self.member_number) if self.member_port else ""
+
+
+def encode(record: DiskRecord) -> bytes:
+    return json.dumps({"version": VERSION, **asdict(record)}, indent=1).encode() + b"\n"
+
+
+def decode(content: bytes) -> DiskRecord:
+    """Raises ValueError with the end of a sentence that begins with the file's name."""
+    try:
+        fields = json.loads(content)
+        if (version := fields.pop("version")) != VERSION:
+            raise ValueError(f"has version {version}: upgrade dfs on this machine")
+        notes = fields.pop("notes")
+        disks = {name: KnownDisk(**each) for name, each in notes.pop("disks").items()}
+        return DiskRecord(notes=Notes(disks, **notes), **fields)
+    except (json.JSONDecodeError, UnicodeDecodeError, KeyError, TypeError, AttributeError):
+        raise ValueError("is damaged: erase the disk, and it is filled again from the others") from None
+
+
+def read_file(folder: int, name: str) -> bytes:
+    """:param folder: a descriptor, so that a disk that was unmounted is never confused with its mount point."""
+    with open(name, "rb", opener=lambda path, flags: os.open(path, flags, dir_fd=folder)) as file:
+        return file.read(MAX_FILE)
+
+
+def write_files(folder: int, record: DiskRecord, secrets: Mapping[str, bytes]) -> None:
+    """Write the record and these other files durably. After a crash each has its old or its new content."""
+    _write_new(folder, DISK_FILE, encode(record))  # first, so that a half-made disk is recognized as ours
+    for name, content in secrets.items():
+        with suppress(FileNotFoundError):
+            if read_file(folder, name) == content:
+                continue
+        _write_new(folder, name, content)
+        os.rename(f"{name}.new", name, src_dir_fd=folder, dst_dir_fd=folder)
+        os.fsync(folder)
+    os.rename(f"{DISK_FILE}.new", DISK_FILE, src_dir_fd=folder, dst_dir_fd=folder)
+    os.fsync(folder)
+
+
+def _write_new(folder: int, name: str, content: bytes) -> None:
+    with open(f"{name}.new", "wb", opener=lambda path, flags: os.open(path, flags, 0o600, dir_fd=folder)) as file:
+        file.write(content)
+        file.flush()
+        os.fsync(file.fileno())

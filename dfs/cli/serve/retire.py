@@ -1,0 +1,107 @@
+"""`dfs retire`: empty disks or whole machines of `dfs serve`, and have the cluster forget them.
+
+The command drains and removes the chunk servers. The stewards see that and move the metadata members away.
+"""
+
+from __future__ import annotations
+
+import argparse
+import os
+import sys
+from collections.abc import Collection, Mapping
+from typing import Any
+
+from dfs.cli.command import Command, Parser
+from dfs.cli.errors import CommandFailed, UsageError
+from dfs.cli.output import count, print_json
+from dfs.cli.serve.record import CHUNKS
+from dfs.client.api import Client
+from dfs.client.concurrency import pause
+from dfs.protocol.messages import NodeChange, NodeInfo
+from dfs.protocol.values import NodeState
+from dfs.runtime.address import parse_address
+from dfs.runtime.local_cluster import disk_of, machine_of
+from dfs.runtime.units import format_size
+
+POLL = 0.5
+TELL_EVERY = 10.0
+STAYING = (NodeState.ALIVE, NodeState.SUSPECT, NodeState.MAINTENANCE)
+
+
+def meant(word: str, servers: Collection[Mapping[str, Any]]) -> set[str]:
+    """The disks that a word names: a disk, a machine, a path, or MACHINE:PATH. Raises CommandFailed.
+
+    :param servers: the ``chunk_servers`` of the status document.
+    """
+    hosts = {each["name"]: parse_address(each["address"]).host for each in servers}
+    if word in hosts:
+        return {word}
+    machine, colon, path = word.rpartition(":/")
+    machine, path = (machine, f"/{path}") if colon else ("", word) if "/" in word else (word, "")
+    found = {name for name, host in hosts.items() if machine in ("", host, machine_of(name))}
+    if path:
+        folders = {os.path.join(each, CHUNKS) for each in (os.path.abspath(path), os.path.realpath(path))}
+        found &= {each["name"] for each in servers if each["disk"] and each["disk"]["folder"] in folders}
+        if len(found) > 1:
+            raise CommandFailed(f"{word} may be any of {', '.join(sorted(found))}", "give the name of the disk", 2)
+    if not found:
+        raise CommandFailed(f"there is no disk or machine {word}", f"the disks are {', '.join(hosts)}", 3)
+    return found
+
+
+async def retire(client: Client, options: argparse.Namespace, reactor: Any) -> int:
+    servers = (await client.monitor.status())["chunk_servers"]
+    names = {name for word in options.names for name in meant(word, servers)}
+    nodes = await client.operator.nodes()
+    leaving = [node for node in nodes if node.name in names]
+    await _check_rest(client, leaving, [node for node in nodes if node.name not in names and node.state in STAYING])
+    listed, size = ", ".join(sorted(names)), sum(node.bytes for node in leaving)
+    if not options.json:
+        print(f"{'would retire' if options.dry_run else 'retiring'} {listed}: {format_size(size)} to move", flush=True)
+    told = reactor.seconds()
+    while leaving and not options.dry_run:
+        seats = {disk_of(member.name) for member in (await client.membership.members()).members}
+        for node in leaving:
+            if node.state in STAYING:
+                await client.operator.change(f"{node.name}/{node.node}", NodeChange.DRAIN)
+            elif not node.removing and (
+                node.state is NodeState.DEAD or (node.state is NodeState.DRAINED and node.name not in seats)
+            ):
+                await client.operator.change(f"{node.name}/{node.node}", NodeChange.REMOVE)
+        if reactor.seconds() - told > TELL_EVERY and not options.json:
+            told, left = reactor.seconds(), sum(node.left_bytes for node in leaving)
+            print(f"{format_size(left)} left; `dfs status` shows what the move waits for", file=sys.stderr)
+        await pause(reactor, POLL)
+        leaving = [node for node in await client.operator.nodes() if node.name in names]
+    if options.json:
+        print_json({"disks": sorted(names), "bytes": size, "retired": not options.dry_run})
+    elif not options.dry_run:
+        print(f"{listed}: no longer part of the cluster, and safe to unplug")
+    return 0
+
+
+async def _check_rest(client: Client, leaving: list[NodeInfo], staying: list[NodeInfo]) -> None:
+    """Raises CommandFailed if the other disks cannot hold the files."""
+    copies = 1
+    if len(staying) < copies:
+        hint = f"add a disk first, or keep fewer copies: `dfs redundancy / {len(staying)}`" if staying else "add a disk"
+        raise CommandFailed(f"{count(len(staying), 'disk')} would be left, but files need {copies}", hint, 2)
+    size, free = sum(node.bytes for node in leaving), sum(node.free for node in staying)
+    if size > free:
+        message = f"{format_size(size)} would have to move, but the other disks have only {format_size(free)} free"
+        raise CommandFailed(message, "add a disk first", 2)
+
+
+def _flags(parser: Parser) -> None:
+    examples = "examples:\n  dfs retire /mnt/disk2\n  dfs retire nas2:/mnt/a\n  dfs retire nas2\n  dfs retire 10.0.0.7"
+    parser.take_names("[flags] DISK|MACHINE ...", examples)
+    parser.add_argument("--dry-run", action="store_true", help="only say which disks are meant, and what has to move")
+
+
+def _check(options: argparse.Namespace) -> None:
+    if not options.names:
+        raise UsageError("name a disk or a machine", "`dfs status` lists them")
+
+
+GOES_ON = "the data keeps moving: run the same command again to finish, or `dfs node undrain DISK` to keep the disk"
+RETIRE = Command(retire, _flags, check=_check, if_interrupted=GOES_ON)

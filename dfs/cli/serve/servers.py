@@ -1,0 +1,226 @@
+"""The servers that this machine runs: a chunk server for each disk, a member for some, and the gateway."""
+
+from __future__ import annotations
+
+import os
+import signal
+from collections.abc import Callable, Hashable, Iterator
+
+from attrs import define, frozen
+
+from dfs.cli.cluster.processes import REMOVED
+from dfs.cli.cluster.supervisor import Ending, Supervisor
+from dfs.cli.serve import network
+from dfs.cli.serve.disk import Disk
+from dfs.cli.serve.launcher import Launcher, Process
+from dfs.cli.serve.machine import Machine
+from dfs.cli.serve.record import CHUNKS, METADATA, DiskRecord
+from dfs.client.concurrency import pause
+from dfs.protocol.security.keys import key_file_text
+from dfs.runtime.address import Address
+from dfs.runtime.interfaces import Runtime
+from dfs.runtime.local_cluster import DISK_FILE
+
+STOP_TIMEOUT = 15.0
+KILL_TIMEOUT = 2.0  # a process that waits for a hanging disk outlasts even SIGKILL
+POLL = 0.02
+GATEWAY = "gateway"
+
+
+class KeyFile:
+    """The cluster's key as a file in memory. The servers inherit it, so none of them depends on another's disk."""
+
+    def __init__(self) -> None:
+        self._descriptor, self._key = os.memfd_create("cluster.key"), b""
+        os.fchmod(self._descriptor, 0o600)
+        self.path = f"/proc/self/fd/{self._descriptor}"
+
+    def put(self, key: bytes) -> None:
+        if key != self._key:
+            self._key = key
+            os.pwrite(self._descriptor, key_file_text(key).ljust(os.fstat(self._descriptor).st_size), 0)
+
+
+@frozen
+class Doors:
+    """Where the gateway listens. ``flags`` are more flags for it."""
+
+    http: Address
+    https: Address | None
+    flags: tuple[str, ...] = ()
+
+    def url(self, host: str, is_secure: bool = False) -> str:
+        place = self.https if is_secure and self.https else self.http
+        shown = Address(host if place.host in (network.EVERYWHERE, "::") else place.host, place.port)
+        return f"{'https' if place is self.https else 'http'}://{shown}"
+
+
+@frozen
+class Wanted:
+    """A server that should run. It is restarted when ``version`` changes; other changes wait for its next start."""
+
+    name: str
+    plugin: str
+    arguments: tuple[str, ...]
+    version: Hashable
+    disk: Disk | None = None
+
+
+@define
+class Running:
+    """A server for the supervisor."""
+
+    launcher: Launcher
+    wanted: Wanted
+    process: Process | None = None
+    kill_at: float | None = None
+
+    @property
+    def name(self) -> str:
+        return self.wanted.name
+
+    @property
+    def has_ended(self) -> bool:
+        return self.process is None or self.process.has_ended
+
+    def ending(self) -> Ending | None:
+        if self.process is None or not self.process.has_ended:
+            return None
+        disk = self.wanted.disk
+        return Ending(self.process.words, is_final=self.is_removed or (disk is not None and not disk.is_present))
+
+    @property
+    def is_removed(self) -> bool:
+        return self.process is not None and any(words in self.process.words for words in REMOVED)
+
+    def start(self) -> None:
+        wanted = self.wanted
+        requires = os.path.join(wanted.disk.path, DISK_FILE) if wanted.disk else ""
+        self.process = self.launcher.start(wanted.name, wanted.plugin, wanted.arguments, requires)
+
+    def stop(self, now: float) -> None:
+        """SIGTERM at the first call, and SIGKILL when that has not helped in time."""
+        if self.process is None or self.process.has_ended:
+            return
+        if self.kill_at is None:
+            self.kill_at = now + STOP_TIMEOUT
+            self.launcher.signal(self.process, signal.SIGTERM)
+        elif now > self.kill_at:
+            self.kill_at = now + STOP_TIMEOUT
+            self.launcher.signal(self.process, signal.SIGKILL)
+
+
+class Servers:
+    """:ivar has_gateway: the gateway is held back until the steward has seen the cluster.
+    :ivar has_members: the members are held back while one of them is made the survivor.
+    """
+
+    def __init__(
+        self,
+        machine: Machine,
+        doors: Doors,
+        launcher: Launcher,
+        key_file: KeyFile,
+        runtime: Runtime,
+        tell: Callable[[str], None],
+    ) -> None:
+        self.doors = doors
+        self.has_gateway = False
+        self.has_members = True
+        self._machine, self._launcher, self._key_file, self._reactor = machine, launcher, key_file, runtime.reactor
+        self._supervisor = Supervisor(runtime.reactor.seconds, tell)
+        self._running: dict[str, Running] = {}
+        self._member_starts = 0
+
+    def restart_members(self) -> None:
+        """A member reads the addresses of the others when it starts."""
+        self._member_starts += 1
+
+    def runs(self, plugin: str) -> bool:
+        return any(each.wanted.plugin == plugin and not each.has_ended for each in self._running.values())
+
+    def last_words(self, name: str) -> str:
+        """Why a server does not run, or "" if it does."""
+        ending = self._running[name].ending() if name in self._running else None
+        return ending.words if ending else ""
+
+    def tend(self) -> None:
+        """Start what should run, and stop what should not. Raises LauncherGone."""
+        self._launcher.poll()
+        self._key_file.put(self._machine.key)
+        wanted, now = {each.name: each for each in self._wanted()}, self._reactor.seconds()
+        for name, running in list(self._running.items()):
+            if running.kill_at is None and name in wanted and wanted[name].version == running.wanted.version:
+                running.wanted = wanted[name]
+                disk = running.wanted.disk
+                if running.is_removed and running.wanted.plugin == "dfs-chunk" and disk and disk.record:
+                    self._machine.retire(disk)
+            elif running.has_ended:
+                del self._running[name]
+            else:
+                running.stop(now)
+        for name in wanted.keys() - self._running.keys():
+            self._running[name] = Running(self._launcher, wanted[name])
+            self._running[name].start()
+        self._supervisor.keep(each for each in self._running.values() if each.kill_at is None)
+
+    async def stop(self) -> None:
+        """Stop the gateway, then the chunk servers, then the members."""
+        for plugin in ("dfs-s3", "dfs-chunk", "dfs-meta"):
+            end = self._reactor.seconds() + STOP_TIMEOUT + KILL_TIMEOUT
+            while self.runs(plugin) and self._reactor.seconds() < end:
+                for running in self._running.values():
+                    if running.wanted.plugin == plugin:
+                        running.stop(self._reactor.seconds())
+                await pause(self._reactor, POLL)
+                self._launcher.poll()
+
+    def _wanted(self) -> Iterator[Wanted]:
+        machine = self._machine
+        for disk, record in machine.in_use():
+            if disk.saved is not None:
+                yield self._chunk_server(disk, record)
+                if self.has_members and record.member and disk.saved.member == record.member:
+                    yield self._member(disk, record)
+        if self.has_gateway:
+            yield self._gateway()
+
+    def _common(self, name: str, folder: str, port: int) -> tuple[str, ...]:
+        machine = self._machine
+        return (
+            f"--node-id={name}",
+            f"--data={folder}",
+            f"--listen={network.endpoint(Address(machine.interface, port))}",
+            f"--advertise={Address(machine.host, port)}",
+            f"--key-file={self._key_file.path}",
+        )
+
+    def _chunk_server(self, disk: Disk, record: DiskRecord) -> Wanted:
+        machine = self._machine
+        arguments = self._common(record.name, os.path.join(disk.path, CHUNKS), record.port)
+        version = (disk.path, machine.host, record.port, machine.notes.epoch)
+        return Wanted(record.name, "dfs-chunk", (*arguments, f"--meta={','.join(machine.addresses)}"), version, disk)
+
+    def _member(self, disk: Disk, record: DiskRecord) -> Wanted:
+        machine, own = self._machine, str(Address(self._machine.host, record.member_port))
+        peers = {name: address for name, address in machine.notes.members.items() if address != own}
+        arguments = (
+            *self._common(record.member, os.path.join(disk.path, METADATA), record.member_port),
+            f"--peers={','.join(f'{name}={address}' for name, address in {**peers, record.member: own}.items())}",
+            *(() if machine.notes.is_founding else ("--join",)),
+            "--invitations",
+        )
+        return Wanted(record.member, "dfs-meta", arguments, (disk.path, own, self._member_starts), disk)
+
+    def _gateway(self) -> Wanted:
+        machine, doors = self._machine, self.doors
+        arguments = (
+            f"--key-file={self._key_file.path}",
+            f"--meta={','.join(machine.addresses)}",
+            f"--listen={network.endpoint(doors.http)}",
+            *([f"--https={network.endpoint(doors.https)}"] if doors.https else []),
+            f"--advertise={machine.host}",
+            f"--replication={min(3, len(machine.notes.disks))}",
+            *doors.flags,
+        )
+        return Wanted(GATEWAY, "dfs-s3", arguments, (machine.host, machine.notes.epoch))

@@ -1,0 +1,269 @@
+"""Keeps the cluster in step with this machine's disks.
+
+The steward is an ordinary client that is logged in as admin. In each round it compares what the cluster says with what
+the disks say, and makes the requests that an operator would make. Each of them may be repeated, so it keeps no plan
+and a crash loses nothing.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from contextlib import suppress
+from typing import Any
+
+from attrs import frozen
+
+from dfs.cli.serve import members as plan
+from dfs.cli.serve.disk import Disk
+from dfs.cli.serve.machine import Machine
+from dfs.cli.serve.servers import Servers
+from dfs.client.admin.members import NoSuchMember
+from dfs.client.admin.status import ask
+from dfs.client.api import Client, connect
+from dfs.client.errors import BadRequest, DFSError
+from dfs.protocol.messages import GetStatus, Members, NodeChange, NodeInfo, RebalanceAction, Status
+from dfs.protocol.values import NodeState
+from dfs.raft.survivor import epoch_of
+from dfs.runtime.address import Address, parse_address
+from dfs.runtime.interfaces import Runtime
+from dfs.runtime.local_cluster import disk_of
+
+PATIENCE = 3.0
+COPIES = 3
+BALANCE = 50
+"""Per mille by which a disk may be fuller than the mean before its data spreads to a new one."""
+
+LEAVING = (NodeState.DRAINING, NodeState.DRAINED)
+
+
+@frozen
+class View:
+    """What the leader said in one round. ``is_settled``: this machine had nothing left to do."""
+
+    nodes: Mapping[str, NodeInfo]
+    members: Members
+    copies: int
+    is_settled: bool
+
+
+def host_of(address: str) -> str:
+    return parse_address(address).host
+
+
+class Steward:
+    """:param dead_after: seconds of silence after which a member counts as lost.
+
+    :ivar status: the status document of the latest round, None if no member answered.
+    :ivar view: of the latest round, None if there was no leader.
+    """
+
+    def __init__(
+        self, machine: Machine, servers: Servers, runtime: Runtime, dead_after: float, tell: Callable[[str], None]
+    ) -> None:
+        self.status: dict[str, Any] | None = None
+        self.view: View | None = None
+        self._machine, self._servers, self._runtime, self._tell = machine, servers, runtime, tell
+        self._dead_after = dead_after
+        self._client: Client | None = None
+        self._silent_since: dict[str, float] = {}
+        self._hinted: dict[str, str] = {}
+        self._has_seen_members = False
+        self._has_grown = False
+
+    async def round(self) -> None:
+        """Raises DFSError, after which the next round goes on."""
+        machine = self._machine
+        machine.find_address()
+        machine.note(members=machine.with_local_addresses(machine.notes.members))
+        try:
+            client = await self._connect()
+            self.status = None
+            self.status = status = await client.monitor.status()
+            if status["leader"] is None:
+                await self._follow_hints()
+            if not self._follow_epoch(status):
+                self._follow_members(status)
+            if status["leader"] is None or client is not await self._connect():
+                self.view = None
+                return
+            self.view = await self._work(client)
+        except DFSError:
+            self.view = None
+            raise
+
+    async def _connect(self) -> Client:
+        login = self._machine.login
+        if self._client is not None and self._client.login != login:
+            await self.close()
+        if self._client is None:
+            self._client = connect(login.meta, runtime=self._runtime, patience=PATIENCE, login=login)
+        return self._client
+
+    async def close(self) -> None:
+        client, self._client = self._client, None
+        if client is not None:
+            await client.close()
+
+    # ---- where the members are
+
+    async def _follow_hints(self) -> None:
+        """When all machines have moved at once, only the user can say where the others are."""
+        for address in self._machine.wishes.hints:
+            with suppress(DFSError):
+                member = (await ask(self._runtime, address, GetStatus(), Status, self._machine.login)).node
+                self._hinted[member] = host_of(address)
+
+    def _follow_epoch(self, status: dict[str, Any]) -> bool:
+        """If the cluster went on from a survivor, our members of the time before must never run again.
+
+        Returns whether the status is of such an older time, and so says nothing."""
+        machine, epoch = self._machine, epoch_of(status["term"])
+        if epoch > machine.notes.epoch:
+            members = {member["name"]: member["address"] for member in status["meta"]}
+            for disk, record in machine.in_use():
+                if record.member and record.member not in members:
+                    machine.drop_member(disk, keeps_folder=True)
+            machine.note(epoch=epoch, members=members)
+            self._tell("the cluster went on from a surviving metadata member; this machine follows it")
+        if epoch < machine.notes.epoch:
+            status["leader"] = None
+        return epoch < machine.notes.epoch
+
+    def _follow_members(self, status: dict[str, Any]) -> None:
+        """A member is where the chunk server of its disk has last registered."""
+        machine, former = self._machine, self._machine.notes.members
+        listed = {member["name"]: member["address"] for member in status["meta"]} if status["leader"] else former
+        hosts = {each["name"]: host_of(each["address"]) for each in status["chunk_servers"] if each["state"] == "alive"}
+        members = {}
+        for name, address in listed.items():
+            registered = hosts.get(disk_of(name)) if status["leader"] else None
+            if registered == self._hinted.get(name):
+                self._hinted.pop(name, None)
+            host = self._hinted.get(name) or registered or host_of(former.get(name, address))
+            members[name] = str(Address(host, parse_address(address).port))
+        members = machine.with_local_addresses(members)
+        have_moved = any(former.get(name, address) != address for name, address in members.items())
+        may_have_moved = not self._has_seen_members and not members.keys() <= former.keys()
+        if have_moved or may_have_moved:
+            self._servers.restart_members()
+        self._has_seen_members |= status["leader"] is not None
+        machine.note(members=members, is_founding=machine.notes.is_founding and status["leader"] is None)
+
+    # ---- with a leader
+
+    async def _work(self, client: Client) -> View:
+        machine = self._machine
+        listed, members = await client.operator.nodes(), await client.membership.members()
+        nodes = {node.name: node for node in sorted(listed, key=lambda node: node.state is not NodeState.DEAD)}
+        is_busy = bool(machine.new_disks())
+        while new := machine.new_disks():
+            machine.adopt(new[0], nodes)
+            self._has_grown = True
+        for disk, record in machine.in_use():
+            node = nodes.get(record.name)
+            is_serving = node is not None and node.state is not NodeState.DEAD
+            is_here = node is not None and node.address == str(Address(machine.host, record.port))
+            is_busy |= not (is_serving and is_here) and not disk.problem and not self._servers.last_words(record.name)
+        await self._forget_disks(client, listed, nodes)
+        copies = await self._raise_copies(client, nodes)
+        if members.leader == members.node:
+            is_busy |= await self._move_members(client, nodes, members)
+        if self._has_grown and not is_busy:
+            await self._spread(client, nodes)
+        return View(nodes, members, copies, not is_busy)
+
+    def has_joined(self) -> None:
+        self._has_grown = True
+
+    async def _forget_disks(self, client: Client, listed: list[NodeInfo], nodes: Mapping[str, NodeInfo]) -> None:
+        """The cluster forgets a replaced disk once all that it held has its copies elsewhere."""
+        machine = self._machine
+        absent = machine.absent()
+        for name in absent:
+            if name not in nodes or (nodes[name].state is NodeState.ALIVE and self._is_elsewhere(nodes[name])):
+                machine.forget(name)
+        for node in listed:
+            is_replaced = node.name in absent and absent[node.name].is_replaced
+            was_emptied = node.name in machine.notes.disks and nodes[node.name] is not node
+            if (is_replaced or was_emptied) and node.state is NodeState.DEAD and not node.removing:
+                await client.operator.change(f"{node.name}/{node.node}", NodeChange.REMOVE)
+
+    def _is_elsewhere(self, node: NodeInfo) -> bool:
+        """Whether a disk was moved to another machine: one that has live disks of its own name."""
+        host = host_of(node.address)
+        return host != self._machine.host and host in {
+            host_of(address)
+            for name, address in self._machine.notes.members.items()
+            if not self._machine.is_local(name)
+        }
+
+    async def _raise_copies(self, client: Client, nodes: Mapping[str, NodeInfo]) -> int:
+        """Returns the number of copies that new files get."""
+        disks = sum(node.state is NodeState.ALIVE for node in nodes.values())
+        return min(COPIES, disks)
+
+    async def _spread(self, client: Client, nodes: Mapping[str, NodeInfo]) -> None:
+        """Let stored data move to a new disk. Rebalancing yields to clients and to healing."""
+        state = await client.operator.rebalance(RebalanceAction.LOOK)
+        if not (state.running or state.paused) and any(node.chunks for node in nodes.values()):
+            await client.operator.rebalance(RebalanceAction.START, BALANCE)
+        self._has_grown = False
+
+    async def _move_members(self, client: Client, nodes: Mapping[str, NodeInfo], members: Members) -> bool:
+        """Take the next step if it is this machine's. Returns whether there is one."""
+        machine, now = self._machine, self._runtime.reactor.seconds()
+        silent = [member.name for member in members.members if not member.alive]
+        self._silent_since = {name: self._silent_since.get(name, now) for name in silent}
+        seats = [
+            plan.Seat(
+                each.name, each.voter, each.caught_up, None if each.alive else now - self._silent_since[each.name]
+            )
+            for each in members.members
+        ]
+        places = {name: _place(node) for name, node in nodes.items()}
+        for _, record in machine.in_use():  # a disk that has not registered yet is not one that was forgotten
+            places.setdefault(record.name, plan.Place(machine.host, is_alive=False))
+        step = plan.next_step(places, seats, self._dead_after)
+        names = {member.name for member in members.members}
+        for disk, record in machine.in_use():
+            if step == plan.Add(record.name):
+                await self._add_member(client, disk)
+            elif record.member and record.member not in names:
+                await self._drop_member(client, disk, record.member)
+        if machine.is_local(members.node):
+            if isinstance(step, plan.Promote):
+                await client.membership.promote(step.member)
+            elif isinstance(step, plan.Remove):
+                await client.membership.remove(step.member)
+                self._tell(f"the metadata member on {disk_of(step.member)} is no longer needed")
+        return step is not None
+
+    async def _add_member(self, client: Client, disk: Disk) -> None:
+        assert disk.record is not None
+        record = disk.record
+        if not record.member:
+            self._machine.add_member(disk)
+        elif disk.saved is not None and disk.saved.member == record.member:
+            try:
+                await client.membership.let_in(record.member, str(Address(self._machine.host, record.member_port)))
+            except BadRequest:  # the name was used before, or the address is another member's
+                await self._drop_member(client, disk, record.member)
+                if disk.record.member_number % 10 == 0:
+                    raise
+
+    async def _drop_member(self, client: Client, disk: Disk, name: str) -> None:
+        """Its folder is deleted only after the cluster has confirmed that it is no member."""
+        with suppress(NoSuchMember):
+            await client.membership.remove(name)
+        if disk.record is not None and disk.record.member == name:
+            self._machine.drop_member(disk)
+
+
+def _place(node: NodeInfo) -> plan.Place:
+    return plan.Place(
+        host_of(node.address),
+        is_alive=node.state in (NodeState.ALIVE, *LEAVING),
+        is_leaving=node.removing or node.state in LEAVING,
+        is_excused=node.state is NodeState.MAINTENANCE,
+        free=node.free,
+    )
