@@ -267,7 +267,7 @@ class StatusTests(SynchronousTestCase):
             [("meta-1", "leader", 11), ("meta-2", "follower", 10), ("meta-3", "unreachable", None)],
         )
         server = {"name": "chunk-1", "address": "h:9", "state": "suspect", "rack": "r", "used": 1, "free": 2}
-        more = {"quarantined_bytes": 5, "scrub": {"done": 6, "total": 7}}
+        more = {"quarantined_bytes": 5, "scrub": {"done": 6, "total": 7}, "disk": None}
         self.assertEqual(document["chunk_servers"], [{**server, "chunks": 3, "quarantined": 4, **more}])
         self.assertEqual((document["files"], document["bytes"]), (5, 6))
         self.assertEqual(document["debt"], {"chunks": 7, "bytes": 8, "single_copy": 9})
