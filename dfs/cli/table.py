@@ -84,6 +84,7 @@ GROUPS: dict[str, tuple[Row, ...]] = {
         ),
         Row("logout", "commands.login:LOGOUT", "Forget the saved login."),
         Row("user", "commands.user:USER", "Add users, change their rights, revoke their keys."),
+        Row("public", "commands.public:PUBLIC", "Show or change what anyone may do through S3 without a key."),
         Row("protect", "commands.user:PROTECT", "Refuse whoever has no login, or let everybody in again."),
         Row("disk-key", "commands.disk_key:DISK_KEY", "Make or change the key that encrypts the disks."),
         Row("key", "cluster.key:KEY", "Change the cluster's key without a pause."),

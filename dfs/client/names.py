@@ -2,10 +2,20 @@
 
 from __future__ import annotations
 
+import re
+
 from dfs.client.errors import BadName, BadRequest
 from dfs.protocol.values import MAX_NAME
 
 MAX_PARALLEL = 64
+BUCKET_NAMES = "a bucket's name has 3 to 63 of a-z, 0-9, '.' and '-', like a host's"
+
+_BUCKET = re.compile(r"(?!(\d+\.){3}\d+$)(?!.*(\.\.|\.-|-\.))[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]")
+
+
+def is_bucket_name(name: str) -> bool:
+    """Whether S3 allows it.  Other top folders are missing from its list of buckets."""
+    return _BUCKET.fullmatch(name) is not None
 
 
 def check_name(name: str) -> None:

@@ -3,16 +3,20 @@
 from __future__ import annotations
 
 import builtins
+import re
 from collections.abc import Iterable
+from contextlib import suppress
 
 from attrs import evolve
 
 from dfs.client.context import Context
-from dfs.client.errors import BadName, FileNotFound
+from dfs.client.errors import BadName, BadRequest, FileNotFound
 from dfs.client.names import check_name
 from dfs.protocol import messages as m
 from dfs.protocol.errors import UnknownRequest
 from dfs.protocol.messages import Right, Rule, User
+from dfs.protocol.messages.folders import top_folder
+from dfs.protocol.messages.public import merged
 from dfs.protocol.messages.users import is_user_name
 from dfs.protocol.security.logins import Login, check_chosen, is_chosen, key_number
 from dfs.protocol.security.logins import access_key_id as id_of
@@ -39,9 +43,13 @@ def parse_rule(text: str) -> Rule:
     return Rule(prefix, sum(right.value for right in Right if any(right & each for each in rights)))
 
 
+def right_names(rights: int) -> list[str]:
+    return [str(right.name).lower() for right in Right(rights)]
+
+
 def show_rule(rule: Rule) -> str:
     """As :func:`parse_rule` reads it."""
-    return f"{rule.prefix or '*'}:{','.join(str(right.name).lower() for right in Right(rule.rights))}"
+    return f"{rule.prefix or '*'}:{','.join(right_names(rule.rights))}"
 
 
 def _rules(allow: Allow) -> tuple[Rule, ...]:
@@ -137,6 +145,39 @@ class Users:
     async def guests(self) -> tuple[m.Guest, ...]:
         """The machines that came without a login since the metadata servers started, the latest first."""
         return (await self._context.ask(m.ListGuests(True), m.Guests)).guests
+
+    async def public(self) -> builtins.list[Rule]:
+        """What anyone may do through a gateway without a key, in the top folders that this user may list."""
+        found: builtins.list[Rule] = []
+        start = ""
+        with suppress(UnknownRequest):  # older servers have nothing public
+            while True:
+                page = await self._context.ask(m.ListPublic(start), m.PublicPage)
+                found += page.rules
+                if not (start := page.next):
+                    break
+        return found
+
+    async def set_public(self, prefix: str, rights: int) -> None:
+        """Let anyone use the names that begin with ``prefix`` through a gateway.  With no rights, these names become
+        private again.  It needs the right ``manage``, and each right that is public in the top folder afterwards.
+
+        :raises BadRequest: a shorter public prefix would keep the names public.
+        """
+        check_name(prefix)
+        if "/" not in prefix or re.search(r"[*?]|\$\{", prefix):
+            raise BadName(f"{prefix!r} cannot be made public", "name a top folder or a prefix in it, without * ? ${")
+        folder = top_folder(prefix)
+        former = (await self._context.ask(m.GetFolder(folder), m.FolderInfo)).settings.public.rules(folder)
+        kept = [rule for rule in former if rule.prefix != prefix and (rights or not rule.prefix.startswith(prefix))]
+        if not rights and (wider := [rule.prefix for rule in kept if prefix.startswith(rule.prefix)]):
+            raise BadRequest(f"{prefix!r} lies within the public prefix {wider[0]!r}", "make that one private")
+        policy = m.Policy(merged([*kept, Rule(prefix, int(rights))]))
+        await self._context.mutate(lambda operation: m.SetPublic(operation, folder, policy, 0, former), m.Done, False)
+
+    async def set_policy(self, folder: str, policy: m.Policy | None, acl: int | None = None) -> None:
+        """For gateways: replace the S3 policy of a top folder, or the rights that its ACL gives.  None keeps one."""
+        await self._context.mutate(lambda operation: m.SetPublic(operation, folder, policy, acl, None), m.Done, False)
 
     async def signing_key(self, access_key_id: str, day: str, region: str, service: str = "s3") -> bytes:
         """For gateways: what :meth:`Login.signing_key` gives the key's owner.

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from attrs import asdict
 
+from dfs.client.names import is_bucket_name
 from dfs.gateway.console.call import Call, Document, argument
 from dfs.gateway.http import HttpError
 from dfs.protocol.messages import Account, Right, Rule
@@ -36,7 +37,7 @@ async def overview(call: Call) -> Document:
     users, buckets = [_account(each) for each in await call.fs.users.list()], []
     async for usage in call.fs.folders.usage():
         if usage.folder:
-            buckets.append(asdict(usage))
+            buckets.append(asdict(usage) | {"in_s3": is_bucket_name(usage.folder[:-1])})
         if len(buckets) > MAX_BUCKETS:
             break
     return {"users": users, "buckets": buckets[:MAX_BUCKETS], "more": len(buckets) > MAX_BUCKETS}

@@ -11,9 +11,11 @@ from contextlib import suppress
 from functools import partial
 from urllib.parse import quote
 
+from dfs.client.admin.users import right_names
 from dfs.client.api import Client
 from dfs.client.concurrency import gather
 from dfs.client.errors import FileNotFound, PermissionDenied
+from dfs.client.names import is_bucket_name
 from dfs.client.remote_file import RemoteFile
 from dfs.gateway.console.call import Call, Document, argument, endpoint
 from dfs.gateway.console.tokens import LIFETIMES, SCOPE, Token, day_of
@@ -21,7 +23,6 @@ from dfs.gateway.console.verdict import listed
 from dfs.gateway.http import HttpError, Request, Response
 from dfs.gateway.memory import stream
 from dfs.gateway.s3 import conditions, metadata
-from dfs.gateway.s3.call import is_bucket_name
 from dfs.gateway.s3.errors import S3Error
 from dfs.gateway.s3.payload import Payload
 from dfs.gateway.s3.signature import UNSIGNED, Signature
@@ -55,6 +56,12 @@ async def list_folder(call: Call) -> Document:
     entries = [*({"name": name} for name in page.folders), *map(_entry, page.files)]
     after = max((each["name"] for each in entries), default="") if page.token else ""
     return {"entries": [each for each in entries if is_deep or each["name"] != folder], "after": after}
+
+
+async def public(call: Call) -> Document:
+    """As `dfs public`."""
+    rules = await call.fs.users.public()
+    return {"rules": [{"prefix": rule.prefix, "rights": right_names(rule.rights)} for rule in rules]}
 
 
 async def details(call: Call) -> Document:

@@ -39,6 +39,7 @@ CALLS: dict[str, Callable[[Call], Coroutine[Any, Any, Document | Response | None
     "POST whatif": health.what_if,
     "POST node": health.change_node,
     "GET files": files.list_folder,
+    "GET public": files.public,
     "GET details": files.details,
     "GET file": files.download,
     "POST check-upload": files.check_upload,

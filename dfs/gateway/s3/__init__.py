@@ -1,7 +1,7 @@
 """The S3 API over dfs.client: the object ``k`` of the bucket ``b`` is the file ``b/k`` (doc/s3.md).
 
 api          the table of operations; authenticates a request and calls its operation
-buckets, listing, objects, multipart, lifecycle, tags, cors
+buckets, listing, objects, multipart, lifecycle, tags, cors, public
              the operations
 call         one authenticated request, as an operation sees it
 headers      which headers are refused, because no operation would obey them
@@ -12,5 +12,7 @@ authentication, signature, signature_v2
              who sent a request
 forms, form_data, form_policy
              uploads by a browser's form
+bucket_policy
+             a policy as rules for guests, and back
 checksums, documents, errors
 """

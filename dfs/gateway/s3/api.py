@@ -9,7 +9,19 @@ from attrs import evolve
 from twisted.logger import Logger
 
 from dfs.gateway.http import Request, Response
-from dfs.gateway.s3 import buckets, checksums, cors, forms, lifecycle, listing, multipart, objects, signature_v2, tags
+from dfs.gateway.s3 import (
+    buckets,
+    checksums,
+    cors,
+    forms,
+    lifecycle,
+    listing,
+    multipart,
+    objects,
+    public,
+    signature_v2,
+    tags,
+)
 from dfs.gateway.s3.authentication import sender_of
 from dfs.gateway.s3.buckets import absent, fixed
 from dfs.gateway.s3.call import Buckets, Call
@@ -43,15 +55,18 @@ OPERATIONS: dict[str, tuple[str, Operation | None]] = {
     "GET /bucket?tagging": ("GetBucketTagging", tags.get),
     "PUT /bucket?tagging": ("PutBucketTagging", tags.put),
     "DELETE /bucket?tagging": ("DeleteBucketTagging", tags.delete),
-    "GET /bucket?acl": ("GetBucketAcl", buckets.get_acl),
-    "PUT /bucket?acl": ("PutBucketAcl", buckets.put_acl),
+    "GET /bucket?acl": ("GetBucketAcl", public.get_acl),
+    "PUT /bucket?acl": ("PutBucketAcl", public.put_acl),
     "GET /bucket?location": ("GetBucketLocation", buckets.get_location),
     "GET /bucket?versioning": ("GetBucketVersioning", fixed("VersioningConfiguration")),
     "GET /bucket?requestPayment": (
         "GetBucketRequestPayment",
         fixed("RequestPaymentConfiguration", Payer="BucketOwner"),
     ),
-    "GET /bucket?policy": ("GetBucketPolicy", absent("NoSuchBucketPolicy")),
+    "GET /bucket?policy": ("GetBucketPolicy", public.get_policy),
+    "PUT /bucket?policy": ("PutBucketPolicy", public.put_policy),
+    "DELETE /bucket?policy": ("DeleteBucketPolicy", public.delete_policy),
+    "GET /bucket?policyStatus": ("GetBucketPolicyStatus", public.get_policy_status),
     "GET /bucket?encryption": ("GetBucketEncryption", absent("ServerSideEncryptionConfigurationNotFoundError")),
     "GET /bucket?object-lock": ("GetObjectLockConfiguration", absent("ObjectLockConfigurationNotFoundError")),
     "POST /bucket": (FORM, None),
@@ -64,8 +79,8 @@ OPERATIONS: dict[str, tuple[str, Operation | None]] = {
     "GET /bucket/key?tagging": ("GetObjectTagging", tags.get),
     "PUT /bucket/key?tagging": ("PutObjectTagging", tags.put),
     "DELETE /bucket/key?tagging": ("DeleteObjectTagging", tags.delete),
-    "GET /bucket/key?acl": ("GetObjectAcl", buckets.get_acl),
-    "PUT /bucket/key?acl": ("PutObjectAcl", buckets.put_acl),
+    "GET /bucket/key?acl": ("GetObjectAcl", public.get_acl),
+    "PUT /bucket/key?acl": ("PutObjectAcl", public.put_acl),
     "POST /bucket/key?uploads": ("CreateMultipartUpload", multipart.create),
     "PUT /bucket/key?uploadId": ("UploadPart", multipart.upload_part),
     "PUT /bucket/key?uploadId copy": ("UploadPartCopy", multipart.copy_part),
@@ -187,7 +202,8 @@ class S3:
             raise _not_public()
         if not self._services.http.admit_guest(request):
             raise S3Error("SlowDown", "too many unsigned requests are under way; try again", {"Connection": "close"})
-        raise _not_public()
+        if not await self._buckets.has_public(bucket):
+            raise _not_public()
 
 
 def _check_name(bucket: str, key: str) -> None:

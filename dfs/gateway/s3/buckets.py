@@ -5,19 +5,21 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from contextlib import suppress
 
+from dfs.client.names import BUCKET_NAMES, is_bucket_name
 from dfs.gateway.http import Response
-from dfs.gateway.s3.call import Call, is_bucket_name
+from dfs.gateway.s3.call import Call
 from dfs.gateway.s3.documents import OWNER, answer, timestamp
 from dfs.gateway.s3.errors import S3Error, number
 from dfs.gateway.s3.metadata import S3, with_tags
+from dfs.gateway.s3.public import canned_acl
 from dfs.gateway.s3.signature import REGION
 from dfs.gateway.s3.tags import MAX_BUCKET_TAGS
 from dfs.protocol.errors import Forbidden, UploadGone
+from dfs.protocol.messages import Right
 from dfs.protocol.values import Properties
 
 LOCATION = f"{S3}location"
 MAX_BUCKETS = 10_000  # of one page
-PRIVATE = ("private", "bucket-owner-read", "bucket-owner-full-control")
 
 
 async def list_buckets(call: Call) -> Response:
@@ -46,14 +48,19 @@ async def create_bucket(call: Call) -> Response:
     location = document.findtext("LocationConstraint")
     tags = [(tag.findtext("Key", ""), tag.findtext("Value", "")) for tag in document.iter("Tag")]
     properties = with_tags(Properties().changed({LOCATION: location or None}), tags, MAX_BUCKET_TAGS)
-    if await call.buckets.find(call.bucket) is None:
+    acl = canned_acl(call)
+    if (bucket := await call.buckets.find(call.bucket)) is None:
         if not is_bucket_name(call.bucket):
-            raise S3Error("InvalidBucketName", "a bucket is named like a host: 3 to 63 of a-z, 0-9, '.' and '-'")
+            raise S3Error("InvalidBucketName", BUCKET_NAMES)
+        if acl and not (await call.fs.users.whoami()).user.may(Right.MANAGE, call.folder):
+            raise S3Error("AccessDenied", "a public bucket needs the right manage; ask for no ACL, or for private")
         await call.buckets.mark(call.bucket, call.fs, properties)
+        if acl:
+            await call.fs.users.set_policy(call.folder, None, acl)
     elif not (await call.visible())(call.folder):
         raise S3Error("BucketAlreadyExists", f"the bucket exists, and this key has no right in {call.folder}")
-    elif tags:
-        raise S3Error("BucketAlreadyOwnedByYou", "the bucket exists; change its tags with PutBucketTagging")
+    elif tags or acl not in (None, bucket.settings.public.acl):
+        raise S3Error("BucketAlreadyOwnedByYou", "the bucket exists; change it with PutBucketTagging or PutBucketAcl")
     return Response()
 
 
@@ -76,22 +83,6 @@ async def delete_bucket(call: Call) -> Response:
 
 async def get_location(call: Call) -> Response:
     return answer("LocationConstraint", (await call.own_bucket()).properties.get(LOCATION))
-
-
-async def get_acl(call: Call) -> Response:
-    await (call.fs.stat(call.name) if call.key else call.own_bucket())
-    grantee = 'Grantee xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance" xsi:type="CanonicalUser"'
-    grant = {grantee: OWNER, "Permission": "FULL_CONTROL"}
-    return answer("AccessControlPolicy", {"Owner": OWNER, "AccessControlList": {"Grant": grant}})
-
-
-async def put_acl(call: Call) -> Response:
-    """Only the one that everything has."""
-    await get_acl(call)
-    grantees = {each.findtext("ID") for each in (await call.document()).iter("Grantee")}
-    if call.headers.get("x-amz-acl") not in PRIVATE and grantees != {OWNER["ID"]}:
-        raise S3Error("NotImplemented", "dfs has no ACLs: give rights with `dfs user`, or share a presigned link")
-    return Response()
 
 
 def fixed(root: str, **elements: str) -> Callable[[Call], Awaitable[Response]]:

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Callable
 from contextlib import suppress
 from urllib.parse import quote
@@ -26,12 +25,6 @@ MAX_PAGE = 1000
 FRESH = 1.0  # seconds for which writes take a bucket that was seen to exist
 MAX_SEEN = 1024
 TRIES = 5  # of a change that others get in the way of
-
-_BUCKET = re.compile(r"(?!(\d+\.){3}\d+$)(?!.*(\.\.|\.-|-\.))[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]")
-
-
-def is_bucket_name(name: str) -> bool:
-    return _BUCKET.fullmatch(name) is not None
 
 
 @frozen
@@ -73,6 +66,15 @@ class Buckets:
         if (bucket := await self.find(name, cached)) is None:
             raise S3Error("NoSuchBucket", f"there is no bucket {name}", BucketName=name)
         return bucket
+
+    async def has_public(self, name: str) -> bool:
+        """Whether it exists, and anything in it is public.  Only a yes comes from the cache."""
+
+        def is_public(bucket: Bucket | None) -> bool:
+            return bucket is not None and bool(bucket.settings.public.rules(f"{name}/"))
+
+        was_public = name in self._seen and is_public(self._seen[name][1])
+        return is_public(await self.find(name, cached=was_public))
 
     async def mark(self, name: str, fs: Client, properties: Properties | None = None) -> None:
         """Give it a marker unless it has one."""

@@ -9,7 +9,7 @@ from dfs.gateway.http import Request
 from dfs.gateway.s3.documents import OWNER
 from dfs.gateway.s3.errors import S3Error
 
-NO_ACLS = "objects have no ACLs; give rights with `dfs user`, or share a presigned link"
+NO_ACLS = "objects have no ACLs; use a bucket policy or `dfs public`, or share a presigned link"
 
 UNSUPPORTED = {
     "x-amz-server-side-encryption": "encrypt the disks, or encrypt in the client",

@@ -131,6 +131,16 @@ class Payload:
     def describe(self, properties: Properties) -> Properties:
         return properties.changed({ETAG: self.etag, CHECKSUM: str(self.checksum) if self.checksum else None})
 
+    async def read(self, limit: int, too_long: S3Error) -> bytes:
+        """The whole of a short body.  One that announces more than ``limit`` bytes is refused unread."""
+        if (self._length or 0) > limit:
+            raise too_long
+        content = b""
+        async for piece in self.pieces():
+            if len(content := content + piece) > limit:
+                raise too_long
+        return content
+
     async def source(self) -> bytes | StreamSource:
         """For an upload.  A small body is read now, so that it can travel together with others."""
         if self._length is not None and self._length <= MAX_SMALL:

@@ -10,6 +10,7 @@ from dfs.gateway.test.simulated import BOX, GatewayCase, outcome
 from dfs.protocol.messages import Right, Rule
 
 WITHOUT_EFFECT = {
+    "x-amz-confirm-remove-self-bucket-access": "a policy takes no right from anyone",
     "x-amz-request-payer": "nobody pays",
     "x-amz-object-ownership": "objects have no owner",
     "x-amz-bypass-governance-retention": "nothing is locked",

@@ -3,6 +3,7 @@
 ::
 
     guard           the one place where rights are checked, by the table in dfs.protocol.messages.table
+    public          what the public rules of buckets add for those who come through a gateway
     session_grants  what an answer allows at chunk servers
     user_keys       whose key a number is, and its secret, which the tables hold sealed
     audit           the log of who did what

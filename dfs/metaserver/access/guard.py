@@ -16,6 +16,7 @@ from typing import Any
 from attrs import evolve, frozen
 from twisted.internet.defer import CancelledError
 
+from dfs.metaserver.access import public
 from dfs.metaserver.access.audit import AuditLog, Line, describe
 from dfs.metaserver.access.guests import GuestList
 from dfs.metaserver.access.user_keys import UserKeys
@@ -28,11 +29,12 @@ from dfs.protocol.messages import Right, User, table
 from dfs.protocol.messages.keys import Claim
 from dfs.protocol.messages.rights import Below, Chunks, Need, Rank, Rights
 from dfs.protocol.messages.users import GUEST
-from dfs.protocol.security.logins import access_key_id
+from dfs.protocol.security.logins import ANONYMOUS, access_key_id
 
 LOG_IN = "run `dfs login` with the line from `dfs user add`, or `dfs login --key-file FILE` with the cluster's key"
 ASK_ADMIN = "`dfs login --show` shows your rights; an admin changes them with `dfs user change`"
 OPEN_GUEST = evolve(GUEST, admin=True)
+UNSIGNED = evolve(GUEST)  # whoever sends a gateway a request without a signature
 
 Handler = Callable[[Any, User], Awaitable[object]]
 
@@ -123,19 +125,24 @@ class Guard:
             raise PermissionDenied("permission denied: this needs a login, even in an open cluster", LOG_IN)
         if user.admin:
             return user, request
-        _check_rank(user, row.rank)
+        may_be_public = caller.gateway is not None and type(request) in public.REQUESTS
+        _check_rank(GUEST if user is UNSIGNED and not may_be_public else user, row.rank)
         needs = asked = list(row.needs(request))
         if any(isinstance(subject, int | Chunks) for _, subject in asked):
             needs, unknown = await self._services.database.read(visible.by_name, asked)
             request = _without(request, unknown) if unknown else request
+        lacking = public.beyond(user, needs) if may_be_public else []
+        granted = await self._services.database.read(public.granted, lacking) if lacking else {}
         for need in needs:
-            if not _has(user, need):
+            if need not in granted and not _has(user, need):
                 raise _refusal(user, need, is_named=need in asked)
-        return user, request
+        return evolve(user, rules=(*user.rules, *granted.values())) if granted else user, request
 
     def _user(self, caller: Caller) -> User:
         """Raises PermissionDenied."""
-        if caller.key is not None:
+        if caller.key == ANONYMOUS:
+            user = UNSIGNED
+        elif caller.key is not None:
             user = self._keys.owner(caller.key)
         else:
             user = GUEST if self._services.machine.accounts.protected else OPEN_GUEST
@@ -150,12 +157,17 @@ class Guard:
         name, owner = peer.user or GUEST.name, self._keys.find(caller.key)
         line: Line = {
             "user": (owner or GUEST).name if caller.gateway else name,
-            "key": caller.key is not None and access_key_id(caller.key),
+            "key": caller.key is not None and caller.key != ANONYMOUS and access_key_id(caller.key),
             "gateway": caller.gateway and name,
             "address": peer.address,
             "request": type(request).__name__,
         }
-        if self._services.machine.accounts.protected and owner is None and (caller.gateway or not peer.user):
+        if caller.key == ANONYMOUS:
+            is_stranger = isinstance(outcome, Exception)
+        else:
+            is_guest = owner is None and (caller.gateway is not None or not peer.user)
+            is_stranger = is_guest and self._services.machine.accounts.protected
+        if is_stranger:
             self._audit.note(line | {"outcome": type(outcome).__name__}, is_stranger=True)
         else:
             self._audit.note(line | describe(row, request, outcome))

@@ -50,7 +50,8 @@ def copy(state: Transaction, folder: str, target: str) -> bool:
         return False
     ours, theirs, unset = state.folder(folder).settings, state.folder(target).settings, FolderSettings()
     names = [each.name for each in fields(FolderSettings) if getattr(theirs, each.name) == getattr(unset, each.name)]
-    change(state, target, **{name: getattr(ours, name) for name in names})
+    # A rename needs no right to manage, so it makes nothing public.
+    change(state, target, **{name: getattr(ours, name) for name in names if name != "public"})
     if (record := state.get(EXPIRY, folder)) is not None and not state.has(EXPIRY, target):
         rules = [evolve(rule, prefix=target + rule.prefix.removeprefix(folder)) for rule in record.expiry.rules]
         fitting = tuple(rule for rule in rules if len(rule.prefix.encode()) <= MAX_NAME)

@@ -132,6 +132,7 @@ COMMANDS: dict[int, Row] = {
     123: Row(m.AbortReserved, 4, ranges.abort),
     130: Row(c.SetClock, 5, clock.set_clock),
     131: Row(m.SetFolderProperties, 5, settings.set_properties),
+    180: Row(m.SetPublic, 5, users.set_public),
     200: Row(m.ChangeNotifyTarget, 5, notify.change_target),
 }
 

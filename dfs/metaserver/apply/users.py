@@ -4,14 +4,15 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from dfs.metaserver.apply import commands
+from dfs.metaserver.apply import commands, settings
 from dfs.metaserver.apply.quoting import quoted
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.records import MAX_REVOKED, AccountRecord, KeyRecord
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest, FileExists, FileNotFound, PreconditionFailed
-from dfs.protocol.messages import ChangeUser, Done, Protect, RevokeKeys, Right, User
-from dfs.protocol.messages.users import ADMIN, MAX_KEYS, MAX_RULE_BYTES, MAX_USERS, is_user_name
+from dfs.protocol.messages import ChangeUser, Done, Protect, Public, RevokeKeys, Right, SetPublic, User
+from dfs.protocol.messages.folders import top_folder
+from dfs.protocol.messages.users import ADMIN, MAX_KEYS, MAX_RULE_BYTES, MAX_RULES, MAX_USERS, is_user_name
 
 
 def add_key(state: Transaction, command: commands.AddKey) -> KeyRecord:
@@ -69,6 +70,28 @@ def replace_key(state: Transaction, command: commands.ReplaceKey) -> Done:
 
 def protect(state: Transaction, command: Protect) -> Done:
     state.put(schema.ACCESS, evolve(state.access(), protected=command.on))
+    return Done()
+
+
+def set_public(state: Transaction, command: SetPublic) -> Done:
+    """The rules of guests lie with the folder's settings, and so end with the folder."""
+    folder, present = command.folder, state.folder(command.folder).settings.public
+    public = Public(command.policy or present.policy, present.acl if command.acl is None else command.acl)
+    rules = public.rules(folder)
+    if not folder or folder != top_folder(folder) or not all(rule.prefix.startswith(folder) for rule in rules):
+        raise BadRequest(f"public rules must lie within one top folder, and not all lie in {quoted(folder)}")
+    if any(rule.rights > Right.ALL for rule in rules):
+        raise BadRequest("only read, write, list and delete can be public")
+    if (
+        len(public.policy.rules) > MAX_RULES
+        or sum(len(each.prefix.encode()) for each in public.policy.rules) > MAX_RULE_BYTES
+    ):
+        raise BadRequest(f"a folder may have {MAX_RULES} public prefixes of {MAX_RULE_BYTES} bytes together")
+    if public != Public() and state.first(schema.NAMES, folder) is None:
+        raise FileNotFound(f"there is no folder named {quoted(folder)}", hint="create it with `dfs mkdir`")
+    if command.former not in (None, present.rules(folder)):
+        raise PreconditionFailed(f"somebody else changed what is public in {quoted(folder)}", hint="try again")
+    settings.change(state, folder, public=public)
     return Done()
 
 

@@ -7,6 +7,7 @@ from base64 import b64encode
 from collections.abc import Callable
 from datetime import UTC, datetime, timedelta
 
+from dfs.metaserver.access import public
 from dfs.metaserver.access.guests import GuestList
 from dfs.metaserver.access.user_keys import UserKeys
 from dfs.metaserver.apply import commands
@@ -14,6 +15,7 @@ from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables.accounts import Accounts
 from dfs.metaserver.tables.records import KeyRecord
+from dfs.metaserver.tables.visible import within
 from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, PermissionDenied, VersionMismatch
 from dfs.protocol.messages.users import MAX_ACCOUNTS
@@ -51,7 +53,7 @@ class UserRequests:
         )
         return m.NewKey(key.info.number, self._keys.unseal(key))
 
-    async def change(self, request: m.ChangeUser | m.RevokeKeys | m.Protect) -> m.Done:
+    async def change(self, request: m.ChangeUser | m.RevokeKeys | m.Protect | m.SetPublic) -> m.Done:
         """The request is the command."""
         self._leading()
         if isinstance(request, m.ChangeUser):
@@ -65,6 +67,10 @@ class UserRequests:
         leader = self._leading()
         if any(rule.rights & m.Right.MANAGE for rule in user.rules):
             await leader.feature_level.require(5)
+
+    async def list_public(self, request: m.ListPublic, user: m.User) -> m.PublicPage:
+        self._leading()
+        return await self._database.read(within, user, public.page, request.start)
 
     async def guests(self, request: m.ListGuests) -> m.Guests:
         """See ListGuests."""

@@ -14,6 +14,7 @@
     metrics   counters of requests; the overview of the console
     notify    where notifications of problems go
     users     users, rights and keys; what gateways ask
+    public    what everyone may do in a bucket
     keys      tickets for chunk servers; the rotation of the cluster's key
     explain   why a chunk lies where it lies
     rebuild   a namespace from chunk servers alone
@@ -41,6 +42,7 @@ from dfs.protocol.messages.metrics import *
 from dfs.protocol.messages.multipart import *
 from dfs.protocol.messages.nodes import *
 from dfs.protocol.messages.notify import *
+from dfs.protocol.messages.public import *
 from dfs.protocol.messages.rebuild import *
 from dfs.protocol.messages.recipes import *
 from dfs.protocol.messages.removal import *

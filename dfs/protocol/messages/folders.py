@@ -11,6 +11,7 @@ from dfs.codec.fields import U64, AtMost, Since, Text
 from dfs.codec.record import record
 from dfs.protocol.limits import MAX_PAGE, Token
 from dfs.protocol.messages.files import Operation
+from dfs.protocol.messages.public import Public
 from dfs.protocol.values import Name, Properties
 
 MAX_RULES = 100  # of one top folder
@@ -28,6 +29,7 @@ class FolderSettings:
     ``properties`` hold the CORS rules, tags and region of a bucket."""
 
     properties: Properties | None = None
+    public: Public = Public()
 
 
 @record

@@ -1,12 +1,21 @@
-"""What everyone may do in a bucket through a gateway, without a key."""
+"""What everyone may do in a bucket through a gateway, with or without a key."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable
+from typing import Annotated
 
+from dfs.codec.fields import U8, AtMost, Text
+from dfs.codec.record import record
+from dfs.protocol.messages.files import Operation
+from dfs.protocol.messages.users import MAX_RULES as _MAX_RULES
 from dfs.protocol.messages.users import Rule
+from dfs.protocol.values import Name
 
 MAX_POLICY = 20 << 10  # bytes of a bucket policy, as in S3
+PUBLIC_PAGE = 32  # folders that one ListPublic looks at
+
+PublicRules = Annotated[tuple[Rule, ...], AtMost(_MAX_RULES + 1)]
 
 
 def merged(rules: Iterable[Rule]) -> tuple[Rule, ...]:
@@ -15,3 +24,50 @@ def merged(rules: Iterable[Rule]) -> tuple[Rule, ...]:
     for rule in rules:
         rights[rule.prefix] = rights.get(rule.prefix, 0) | rule.rights
     return tuple(Rule(prefix, rights[prefix]) for prefix in sorted(rights) if rights[prefix])
+
+
+@record
+class Policy:
+    """Rules whose prefixes are whole names.  ``text`` is the S3 policy that they were made from, if any."""
+
+    rules: PublicRules = ()
+    text: Annotated[str, Text(MAX_POLICY)] = ""
+
+
+@record
+class Public:
+    """S3 sets two things apart: a policy, and the rights to the whole bucket that its ``acl`` gives."""
+
+    policy: Policy = Policy()
+    acl: U8 = 0
+
+    def rules(self, folder: str) -> tuple[Rule, ...]:
+        """Of both together."""
+        return merged((*self.policy.rules, Rule(folder, self.acl)))
+
+
+@record
+class SetPublic:
+    """Replace the policy of a top folder, its ACL, or both; None leaves one as it is.  With ``former`` it is refused
+    unless those are the folder's rules."""
+
+    operation: Operation
+    folder: Name
+    policy: Policy | None
+    acl: U8 | None
+    former: PublicRules | None
+
+
+@record
+class ListPublic:
+    """The public rules of the top folders from ``start`` on that the user may list."""
+
+    start: Name
+
+
+@record
+class PublicPage:
+    """``next`` is the start of the next page, "" at the end."""
+
+    rules: Annotated[tuple[Rule, ...], AtMost(PUBLIC_PAGE * (_MAX_RULES + 1))]
+    next: Name

@@ -68,6 +68,13 @@ def to_move(source: Subject, target: str, replace: bool) -> list[Need]:
     return [(READ, source), (DELETE, source), (WRITE, target), *([(DELETE, target)] if replace else [])]
 
 
+def to_publish(request: m.SetPublic) -> list[Need]:
+    """Beside MANAGE it needs each right that it gives, so nobody gains a right by making it public."""
+    rules = m.Public(request.policy or m.Policy(), request.acl or 0).rules(request.folder)
+    given = [(right, rule.prefix) for rule in rules for right in m.Right if right & rule.rights]
+    return [(m.Right.MANAGE, request.folder), *given]
+
+
 def needs(of_request: Callable[[Any], Iterable[Need]]) -> Rights:
     """For a request that the audit log treats as a read."""
     return Rights(of_request)

@@ -41,6 +41,7 @@ from dfs.protocol.messages.rights import (
     on_files,
     on_upload,
     to_move,
+    to_publish,
 )
 from dfs.protocol.messages.users import PIECE_LENGTH
 from dfs.protocol.values import Purpose, Role
@@ -187,6 +188,8 @@ REQUESTS: dict[int, Entry] = {
     0x6D: _client(m.GetSigningKey, m.SigningKey, Rights(rank=Rank.GATEWAY, login=True)),
     0x64: _client(m.GetChosenSigningKey, m.SigningKey, Rights(rank=Rank.GATEWAY, login=True)),
     0x65: _client(m.CheckSignature, m.SignatureChecked, Rights(rank=Rank.GATEWAY, login=True)),
+    0x6F: _client(m.SetPublic, m.Done, changes(to_publish)),
+    0x57: _client(m.ListPublic, m.PublicPage, ANY_USER),
     0x6E: _client(m.AsUser, m.Done, Rights(rank=Rank.GATEWAY)),  # and whatever answers the request within
     # chunk streams: a grant in the request is the permission
     0x40: _bulk(m.PutChunk, m.ChunkWritten),
@@ -287,6 +290,7 @@ ANSWERS: dict[int, type[Any]] = {
     0xE9: m.Guests,
     0xEA: m.SigningKey,
     0x140: m.SignatureChecked,
+    0x141: m.PublicPage,
     0xF6: m.Echoed,
     0xF8: m.Metrics,
     0xF9: m.MetaMetrics,

@@ -1,7 +1,7 @@
 // The page of admins: users with their rights and keys, buckets with their quotas.
 
 import { get, post, session } from "./api.js";
-import { folderLink, newFolder } from "./files.js";
+import { folderLink, newFolder, publicLines } from "./files.js";
 import {
   button, cells, choice, copyable, date, dialog, field, fill, h, meter, named, size, table, toast,
 } from "./ui.js";
@@ -16,6 +16,7 @@ export async function accessPage(element) {
 }
 
 async function load() {
+  const exposed = await publicLines("");
   const { users, buckets, more } = await get("access"), focused = document.activeElement.ariaLabel;
   const user = users.find((each) => each.name === current) ?? users[0];
   const open = (name) => {
@@ -31,7 +32,9 @@ async function load() {
       h("div.row", {}, h("h2", {}, "Buckets"), button("New bucket", () => newFolder("", load))),
       buckets.length ? table(["Name", "Stored", "Quota"], buckets.map(bucketRow))
         : h("p.soft", {}, "There are none yet."),
-      more && h("p.soft", {}, "There are more: dfs du shows all.")),
+      more && h("p.soft", {}, "There are more: dfs du shows all."),
+      h("h2", {}, "Public"),
+      exposed.length ? exposed : h("p.soft", {}, "Nothing. Share a folder with dfs public.")),
     user && userDetails(user)),
     h("datalist", { id: "buckets" }, buckets.map((each) => h("option", { value: each.folder }))));
   if (focused) root.querySelector(`[aria-label="${CSS.escape(focused)}"]`)?.focus();
@@ -47,12 +50,13 @@ const ruleFields = () => [
 const ruleOf = ({ folder, rights }) =>
   ({ prefix: folder.trim() && folder.trim().replace(/\/?$/, "/"), rights: Number(rights) });
 
-function bucketRow({ folder, bytes, quota }) {
+function bucketRow({ folder, bytes, quota, in_s3 }) {
   const limit = quota === null ? "" : size(quota);
   const edit = () => dialog(["Quota of ", named(folder)],
     field("At most, as in 50 GiB; empty for no limit", { name: "quota", value: limit }),
     "Save", (values) => values.quota !== limit && change("quota", { folder, ...values }));
-  return h("tr", {}, cells(h("a", { href: folderLink(folder) }, named(folder)),
+  return h("tr", {}, cells(
+    [h("a", { href: folderLink(folder) }, named(folder)), !in_s3 && h("div.soft", {}, "S3 does not list this name")],
     [size(bytes), limit && meter(bytes / (quota || 1), bytes > 0.9 * quota ? "full" : "")],
     button(limit || "Set a quota", edit, "bare")));
 }

@@ -27,6 +27,13 @@ async function list(folder, after = "", deep = "") {
   return { entries, after };
 }
 
+/** One line for each public prefix that covers this folder or lies in it. */
+export async function publicLines(folder) {
+  const { rules } = await get("public");
+  return rules.filter(({ prefix }) => prefix.startsWith(folder) || folder.startsWith(prefix)).map(({ prefix, rights }) =>
+    h("p.public", {}, `Public: anyone may ${rights.join(", ")} in `, named(prefix)));
+}
+
 export function newFolder(parent, then) {
   dialog(parent ? "New folder" : "New bucket", [
     field("Name", { name: "name", required: true, dir: "auto" }),
@@ -36,7 +43,7 @@ export function newFolder(parent, then) {
 
 export async function filesPage(root, signal, path) {
   const page = new FolderPage(path && path.replace(/\/?$/, "/"));
-  await page.load();
+  [page.exposed] = await Promise.all([page.folder ? publicLines(page.folder) : [], page.load()]);
   page.attach(root, signal);
 }
 
@@ -73,7 +80,7 @@ class FolderPage {
     const create = () => newFolder(this.folder, (made) => (location.hash = folderLink(made)));
     fill(root, h("div.row", {}, h("h1.path", {}, path), this.search, chooser,
       button(this.folder ? "New folder" : "New bucket", create), button("Upload", () => chooser.click(), "primary")),
-      this.selection, this.split);
+      this.exposed, this.selection, this.split);
 
     const on = (kind, listener) => addEventListener(kind, listener, { signal });
     on("dragover", (event) => root.classList.toggle("dragging", event.dataTransfer.types.includes("Files")));

@@ -1,0 +1,51 @@
+"""The lines of `dfs status` about S3: what is public, and which names S3 clients do not find."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from typing import Any
+
+from dfs.cli.output import printable
+from dfs.client.admin.status import ask
+from dfs.client.admin.users import right_names
+from dfs.client.errors import DFSError
+from dfs.client.logins import Login
+from dfs.client.names import BUCKET_NAMES, is_bucket_name
+from dfs.protocol.messages import FilePage, ListFiles, ListPublic, PublicPage, Rule
+from dfs.runtime.interfaces import Runtime
+
+TOP_NAMES = 1000  # that are looked at
+SHOWN = 5
+
+
+async def exposure(runtime: Runtime, status: dict[str, Any], login: Login | None) -> dict[str, Any]:
+    """Further fields of the status document.  One is missing where the leader does not tell it to this user."""
+    found: dict[str, Any] = {}
+    for address in [member["address"] for member in status["meta"] if member["name"] == status["leader"]]:
+        with suppress(DFSError):
+            page = await ask(runtime, address, ListPublic(""), PublicPage, login)
+            rules: list[Rule] = [*page.rules]
+            while page.next:
+                page = await ask(runtime, address, ListPublic(page.next), PublicPage, login)
+                rules += page.rules
+            found["public"] = [{"prefix": rule.prefix, "rights": right_names(rule.rights)} for rule in rules]
+        if status.get("gateways"):
+            with suppress(DFSError):
+                top = await ask(runtime, address, ListFiles("", b"", TOP_NAMES, "/"), FilePage, login)
+                folders = [folder for folder in top.folders if not is_bucket_name(folder[:-1])]
+                found["not_in_s3"] = folders + [info.name for info in top.files]
+    return found
+
+
+def _some(items: list[str]) -> str:
+    more = f" and {len(items) - SHOWN} more" if len(items) > SHOWN else ""
+    return printable(", ".join(items[:SHOWN])) + more
+
+
+def exposure_lines(document: dict[str, Any]) -> list[str]:
+    lines = []
+    if rules := [f"{rule['prefix']} ({', '.join(rule['rights'])})" for rule in document.get("public", ())]:
+        lines.append(f"public  {_some(rules)}; `dfs public` shows and changes this")
+    if names := document.get("not_in_s3"):
+        lines.append(f"S3      clients will not see {_some(names)}: they list only buckets, and {BUCKET_NAMES}")
+    return lines

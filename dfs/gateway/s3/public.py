@@ -1,0 +1,111 @@
+"""The operations on policies and ACLs.  Both only store rules for guests; the cluster checks them on each request."""
+
+from __future__ import annotations
+
+from xml.etree.ElementTree import Element
+
+from dfs.gateway.http import Response
+from dfs.gateway.s3.bucket_policy import parse_policy, render_policy
+from dfs.gateway.s3.call import Call
+from dfs.gateway.s3.documents import OWNER, Markup, answer, element
+from dfs.gateway.s3.errors import S3Error
+from dfs.gateway.s3.headers import NO_ACLS
+from dfs.protocol.messages import Right
+from dfs.protocol.messages.public import MAX_POLICY, Policy
+
+ALL_USERS = "http://acs.amazonaws.com/groups/global/AllUsers"
+PERMISSIONS = {"READ": Right.LIST.value, "WRITE": (Right.WRITE | Right.DELETE).value}
+"""What they mean on a bucket, as in S3.  Neither lets anyone read an object."""
+
+CANNED = {
+    **dict.fromkeys(("private", "bucket-owner-read", "bucket-owner-full-control"), 0),
+    "public-read": PERMISSIONS["READ"],
+    "public-read-write": PERMISSIONS["READ"] | PERMISSIONS["WRITE"],
+}
+_GRANTEE = 'Grantee xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance" xsi:type="{}"'
+
+
+async def get_policy(call: Call) -> Response:
+    """The text that was put, or one for the rules that `dfs public` has set."""
+    policy = (await call.own_bucket()).settings.public.policy
+    if policy == Policy():
+        raise S3Error("NoSuchBucketPolicy", "the bucket has no policy")
+    text = policy.text or render_policy(policy.rules, call.bucket)
+    return Response(200, {"Content-Type": "application/json"}, text.encode())
+
+
+async def put_policy(call: Call) -> Response:
+    await call.own_bucket()
+    too_large = S3Error("PolicyTooLarge", f"a policy may have at most {MAX_POLICY} bytes")
+    text = await call.payload().read(MAX_POLICY, too_large)
+    await _change(call, policy=Policy(parse_policy(text, call.bucket), text.decode()))
+    return Response(204)
+
+
+async def delete_policy(call: Call) -> Response:
+    await call.own_bucket()
+    await _change(call, policy=Policy())
+    return Response(204)
+
+
+async def get_policy_status(call: Call) -> Response:
+    return answer("PolicyStatus", {"IsPublic": bool((await call.own_bucket()).settings.public.rules(call.folder))})
+
+
+async def _change(call: Call, policy: Policy | None = None, acl: int | None = None) -> None:
+    await call.fs.users.set_policy(call.folder, policy, acl)
+    call.buckets.forget(call.bucket)
+
+
+async def _acl(call: Call) -> int:
+    """The rights of guests that the ACL of the bucket or the object gives."""
+    if call.key:
+        await call.fs.stat(call.name)
+        return 0
+    return (await call.own_bucket()).settings.public.acl
+
+
+async def get_acl(call: Call) -> Response:
+    acl = await _acl(call)
+    everyone = Markup(element(_GRANTEE.format("Group"), {"URI": ALL_USERS}))
+    grants = [Markup(everyone + element("Permission", name)) for name, rights in PERMISSIONS.items() if acl & rights]
+    grants.append(Markup(element(_GRANTEE.format("CanonicalUser"), OWNER) + element("Permission", "FULL_CONTROL")))
+    return answer("AccessControlPolicy", {"Owner": OWNER, "AccessControlList": {"Grant": grants}})
+
+
+async def put_acl(call: Call) -> Response:
+    """It needs the right to manage only where it changes something."""
+    present, document = await _acl(call), await call.document()
+    wanted = canned_acl(call)
+    if wanted is None:
+        wanted = _granted(document)
+    elif len(document):
+        raise S3Error("InvalidRequest", "give x-amz-acl or a document of grants, not both")
+    if wanted != present:
+        if call.key:
+            raise S3Error("NotImplemented", NO_ACLS)
+        await _change(call, acl=wanted)
+    return Response()
+
+
+def canned_acl(call: Call) -> int | None:
+    """The rights of guests that x-amz-acl asks for, None without that header.  Raises S3Error."""
+    name = call.headers.get("x-amz-acl")
+    if name and name not in CANNED:
+        raise S3Error("NotImplemented", f"dfs does not support the ACL {name}; give users rights with `dfs user`")
+    return CANNED[name] if name else None
+
+
+def _granted(document: Element) -> int:
+    if not (grants := list(document.iter("Grant"))):
+        raise S3Error("MalformedACLError", "give x-amz-acl, or a document with at least one Grant")
+    rights = 0
+    for grant in grants:
+        permission = grant.findtext("Permission", "")
+        if grant.findtext("Grantee/URI") == ALL_USERS and permission in PERMISSIONS:
+            rights |= PERMISSIONS[permission]
+        elif grant.findtext("Grantee/ID") != OWNER["ID"]:
+            raise S3Error(
+                "NotImplemented", "an ACL can grant only READ and WRITE, to AllUsers; use `dfs user` for others"
+            )
+    return rights

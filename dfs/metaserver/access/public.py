@@ -1,0 +1,61 @@
+"""What the public rules of buckets allow.  The guard adds them for everyone who comes through a gateway.
+
+They are narrower than a user's rules, so that they give no more than the same policy does in S3:
+
+- They count only for REQUESTS: to get, list, put and delete objects.
+- They never cover the bucket's marker.
+- Only ``read`` shows the size and properties of a file, and a listing must lie wholly within a public prefix.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable
+
+from dfs.kv.interfaces import IKeyValueStore
+from dfs.metaserver.tables.schema import FOLDERS
+from dfs.protocol import messages as m
+from dfs.protocol.messages import Right, Rule, User
+from dfs.protocol.messages.folders import top_folder
+from dfs.protocol.messages.public import PUBLIC_PAGE
+from dfs.protocol.messages.rights import Below, Need
+
+REQUESTS = frozenset((
+    m.GetFile, m.OpenFiles, m.OpenRange, m.ListChunks, m.ListExtents, m.LocatePart, m.ReportCorrupt, m.ListFiles,
+    m.CreateUpload, m.CreateUploads, m.ReserveUploads, m.AbortReserved, m.AllocateChunks, m.ReplaceChunk, m.RenewLease,
+    m.CommitFile, m.CommitFiles, m.AbortUpload, m.ComposeFile, m.GetRecipe, m.DeleteFile, m.DeleteFiles,
+    m.BeginMultipart, m.CopyPart, m.CompleteMultipart, m.AbortMultipart, m.ListParts,
+))  # fmt: skip
+
+_NARROWED: dict[int, Right] = {Right.ALL: Right.READ, Right.WRITE | Right.LIST: Right.WRITE}
+"""The one public right that counts where a user needs any of several."""
+
+
+def _name(need: Need) -> str:
+    subject = need[1]
+    return subject.prefix if isinstance(subject, Below) else subject if isinstance(subject, str) else ""
+
+
+def beyond(user: User, needs: Iterable[Need]) -> list[Need]:
+    """Those that the user's own rules do not cover wholly."""
+    return [need for need in needs if not user.may(need[0], _name(need))]
+
+
+def granted(store: IKeyValueStore, needs: list[Need]) -> dict[Need, Rule]:
+    """Those of the needs that are public, each with a rule that says so."""
+    records = {folder: FOLDERS.get(store, folder) for folder in {top_folder(_name(need)) for need in needs}}
+    rules = {folder: record.settings.public.rules(folder) for folder, record in records.items() if record}
+    found: dict[Need, Rule] = {}
+    for need in needs:
+        right, name = _NARROWED.get(need[0], need[0]), _name(need)
+        if name != top_folder(name) or isinstance(need[1], Below):
+            for rule in rules.get(top_folder(name), ()):
+                if rule.rights & right and name.startswith(rule.prefix):
+                    found[need] = rule
+    return found
+
+
+def page(store: IKeyValueStore, start: str) -> m.PublicPage:
+    """See ListPublic."""
+    records = FOLDERS.page(store, PUBLIC_PAGE + 1, start=(start,))
+    rules = [rule for folder, record in records[:PUBLIC_PAGE] for rule in record.settings.public.rules(folder)]
+    return m.PublicPage(tuple(rules), records[PUBLIC_PAGE][0] if len(records) > PUBLIC_PAGE else "")
