@@ -16,6 +16,7 @@ from xml.etree import ElementTree
 from bench.s3.setup import Served, served
 
 MODULE = "s3tests/functional/test_s3.py"
+IN_HEADERS = {"bucket_put_bad_canned_acl": "s3tests/functional/test_headers.py"}
 PACKAGES = "boto3 pytest PyYAML munch gevent isodate requests pytz httplib2 lxml"  # what the suite imports
 USERS = ("s3 main", "s3 alt", "s3 tenant", "iam", "iam root", "iam alt root")
 KNOWN = {
@@ -24,7 +25,6 @@ KNOWN = {
     "put_object_current_if_match": "needs versioning",
     "multipart_put_current_object_if_match": "needs versioning",
     "multipart_put_current_object_if_none_match": "needs versioning",
-    "100_continue": "opens the bucket to anonymous writers with an ACL",
     "list_multipart_upload_owner": "needs ACLs and owners",
     "object_delete_key_bucket_gone": "wants an unsigned request told whether a bucket exists",
     "bucket_head_extended": "wants the x-rgw- headers of Ceph",
@@ -65,7 +65,7 @@ def main() -> int:
     with served() as gateway:
         settings, report = (Path(gateway.cluster.folder, name) for name in ("s3tests.conf", "report.xml"))
         settings.write_text(configuration(gateway))
-        command = [*pytest, f"--junitxml={report}", *(f"{MODULE}::test_{name}" for name in names)]
+        command = [*pytest, f"--junitxml={report}", *(f"{IN_HEADERS.get(name, MODULE)}::test_{name}" for name in names)]
         environment = {**gateway.environment(gateway.http), "S3TEST_CONF": str(settings)}
         subprocess.run(command, cwd=options.folder, env=environment, check=False)
         cases = {case.get("name"): case for case in ElementTree.parse(report).iter("testcase")}

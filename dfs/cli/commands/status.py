@@ -6,6 +6,7 @@ import argparse
 from typing import Any
 
 from dfs.cli.command import Command, Parser
+from dfs.cli.commands.exposure import exposure, exposure_lines
 from dfs.cli.connect import folder_login
 from dfs.cli.output import count, print_json, printable, table
 from dfs.client.admin.problems import problems
@@ -96,6 +97,7 @@ def show(document: dict[str, Any]) -> str:
     ]
     if document.get("protected") is not None:
         lines.append(f"access  protected; you are {document['user']}" if document["protected"] else f"access  {OPEN}")
+    lines += exposure_lines(document)
     if doubtful := silent(document):
         lines.append(f"silent  {doubtful}")
     lines += [f"waiting {sentence}" for sentence in document.get("healing", {}).get("paused", ())]
@@ -122,6 +124,7 @@ def show(document: dict[str, Any]) -> str:
 async def show_status(runtime: Runtime, addresses: list[str], as_json: bool, login: Login | None = None) -> int:
     """`dfs status`."""
     document = await status(runtime, addresses, login)
+    document |= await exposure(runtime, document, login)
     if as_json:
         print_json(document)
     else:

@@ -1,10 +1,12 @@
 """A header that changes the meaning of a request is obeyed or refused."""
 
+import re
 from pathlib import Path
 
 import botocore.session
 from twisted.trial.unittest import SynchronousTestCase
 
+import dfs
 from dfs.gateway.s3 import api, headers, metadata
 from dfs.gateway.test.simulated import BOX, GatewayCase, outcome
 from dfs.protocol.messages import Right, Rule
@@ -38,6 +40,18 @@ class ModelTests(SynchronousTestCase):
             and f'{name}"' not in source.replace("{prefix}", "")
         }
         self.assertEqual(overlooked, set())
+
+    def test_table_of_operations(self):
+        """doc/s3.md names every operation of botocore's model once, and says rightly whether it is refused."""
+        model = botocore.session.get_session().get_service_model("s3")
+        rows = re.findall(
+            r"^\| (works|refused) \| (.*?) \|", (Path(dfs.__file__).parents[1] / "doc/s3.md").read_text(), re.MULTILINE
+        )
+        told = sorted((name, outcome) for outcome, names in rows for name in names.split(", "))
+        ours = {name for name, _ in api.OPERATIONS.values()} | {"GetBucketLifecycle", "PutBucketLifecycle"}
+        self.assertEqual(
+            told, [(name, "works" if name in ours else "refused") for name in sorted({*ours, *model.operation_names})]
+        )
 
 
 class HeaderTests(GatewayCase):

@@ -26,5 +26,5 @@ class ClientTests(SynchronousTestCase):
         self.run_scripts(SCRIPTS.keys() - CONDA_FORGE)
 
     def test_other_clients(self):
-        """DuckDB, rclone, restic and s5cmd do their ordinary work."""
+        """DuckDB, mc, rclone, restic and s5cmd do their ordinary work."""
         self.run_scripts(CONDA_FORGE)

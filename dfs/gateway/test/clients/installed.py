@@ -11,6 +11,7 @@ from unittest import SkipTest
 FOLDER = Path(__file__).parents[4] / ".build" / "clients"
 INSTALL_TIMEOUT = 60
 CONDA_FORGE = {  # the packages of a program, and arguments that show whether it works
+    "mc": (["minio-client"], ["anonymous", "--help"]),  # Midnight Commander has the same name
     "rclone": (["rclone"], ["version"]),
     "restic": (["restic"], ["version"]),
     "s5cmd": (["s5cmd"], ["version"]),

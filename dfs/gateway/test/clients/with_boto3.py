@@ -1,13 +1,12 @@
-"""boto3: files in one piece and in parts, copies, pages of a listing, a link."""
+"""boto3: files in one piece and in parts, copies, pages of a listing, a link with default settings."""
 
 import os
 from pathlib import Path
 from urllib.request import urlopen
 
 import boto3
-from botocore.config import Config
 
-s3 = boto3.client("s3", endpoint_url=os.environ["AWS_ENDPOINT_URL"], config=Config(signature_version="s3v4"))
+s3 = boto3.client("s3", endpoint_url=os.environ["AWS_ENDPOINT_URL"])
 bucket = os.environ["BUCKET"]
 names = sorted(str(path) for path in Path("tree").rglob("*") if path.is_file())
 s3.create_bucket(Bucket=bucket)

@@ -1,0 +1,20 @@
+export MC_UPDATE=off MINIO_UPDATE=off
+export MC_HOST_dfs="${AWS_ENDPOINT_URL/:\/\//://$AWS_ACCESS_KEY_ID:$AWS_SECRET_ACCESS_KEY@}"
+guest() { curl -s --cacert "$SSL_CERT_FILE" -o body -w '%{http_code}' "$AWS_ENDPOINT_URL/$BUCKET/$1" "${@:2}"; }
+mc mb "dfs/$BUCKET"
+mc mirror tree "dfs/$BUCKET"
+test "$(guest deep/er/100%25.bin)" = 403
+mc anonymous set download "dfs/$BUCKET/deep"
+mc anonymous get "dfs/$BUCKET/deep" | grep download
+test "$(guest deep/er/100%25.bin)" = 200
+cmp body tree/deep/er/100%.bin
+test "$(guest large)" = 403
+test "$(guest '')" = 403
+test "$(guest 'deep/er/100%25.bin?versionId=1')" = 403
+test "$(guest deep/new -T tree/empty)" = 403
+test "$(guest deep/er/100%25.bin -X DELETE)" = 403
+mc anonymous set public "dfs/$BUCKET/open"
+test "$(guest open/new -T tree/large)" = 200
+mc anonymous set none "dfs/$BUCKET/deep"
+test "$(guest deep/er/100%25.bin)$(guest open/new)" = 403200
+mc rb --force "dfs/$BUCKET"
