@@ -2,7 +2,7 @@
 FROM python:3.11-slim-bookworm AS build
 RUN apt-get update && apt-get install -y --no-install-recommends gcc libc6-dev libdb5.3-dev
 COPY . /src
-RUN python3 -m venv /opt/dfs && /opt/dfs/bin/pip install --no-cache-dir "/src[berkeleydb]"
+RUN python3 -m venv /opt/dfs && /opt/dfs/bin/pip install --no-cache-dir "/src[berkeleydb,s3]"
 
 FROM python:3.11-slim-bookworm
 RUN apt-get update && apt-get install -y --no-install-recommends libdb5.3 tini && rm -rf /var/lib/apt/lists/*

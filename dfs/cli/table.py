@@ -30,7 +30,7 @@ GROUPS: dict[str, tuple[Row, ...]] = {
         Row("cat", "files.download:CAT", "Write files to stdout."),
         Row("head", "files.ends:HEAD", "The first lines of files."),
         Row("tail", "files.ends:TAIL", "The last lines of files, and with -f what is appended."),
-        Row("sync", "files.sync:SYNC", "Make a folder like another; only what changed is sent."),
+        Row("sync", "sync.command:SYNC", "Make a folder like another; only what changed is sent."),
         Row("mount", "files.mount:MOUNT", "Show the cluster as a folder of this machine."),
         Row("rename", "files.namespace:RENAME", "Give files another name.", "mv"),
         Row(

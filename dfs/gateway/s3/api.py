@@ -147,6 +147,7 @@ class S3:
         if not bucket:
             bucket, _, key = key.partition("/")
         headers = {"x-amz-request-id": f"{self._services.runtime.random.getrandbits(64):016X}", "Vary": "Origin"}
+        headers["x-amz-id-2"] = self._services.login.cluster.hex()[:16]  # `dfs sync` recognises its own cluster by it
         refusal = partial(_refusal, request, headers)
         try:
             if not request.path.startswith("/"):

@@ -21,6 +21,7 @@ import dfs.cli.cluster.command
 import dfs.cli.commands
 import dfs.cli.files
 import dfs.cli.run
+import dfs.cli.sync.command
 from dfs.cli.main import main
 from twisted import internet
 

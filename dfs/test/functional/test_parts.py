@@ -5,7 +5,7 @@ import signal
 from pathlib import Path
 from subprocess import PIPE
 
-from dfs.cli.files.sync import Sync
+from dfs.cli.sync.run import Sync
 from dfs.client.errors import PreconditionFailed
 from dfs.test.functional.cluster import RealClusterCase
 

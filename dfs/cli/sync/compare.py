@@ -1,6 +1,8 @@
-"""How a folder of this machine and one of the cluster differ.
+"""How two sides differ.
 
-They are compared level by level, so only the names of the folders on one path are held in memory.  No link is followed.
+A disk is compared folder by folder, so only the names of the folders on one path are held in memory.  No link is
+followed.  A bucket has flat names, as the cluster has, so their two sorted listings are merged.  That takes one request
+for a thousand names however many folders there are, and keeps names that no disk could hold, such as ``a//b``.
 """
 
 from __future__ import annotations
@@ -8,15 +10,16 @@ from __future__ import annotations
 import os
 import stat as modes
 from collections.abc import AsyncIterator, Awaitable, Callable, Collection
-from typing import Literal
+from typing import Any, Literal
 
-from attrs import evolve, frozen
+from attrs import define, evolve, frozen
 
-from dfs.cli.files.exclude import Excludes
 from dfs.cli.files.walk import Skipped, owner_of
+from dfs.cli.sync.exclude import Excludes
 from dfs.client.api import Client
+from dfs.client.concurrency import gather
 from dfs.client.download.download import is_partial
-from dfs.client.errors import BadName
+from dfs.client.errors import BadName, DFSError
 from dfs.client.names import check_name
 from dfs.client.upload.sources import known_properties
 from dfs.disk.real import PERMISSIONS
@@ -26,13 +29,19 @@ from dfs.protocol.values import LINK, Properties
 OTHERS = 0o077
 """The permissions of a folder that are carried.  Its owner keeps all, or nothing could be written into it."""
 
+BATCH = 256
+"""Names of flat sides that are compared side by side."""
+
 USUAL = (0o055, 0o075)
 """With these a folder needs no marker in the cluster."""
 
 
 @frozen
 class Entry:
-    """A file, a link to ``link``, or a folder.  What is ``skipped`` is left alone on both sides."""
+    """A file, a link to ``link``, or a folder.  What is ``skipped`` is left alone on both sides.
+
+    A file of the cluster has ``info``, and an object has an ``etag``.
+    """
 
     size: int = 0
     modified_ns: int = 0
@@ -40,6 +49,7 @@ class Entry:
     link: str = ""
     info: FileInfo | None = None
     skipped: Skipped | None = None
+    etag: str = ""
 
 
 Level = dict[str, Entry]
@@ -131,7 +141,7 @@ async def stored_level(client: Client, folder: str) -> Level:
 
 
 @frozen
-class Comparison:
+class TreeComparison:
     """:ivar source, target: give the level of a relative path.
     :ivar makes_folders: the target needs each folder made, not just the empty ones.
     :ivar checksum: size and time do not prove that files are the same.
@@ -238,3 +248,86 @@ class Comparison:
 def _twin(name: str) -> str:
     """The folder of a file's name, and the other way round."""
     return name[:-1] if name.endswith("/") else f"{name}/"
+
+
+Listing = AsyncIterator[tuple[str, Entry]]
+"""Paths and their entries, sorted by path."""
+
+
+async def stored_listing(client: Client, prefix: str) -> Listing:
+    """Every file below a prefix."""
+    async for info in client.list(prefix):
+        yield info.name.removeprefix(prefix), Entry(info.size, info=info)
+
+
+@define
+class FlatComparison:
+    """:ivar is_same: judges two entries of one size, which may take a request.  Only the first pass asks it.
+    :ivar top: stands before each path when it is matched with ``exclude``.
+    """
+
+    source: Callable[[], Listing]
+    target: Callable[[], Listing]
+    is_same: Callable[[str, Entry, Entry], Awaitable[bool]]
+    delete: bool
+    exclude: Excludes
+    top: str
+    reactor: Any
+    parallel: int
+    _differing: set[int] | None = None  # hashes of the paths for which is_same said no
+
+    async def changes(self, is_new: bool = False) -> AsyncIterator[Step]:
+        """What makes the target like the source."""
+        differing = set[int]() if self._differing is None else self._differing
+        async for batch in self._batches():
+            if self._differing is None:
+                await self._judge([each for each in batch if each.action == "same"], differing)
+            for each in batch:
+                yield evolve(each, action="copy") if each.action == "same" and hash(each.path) in differing else each
+        self._differing = differing
+
+    async def would_empty(self) -> bool:
+        """Whether the source has nothing to copy while the target has something to delete."""
+        return not await anext(self._listed(self.source), None) and bool(await anext(self._listed(self.target), None))
+
+    async def _judge(self, changes: list[Change], differing: set[int]) -> None:
+        async def work() -> None:
+            while changes:
+                change = changes.pop()
+                if not (change.former and await self.is_same(change.path, change.entry, change.former)):
+                    differing.add(hash(change.path))
+
+        await gather(self.reactor, (work() for _ in range(self.parallel)))
+
+    async def _batches(self) -> AsyncIterator[list[Change]]:
+        """Here "same" means only that the sizes are."""
+        source, target, batch = self._listed(self.source), self._listed(self.target), []
+        new, old = await anext(source, None), await anext(target, None)
+        while new or (old and self.delete):
+            if new and old and new[0] == old[0]:
+                batch.append(Change("same" if new[1].size == old[1].size else "copy", *new, old[1]))
+                new, old = await anext(source, None), await anext(target, None)
+            elif new and (not old or new[0] < old[0]):
+                batch.append(Change("copy", *new))
+                new = await anext(source, None)
+            elif old:
+                batch += [Change("delete", *old)] * self.delete
+                old = await anext(target, None)
+            if len(batch) == BATCH:
+                yield batch
+                batch = []
+        yield batch
+
+    async def _listed(self, side: Callable[[], Listing]) -> Listing:
+        """Without what is excluded, and without the marker of the top folder.  Raises DFSError."""
+        last = None
+        async for path, entry in side():
+            if last is not None and path <= last:  # the merge would take names for missing
+                hint = "only services that list in order can be synced; S3's directory buckets do not"
+                raise DFSError(f"the listing is not sorted: {path!r} came after {last!r}", hint)
+            last = path
+            if (path or entry.size) and not self.exclude.cover(self.top + path):
+                yield path, entry
+
+
+Comparison = TreeComparison | FlatComparison

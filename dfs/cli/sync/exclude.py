@@ -33,6 +33,11 @@ class Excludes:
         name, is_folder = "/" + path.removesuffix("/"), path.endswith("/")
         return any(pattern.search(name) for pattern, for_files in self._patterns if is_folder or for_files)
 
+    def cover(self, path: str) -> bool:
+        """Whether the path or a folder above it is left alone."""
+        folders = (path[: slash.end()] for slash in re.finditer("/", path))
+        return bool(self._patterns) and (self.match(path) or any(map(self.match, folders)))
+
 
 def _compile(pattern: str) -> tuple[re.Pattern[str], bool]:
     """The expression, and whether it is for files too."""

@@ -4,9 +4,9 @@ import os
 import shutil
 from pathlib import Path
 
-from dfs.cli.files import sync
-from dfs.cli.files.compare import local_level
-from dfs.cli.files.sync import ToCluster
+from dfs.cli.sync import disk
+from dfs.cli.sync.compare import local_level
+from dfs.cli.sync.disk import FromDisk
 from dfs.client.errors import LocalFileError
 from dfs.client.many import DownloadMany
 from dfs.mount import fusermount
@@ -93,7 +93,7 @@ class SyncTests(RealClusterCase):
         self.assertEqual(((self.outside / "kept").read_text(), (self.b / "extra").exists()), ("text", True))
 
     def spared(self):
-        source, transfer = Path(self.folder, "c"), ToCluster.transfer
+        source, transfer = Path(self.folder, "c"), FromDisk.transfer
         (source / "full").mkdir(parents=True)
         (source / "moved").write_text("text")
         self.dfs("put", "c/moved", "c/old")
@@ -104,7 +104,7 @@ class SyncTests(RealClusterCase):
             if (source / "moved").exists():
                 (source / "moved").rename(source / "later")
 
-        self.patch(ToCluster, "transfer", transfer_and_move)  # commands are forks of this process
+        self.patch(FromDisk, "transfer", transfer_and_move)  # commands are forks of this process
         self.dfs("sync", "c", "dfs:c", "--delete")
         self.assertTrue((source / "later").exists())
         self.assertEqual(self.dfs("ls", "c/").split(), ["c/full/", "c/later", "c/moved"])
@@ -184,7 +184,7 @@ class SyncTests(RealClusterCase):
                     (source / origin / "thesis").rename(source / "a/thesis")
                 return local_level(folder, *more)
 
-            patch = self.patch(sync, "local_level", level_and_move)
+            patch = self.patch(disk, "local_level", level_and_move)
             self.dfs("sync", source.name, f"dfs:{source.name}", "--delete")
             patch.restore()
             self.assertIn("a/thesis/text", self.dfs("ls", "--recursive", source.name))

@@ -3,7 +3,7 @@
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.cli.errors import UsageError
-from dfs.cli.files.exclude import Excludes
+from dfs.cli.sync.exclude import Excludes
 
 PATHS = ["a.log", "d/", "d/a.log", "d/e/", "d/e/b1", "d/e/d", "t_a.py", "t_d/", "t_d/m.py", "x*", "x\\"]
 

@@ -1,0 +1,14 @@
+"""`dfs sync`: give a folder the contents of another.  One side is the cluster; the other is a disk or an S3 service.
+
+command   the flags, and which sides they name
+run       one run: compare, copy, delete.  It is the same for all sides
+compare   how two sides differ: folder by folder for a disk, name by name for a bucket
+exclude   the patterns of --exclude
+route     what a run needs of its two sides
+disk      the routes to and from a folder of this machine
+s3        the routes to and from a bucket
+bucket    the calls to an S3 service, and their errors
+bucket_settings
+          what a bucket has beside its objects
+objects   an object's headers as a file's properties, and back
+"""

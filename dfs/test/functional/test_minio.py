@@ -1,0 +1,112 @@
+"""The guides on moving in and on backups, typed as they are written, against a real MinIO (`minio` in PATH)."""
+
+import os
+import re
+import shlex
+import shutil
+import subprocess
+import sys
+from pathlib import Path
+from random import Random
+
+from dfs.cli.cluster.config import free_ports
+from dfs.cli.sync.test.test_s3 import DESCRIBED, LARGE, aws_environment, bucket_contents, put_in_parts
+from dfs.gateway.test.clients import boto_client
+from dfs.test.functional.cluster import TIMEOUT, RealClusterCase, end
+
+DOC = Path(__file__).parents[3] / "doc"
+KEYS = ("minio-user", "minio-secret")
+
+
+class MinioTests(RealClusterCase):
+    skip = None if shutil.which("minio") else "MinIO is not installed"
+
+    def start_minio(self):
+        port, console = free_ports(2, Random())
+        settings = {
+            "MINIO_ROOT_USER": KEYS[0],
+            "MINIO_ROOT_PASSWORD": KEYS[1],
+            "MINIO_UPDATE": "off",
+            "MINIO_BROWSER": "off",
+        }
+        server = subprocess.Popen(
+            ["minio", "server", "minio", "--address", f"127.0.0.1:{port}", "--console-address", f"127.0.0.1:{console}"],
+            env={"PATH": os.environ["PATH"], "HOME": self.folder, **settings}, cwd=self.folder,
+            stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
+        )  # fmt: skip
+        self.addCleanup(end, server)
+        self.assertTrue(any(line.startswith(b"API:") for line in server.stdout), "MinIO did not start")
+        self.url = f"http://127.0.0.1:{port}"
+        return boto_client(self.url, KEYS)
+
+    def start_cluster(self):
+        self.dfs("cluster", "up", "-m", "1", "-s", "1")
+        login = self.document("login", "--s3", data=b"")
+        return boto_client(
+            self.document("cluster", "status")["gateway"]["url"], (login["access_key_id"], login["secret_access_key"])
+        )
+
+    def blocks(self, page):
+        text = (DOC / page).read_text("utf-8").replace("YOUR-KEY", KEYS[0]).replace("YOUR-SECRET", KEYS[1])
+        text = re.sub(r"https?://\w+\.example(:\d+)?", self.url, text)
+        return re.findall(r"^```sh\n(.*?)^```", text, re.MULTILINE | re.DOTALL)
+
+    def type(self, block):
+        """What it printed on stdout and on stderr."""
+        dfs = f'dfs() {{ {shlex.quote(sys.executable)} -m dfs.cli.main --dir {shlex.quote(self.dir)} "$@"; }}'
+        done = subprocess.run(
+            ["bash", "-e", "-o", "pipefail", "-c", f"{dfs}\n{block}"], env=self.environment, cwd=self.folder,
+            capture_output=True, text=True, check=False, timeout=2 * TIMEOUT,
+        )  # fmt: skip
+        self.assertEqual(done.returncode, 0, (block, done.stderr))
+        return done.stdout, done.stderr
+
+    def test_guides(self):
+        """All buckets move in with their settings named, are backed up, and come back after the cluster is lost."""
+        minio = self.start_minio()
+        self.environment = {name: value for name, value in self.environment.items() if not name.startswith("AWS_")}
+        self.environment |= {**aws_environment(self.folder, self.url, KEYS), "DFS_REPLICATION": "1"}
+        ours = self.start_cluster()
+        for bucket in ("photos", "logs", "empty"):
+            minio.create_bucket(Bucket=bucket)
+        for key in ("2026/a b+c%é😀.jpg", "dir/", "gone", "retagged"):
+            minio.put_object(
+                Bucket="photos", Key=key, Body=b"" if key == "dir/" else key.encode(), Tagging="k=v", **DESCRIBED
+            )
+        put_in_parts(minio, "photos", "film", *[LARGE] * 3, b"end")
+        minio.put_bucket_versioning(Bucket="logs", VersioningConfiguration={"Status": "Enabled"})
+        rule = {"ID": "old", "Status": "Enabled", "Filter": {"Prefix": ""}, "Expiration": {"Days": 30}}
+        minio.put_bucket_lifecycle_configuration(Bucket="logs", LifecycleConfiguration={"Rules": [rule]})
+
+        copy, settings, switch = self.blocks("from-minio.md")
+        named = self.type(copy)[1].splitlines()
+        self.assertEqual(
+            set(named),
+            {"dfs: s3://logs has settings that are not copied: versioning and old versions, lifecycle rules"},
+        )
+        self.assertIn(named[0], (DOC / "from-minio.md").read_text("utf-8"))
+        self.assertEqual([each["Name"] for each in ours.list_buckets()["Buckets"]], ["empty", "logs", "photos"])
+        self.assertIn("AWS_SECRET_ACCESS_KEY", self.type(settings)[1])
+        minio.delete_object(Bucket="photos", Key="gone")
+        minio.put_object_tagging(Bucket="photos", Key="retagged", Tagging={"TagSet": [{"Key": "new", "Value": "1"}]})
+        self.assertEqual(re.findall("would .*", self.type(switch)[0]), ["would update photos/retagged"])
+        self.type("dfs sync s3:// dfs: --checksum")
+        photos = bucket_contents(minio, "photos")
+        self.assertEqual(bucket_contents(ours, "photos"), photos)
+
+        minio.create_bucket(Bucket="backup")
+        self.environment["AWS_ACCESS_KEY_ID"] = "those-of-the-cluster"  # the profile counts before them
+        first, users, check, folder, everything = self.blocks("offsite-backup.md")
+        for block in (first, users):
+            self.assertEqual(self.type(block)[1], "")
+        self.assertEqual(self.type(check), ("", ""))
+        self.type(folder)
+        self.dfs("cluster", "down")
+        shutil.rmtree(self.dir)
+        ours = self.start_cluster()
+        self.assertEqual(self.type(everything)[1], "")
+        restored = bucket_contents(ours, "photos")
+        self.assertEqual(restored, photos | {"film": photos["film"] | {"ETag": restored["film"]["ETag"]}})
+        self.assertEqual(
+            [each["Name"] for each in ours.list_buckets()["Buckets"]], ["admin", "empty", "logs", "photos"]
+        )
