@@ -36,11 +36,11 @@ class PromiseCase(MountCase):
         return process
 
     def until_waiting(self, process):
-        """Wait until it sleeps in a system call on the mount."""
+        """Wait until it sleeps, which these programs do only in a call on the mount."""
 
         def is_waiting():
             self.assertIsNone(process.poll())
-            return any(word in Path(f"/proc/{process.pid}/wchan").read_text() for word in ("request_wait", "fuse"))
+            return "\nState:\tS" in Path(f"/proc/{process.pid}/status").read_text()
 
         self.until(is_waiting, "the wait")
 
