@@ -139,12 +139,15 @@ class Channel:
         try:
             if operation == WRITE and self._operations.before_write(request, *fields):
                 await self._invalidate()
-            moved = request.inode.child(request.names[0]) if operation in (RENAME, RENAME2) else None
-            async with self._turn(AT_ONCE if moved and moved.is_folder else 1):
-                if not request.is_abandoned:
-                    body = await OPERATIONS[operation].run(self._operations, request, *fields)
-                if request.lock is None and not request.needs_fresh_pages:
-                    self._finish(number, 0, body)  # before the next turn begins, which may change what it says
+            if operation == WRITE and not fields[-1] & os.O_DSYNC:  # it uses no name, so it needs no turn
+                body = await self._operations.write(request, *fields)
+            else:
+                moved = request.inode.child(request.names[0]) if operation in (RENAME, RENAME2) else None
+                async with self._turn(AT_ONCE if moved and moved.is_folder else 1):
+                    if not request.is_abandoned:
+                        body = await OPERATIONS[operation].run(self._operations, request, *fields)
+                    if request.lock is None and not request.needs_fresh_pages:
+                        self._finish(number, 0, body)  # before the next turn begins, which may change what it says
             if request.lock is not None:
                 await request.lock
         except CancelledError:

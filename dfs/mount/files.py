@@ -31,6 +31,7 @@ from dfs.client.download.download import DOWNLOAD_PARALLEL
 from dfs.client.errors import DFSError, FileExists, FileNotFound, PreconditionFailed, Unavailable
 from dfs.client.remote_file import RemoteFile
 from dfs.client.results import UploadResult
+from dfs.client.upload.begin import LateProperties
 from dfs.disk.errors import DiskError
 from dfs.mount.callers import UNKNOWN, process_of
 from dfs.mount.inodes import FRESH, Holding, Inode, Inodes, refusal, type_of
@@ -432,9 +433,10 @@ class Files:
         return source
 
     async def _upload(self, inode: Inode, source: bytes | CopySource, append: bool = False) -> UploadResult:
+        properties = LateProperties(self._properties(inode), lambda _: self._properties(inode))
         return await self._client.upload(
             source, inode.name, replication=self._replication(inode), chunk_size=self.options.chunk_size, append=append,
-            if_version=None if append else inode.version or None, properties=lambda: self._properties(inode),
+            if_version=None if append else inode.version or None, properties=properties,
         )  # fmt: skip
 
     def _properties(self, inode: Inode) -> Properties:
