@@ -145,7 +145,7 @@ def _bench_flags(parser: Parser) -> None:
         type=flags.at_least_one,
         default=400,
         metavar="N",
-        help="how many how many small files and operations (default 400)",
+        help="how many small files and operations (default 400)",
     )
     parser.add_argument(
         "--seconds", type=flags.positive, default=15.0, help="the time limit for each kind of operation (default 15)"

@@ -107,12 +107,12 @@ def advice(report: Report, prefix: str, repaired: bool) -> str:
     damages = report.damages
     if damages[Damage.LOST]:
         return (
-            "next: bring a node with the lost chunks back: `dfs stat NAME` names those that are recorded, "
+            "next: bring back a server that holds the lost chunks; `dfs stat NAME` lists those servers, and "
             "`dfs status` shows which are dead"
         )
     if damages[Damage.UNSOUND]:
         return (
-            "next: if it says so again in a minute, only the same file from elsewhere helps; `dfs explain NAME` "
+            "next: if the result is the same in a minute, restore the file from a backup; `dfs explain NAME` "
             "names the nodes that may have damaged bytes of it in quarantine"
         )
     if damages[Damage.CORRUPT] or damages[Damage.MISSING]:
@@ -121,15 +121,21 @@ def advice(report: Report, prefix: str, repaired: bool) -> str:
         chosen = f" --prefix {prefix}" if prefix else ""
         return f"next: dfs fsck --repair{chosen}"
     if CORRUPT.intersection(damages):
-        return "next: keep the metadata servers' folders as they are, and report this: the record contradicts itself"
-    return "next: `dfs status` shows whether repairs go on; start the servers that are dead, replace failed disks"
+        return "next: keep the metadata servers' folders as they are, and report this bug: the metadata is inconsistent"
+    return "next: start the dead servers; `dfs status` shows the progress of repairs, replace failed disks"
 
 
 def _fsck_flags(parser: Parser) -> None:
-    parser.add_argument("--prefix", default="", metavar="P", type=flags.prefix, help="only files whose name begins so")
+    parser.add_argument(
+        "--prefix", default="", metavar="P", type=flags.prefix, help="check only files whose names begin with P"
+    )
     parser.add_argument("--deep", action="store_true", help="read and verify every replica")
-    parser.add_argument("--repair", action="store_true", help="as --deep; have bad replicas quarantined and replaced")
-    parser.add_argument("--parallel", type=flags.at_least_one, metavar="N", help="replicas read at once (default 4)")
+    parser.add_argument(
+        "--repair", action="store_true", help="like --deep, and have bad replicas quarantined and replaced"
+    )
+    parser.add_argument(
+        "--parallel", type=flags.at_least_one, metavar="N", help="how many replicas to read at once (default 4)"
+    )
 
 
 FSCK = Command(fsck, _fsck_flags)

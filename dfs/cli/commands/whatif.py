@@ -247,7 +247,10 @@ def _nodes(text: str) -> list[str]:
 def _whatif_flags(parser: Parser) -> None:
     what = parser.add_mutually_exclusive_group(required=True)
     what.add_argument(
-        "--lose", action="extend", metavar="NODE[,NODE...]", type=_nodes,
+        "--lose",
+        action="extend",
+        metavar="NODE[,NODE...]",
+        type=_nodes,
         help="lose these servers for good; give names, hosts, mount points or HOST:PATH",
     )
     what.add_argument("--lose-rack", metavar="RACK", help="lose this rack and all racks below it")
