@@ -22,7 +22,7 @@ help:
 	@echo 'make docs             print what the code declares (messages, settings, ...), check the documents'
 	@echo 'make functional N=10  the tests on real processes, N times, up to the first failure'
 	@echo 'make doors            the console in Chromium, all S3 clients; with S3_TESTS=FOLDER, a clone of ceph/s3-tests, that suite too'
-	@echo '                      real programs on a mount; with XFSTESTS=FOLDER and PJDFSTEST=FOLDER fsx and pjdfstest too'
+	@echo '                      real programs on a mount; with FSX=PATH and PJDFSTEST=PATH those two programs too'
 	@echo 'make planted          prove that each planted bug turns its test red'
 	@echo 'make soak HOURS=20    so many virtual hours of a simulated cluster under faults, from SEED on'
 	@echo 'make test-long        what takes hours: all graphs, 10,000 crash states, 1,000 seeds twice, blind hunts'
@@ -63,7 +63,7 @@ doors: setup
 	$(if $(S3_TESTS),@$(RUN) -m bench.s3.ceph $(S3_TESTS))
 	@$(RUN) -m bench.mount.programs
 	@$(RUN) -m bench.mount.old_kernel
-	$(if $(XFSTESTS),@$(RUN) -m bench.mount.suites --xfstests $(XFSTESTS))
+	$(if $(FSX),@$(RUN) -m bench.mount.suites --fsx $(FSX))
 	$(if $(PJDFSTEST),@$(RUN) -m bench.mount.suites --pjdfstest $(PJDFSTEST))
 
 test-long: setup

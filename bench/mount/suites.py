@@ -1,8 +1,9 @@
-"""pjdfstest and fsx on a mount.  Needs a C compiler, and root for pjdfstest.
+"""pjdfstest and fsx on a mount.  pjdfstest needs root.
 
-    python -m bench.mount.suites --pjdfstest CLONE_OF_pjd/pjdfstest --xfstests CLONE_OF_kdave/xfstests
+    python -m bench.mount.suites --pjdfstest PATH --fsx PATH
 
-Both are built in a temporary folder.
+Each path is that of the built program.  pjdfstest (pjd/pjdfstest) lies beside its folder `tests`, where those tests
+look for it; fsx is part of xfstests.
 """
 
 from __future__ import annotations
@@ -10,7 +11,6 @@ from __future__ import annotations
 import argparse
 import os
 import re
-import shutil
 import subprocess
 import sys
 from collections import Counter
@@ -21,9 +21,6 @@ from bench.local import LocalCluster
 from bench.mount import mounted
 
 GROUPS = "open unlink mkdir rmdir rename truncate ftruncate symlink utimensat"
-FEATURES = """FCHMODAT FCHOWNAT FSTATAT LINKAT MKDIRAT MKFIFOAT MKNODAT OPENAT RENAMEAT SYMLINKAT UNLINKAT UTIMENSAT
-    POSIX_FALLOCATE STRUCT_STAT_ST_ATIM STRUCT_STAT_ST_CTIM STRUCT_STAT_ST_MTIM SYS_SYSMACROS_H"""
-COMPILE = ["cc", "-w", "-D_GNU_SOURCE", "-I."]
 
 EXCEPTIONS = {
     "unlink/00": (18, "no hard links"),
@@ -35,16 +32,20 @@ EXCEPTIONS = {
 """How many checks of a test fail, and why.  One more or less is a failure."""
 
 
-def pjdfstest(source: Path, build: Path, folder: Path, groups: list[str]) -> bool:
+def program(text: str) -> Path:
+    path = Path(text).resolve()
+    if not (path.is_file() and os.access(path, os.X_OK)):
+        raise argparse.ArgumentTypeError(f"{text} is not a program; build it, then give its path")
+    return path
+
+
+def pjdfstest(path: Path, folder: Path, groups: list[str]) -> bool:
     """Whether just the known checks fail."""
-    shutil.copytree(source / "tests", build / "tests")
-    (build / "config.h").write_text("".join(f"#define HAVE_{name} 1\n" for name in FEATURES.split()))
-    subprocess.run([*COMPILE, "-o", "pjdfstest", source / "pjdfstest.c"], cwd=build, check=True)
 
     def run(test: Path) -> str:
         return subprocess.run(["sh", test], cwd=folder, capture_output=True, text=True, check=False).stdout
 
-    tests = [test for group in groups for test in sorted((build / "tests" / group).glob("*.t"))]
+    tests = [test for group in groups for test in sorted((path.parent / "tests" / group).glob("*.t"))]
     sums, is_right = Counter[str](), bool(tests)
     with ThreadPoolExecutor(4) as pool:  # they sleep much
         for test, output in zip(tests, pool.map(run, tests), strict=True):
@@ -59,31 +60,29 @@ def pjdfstest(source: Path, build: Path, folder: Path, groups: list[str]) -> boo
     return is_right
 
 
-def fsx(source: Path, build: Path, folder: Path, operations: int) -> bool:
+def fsx(path: Path, logs: str, folder: Path, operations: int) -> bool:
     """Whether it passes.  Its -c, which reopens the file, is not used: that drops the caches of the whole machine."""
-    (build / "config.h").write_text("#define HAVE_LINUX_FALLOC_H 1\n")  # so it asks whether there is fallocate
-    headers = [word for name in ("getopt.h", "sys/param.h", "assert.h") for word in ("-include", name)]
-    subprocess.run([*COMPILE, *headers, f"-I{source}/src", "-o", "fsx", source / "ltp/fsx.c"], cwd=build, check=True)
-    command = [f"{build}/fsx", "-q", "-N", str(operations), "-P", str(build), f"{folder}/fsx"]
+    command = [str(path), "-q", "-N", str(operations), "-P", logs, f"{folder}/fsx"]
     return not subprocess.run(command, check=False).returncode
 
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--pjdfstest", type=Path)
-    parser.add_argument("--xfstests", type=Path)
+    parser.add_argument("--pjdfstest", type=program)
+    parser.add_argument("--fsx", type=program)
     parser.add_argument("--groups", default=GROUPS)
     parser.add_argument("--operations", type=int, default=10_000)
     options = parser.parse_args()
-    if not (options.pjdfstest or options.xfstests):
-        parser.error("name the folder of at least one suite")
+    if not (options.pjdfstest or options.fsx):
+        parser.error("give the path of at least one of the two programs")
+    if options.pjdfstest and not (options.pjdfstest.parent / "tests").is_dir():
+        parser.error(f"there is no folder `tests` beside {options.pjdfstest}")
     flags = ["--allow-other"] if options.pjdfstest else []
     with LocalCluster(meta=1) as cluster, mounted(cluster, "mount", *flags) as (folder, _):
-        os.mkdir(build := Path(cluster.folder, "build"))
-        is_right = not options.xfstests or fsx(options.xfstests.resolve(), build, Path(folder), options.operations)
+        is_right = not options.fsx or fsx(options.fsx, cluster.folder, Path(folder), options.operations)
         if options.pjdfstest:
             os.chmod(cluster.folder, 0o711)  # its tests act as other users
-            is_right &= pjdfstest(options.pjdfstest.resolve(), build, Path(folder), options.groups.split())
+            is_right &= pjdfstest(options.pjdfstest, Path(folder), options.groups.split())
         print(Path(cluster.folder, "state/mount.log").read_text(), end="")
     return not is_right
 
