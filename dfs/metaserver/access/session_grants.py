@@ -80,7 +80,8 @@ def _bind_writes(session: bytes, answer: object) -> object:
     def bind_outcome(outcome: m.UploadOutcome) -> m.UploadOutcome:  # for each small file, so without evolve
         if (granted := outcome.granted) is None:
             return outcome
-        return m.UploadOutcome(m.GrantedUpload(granted.file_id, granted.generation, bound(granted.mac, session)), None)
+        mac = bound(granted.mac, session)
+        return m.UploadOutcome(m.GrantedUpload(granted.file_id, granted.generation, mac, granted.note), None)
 
     match answer:
         case m.UploadGranted() | m.Placements():

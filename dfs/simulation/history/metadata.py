@@ -123,7 +123,7 @@ def wrong_answers(answered: Iterable[Answered]) -> Iterator[str]:
             if info.name.startswith(CHANGING):
                 continue
             first = known.setdefault(info.file_id, info)
-            if evolve(first, name=info.name) != info:
+            if evolve(first, name=info.name, changed_ms=info.changed_ms) != info:
                 yield f"{info} was {first} before"
             elif committed.get(info.file_id, (info.size, info.digest)) != (info.size, info.digest):
                 yield f"{info} was committed as {committed[info.file_id]}"

@@ -310,7 +310,9 @@ async def properties_come_back(env: Environment) -> None:
     """Small and large files keep time, mode and content type, a link its target, and no file a key of its own."""
     kept, link = Properties(10**18, 0o750, "text/é"), Properties().changed({LINK: "a1.0.0.0."})
     files, size = env.client.files, env.cluster.settings.chunk_size
-    for name, length, properties in (("small", 5, kept), ("large", 20 * size, kept), ("link", 9, link)):
+    await env.sleep(5.0)
+    check((await files.upload(b"small", "small", properties=kept)).file_id % 2, "its put under a reserved id failed")
+    for name, length, properties in (("large", 20 * size, kept), ("link", 9, link)):
         await files.upload(env.content(length), name, chunk_size=size, properties=properties.changed({"own": "key"}))
     await files.upload(env.content(2 * size), "late", properties=LateProperties(kept, lambda known: known))
     await files.upload(b"1", "n" * MAX_NAME, properties=kept)
