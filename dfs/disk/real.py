@@ -341,7 +341,8 @@ class RealDisk:
             if mode:
                 os.chmod(path, mode & PERMISSIONS)
             if modified_ns:
-                os.utime(path, ns=(modified_ns, modified_ns))
+                exact = 0 if modified_ns == 1 else modified_ns  # 1 stands for 0, which would mean "unknown"
+                os.utime(path, ns=(exact, exact))
 
     def unlink(self, path: str) -> None:
         with translated(path):

@@ -27,6 +27,8 @@ from dfs.protocol.messages import FileInfo
 from dfs.runtime.units import format_size
 
 COLUMNS = "{:>10}  {:>6}  {:<20}  {}"
+FIELDS = ("name", "file id", "size", "digest", "replication", "created")
+"""What `dfs stat` shows of every file.  A property of such a name has no effect on it."""
 
 
 def counting_tally(options: argparse.Namespace, label: str = "") -> Tally:
@@ -299,7 +301,7 @@ async def show_file(client: Client, info: FileInfo, options: argparse.Namespace)
     print(f"created      {show_time(info.created_ms)}")
     print(f"changed      {show_time(info.last_change_ms)}")
     for key, value in properties_of(info).items():
-        print(f"{key:<12} {printable(value)}")
+        print(f"{'property ' * (key in FIELDS) + printable(key):<12} {printable(value)}")
     if not chunks:
         return
     rows: list[tuple[str, ...]] = [("chunk", "length", "id", "replicas")]

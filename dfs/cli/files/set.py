@@ -9,8 +9,8 @@ from attrs import evolve
 from dfs.cli import flags
 from dfs.cli.command import Command, Parser
 from dfs.cli.errors import UsageError
-from dfs.cli.files.namespace import properties_of
-from dfs.cli.output import print_json, printable
+from dfs.cli.files.namespace import FIELDS, properties_of
+from dfs.cli.output import print_error, print_json, printable
 from dfs.client.api import Client
 from dfs.client.errors import PreconditionFailed
 from dfs.protocol.values import OwnProperty, Properties
@@ -39,6 +39,9 @@ async def set_properties(client: Client, options: argparse.Namespace) -> int:
         except PreconditionFailed:
             if tries == TRIES:
                 raise
+    for key in FIELDS:
+        if given.get(key):
+            print_error(0, f"{key} is stored as a property of your own; the file's {key} stays", "", options.json)
     if options.json:
         print_json({"name": info.name, "file_id": info.file_id, "properties": properties_of(info)})
     else:

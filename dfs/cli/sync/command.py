@@ -108,7 +108,8 @@ async def _with_disk(
     below = frozenset(mounts) - {folder}
     route = (ToDisk if fetches else FromDisk)(client, options, settings, runtime, options.stored, folder, below)
     source, target = (route.stored, route.local) if fetches else (route.local, route.stored)
-    comparison = TreeComparison(source, target, fetches, options.delete, options.checksum, options.excludes)
+    copies = options.replication or 0
+    comparison = TreeComparison(source, target, fetches, options.delete, options.checksum, options.excludes, copies)
     await _check_source(comparison, options)
     if not kind and not options.dry_run:
         try:

@@ -145,6 +145,7 @@ class TreeComparison:
     """:ivar source, target: give the level of a relative path.
     :ivar makes_folders: the target needs each folder made, not just the empty ones.
     :ivar checksum: size and time do not prove that files are the same.
+    :ivar copies: a file of the cluster that has fewer is stored again.
     """
 
     source: Callable[[str], Awaitable[Level]]
@@ -153,6 +154,7 @@ class TreeComparison:
     delete: bool
     checksum: bool
     exclude: Excludes
+    copies: int = 0
 
     async def changes(self, folder: str = "", is_new: bool = False, replaces: bool = False) -> AsyncIterator[Step]:
         """What makes the target like the source, in an order in which it can be done.  A folder that ``replaces`` a
@@ -239,6 +241,8 @@ class TreeComparison:
             yield Change("delete", path, itself)
 
     def _is_same(self, one: Entry, other: Entry) -> bool:
+        if other.info and other.info.replication < self.copies:
+            return False
         if one.link or other.link:
             return one.link == other.link
         has_mode = not one.mode or not (one.mode ^ other.mode) & PERMISSIONS

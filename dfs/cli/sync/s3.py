@@ -91,6 +91,8 @@ class BucketRoute(Route):
         to copy reports what is wrong."""
         info, listed = (one.info, other) if one.info else (other.info, one)
         assert info is not None
+        if other.info and info.replication < (self.options.replication or 0):
+            return False
         try:
             if self.options.checksum:
                 return await self._has_same_content(path, info, listed)

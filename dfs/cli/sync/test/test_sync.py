@@ -1,6 +1,7 @@
 """`dfs sync`, `head` and `tail` on a real cluster."""
 
 import os
+import re
 import shutil
 from pathlib import Path
 
@@ -57,6 +58,9 @@ class SyncTests(RealClusterCase):
         self.assertEqual((self.b / "empty").stat().st_mode & 0o777, 0o700)
         for paths in ([self.b / "image"], self.chunk_files("chunk-1")):
             self.assertLess(sum(os.stat(path).st_blocks * 512 for path in paths), 1 << 19)
+        warned = self.run_dfs("set", "t/one", "replication=3", "--dir", self.dir).stderr
+        self.assertIn(b"the file's replication stays", warned)
+        self.assertEqual(re.findall("^replication.*", self.dfs("stat", "t/one"), re.MULTILINE), ["replication  1"])
         self.dfs("get", "-r", "t", "got")
         self.assertTrue(Path(self.folder, "got/empty/too").is_dir())
 
@@ -162,7 +166,8 @@ class SyncTests(RealClusterCase):
                 self.assertEqual(self.dfs("sync", *sides, "--dry-run"), "")
             for name in ("empty", "full", "full/zero", "old"):
                 self.assertEqual((copy / name).stat().st_mode, (source / name).stat().st_mode, name)
-        self.assertEqual([int((copy / name).stat().st_mtime) for name in ("full/zero", "old")], [0, 0])
+        self.assertEqual([(copy / name).stat().st_mtime_ns for name in ("full/zero", "old")], [0, 0])
+        self.assertEqual(self.dfs("sync", "m", "dfs:m", "-n", "--replication=2").count("would update"), 2)
         Path(self.folder, "new disk/lost+found").mkdir(parents=True)
         Path(self.folder, "new disk/x.tmp").touch()
         self.assertIn("remove everything", self.dfs("sync", "new disk", "dfs:m", "--delete", "--exclude=*.tmp", code=1))
