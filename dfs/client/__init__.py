@@ -13,6 +13,8 @@ What these are made of:
 - :mod:`~dfs.client.small`: files of one small chunk, many in one request;
 - :mod:`~dfs.client.remote_file`: a stored file, open for reading;
 - :mod:`~dfs.client.trees`: whole folders; :mod:`~dfs.client.many` moves their files;
+- :mod:`~dfs.client.history`, :mod:`~dfs.client.versions`: the past of folders; S3 versions and locks;
+  :mod:`~dfs.client.times` reads times as people type them;
 - :mod:`~dfs.client.multipart`: files made of parts: multipart uploads, copies, compositions;
   :mod:`~dfs.client.recipes` stores what a rebuild needs to know of them;
 - :mod:`~dfs.client.admin`: what operators ask for: nodes, members, checks, rebuilding;
@@ -23,7 +25,19 @@ classes.
 """
 
 from dfs.client.api import Client, ClientOptions, connect
-from dfs.protocol.messages import Source
-from dfs.protocol.values import OwnProperty, Properties
+from dfs.protocol.messages import Locking, Retention, Schedule, Source
+from dfs.protocol.values import Lock, LockMode, OwnProperty, Properties
 
-__all__ = ["Client", "ClientOptions", "OwnProperty", "Properties", "Source", "connect"]
+__all__ = [
+    "Client",
+    "ClientOptions",
+    "Lock",
+    "LockMode",
+    "Locking",
+    "OwnProperty",
+    "Properties",
+    "Retention",
+    "Schedule",
+    "Source",
+    "connect",
+]

@@ -30,9 +30,12 @@ from typing import Any, Concatenate, ParamSpec, TypeVar, cast, overload
 from twisted.internet.defer import Deferred
 
 from dfs.client import api
+from dfs.client.history import view_of
 from dfs.client.reactor_thread import ThreadClient, ThreadFile, outcome, part, reactor_thread
 from dfs.client.results import DownloadResult
 from dfs.protocol.messages import FileInfo
+from dfs.protocol.messages.history import Moment
+from dfs.protocol.values import When
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -178,6 +181,14 @@ class AsyncioClient:
         """Open a file for reading.  Raises FileNotFound."""
         return AsyncioFile(await asyncio.wrap_future(self._client.open(lambda client: client.open(name, **options))))
 
+    def at(self, moment: Moment) -> AsyncioClient:
+        """See :meth:`dfs.client.api.Client.at`.  The new client has connections of its own."""
+        return AsyncioClient(self._client.at(view_of(moment)))
+
+    def at_version(self, version_id: int) -> AsyncioClient:
+        """See :meth:`dfs.client.api.Client.at_version`."""
+        return AsyncioClient(self._client.at(When(version_id=version_id)))
+
     upload = _call(api.Client.upload)
     stat = _call(api.Client.stat)
     read = _call(api.Client.read)
@@ -201,6 +212,8 @@ class AsyncioClient:
     survey = _listing(api.Client.survey)
 
     folders = part(api.Client.folders)
+    history = part(api.Client.history)
+    versions = part(api.Client.versions)
     multipart = part(api.Client.multipart)
     trees = part(api.Client.trees)
     users = part(api.Client.users)

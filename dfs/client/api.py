@@ -18,7 +18,7 @@ from __future__ import annotations
 import os
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterable, Sequence
 from contextlib import suppress
-from functools import lru_cache
+from functools import lru_cache, partial
 from types import TracebackType
 from typing import Any
 from weakref import WeakKeyDictionary
@@ -47,6 +47,7 @@ from dfs.client.download.download import DOWNLOAD_PARALLEL, FileDownload, downlo
 from dfs.client.download.short_circuit import ShortCircuit
 from dfs.client.errors import BadRequest
 from dfs.client.folders import Folder, Folders, matching, one_level
+from dfs.client.history import History, view_of
 from dfs.client.multipart import Multipart, condition
 from dfs.client.names import check_name, check_parallel
 from dfs.client.progress import Meter, Observer
@@ -60,6 +61,7 @@ from dfs.client.upload.begin import PARALLEL, GivenProperties, UploadOptions
 from dfs.client.upload.sources import ISource
 from dfs.client.upload.upload import show_digest
 from dfs.client.upload_route import Uploadable, upload_any
+from dfs.client.versions import Versions
 from dfs.disk.interfaces import IDisk, IFilePassing
 from dfs.disk.real import RealDisk
 from dfs.protocol.connecting.leader import LeaderCaller
@@ -85,8 +87,9 @@ from dfs.protocol.messages import (
     TrashedFile,
     TrashPage,
 )
+from dfs.protocol.messages.history import Moment
 from dfs.protocol.security.logins import Login, key_number
-from dfs.protocol.values import APPEND, FileId, Properties, Role
+from dfs.protocol.values import APPEND, FileId, FileSpec, Lock, Properties, Role, When
 from dfs.runtime.address import parse_addresses
 from dfs.runtime.interfaces import IThreads, Runtime
 from dfs.runtime.local_cluster import DEFAULT_FOLDER, meta_addresses, read_cluster_file
@@ -193,6 +196,15 @@ class Client:
         connections of this client, so do not enter or close it.  Raises PermissionDenied."""
         return self._acting_as(None if access_key_id is None else key_number(access_key_id))
 
+    def at(self, moment: Moment) -> Client:
+        """A client that reads and lists all names as they were at a moment, which ``fs.history.moment`` finds.  It
+        cannot change anything.  In ``api`` it shares the connections of this client, so do not enter or close it."""
+        return Client(evolve(self._context, when=view_of(moment)))
+
+    def at_version(self, version_id: int) -> Client:
+        """As :meth:`at`, for one S3 version of a name.  Its reads raise FileNotFound, or DeleteMarker."""
+        return Client(evolve(self._context, when=When(version_id=version_id)))
+
     def obstacle(self, after: float) -> str:
         """The reason why a call has been waiting for more than ``after`` seconds, or "" if none is waiting."""
         return self._context.obstacle(after)
@@ -218,6 +230,7 @@ class Client:
         if_version: int | None = None,
         append: bool = False,
         properties: GivenProperties = None,
+        lock: Lock | None = None,
     ) -> UploadResult:
         """Store ``source`` under ``name``; when it returns the file is durable and visible.
 
@@ -233,6 +246,7 @@ class Client:
             If several clients append at once, the bytes of each stay together.  The result describes what was added.
         :param properties: the file's time, mode, content type and so on.  None takes the time and mode of a path.
             A function is called after the last byte, so it can give checksums; if it raises, no file appears.
+        :param lock: the version is locked from the moment it appears.  Its folder must allow locks.
         :raises FileExists: a file of this name is there.
         :raises PreconditionFailed: the name has another version than ``if_version``.
         :raises LocalFileError: the source cannot be read, or changed while it was.
@@ -245,6 +259,8 @@ class Client:
         replaces = APPEND if append else condition(replace, if_version)
         resume = resume and not append  # a repeated append must append again
         options = UploadOptions(name, chunk_size, replication, parallel, resume, replaces).with_properties(properties)
+        if lock is not None:
+            options = evolve(options, spec=FileSpec(lock), resume=False)  # a former upload may have had no lock
         if not append:
             return await upload_any(self._requests, source, options, progress)
         result = await upload_any(self._requests, source, evolve(options, unshare=self.multipart.unshare), progress)
@@ -309,6 +325,7 @@ class Client:
         replace: bool = False,
         if_version: int | None = None,
         properties: Properties | None = None,
+        lock: Lock | None = None,
     ) -> FileInfo:
         """Make one file from up to 10,000 files or ranges, in this order.  No bytes are read or stored again.  Deleting
         a source later does not affect the new file.
@@ -316,12 +333,13 @@ class Client:
         :param replace: a file that has the name ``target`` is replaced in the same step.
         :param if_version: replace it only while it is the file of this id.
         :param properties: None takes those of the first source.
+        :param lock: as for :meth:`upload`.
         :raises FileNotFound: a source is missing.
         :raises FileExists: ``target`` is there, and not to be replaced.
         :raises PreconditionFailed: the target or a source has another version.
         """
         sources = [each if isinstance(each, Source) else Source(each) for each in names]
-        return await self.multipart.compose(sources, target, condition(replace, if_version), properties)
+        return await self.multipart.compose(sources, target, condition(replace, if_version), properties, lock)
 
     async def set_properties(
         self, name: str, properties: Properties, *, if_version: int = 0, former: Properties | None = None
@@ -348,17 +366,32 @@ class Client:
             if not token:
                 return
 
-    async def restore(self, file_id: int, name: str = "") -> FileInfo:
-        """Give a deleted or replaced file its name again, or another one.
+    async def restore(
+        self, file_id: int, name: str = "", *, replace: bool = False, if_version: int | None = None
+    ) -> FileInfo:
+        """Give a deleted or replaced file its name again, or another one.  It may be in the trash or in the history.
 
-        :raises FileNotFound: it has expired from the trash.
+        :param replace: replace a file that has the name; with ``if_version`` only the file of this id.
+        :raises FileNotFound: it is not kept any more.
         :raises FileExists: the name is taken.
         """
         if name:
             check_name(name)
-        return await self._context.mutate(
-            lambda operation: RestoreFile(operation, FileId(file_id), name), FileInfo, repeatable=False
-        )
+        request = partial(RestoreFile, file_id=FileId(file_id), name=name, replaces=condition(replace, if_version))
+        info = await self._context.mutate(request, FileInfo, repeatable=False)
+        if info.origin and is_composed(info):
+            await self._recipes.add(info.name)
+        return info
+
+    @property
+    def history(self) -> History:
+        """Folders as they were: moments, differences, undo, windows, snapshots, and the feed of changes."""
+        return History(self._context, self)
+
+    @property
+    def versions(self) -> Versions:
+        """S3 versions and object lock."""
+        return Versions(self._context)
 
     async def cluster_time_ms(self) -> int:
         """The cluster's own clock in milliseconds.  Expiry times and events refer to it."""
@@ -549,6 +582,7 @@ def connect(
     runtime: Runtime | None = None,
     disk: IDisk | None = None,
     options: ClientOptions | None = None,
+    when: When | None = None,
 ) -> Client:
     """Make a client.  Use it with ``async with``, or with ``with`` if it comes from ``blocking``.
 
@@ -557,6 +591,7 @@ def connect(
     :param reactor: the one that runs the program.
     :param patience: seconds without any progress after which a call gives up; 30 unless ``options`` say otherwise.
     :param login: see :class:`ClientOptions`; whoever made the cluster, or ran `dfs login`, needs none.
+    :param when: for ``blocking`` and ``aio``; programs use :meth:`Client.at`.
     :param runtime: instead of ``reactor``'s own (the simulator gives one).
     :raises SettingError: an address is malformed.
     :raises BadRequest: no cluster is named, and none is here.
@@ -571,7 +606,7 @@ def connect(
     context = make_context(addresses, runtime or real_runtime(reactor), disk or RealDisk(), options)
     if runtime is None:
         context = evolve(context, upload_memory=_upload_memory.setdefault(reactor, ByteSemaphore(UPLOAD_MEMORY)))
-    return Client(context, context.runtime.threads if runtime is None else None)
+    return Client(evolve(context, when=when), context.runtime.threads if runtime is None else None)
 
 
 def find_meta(meta: str | Iterable[str] | None, login: Login | str | None = None) -> list[str]:

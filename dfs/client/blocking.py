@@ -26,11 +26,13 @@ from twisted.internet.defer import Deferred
 
 from dfs.client import api
 from dfs.client.concurrency import gather
+from dfs.client.history import view_of
 from dfs.client.names import check_name
 from dfs.client.output_file import OutputFile
 from dfs.client.reactor_thread import ThreadClient, ThreadFile, outcome, part, reactor_thread, wait
 from dfs.protocol.messages import FileInfo
-from dfs.protocol.values import PIECE
+from dfs.protocol.messages.history import Moment
+from dfs.protocol.values import PIECE, When
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -201,6 +203,14 @@ class BlockingClient:
         self._run(run)
         return [results[number] for number in range(len(todo))]
 
+    def at(self, moment: Moment) -> BlockingClient:
+        """See :meth:`dfs.client.api.Client.at`.  The new client has connections of its own."""
+        return BlockingClient(self._client.at(view_of(moment)))
+
+    def at_version(self, version_id: int) -> BlockingClient:
+        """See :meth:`dfs.client.api.Client.at_version`."""
+        return BlockingClient(self._client.at(When(version_id=version_id)))
+
     upload = _call(api.Client.upload)
     download = _call(api.Client.download)
     stat = _call(api.Client.stat)
@@ -225,6 +235,8 @@ class BlockingClient:
     survey = _listing(api.Client.survey)
 
     folders = part(api.Client.folders)
+    history = part(api.Client.history)
+    versions = part(api.Client.versions)
     multipart = part(api.Client.multipart)
     trees = part(api.Client.trees)
     users = part(api.Client.users)

@@ -11,11 +11,14 @@ import errno as numbers
 from dfs.protocol.errors import (
     BadRequest,
     Cancelled,
+    DeleteMarker,
     DFSError,
     FileExists,
     FileNotFound,
     FolderNotEmpty,
     Forbidden,
+    HistoryGone,
+    Locked,
     PermissionDenied,
     PreconditionFailed,
     QuotaExceeded,
@@ -34,6 +37,10 @@ __all__ = [
     "ChunkUnreachable",
     "ChunkUnreadable",
     "DFSError",
+    "BadTime",
+    "DeleteMarker",
+    "HistoryGone",
+    "Locked",
     "FileExists",
     "FileNotFound",
     "FileNotStored",
@@ -57,6 +64,12 @@ __all__ = [
 
 class BadName(BadRequest):
     """No file can have this name (S44)."""
+
+    exit_code = 2
+
+
+class BadTime(BadRequest):
+    """The text is no time, is ambiguous, or names a time in the future."""
 
     exit_code = 2
 

@@ -100,7 +100,10 @@ class Folders:
         token = after.encode()
         if delimiter and after.startswith(prefix) and (cut := after.find(delimiter, len(prefix))) >= 0:
             token = after[: cut + len(delimiter)].encode() + b"\xff"  # behind all names of that folder
-        return await self._context.read(ListFiles(prefix, token, limit, delimiter, properties=True), FilePage)
+        while True:
+            page = await self._context.read(ListFiles(prefix, token, limit, delimiter, properties=True), FilePage)
+            if page.files or page.folders or not (token := page.token):  # a page of the past may be empty
+                return page
 
     async def exists(self, folder: str) -> bool:
         """Whether it has a marker, or any name lies below it."""

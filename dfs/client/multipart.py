@@ -28,7 +28,7 @@ from dfs.protocol.errors import BadRequest, DFSError, PreconditionFailed, TooMan
 from dfs.protocol.limits import MAX_PAGE
 from dfs.protocol.messages import FileInfo, MultipartUpload, Part, Source
 from dfs.protocol.messages.multipart import MAX_PARTS, PARTS_AT_ONCE
-from dfs.protocol.values import ANYTHING, NOTHING, PartKey, Properties, with_checksums
+from dfs.protocol.values import ANYTHING, NOTHING, FileSpec, Lock, PartKey, Properties, When, with_checksums
 
 NAMED_BYTES = 32 << 10
 """Of the sources' names in one request; servers take requests of 64 KiB from clients."""
@@ -45,12 +45,14 @@ class Multipart:
     def __init__(self, requests: SharedRequests, recipes: RecipeQueue) -> None:
         self._requests, self._context, self._recipes = requests, requests.context, recipes
 
-    async def begin(self, name: str, properties: Properties | None = None, replication: int = 3) -> MultipartUpload:
+    async def begin(
+        self, name: str, properties: Properties | None = None, replication: int = 3, *, lock: Lock | None = None
+    ) -> MultipartUpload:
         """Open an upload.  Nothing happens to the name before :meth:`complete`."""
         check_name(name)
         kept = with_checksums(properties, None)
         return await self._context.mutate(
-            lambda operation: m.BeginMultipart(operation, name, replication, kept), MultipartUpload
+            lambda operation: m.BeginMultipart(operation, name, replication, kept, _spec(lock)), MultipartUpload
         )
 
     async def get(self, name: str, upload_id: int) -> MultipartUpload:
@@ -148,7 +150,12 @@ class Multipart:
         return await self._context.ask(m.LocatePart(info.file_id, place), m.PartRange)
 
     async def compose(
-        self, sources: Sequence[Source], target: str, replaces: int, properties: Properties | None
+        self,
+        sources: Sequence[Source],
+        target: str,
+        replaces: int,
+        properties: Properties | None,
+        lock: Lock | None = None,
     ) -> FileInfo:
         """See :meth:`dfs.client.api.Client.compose`.  What does not fit into one log entry goes part by part."""
         for name in (target, *(source.name for source in sources)):
@@ -158,15 +165,15 @@ class Multipart:
         if any(source.offset < 0 or (source.length or 0) < 0 for source in sources):
             raise BadRequest("offset and length are not negative")
         if len(sources) > PARTS_AT_ONCE or sum(len(source.name.encode()) for source in sources) > NAMED_BYTES:
-            return await self._compose_in_steps(sources, target, replaces, properties)
+            return await self._compose_in_steps(sources, target, replaces, properties, lock)
         try:
             file = await self._context.mutate(
-                lambda operation: m.ComposeFile(operation, target, tuple(sources), replaces, properties),
+                lambda operation: m.ComposeFile(operation, target, tuple(sources), replaces, properties, _spec(lock)),
                 FileInfo,
                 repeatable=False,
             )
         except TooManyParts:
-            return await self._compose_in_steps(sources, target, replaces, properties)
+            return await self._compose_in_steps(sources, target, replaces, properties, lock)
         await self._recipes.add(target)
         return file
 
@@ -178,10 +185,16 @@ class Multipart:
             await self._compose_in_steps([Source(name, version)], name, version, None)
 
     async def _compose_in_steps(
-        self, sources: Sequence[Source], target: str, replaces: int, properties: Properties | None
+        self,
+        sources: Sequence[Source],
+        target: str,
+        replaces: int,
+        properties: Properties | None,
+        lock: Lock | None = None,
     ) -> FileInfo:
-        first = await find_file(self._context, sources[0].name)
-        upload = await self.begin(target, properties or first.properties, first.replication)
+        when = None if sources[0].version_id is None else When(version_id=sources[0].version_id)
+        first = await self._context.read(m.GetFile(sources[0].name, None, True, when), FileInfo)
+        upload = await self.begin(target, properties or first.properties, first.replication, lock=lock)
         try:
             parts = [await self.copy_part(upload, number, source) for number, source in enumerate(sources, 1)]
             return await self.complete(upload, parts, if_version=replaces)
@@ -189,6 +202,10 @@ class Multipart:
             with suppress(DFSError):  # then it expires; the caller is told the first error
                 await self.abort(upload)
             raise
+
+
+def _spec(lock: Lock | None) -> FileSpec | None:
+    return None if lock is None else FileSpec(lock)
 
 
 def _part(upload: MultipartUpload, number: int) -> PartKey:

@@ -26,6 +26,7 @@ from twisted.python.failure import Failure
 from dfs.client import api, recipes
 from dfs.client.errors import Cancelled, DFSError
 from dfs.client.remote_file import RemoteFile
+from dfs.protocol.values import When
 from dfs.runtime.clock import install_monotonic
 from dfs.runtime.errors import SettingError
 
@@ -168,6 +169,10 @@ class ThreadClient:
         client = cls(api.find_meta(meta, login), options)  # the same cluster for all who get it, wherever they run
         wait(client.begin(nothing))
         return client
+
+    def at(self, when: When) -> ThreadClient:
+        """Another client of the same cluster, which reads the past.  It connects when it is first used."""
+        return ThreadClient(self._meta, {**self._options, "when": when})
 
     def __reduce__(self) -> tuple[Any, ...]:
         return ThreadClient, (self._meta, self._options)

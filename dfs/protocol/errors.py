@@ -272,6 +272,28 @@ class NotReady(Unavailable):
         super().__init__(message, hint, nodes, leader)
 
 
+class Locked(Forbidden):
+    """A retention or a legal hold protects the version or the snapshot."""
+
+    code = 40
+    since = 5
+
+
+class HistoryGone(DFSError):
+    """Not all files or changes of that moment are kept any more."""
+
+    code = 41
+    since = 5
+    exit_code = 3
+
+
+class DeleteMarker(FileNotFound):
+    """The version is a delete marker, which has no bytes."""
+
+    code = 42
+    since = 5
+
+
 class NoRoute(Disconnected):
     """No route leads to the peer's host.  It travels as Disconnected."""
 

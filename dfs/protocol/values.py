@@ -30,6 +30,7 @@ LOST = "lost+found"  # the folder of what a rebuild cannot give its own name
 MAX_OWN = 64  # own properties of a file
 MAX_NAME = 4096  # bytes of UTF-8
 LABEL_SPARE = 128  # bytes of a label's name that its note leaves free
+LAST_DATE_MS = 253_402_300_799_000  # the end of the year 9999
 MAX_NODE_NAME = 255  # bytes of UTF-8, also of a rack
 MAX_ADDRESS = 300
 MAX_REPLICATION = 16
@@ -79,11 +80,41 @@ class Properties:
         return evolve(self, own=tuple(OwnProperty(key, value) for key, value in merged.items() if value is not None))
 
 
+class LockMode(enum.IntEnum):
+    """Who can shorten a retention."""
+
+    NONE = 0
+    GOVERNANCE = 1  # a user with the right `manage`
+    COMPLIANCE = 2  # nobody
+
+
+@frozen
+class Lock:
+    """Protects a version or a snapshot until the wall time ``until_ms``, and for as long as it has a legal hold."""
+
+    mode: LockMode = LockMode.NONE
+    until_ms: U64 = 0
+    legal_hold: bool = False
+
+
+@frozen
+class When:
+    """Which file a name stands for in a read: the one that it had at ``stamp``, or its version ``version_id``.
+
+    ``exact_in``: refuse with HistoryGone unless that moment of this top folder is exact."""
+
+    stamp: U64 = 0
+    exact_in: Name | None = None
+    version_id: U64 | None = None
+
+
 @frozen
 class FileSpec:
     """What a writer asks the cluster to guarantee for a new file.  It travels whole from the request to the record.
 
-    Unlike Properties it is never left out for an older server, and no later request replaces it."""
+    Unlike Properties it is never left out for an older server, and SetProperties cannot replace it."""
+
+    lock: Lock | None = None
 
 
 Spec = Annotated[FileSpec | None, Since(5)]

@@ -170,6 +170,12 @@ TRASH: Setting[float] = Setting(
     "How long deleted and replaced files can be restored with dfs trash; at least DFS_READ_GRACE.",
     "seconds",
 )
+TRASH_FILES: Setting[int] = Setting(
+    "DFS_TRASH_FILES",
+    count(1, 10**9),
+    "50000",
+    "Most files in the trash; beyond it the oldest are purged, but none in its first ten minutes.",
+)
 LEASE: Setting[float] = Setting(
     "DFS_LEASE",
     positive_duration,

@@ -15,9 +15,9 @@ from dfs.client.admin.check import Damage, DeepCheck, Finding, RecordCheck, on_s
 from dfs.client.admin.status import failed_servers
 from dfs.client.admin.survey import Part, parts
 from dfs.client.context import Context
-from dfs.protocol.errors import FileNotFound
+from dfs.protocol.errors import FileNotFound, UnknownRequest
 from dfs.protocol.messages import ChunkPage, FileInfo, GetFile, GetStatus, ListChunks, Status
-from dfs.protocol.values import FileId
+from dfs.protocol.values import FileId, When
 
 CORRUPT = frozenset((Damage.UNSOUND, Damage.LOST, Damage.BROKEN, Damage.CORRUPT, Damage.MISSING))
 """What is more than a lack of copies."""
@@ -96,7 +96,10 @@ async def _still(context: Context, part: Part, finding: Finding) -> bool:
     file_id = FileId(finding.file_id)
     try:
         if not finding.node or finding.index is None or finding.damage is Damage.CORRUPT:
-            await context.ask(GetFile(None, file_id), FileInfo)
+            try:
+                await context.ask(GetFile(None, file_id, when=When()), FileInfo)  # also one that the history keeps
+            except UnknownRequest:
+                await context.ask(GetFile(None, file_id), FileInfo)
             return True
         page = await context.ask(ListChunks(file_id, finding.index, 1), ChunkPage)
     except FileNotFound:

@@ -22,6 +22,7 @@ from dfs.protocol.connecting.probes import large_messages_lost
 from dfs.protocol.connecting.tickets import TicketPool
 from dfs.protocol.errors import (
     DeadlinePassed,
+    Forbidden,
     InternalError,
     MalformedMessage,
     SessionExpired,
@@ -42,8 +43,10 @@ from dfs.protocol.messages import (
     OpenFiles,
     Operation,
 )
+from dfs.protocol.messages.files import OpenRange
+from dfs.protocol.messages.table import rights_of
 from dfs.protocol.security.credentials import Credential
-from dfs.protocol.values import FileId, NodeState, ReadGrant, Target
+from dfs.protocol.values import FileId, NodeState, ReadGrant, Target, When
 from dfs.runtime.interfaces import Runtime
 
 A = TypeVar("A")
@@ -110,6 +113,17 @@ def without_properties(request: object) -> object:
     return request
 
 
+def in_the_past(request: object, when: When) -> object:
+    """The same request about another moment.  Raises Forbidden for one that changes something."""
+    if isinstance(request, GetFile | ListFiles | OpenRange):
+        return evolve(request, when=when)
+    if isinstance(request, OpenFiles):
+        return evolve(request, files=tuple(evolve(file, when=when) for file in request.files))
+    if rights_of(type(request)).changes:
+        raise Forbidden("the past cannot be changed", hint="use a client that was not made by `at`")
+    return request
+
+
 @frozen
 class Context:
     """``patience``: seconds without any progress after which an operation gives up.
@@ -135,6 +149,7 @@ class Context:
     upload_memory: ByteSemaphore = field(factory=lambda: ByteSemaphore(UPLOAD_MEMORY))
     search: LoginSearch = field(factory=LoginSearch)
     read_rates: ReadRates = field(factory=ReadRates)
+    when: When | None = None  # names are read as they were then, and nothing can be changed
     renewed: dict[FileId, ReadGrant] = field(init=False, factory=dict)
     _latest: Obstacle = field(init=False, factory=Obstacle)
     _older: Older = field(factory=Older)
@@ -170,6 +185,8 @@ class Context:
     async def _ask(self, request: object, answer: type[A], any_member: AnyMember | None) -> A:
         if not self.search.is_over:  # a client need not be entered
             await self.log_in()
+        if self.when is not None:
+            request = in_the_past(request, self.when)
         if self.runtime.reactor.seconds() < self._older.without_properties:
             request = without_properties(request)
         try:
@@ -180,8 +197,9 @@ class Context:
         except (MalformedMessage, UnknownRequest) as error:
             plain = without_properties(request)
             if plain != request:
+                older = await self._ask(plain, answer, any_member)  # it raises if another field was the reason
                 self._older.without_properties = self.runtime.reactor.seconds() + UPGRADING
-                return await self._ask(plain, answer, any_member)
+                return older
             if isinstance(error, UnknownRequest):
                 raise
             raise UnknownRequest(  # our bytes are sound, so the reader is older than a field in them

@@ -8,13 +8,13 @@
     answers       what a command is answered with, as it is remembered
     sessions      answers of each client: a command said again is answered as before
     checkpoints   hashes of the state at agreed indexes, to be compared between members
-    quoting       names in remembered sentences
 
 The rules, by what they are about; each gets a Transaction and a command, and returns an answer or refuses::
 
     uploads commit batches ranges multipart   how a file is written
     files rename trash folders                copies and properties; renames; deletes and restores; removal and expiry
     names past extents                        the one place where names change; files without a name; shared bytes
+    snapshots versions locks feed             the past of a folder
     quota settings                            what holds for a top folder
     chunks trims garbage                      replicas
     nodes users events clock history rebuild  the cluster

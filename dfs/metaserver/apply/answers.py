@@ -32,6 +32,7 @@ from dfs.protocol.messages import (
     UploadsFinished,
     UploadsGranted,
 )
+from dfs.protocol.messages.history import Snapshot, Version
 
 LEASE_MS = 60_000  # a lease says that a writer is alive
 
@@ -114,6 +115,8 @@ BY_CODE: dict[int, type[Any]] = {
     105: KeyRecord,
     120: RangeReserved,
     121: ReservedAborted,
+    130: Snapshot,
+    131: Version,
 }
 
 FORMS: Forms = {

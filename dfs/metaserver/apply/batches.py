@@ -217,7 +217,7 @@ def add_ordinary(
         return False
     if upload.replaces not in (NOTHING, ANYTHING) or state.name(upload.name) is not None:
         return False
-    if not quota.fits(state, upload.name, item.length):
+    if upload.spec is not None or not quota.fits(state, upload.name, item.length):
         return False
     tried = tuple([node for node in reserved.nodes if node not in nodes])
     chunk = ChunkRecord(item.generation, 1, True, item.length, item.sha256, nodes, tried)
@@ -227,6 +227,7 @@ def add_ordinary(
         state.add(schema.REPLICAS, replica.node, item.file_id, 0, ReplicaRecord(replica.number, item.length))
     file = files.new_file(upload, stored, wall_ms)
     state.add(schema.FILES, item.file_id, file)
+    state.next_change()
     names.link(state, item.file_id, file)
     state.head.chunks += 1
     return True

@@ -438,6 +438,31 @@ class ExpireFiles:
 
 
 @frozen
+class OldVersion:
+    """``changed_ms`` tells one null version from the next."""
+
+    name: Name
+    version_id: U64
+    changed_ms: U64
+
+
+@frozen
+class ExpireVersions:
+    """Erase these versions, unless the folder has other rules by now."""
+
+    folder: Name
+    rules: messages.Expiry
+    versions: Annotated[tuple[OldVersion, ...], AtMost(MAX_TOGETHER)]
+
+
+@frozen
+class TendHistory:
+    """The next step of what time asks of a folder's window, snapshots and feed."""
+
+    folder: Name
+
+
+@frozen
 class BeginMultipart(messages.BeginMultipart):
     """The request, and when it came."""
 

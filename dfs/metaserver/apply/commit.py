@@ -10,9 +10,9 @@ from attrs import evolve
 from dfs.metaserver.apply import extents, names
 from dfs.metaserver.apply.commands import CommitFile
 from dfs.metaserver.apply.files import Stored, changed_bytes, new_file, take_name
-from dfs.metaserver.apply.quoting import quoted
 from dfs.metaserver.apply.uploads import check_version, named_file, writer
 from dfs.metaserver.tables.queries import describe
+from dfs.metaserver.tables.quoting import quoted
 from dfs.metaserver.tables.records import KEPT, FileRecord, FileState, PartRecord, UploadRecord
 from dfs.metaserver.tables.transaction import Transaction, UploadCommitted
 from dfs.protocol.errors import BadRequest, FileExists

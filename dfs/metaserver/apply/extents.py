@@ -13,9 +13,10 @@ from attrs import evolve, frozen
 
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import EndExtents
-from dfs.metaserver.apply.quoting import quoted
 from dfs.metaserver.apply.uploads import RECOVERED, mark_garbage, named_file, new_id, open_multipart
 from dfs.metaserver.tables import schema
+from dfs.metaserver.tables.history import version_file
+from dfs.metaserver.tables.quoting import quoted
 from dfs.metaserver.tables.records import (
     KEPT,
     ExtentList,
@@ -27,7 +28,7 @@ from dfs.metaserver.tables.records import (
 )
 from dfs.metaserver.tables.table import MARK
 from dfs.metaserver.tables.transaction import Transaction
-from dfs.protocol.errors import BadRequest, FileNotFound
+from dfs.protocol.errors import BadRequest, FileNotFound, PreconditionFailed
 from dfs.protocol.messages import Source
 from dfs.protocol.messages.recipes import RECIPE_ROWS
 from dfs.protocol.values import NO_DIGEST, PartKey, extended_digest, file_digest
@@ -82,7 +83,12 @@ def rows_of(state: Transaction, file_id: int, file: FileRecord, offset: int, len
 
 def find_source(state: Transaction, source: Source) -> tuple[int, FileRecord, int]:
     """The file, with its id and the length of the range.  Raises FileNotFound, PreconditionFailed, BadRequest."""
-    file_id, file = named_file(state, source.name, source.version)
+    if source.version_id is None:
+        file_id, file = named_file(state, source.name, source.version)
+    else:
+        file_id, file = version_file(state.get, source.name, source.version_id)
+        if source.version not in (0, file_id):
+            raise PreconditionFailed(f"this version of {quoted(source.name)} is another file by now")
     length = max(0, file.size - source.offset) if source.length is None else source.length
     if source.offset + length > file.size:
         raise BadRequest(f"{quoted(source.name)} has {file.size} bytes, not {source.offset + length}")
@@ -221,7 +227,7 @@ def release(state: Transaction, file_id: int, file: FileRecord) -> None:
         if (rebuild := state.get(schema.REBUILD)) is not None and file_id <= rebuild.file_id:
             state.put(schema.DELETED, file_id, NumberRecord(state.index))
     elif state.has(schema.REFERENCES, file_id):
-        state.put_file(file_id, evolve(file, ends_ms=KEPT))
+        state.put_file(file_id, evolve(file, ends_ms=KEPT, history=None, spec=None))
     else:
         _mark_garbage(state, file_id, file)
 

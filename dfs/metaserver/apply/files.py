@@ -6,11 +6,12 @@ from typing import NamedTuple, Protocol
 
 from attrs import evolve
 
-from dfs.metaserver.apply import extents, names
+from dfs.metaserver.apply import extents, locks, names, past
 from dfs.metaserver.apply.commands import ComposeFile
-from dfs.metaserver.apply.quoting import quoted
 from dfs.metaserver.apply.uploads import check_version, named_file, new_id
+from dfs.metaserver.tables.history import version_file
 from dfs.metaserver.tables.queries import describe
+from dfs.metaserver.tables.quoting import quoted
 from dfs.metaserver.tables.records import FileRecord
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest, FileExists, PreconditionFailed
@@ -26,9 +27,6 @@ from dfs.protocol.values import (
     with_checksums,
     without_tags,
 )
-
-MOST_SHOWN = (1 << 63) - 1
-"""Bytes of all files.  Copies cost no space, so their sum could outgrow its field: no entry may do that."""
 
 
 class Described(Protocol):
@@ -95,11 +93,12 @@ def compose(state: Transaction, command: ComposeFile) -> FileInfo:
     """A file of what others show; no stored byte moves."""
     check_name(command.target)
     check_properties(command.properties)
+    locks.check_wanted(state, command.target, command.spec)
     there = state.name(command.target)
     check_target(state, command.target, command.replaces)
     former = state.file(there) if there is not None and command.replaces == APPEND else None
     file = extents.compose(state, command.sources, None if there is None or former is None else (there, former))
-    source = named_file(state, command.sources[0].name)[1]
+    source = extents.find_source(state, command.sources[0])[1]
     is_copy = former is None and len(command.sources) == 1 and source.size == file.size
     inherited = file.properties if is_copy else changed_bytes(state, file.properties, command.wall_ms * 10**6)
     properties = _with_checksums(state, command.properties or inherited, source.properties if is_copy else None)
@@ -109,8 +108,7 @@ def compose(state: Transaction, command: ComposeFile) -> FileInfo:
 
 def take_name(state: Transaction, file: FileRecord) -> FileInfo:
     """A composed file gets an id and its name."""
-    if state.head.file_bytes + state.head.waiting_bytes + file.size > MOST_SHOWN:
-        raise BadRequest("the files would show more bytes than can be counted", hint="delete some copies")
+    past.check_countable(state, file.size)
     file_id = new_id(state)
     return describe(file_id, names.link(state, file_id, file))
 
@@ -118,11 +116,16 @@ def take_name(state: Transaction, file: FileRecord) -> FileInfo:
 def set_properties(state: Transaction, command: SetProperties) -> FileInfo:
     """What is said of the file is all new; its bytes and its id stay."""
     check_properties(command.properties)
-    file_id, file = named_file(state, command.name, command.version)
+    if command.version_id is None:
+        file_id, file = named_file(state, command.name, command.version)
+    else:
+        file_id, file = version_file(state.get, command.name, command.version_id)
     if command.former not in (None, file.properties or Properties()):
         raise PreconditionFailed(f"somebody else changed the properties of {quoted(command.name)}")
     new = evolve(file, properties=_with_checksums(state, command.properties, file.properties))
     if state.has_level(5) and without_tags(new.properties) != without_tags(file.properties):
+        if command.version_id is not None:
+            raise BadRequest("only the tags of a version can be changed")
         return describe(file_id, names.relink(state, file_id, file, new, False), True)
-    state.put_file(file_id, new)  # as in S3, tags are no change of the name
+    names.retag(state, file_id, new)
     return describe(file_id, new, True)

@@ -1,25 +1,34 @@
-"""The rules of removing a folder, and of deleting its files by age."""
+"""The rules of removing a folder, of deleting its files and versions by age, and of its versioning and locking."""
 
 from __future__ import annotations
 
-from dfs.metaserver.apply import names, quota, settings
+from contextlib import suppress
+
+from dfs.metaserver.apply import names, quota, settings, versions
 from dfs.metaserver.apply.answers import Changed
-from dfs.metaserver.apply.commands import ExpireFiles, SetExpiry
-from dfs.metaserver.apply.quoting import quoted
+from dfs.metaserver.apply.commands import ExpireFiles, ExpireVersions, SetExpiry
 from dfs.metaserver.apply.uploads import named_file
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.folders import expiry_time, is_expired
+from dfs.metaserver.tables.quoting import quoted
 from dfs.metaserver.tables.records import ExpiryRecord, FileState
 from dfs.metaserver.tables.transaction import Transaction
-from dfs.protocol.errors import BadRequest, FileNotFound, FolderNotEmpty, PreconditionFailed
+from dfs.protocol.errors import BadRequest, FileNotFound, FolderNotEmpty, Locked, PreconditionFailed
 from dfs.protocol.messages import Done, Expiry, RemoveFolder
-from dfs.protocol.values import check_name
+from dfs.protocol.messages.folders import Versioning
+from dfs.protocol.messages.history import SetLocking, SetVersioning
+from dfs.protocol.values import LockMode, check_name
 
 
 def check_folder(folder: str) -> None:
     check_name(folder)
     if not folder.endswith("/"):
         raise BadRequest(f"the name of a folder ends in /, and {quoted(folder)} does not")
+
+
+def check_top_folder(folder: str) -> None:
+    check_folder(folder)
+    quota.check_top(folder)
 
 
 def has_content(state: Transaction, folder: str) -> bool:
@@ -30,6 +39,8 @@ def has_content(state: Transaction, folder: str) -> bool:
 def remove(state: Transaction, command: RemoveFolder) -> Done:
     folder = command.folder
     check_folder(folder)
+    if quota.has_versions(state, folder):
+        raise FolderNotEmpty(f"{quoted(folder)} still has versions", hint="`dfs versions` shows them; erase them first")
     if not state.names(folder, "", 1):
         if settings.end_if_empty(state, folder):
             return Done()
@@ -45,8 +56,7 @@ def remove(state: Transaction, command: RemoveFolder) -> Done:
 
 def set_expiry(state: Transaction, command: SetExpiry) -> Done:
     folder = command.folder
-    check_folder(folder)
-    quota.check_top(folder)
+    check_top_folder(folder)
     for rule in command.expiry.rules:
         if not rule.prefix.startswith(folder):
             raise BadRequest(f"a rule for {quoted(rule.prefix)} does not belong to {quoted(folder)}")
@@ -71,6 +81,44 @@ def expire(state: Transaction, command: ExpireFiles) -> Changed:
     for file_id in command.files:
         file = state.file(file_id)
         if file is not None and file.state is FileState.LIVE and is_expired(record.expiry, file, now_ms):
+            state.next_change()
             names.unlink(state, file_id, file)
             count += 1
     return Changed(count)
+
+
+def expire_versions(state: Transaction, command: ExpireVersions) -> Changed:
+    """The leader has found them too old by these rules.  One that is locked, or has become the latest, stays."""
+    record, count = state.get(schema.EXPIRY, command.folder), 0
+    for each in command.versions if record is not None and record.expiry == command.rules else ():
+        state.begin(state.index)
+        with suppress(FileNotFound, Locked, BadRequest):
+            found = versions.find(state, each.name, each.version_id)
+            is_lone = not found.info and len(state.keys(schema.VERSIONS, 2, each.name + "\0")) == 1
+            if found.changed_ms == each.changed_ms and (is_lone or not found.is_latest):
+                names.erase(state, each.name, each.version_id)
+                count += 1
+    return Changed(count)
+
+
+def set_versioning(state: Transaction, command: SetVersioning) -> Done:
+    check_top_folder(command.folder)
+    if not command.versioning:
+        raise BadRequest("versioning can be suspended, but not turned off")
+    if command.versioning is Versioning.SUSPENDED and state.folder(command.folder).settings.locking is not None:
+        raise Locked(f"{quoted(command.folder)} allows locks, so its versioning cannot be suspended")
+    settings.change(state, command.folder, versioning=command.versioning)
+    return Done()
+
+
+def set_locking(state: Transaction, command: SetLocking) -> Done:
+    folder, locking = command.folder, command.locking
+    check_top_folder(folder)
+    if bool(locking.mode) != bool(locking.default_ms):
+        raise BadRequest("a default lock needs both a mode and a duration")
+    if locking.mode is LockMode.COMPLIANCE and locking.default_ms > locking.longest_ms:
+        raise BadRequest("the default lock is longer than the longest one that the folder allows")
+    if state.folder(folder).settings.versioning is not Versioning.ENABLED:
+        raise PreconditionFailed(f"locks need versions, and {quoted(folder)} has none", hint="enable versioning first")
+    settings.change(state, folder, locking=locking)
+    return Done()

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from dfs.metaserver.apply import extents, files
+from dfs.metaserver.apply import extents, files, locks, past
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import BeginMultipart, CompleteMultipart, CopyPart, EndMultipart
 from dfs.metaserver.apply.uploads import check_shape, new_id, open_multipart
@@ -27,6 +27,7 @@ def begin(state: Transaction, command: BeginMultipart) -> MultipartUpload:
     check_name(command.name)
     check_properties(command.properties)
     check_shape(None, CHUNK_SIZE, command.replication, 1)
+    locks.check_wanted(state, command.name, command.spec)
     upload_id = new_id(state)
     record = MultipartRecord(command.name, command.replication, command.properties, command.wall_ms, state.head.time_ms)
     state.put_multipart(upload_id, evolve(record, spec=command.spec))
@@ -68,7 +69,7 @@ def _step(state: Transaction, command: CompleteMultipart, record: MultipartRecor
         assembly = Assembly(extents.new_list(state, command.count), 0, 0, NO_DIGEST)
     assembly = _add_parts(state, command, assembly)
     size = state.extent_list(assembly.extents).length
-    if size > files.MOST_SHOWN:
+    if size > past.MOST_SHOWN:
         raise BadRequest("the parts have more bytes than can be counted", hint="choose fewer parts")
     record = evolve(record, choice=command.choice, assembly=assembly)
     if assembly.place < command.count:

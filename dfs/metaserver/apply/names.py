@@ -1,59 +1,114 @@
 """The one place where names change.  Every rule that gives a file a name or takes it away comes through here.
 
-A name is unique, and changes whole, by one entry, or not at all.  Its time of last change never goes back.
+A name is unique, and changes whole, by one entry, or not at all.  Each change has a stamp, so a file had its name from
+``since`` until ``until``, and the spans of one name never overlap.  An id has one name for one span: when it goes on
+under another name or with other properties, a stand-in takes its place in the past (dfs.metaserver.apply.past).
 """
 
 from __future__ import annotations
 
 from attrs import evolve
 
-from dfs.metaserver.apply import past, quota, settings
-from dfs.metaserver.tables.records import KEPT, FileRecord, FileState, NumberRecord
+from dfs.metaserver.apply import feed, locks, past, quota, settings, versions
+from dfs.metaserver.tables.records import KEPT, FileRecord, FileState, History, Holder, NumberRecord
 from dfs.metaserver.tables.schema import NAMES
 from dfs.metaserver.tables.transaction import MOST_MS, Transaction
+from dfs.protocol.messages.history import ChangeKind, Version
 
 
 def link(state: Transaction, file_id: int, file: FileRecord, checks_quota: bool = True) -> FileRecord:
-    """The file takes its name, and is stored as it is returned.  A file that had the name goes to the trash.
+    """The file takes its name, and is stored as it is returned.  A file that had the name joins the past.
 
-    Raises QuotaExceeded."""
+    Raises QuotaExceeded, and BadRequest for a lock that the folder does not allow."""
     if (former := state.named_file(file.name)) is not None:
         _take_name(state, former[1])
-        past.keep(state, *former)
+        past.keep(state, *former, versions.outlives(state, former[1]))
         file = _changed(state, file, former[1].last_change_ms + 1)
+    if state.has_level(5):
+        file = locks.begin(state, versions.begin(state, file))
+    return _give_name(state, file_id, file, checks_quota)
+
+
+def unlink(state: Transaction, file_id: int, file: FileRecord) -> Version:
+    """The file is deleted: it loses its name and joins the past.  Returns what :func:`vacate` does."""
+    _take_name(state, file)
+    past.keep(state, file_id, file, versions.outlives(state, file))
+    return vacate(state, file.name, file)
+
+
+def relink(state: Transaction, file_id: int, file: FileRecord, new: FileRecord, checks_quota: bool) -> FileRecord:
+    """The id goes on as ``new``: under another name, with other properties, or back from the past."""
+    is_live = file.state is FileState.LIVE
+    if is_live:
+        _take_name(state, file)
+    is_version = versions.outlives(state, file) if is_live else file.past.holder is Holder.VERSION
+    stand_in = past.leave_stand_in(state, file_id, file, is_version)
+    new = evolve(locks.without(new), ends_ms=0, history=_lineage(file, stand_in))
+    new = link(state, file_id, _changed(state, new, state.wall_ms()), checks_quota or (is_version and not is_live))
+    if is_version and is_live and new.size:
+        quota.check(state, new.name, 0)  # it counts twice now
+    if is_live and new.name != file.name:
+        vacate(state, file.name, file)
+    return new
+
+
+def vacate(state: Transaction, name: str, file: FileRecord | None) -> Version:
+    """No file has the name any more.  Returns the delete marker that a folder with versions gets for it."""
+    marker = versions.mark_deleted(state, name, max(state.wall_ms(), file.last_change_ms if file else 0))
+    feed.note(state, name, ChangeKind.DELETED, marker.version_id)
+    settings.name_left(state, name)
+    return marker
+
+
+def erase(state: Transaction, name: str, version_id: int, bypass: bool = False) -> Version:
+    """Remove one version.  If the newest one left is a file, it gets the name again.  Raises FileNotFound, Locked."""
+    erased = versions.find(state, name, version_id)
+    file = None if erased.info is None else state.file(erased.info.file_id)
+    if file is not None:
+        locks.check(state, file, bypass)
+    if erased.info is not None and file is not None and file.state is FileState.LIVE:
+        _take_name(state, file)
+        past.keep(state, erased.info.file_id, file, False)
+    else:
+        versions.drop(state, name, version_id)
+    feed.note(state, name, ChangeKind.DELETED if erased.is_latest and file else ChangeKind.ERASED, version_id)
+    if state.name(name) is None:
+        if (newest := versions.newest_file(state, name)) is None:
+            settings.name_left(state, name)
+        else:
+            file_id, file = newest
+            kept = _lineage(file, past.leave_stand_in(state, file_id, file, False)) or History()
+            kept = evolve(kept, version_id=file.past.version_id, deadline_ms=file.past.deadline_ms)
+            _give_name(state, file_id, evolve(file, ends_ms=0, since=state.stamp(), history=kept), False)
+    return erased
+
+
+def retag(state: Transaction, file_id: int, file: FileRecord) -> None:
+    """Store a file whose tags have changed.  As in S3 they change in place, and are no change of the name."""
+    state.put_file(file_id, file)
+    if file.state is FileState.LIVE:
+        feed.note(state, file.name, ChangeKind.PUT, file.past.version_id, file)
+
+
+def hide(state: Transaction, file_id: int, file: FileRecord, name: str) -> None:
+    """A rebuild has found that the file is only content of another one, which was uploaded as ``name``."""
+    locks.check(state, file, False)
+    _take_name(state, file)
+    state.put_file(file_id, evolve(file, name=name, ends_ms=KEPT))
+    if state.has_level(5):
+        past.note_gap(state, file.name, state.stamp())
+
+
+def _give_name(state: Transaction, file_id: int, file: FileRecord, checks_quota: bool) -> FileRecord:
     if quota.count(state, file.name, 1, file.size) and file.size and checks_quota:
         quota.check(state, file.name, 0)
     state.put(NAMES, file.name, NumberRecord(file_id))
     state.put_file(file_id, file)
     state.head.files += 1
     state.head.file_bytes += file.size
+    feed.note(state, file.name, ChangeKind.PUT, file.past.version_id, file)
     settings.name_came(state, file.name)
     return file
-
-
-def unlink(state: Transaction, file_id: int, file: FileRecord) -> None:
-    """The file is deleted: it loses its name and goes to the trash."""
-    _take_name(state, file)
-    past.keep(state, file_id, file)
-    settings.name_left(state, file.name)
-
-
-def relink(state: Transaction, file_id: int, file: FileRecord, new: FileRecord, checks_quota: bool) -> FileRecord:
-    """The id goes on as ``new``: under another name, with other properties, or back from the trash."""
-    if file.state is FileState.LIVE:
-        _take_name(state, file)
-    else:
-        past.leave_trash(state, file_id, file)
-    new = link(state, file_id, _changed(state, evolve(new, ends_ms=0), state.wall_ms()), checks_quota)
-    if file.state is FileState.LIVE and new.name != file.name:
-        settings.name_left(state, file.name)
-    return new
-
-
-def hide(state: Transaction, file_id: int, file: FileRecord, name: str) -> None:
-    """A rebuild has found that the file is only content of another one, which was uploaded as ``name``."""
-    _take_name(state, file)
-    state.put_file(file_id, evolve(file, name=name, ends_ms=KEPT))
 
 
 def _take_name(state: Transaction, file: FileRecord) -> None:
@@ -63,5 +118,12 @@ def _take_name(state: Transaction, file: FileRecord) -> None:
     state.head.file_bytes -= file.size
 
 
+def _lineage(file: FileRecord, stand_in: int) -> History | None:
+    """What an id takes along into its next span."""
+    stand_in = stand_in or file.past.stand_in
+    return History(origin=file.past.origin, stand_in=stand_in) if file.past.origin or stand_in else None
+
+
 def _changed(state: Transaction, file: FileRecord, at_ms: int) -> FileRecord:
+    """A name's time of last change never goes back."""
     return evolve(file, changed_ms=min(at_ms, MOST_MS)) if at_ms > file.last_change_ms and state.has_level(5) else file

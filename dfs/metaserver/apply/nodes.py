@@ -31,9 +31,9 @@ from dfs.metaserver.apply.commands import (
 )
 from dfs.metaserver.apply.events import note
 from dfs.metaserver.apply.garbage import free
-from dfs.metaserver.apply.quoting import quoted
 from dfs.metaserver.apply.trims import stays
 from dfs.metaserver.tables import schema
+from dfs.metaserver.tables.quoting import quoted
 from dfs.metaserver.tables.records import Balancing, DesiredState, MemberRecord, NodeRecord, NumberRecord, Standing
 from dfs.metaserver.tables.transaction import NodeChanged, Transaction
 from dfs.protocol.errors import BadRequest, Forbidden, Unavailable

@@ -1,37 +1,180 @@
-"""What becomes of a file that has lost its name.  Only this module ends such a file."""
+"""What becomes of a file that has lost its name.  Only this module ends such a file (doc/adr/history.md).
+
+It has one holder at a time.  They are tried in this order, and when one lets go :func:`_judge` tries the next:
+
+1. *version*: it is an S3 version.  Only its erasure ends that, which a lock forbids.
+2. *trash*: for the cluster's trash time.  A short disk ends this early, and nothing else.
+3. *window*: it lost its name within the folder's window.
+4. *snapshot*: it had its name at the moment of a snapshot.
+
+A file that ends raises its folder's floor to its ``until``.  So every moment from the floor on is exact.
+"""
 
 from __future__ import annotations
 
+from bisect import bisect_left
+
 from attrs import evolve
 
-from dfs.metaserver.apply import extents
-from dfs.metaserver.tables.records import FileRecord
-from dfs.metaserver.tables.schema import WAITING
+from dfs.metaserver.apply import extents, quota
+from dfs.metaserver.apply.uploads import new_id
+from dfs.metaserver.tables.records import (
+    HELD,
+    NEVER,
+    FileRecord,
+    FileState,
+    FolderRecord,
+    Holder,
+    NumberRecord,
+    VersionRecord,
+)
+from dfs.metaserver.tables.schema import FORMER, IN_SNAPSHOT, IN_WINDOW, NULL_VERSIONS, VERSIONS, WAITING
 from dfs.metaserver.tables.table import MARK
 from dfs.metaserver.tables.transaction import Transaction
+from dfs.protocol.errors import BadRequest
+from dfs.protocol.messages.folders import top_folder
+
+MOST_SHOWN = (1 << 63) - 1
+"""Bytes of all files.  Copies cost no space, so their sum could outgrow its field: no entry may do that."""
+
+MAX_CHAIN = 64  # stand-ins that are purged together with their file
 
 
-def keep(state: Transaction, file_id: int, file: FileRecord) -> None:
-    """The file has just lost its name.  It waits in the trash, or ends at once where there is none."""
-    if not state.head.keep_ms:
+def check_countable(state: Transaction, size: int) -> None:
+    """Before a file is made that shares bytes.  Raises BadRequest."""
+    if state.head.file_bytes + state.head.waiting_bytes + state.head.held_bytes + size > MOST_SHOWN:
+        raise BadRequest("the files would show more bytes than can be counted", hint="delete some copies")
+
+
+def keep(state: Transaction, file_id: int, file: FileRecord, is_version: bool) -> None:
+    """The file has just lost its name."""
+    _place(state, file_id, _judge(state, _closed(state, file), is_version, wants_trash=True))
+
+
+def let_go(state: Transaction, file_id: int, file: FileRecord) -> None:
+    """Its holder lets go of it.  An erased version goes to the trash, where it can be seen like any deleted file."""
+    _hold(state, file_id, file, -1)
+    if was_version := file.past.holder is Holder.VERSION:
+        file = evolve(file, history=evolve(file.past, is_stand_in=False))
+    _place(state, file_id, _judge(state, file, False, was_version))
+
+
+def purge_early(state: Transaction, file_id: int, file: FileRecord) -> None:
+    """Out of the trash before its time, with those of its stand-ins that are there: they hold the same bytes."""
+    let_go(state, file_id, file)
+    for _ in range(MAX_CHAIN):
+        former = state.file(file_id := file.past.stand_in) if file.past.stand_in else None
+        if former is None or not former.past.is_stand_in:
+            return
+        if (file := former).state is FileState.TRASHED:
+            let_go(state, file_id, file)
+
+
+def leave_stand_in(state: Transaction, file_id: int, file: FileRecord, is_version: bool) -> int:
+    """The id is about to go on.  A copy takes over its span, if anything holds that.  Returns the copy's id, or 0."""
+    if file.state is FileState.LIVE:
+        file = _judge(state, _closed(state, file), is_version, wants_trash=True)
+    else:
+        _hold(state, file_id, file, -1)
+        if file.past.holder is Holder.VERSION and not is_version:
+            file = _judge(state, file, False, wants_trash=True)
+    if not file.past.until:
+        return 0  # it lost its name before there were stamps
+    if file.state is FileState.LIVE:
+        _forget(state, file)
+        return 0
+    check_countable(state, 2 * file.size)
+    if file.extents:
+        extents.hold(state, file.extents, 1)
+    else:
+        file = extents.composed(state, file, extents.rows_of(state, file_id, file, 0, file.size))
+    history = evolve(file.past, origin=file.past.origin or file_id, is_stand_in=True)
+    stand_in = new_id(state)
+    _place(state, stand_in, evolve(file, epoch=1, history=history))
+    return stand_in
+
+
+def window_start(state: Transaction, record: FolderRecord) -> int:
+    """The window holds the files that lost their name after this stamp."""
+    if not (window_ms := record.settings.history.window_ms):
+        return NEVER
+    return max(record.dropped_before, (state.head.time_ms - window_ms) * 1000)
+
+
+def note_gap(state: Transaction, name: str, until: int) -> None:
+    """Moments before ``until`` are not exact any more."""
+    folder = top_folder(name)
+    usage = quota.usage(state, folder)
+    state.head.highest_floor = max(state.head.highest_floor, until)
+    quota.put_usage(state, folder, evolve(usage, floor=max(usage.floor, until)))
+
+
+def _closed(state: Transaction, file: FileRecord) -> FileRecord:
+    return evolve(file, history=evolve(file.past, until=state.stamp())) if state.has_level(5) else file
+
+
+def _judge(state: Transaction, file: FileRecord, is_version: bool, wants_trash: bool) -> FileRecord:
+    """The record with its next holder, or with ``ends_ms`` 0 if nothing holds it."""
+    holder, snapshot, ends_ms = Holder.TRASH, 0, HELD
+    record, until = state.folder(file.name), file.past.until
+    later = bisect_left(record.snapshots, file.since)
+    if is_version:
+        holder = Holder.VERSION
+    elif wants_trash and state.head.keep_ms:
+        ends_ms = min(state.head.time_ms + state.head.keep_ms, HELD - 1)
+    elif until > window_start(state, record):
+        holder = Holder.WINDOW
+    elif later < len(record.snapshots) and record.snapshots[later] < until:
+        holder, snapshot = Holder.SNAPSHOT, record.snapshots[later]
+    else:
+        ends_ms = 0
+    return evolve(file, ends_ms=ends_ms, history=file.history and evolve(file.past, holder=holder, snapshot=snapshot))
+
+
+def _place(state: Transaction, file_id: int, file: FileRecord) -> None:
+    """Store the file under the holder that was judged, or end it."""
+    if file.state is FileState.LIVE:
+        _forget(state, file)
         extents.release(state, file_id, file)
         return
-    file = evolve(file, ends_ms=state.head.time_ms + state.head.keep_ms)
     state.put_file(file_id, file)
-    _count(state, file_id, file, 1)
+    if file.past.until:
+        state.put(FORMER, file.name, file.past.until, NumberRecord(file_id))
+    _hold(state, file_id, file, 1)
 
 
-def leave_trash(state: Transaction, file_id: int, file: FileRecord) -> None:
-    _count(state, file_id, file, -1)
+def _forget(state: Transaction, file: FileRecord) -> None:
+    if file.past.until:
+        state.put(FORMER, file.name, file.past.until, None)
+        note_gap(state, file.name, file.past.until)
 
 
-def purge(state: Transaction, file_id: int, file: FileRecord) -> None:
-    """Its time in the trash is over."""
-    leave_trash(state, file_id, file)
-    extents.release(state, file_id, file)
+def _hold(state: Transaction, file_id: int, file: FileRecord, step: int) -> None:
+    """Add the row by which its holder finds the file, or with ``step`` -1 remove it, and count the file."""
+    head, history, folder = state.head, file.past, top_folder(file.name)
+    mark, size = MARK if step > 0 else None, step * file.size
+    if history.holder is Holder.VERSION:
+        row = VersionRecord(history.version_id, file_id, file.last_change_ms)
+        put_version(state, file.name, file.order, row, step, file.size)
+    elif history.holder is Holder.TRASH:
+        state.put(WAITING, file.ends_ms, file_id, mark)
+        if history.until:
+            quota.count_past(state, folder, trashed=step, trashed_bytes=0 if history.is_stand_in else size)
+    else:
+        table = IN_WINDOW if history.holder is Holder.WINDOW else IN_SNAPSHOT
+        state.put(table, folder, history.snapshot if table is IN_SNAPSHOT else history.until, file_id, mark)
+        quota.count_past(state, folder, held=step, held_bytes=size)
+    if history.holder is Holder.TRASH and not history.is_stand_in:
+        head.waiting += step
+        head.waiting_bytes += size
+    else:
+        head.stand_ins += step if history.holder is Holder.TRASH else 0
+        head.held_bytes += size
 
 
-def _count(state: Transaction, file_id: int, file: FileRecord, step: int) -> None:
-    state.put(WAITING, file.ends_ms, file_id, MARK if step > 0 else None)
-    state.head.waiting += step
-    state.head.waiting_bytes += step * file.size
+def put_version(state: Transaction, name: str, order: int, row: VersionRecord, step: int, size: int = 0) -> None:
+    """Add the row of an older version or of a delete marker, or with ``step`` -1 remove it."""
+    state.put(VERSIONS, name, NEVER - order, row if step > 0 else None)
+    if not row.version_id:
+        state.put(NULL_VERSIONS, name, NumberRecord(order) if step > 0 else None)
+    quota.count_past(state, top_folder(name), versions=step, version_bytes=step * size)

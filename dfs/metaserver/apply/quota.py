@@ -6,14 +6,14 @@ from attrs import evolve
 
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import CountNames
-from dfs.metaserver.apply.quoting import quoted
 from dfs.metaserver.tables.folders import STEP
+from dfs.metaserver.tables.quoting import quoted
 from dfs.metaserver.tables.records import UsageRecord
 from dfs.metaserver.tables.schema import ALL_COUNTED, COUNTED, USAGE
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest, QuotaExceeded
 from dfs.protocol.messages import Done, SetQuota
-from dfs.protocol.messages.folders import top_folder
+from dfs.protocol.messages.folders import PastUsage, top_folder
 
 
 def check_top(folder: str) -> None:
@@ -23,11 +23,34 @@ def check_top(folder: str) -> None:
 
 
 def usage(state: Transaction, folder: str) -> UsageRecord:
-    return state.get(USAGE, folder) or UsageRecord()
+    return state.get(USAGE, folder) or UsageRecord(floor=state.head.floor)
 
 
 def put_usage(state: Transaction, folder: str, record: UsageRecord) -> None:
-    state.put(USAGE, folder, record if record.files or record.quota is not None else None)
+    if record.files or record.quota is not None or record.past:
+        state.put(USAGE, folder, record)
+    else:
+        state.put(USAGE, folder, None)
+        state.head.floor = max(state.head.floor, record.floor)
+
+
+def count_past(state: Transaction, folder: str, **steps: int) -> None:
+    """Add to these fields of the folder's PastUsage."""
+    record = usage(state, folder)
+    past = record.past or PastUsage()
+    past = evolve(past, **{name: getattr(past, name) + step for name, step in steps.items()})
+    put_usage(state, folder, evolve(record, past=None if past == PastUsage() else past))
+
+
+def has_versions(state: Transaction, folder: str) -> bool:
+    """Whether it is a top folder with older versions or delete markers."""
+    past = usage(state, folder).past
+    return past is not None and past.versions > 0
+
+
+def _counted_bytes(record: UsageRecord) -> int:
+    """A quota counts what the user can erase: names and older versions."""
+    return record.bytes + (record.past.version_bytes if record.past else 0)
 
 
 def count(state: Transaction, name: str, files: int, size: int) -> bool:
@@ -36,22 +59,24 @@ def count(state: Transaction, name: str, files: int, size: int) -> bool:
         return False
     folder = top_folder(name)
     before = usage(state, folder)
-    put_usage(state, folder, UsageRecord(before.files + files, before.bytes + size, before.quota))
+    after = UsageRecord(before.files + files, before.bytes + size, before.quota, before.floor, before.past)
+    put_usage(state, folder, after)
     return before.quota is not None
 
 
 def fits(state: Transaction, name: str, size: int) -> bool:
     """Whether the quota of the name's top folder allows so many more bytes."""
     used = usage(state, top_folder(name))
-    return used.quota is None or used.bytes + size <= used.quota
+    return used.quota is None or _counted_bytes(used) + size <= used.quota
 
 
 def check(state: Transaction, name: str, size: int) -> None:
     """Raises QuotaExceeded unless so many more bytes fit."""
     if not fits(state, name, size):
         used = usage(state, top_folder(name))
+        total = _counted_bytes(used) + size
         raise QuotaExceeded(
-            f"with this file its folder would hold {used.bytes + size:,} bytes, and the quota is {used.quota:,}",
+            f"with this file its folder would hold {total:,} bytes, and the quota is {used.quota:,}",
             hint="delete files there, or raise the quota with `dfs quota set`",
         )
 

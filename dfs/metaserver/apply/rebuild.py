@@ -19,9 +19,9 @@ from attrs import evolve
 from dfs.metaserver.apply import commit, extents, files, names
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import CommitFile, SkipIds
-from dfs.metaserver.apply.quoting import quoted
 from dfs.metaserver.apply.uploads import RECOVERED, check_shape
 from dfs.metaserver.tables import schema
+from dfs.metaserver.tables.quoting import quoted
 from dfs.metaserver.tables.records import ChunkRecord, FileRecord, FileState, RebuildRecord, UploadRecord
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest, FileExists, FileNotFound, Forbidden

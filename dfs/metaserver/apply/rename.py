@@ -8,14 +8,14 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from dfs.metaserver.apply import names, settings
+from dfs.metaserver.apply import names, quota, settings
 from dfs.metaserver.apply.commands import ContinueRename
 from dfs.metaserver.apply.folders import check_folder, has_content
-from dfs.metaserver.apply.quoting import quoted
 from dfs.metaserver.apply.uploads import named_file
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.folders import MAX_RENAMES, STEP
 from dfs.metaserver.tables.queries import describe
+from dfs.metaserver.tables.quoting import quoted
 from dfs.metaserver.tables.records import RenameRecord
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest, Busy, DFSError, FileExists, FileNotFound, FolderNotEmpty
@@ -71,7 +71,8 @@ def rename_folder(state: Transaction, command: RenameFolder) -> FolderRename:
         raise Busy(f"{MAX_RENAMES} folders are being renamed", hint="try again when one is over")
     if not state.names(folder, "", 1):
         raise FileNotFound(f"there is no folder named {quoted(folder)}")
-    has_own_quota = not has_content(state, target) and settings.copy(state, folder, target)
+    is_empty = not has_content(state, target) and not quota.has_versions(state, target)
+    has_own_quota = is_empty and settings.copy(state, folder, target)
     progress = FolderRename(state.index, 0, 0, 0)
     record = _step(state, RenameRecord(folder, target, command.replace, "", progress, has_own_quota))
     if record.progress.number:

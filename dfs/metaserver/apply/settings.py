@@ -1,7 +1,8 @@
 """The settings of a top folder: they go along when it is renamed, and end when it is removed.
 
 A folder is removed when its marker and all its names are gone, in any order and by any command.  A folder that never
-had a marker may be empty for a while, as a spool is, so only RemoveFolder or a rename ends its settings.
+had a marker may be empty for a while, as a spool is, so only RemoveFolder or a rename ends its settings.  Its window,
+schedules and snapshots stay in any case: only an admin ends them.
 """
 
 from __future__ import annotations
@@ -11,14 +12,13 @@ from typing import Any
 from attrs import evolve, fields
 
 from dfs.metaserver.apply import quota
-from dfs.metaserver.apply.quoting import quoted
 from dfs.metaserver.tables.folders import folder_properties
-from dfs.metaserver.tables.records import FolderRecord
+from dfs.metaserver.tables.quoting import quoted
 from dfs.metaserver.tables.schema import EXPIRY, NAMES, USERS
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import FileNotFound, PreconditionFailed
 from dfs.protocol.messages import Done
-from dfs.protocol.messages.folders import Expiry, FolderSettings, SetFolderProperties, top_folder
+from dfs.protocol.messages.folders import Expiry, FolderSettings, SetFolderProperties, Versioning, top_folder
 from dfs.protocol.messages.users import MAX_USERS
 from dfs.protocol.values import MAX_NAME, check_name, check_properties
 
@@ -52,6 +52,10 @@ def copy(state: Transaction, folder: str, target: str) -> bool:
     names = [each.name for each in fields(FolderSettings) if getattr(theirs, each.name) == getattr(unset, each.name)]
     # A rename needs no right to manage, so it makes nothing public.
     change(state, target, **{name: getattr(ours, name) for name in names if name != "public"})
+    if ours.locking is not None:
+        change(state, target, versioning=Versioning.ENABLED)
+    if ours.history.feed and not theirs.history.feed:
+        state.put_folder(target, evolve(state.folder(target), feed_from=state.stamp()))
     if (record := state.get(EXPIRY, folder)) is not None and not state.has(EXPIRY, target):
         rules = [evolve(rule, prefix=target + rule.prefix.removeprefix(folder)) for rule in record.expiry.rules]
         fitting = tuple(rule for rule in rules if len(rule.prefix.encode()) <= MAX_NAME)
@@ -81,10 +85,13 @@ def end_if_empty(state: Transaction, folder: str) -> bool:
     """End the settings of a top folder that has no name left.  Returns whether it had any."""
     if folder != top_folder(folder) or not state.has_level(5) or state.first(NAMES, folder) is not None:
         return False
+    if quota.has_versions(state, folder):
+        return False
     usage, record = quota.usage(state, folder), state.folder(folder)
+    left = evolve(record, settings=FolderSettings(history=record.settings.history), is_closing=False)
     ends_quota = usage.quota is not None and not _is_granted(state, folder)
-    had_any = ends_quota or state.has(EXPIRY, folder) or record != FolderRecord()
-    state.put_folder(folder, FolderRecord())
+    had_any = ends_quota or state.has(EXPIRY, folder) or record != left
+    state.put_folder(folder, left)
     state.put(EXPIRY, folder, None)
     if ends_quota:
         quota.put_usage(state, folder, evolve(usage, quota=None))

@@ -4,18 +4,19 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from dfs.metaserver.apply import names, past
+from dfs.metaserver.apply import names, past, versions
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import PurgeTrash, SetTrashTime
-from dfs.metaserver.apply.quoting import quoted
-from dfs.metaserver.apply.uploads import RECOVERED, end_upload, named_file
+from dfs.metaserver.apply.uploads import RECOVERED, check_version, end_upload, named_file
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.queries import describe
+from dfs.metaserver.tables.quoting import quoted
 from dfs.metaserver.tables.records import FileState, NumberRecord
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest, FileExists, FileNotFound
 from dfs.protocol.messages.files import DeleteFile, FileInfo, RestoreFile
-from dfs.protocol.values import FileId, check_name
+from dfs.protocol.messages.history import EraseVersion, MarkDeleted, PurgeFile, Version
+from dfs.protocol.values import APPEND, NOTHING, FileId, check_name
 
 
 def delete(state: Transaction, command: DeleteFile) -> FileInfo:
@@ -35,8 +36,33 @@ def remove(state: Transaction, name: str | None, file_id: int | None) -> FileInf
         return _delete_upload(state, file_id)
     if file.state is FileState.CONTENT:
         raise FileNotFound(f"there is no file with id {file_id}")
-    (names.unlink if file.state is FileState.LIVE else past.purge)(state, file_id, file)
+    if file.state is FileState.HELD:
+        raise BadRequest(
+            f"the file with id {file_id} is not in the trash: a {file.past.holder.name.lower()} keeps it",
+            hint="`dfs versions` and `dfs history` show what is kept",
+        )
+    (names.unlink if file.state is FileState.LIVE else past.purge_early)(state, file_id, file)
     return describe(file_id, file)
+
+
+def purge_file(state: Transaction, command: PurgeFile) -> FileInfo:
+    if (file := state.file(command.file_id)) is None or file.state is not FileState.TRASHED:
+        raise FileNotFound(f"no file in the trash has the id {command.file_id}")
+    return remove(state, None, command.file_id)
+
+
+def mark_deleted(state: Transaction, command: MarkDeleted) -> Version:
+    name = command.name
+    check_name(name)
+    if not versions.mode(state, name):
+        raise BadRequest(f"{quoted(name)} has no versions", hint="enable versioning for its top folder first")
+    if command.file_id or state.name(name) is not None:
+        return names.unlink(state, *named_file(state, name, command.file_id))
+    return names.vacate(state, name, None)
+
+
+def erase_version(state: Transaction, command: EraseVersion) -> Version:
+    return names.erase(state, command.name, command.version_id, command.bypass)
 
 
 def set_time(state: Transaction, command: SetTrashTime) -> Changed:
@@ -50,7 +76,7 @@ def purge(state: Transaction, command: PurgeTrash) -> Changed:
     for file_id in command.files:
         file = state.file(file_id)
         if file and file.state is FileState.TRASHED and (command.early or file.ends_ms <= state.head.time_ms):
-            past.purge(state, file_id, file)
+            past.let_go(state, file_id, file)
             count += 1
     return Changed(count)
 
@@ -58,11 +84,12 @@ def purge(state: Transaction, command: PurgeTrash) -> Changed:
 def restore(state: Transaction, command: RestoreFile) -> FileInfo:
     """It gets its name again, or another one."""
     file = state.file(command.file_id)
-    if file is None or file.state is not FileState.TRASHED:
+    if file is None or file.state not in (FileState.TRASHED, FileState.HELD):
         raise FileNotFound(f"no deleted file has the id {command.file_id}", hint="`dfs trash list` shows them")
     name = command.name or file.name
     check_name(name)
-    if state.name(name) is not None:
+    check_version(state, name, command.replaces)
+    if state.name(name) is not None and command.replaces in (NOTHING, APPEND):
         raise FileExists(f"there is a file named {quoted(name)} already", hint="restore it under another name")
     return describe(command.file_id, names.relink(state, command.file_id, file, evolve(file, name=name), True))
 

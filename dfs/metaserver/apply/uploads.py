@@ -10,7 +10,7 @@ from collections.abc import Sequence
 
 from attrs import evolve
 
-from dfs.metaserver.apply import quota
+from dfs.metaserver.apply import locks, quota
 from dfs.metaserver.apply.answers import LEASE_MS, Changed
 from dfs.metaserver.apply.commands import (
     AllocateChunks,
@@ -21,9 +21,9 @@ from dfs.metaserver.apply.commands import (
     ReservedUpload,
     ResumeUpload,
 )
-from dfs.metaserver.apply.quoting import quoted
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.multipart import known
+from dfs.metaserver.tables.quoting import quoted
 from dfs.metaserver.tables.records import (
     MAX_NODES_OF_A_CHUNK,
     ChunkRecord,
@@ -95,6 +95,7 @@ def check_new(state: Transaction, part: CreateUpload | NewUpload) -> None:
         raise FileExists(f"{quoted(part.name)} exists already", hint="delete it first, or choose another name")
     check_version(state, part.name, part.replaces)
     check_properties(part.properties)
+    locks.check_wanted(state, part.name, part.spec)
     if part.size and not quota.fits(state, part.name, part.size):
         is_replacing = part.replaces != APPEND and state.name(part.name) is not None
         quota.check(state, part.name, part.size - (named_file(state, part.name)[1].size if is_replacing else 0))

@@ -5,8 +5,8 @@ from __future__ import annotations
 from attrs import evolve
 
 from dfs.metaserver.apply import commands, settings
-from dfs.metaserver.apply.quoting import quoted
 from dfs.metaserver.tables import schema
+from dfs.metaserver.tables.quoting import quoted
 from dfs.metaserver.tables.records import MAX_REVOKED, AccountRecord, KeyRecord
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest, FileExists, FileNotFound, PreconditionFailed

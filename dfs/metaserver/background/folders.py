@@ -1,4 +1,4 @@
-"""A leader's work on whole folders, in bounded log entries: counting usage, renaming, and deleting files by age."""
+"""A leader's work on whole folders, in bounded log entries: usage, renames, expiry and history."""
 
 from __future__ import annotations
 
@@ -6,14 +6,29 @@ from os.path import commonprefix
 
 from twisted.internet.task import deferLater
 
+from dfs.kv.interfaces import IKeyValueStore
+from dfs.metaserver.apply import snapshots
 from dfs.metaserver.apply.answers import Changed
-from dfs.metaserver.apply.commands import ContinueRename, CountNames, EndMultipart, ExpireFiles
+from dfs.metaserver.apply.commands import (
+    ContinueRename,
+    CountNames,
+    EndMultipart,
+    ExpireFiles,
+    ExpireVersions,
+    OldVersion,
+    TendHistory,
+)
 from dfs.metaserver.leader.leader import Leader
-from dfs.metaserver.tables import folders, multipart, queries
+from dfs.metaserver.tables import folders, history, multipart, queries, schema
 from dfs.metaserver.tables.records import ExpiryRecord
+from dfs.metaserver.tables.transaction import Transaction
+from dfs.protocol.limits import MAX_TOGETHER
 from dfs.protocol.messages import Done, ListMultiparts
+from dfs.protocol.messages.folders import Expiry, ExpiryRule
+from dfs.protocol.messages.history import ListVersions, Version, VersionPage
 
 LONGEST_REST_MS = 3_600_000  # between two looks at a folder that has rules; a tenth of the shortest age if that is less
+FOLDERS_AT_ONCE = 32
 PAGE_PAUSE = 0.02  # seconds in which the tables serve others
 
 
@@ -58,11 +73,60 @@ async def _expire_in(leader: Leader, folder: str, record: ExpiryRecord) -> None:
         await deferLater(services.runtime.reactor, PAGE_PAUSE)
     ages = [rule.after_ms for rule in rules]
     for rule in record.expiry.rules:
+        if rule.enabled and (rule.older_after_ms or rule.lone_markers or rule.after_ms):
+            ages += [rule.older_after_ms] if rule.older_after_ms else []
+            await _expire_versions(leader, folder, record.expiry, rule, now_ms)
         if rule.enabled and rule.uploads_after_ms:
             ages.append(rule.uploads_after_ms)
             await _abort_uploads(leader, rule.prefix, now_ms - rule.uploads_after_ms)
     rest_ms = min([LONGEST_REST_MS, *(age // 10 for age in ages)])
     await database.propose(ExpireFiles(folder, services.wall_ms(), (), record.expiry, rest_ms), Changed)
+
+
+async def _expire_versions(leader: Leader, folder: str, rules: Expiry, rule: ExpiryRule, now_ms: int) -> None:
+    """A version became an older one when the next newer one came.  A lone marker also goes at the age of files."""
+    database, page = leader.services.database, VersionPage((), (), True, "", None)
+    if not (await database.look(folders.get_folder, folder)).past.versions:
+        return
+    newer: Version | None = None
+    rank = 0  # among the older versions of its name
+
+    def is_lone(marker: Version | None) -> bool:
+        if marker is None or marker.info is not None or not marker.is_latest:
+            return False
+        return rule.lone_markers or 0 < rule.after_ms <= now_ms - marker.changed_ms
+
+    while page.more:
+        request = ListVersions(rule.prefix, "", page.after, page.after_id, MAX_TOGETHER - 1)
+        page = await database.look(history.list_versions, request)
+        old: list[Version | None] = []
+        for version in page.versions:
+            if newer is None or newer.name != version.name:
+                old, rank = [*old, newer] if is_lone(newer) else old, 0
+            elif (rank := rank + 1) > rule.keep_older and 0 < rule.older_after_ms <= now_ms - newer.changed_ms:
+                old.append(version)
+            newer = version
+        if not page.more and is_lone(newer):
+            old.append(newer)
+        if versions := tuple(OldVersion(each.name, each.version_id, each.changed_ms) for each in old if each):
+            await database.propose(ExpireVersions(folder, rules, versions), Changed)
+        await deferLater(leader.services.runtime.reactor, PAGE_PAUSE)
+
+
+async def tend_history(leader: Leader) -> bool:
+    """One step for each folder whose window has moved on, whose snapshots are due or dropped, or whose feed is long."""
+    database, after, worked = leader.services.database, "", False
+    while page := await database.look(_history_due, after):
+        for after, is_due in page:
+            if is_due:
+                await database.propose(TendHistory(after), Changed)
+                worked = True
+    return worked
+
+
+def _history_due(store: IKeyValueStore, after: str) -> list[tuple[str, bool]]:
+    page = schema.FOLDERS.page(store, FOLDERS_AT_ONCE, start=(after + "\0",))
+    return [(folder, snapshots.is_due(Transaction.for_reading(store), folder)) for folder, _ in page]
 
 
 async def _abort_uploads(leader: Leader, prefix: str, begun_ms: int) -> None:

@@ -20,11 +20,12 @@ from dfs.metaserver.apply.commands import (
 )
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.tables import multipart, queries
-from dfs.protocol.values import FileId, NodeState
+from dfs.protocol.values import NodeState
 
 MAX_EXPIRED = 100  # uploads in one round
 MAX_LISTS = 64  # lists of extents that are taken apart in one round
 MAX_ENDED = 256  # deleted files whose waiting ends in one round
+SPARED_MS = 600_000  # a file stays in the trash for so long, however many are there
 SHORT = 20  # a disk runs short when less than one part in so many of it is free
 MAX_DRIFT_MS = 500
 MAX_LAG_MS = 2_000  # of the applied time behind the leader's clock: more is worth a log entry
@@ -87,25 +88,27 @@ async def purge_trash(leader: Leader) -> bool:
     lists = await services.database.look(queries.ended_lists, MAX_LISTS)
     for extents in lists:
         await services.database.propose(EndExtents(extents), Changed)
-    if not head.waiting or not leader.active:
+    if not head.waiting + head.stand_ins or not leader.active:
         return bool(lists)
-    page = await services.database.look(queries.deleted_files, b"", MAX_ENDED)
-    due = tuple(each.info.file_id for each in page.files if each.ends_ms <= head.time_ms)
+    files = await services.database.look(queries.next_in_trash, MAX_ENDED)
+    due = tuple(file_id for file_id, file in files if file.ends_ms <= head.time_ms)
+    surplus = files[len(due) : max(0, head.waiting + head.stand_ins - services.config.trash_files)]
+    if early := tuple(file_id for file_id, file in surplus if file.ends_ms - head.keep_ms + SPARED_MS <= head.time_ms):
+        await services.database.propose(PurgeTrash(early, True), Changed)
     if due and leader.active:
         await services.database.propose(PurgeTrash(due, False), Changed)
-    return bool(lists) or len(due) == MAX_ENDED
+    return bool(lists) or len(due) + len(early) == MAX_ENDED
 
 
 async def make_room(leader: Leader) -> bool:
     """Where a disk runs short, as many deleted files end early as it takes, those first whose time ends next."""
     missing = sum(max(0, view.total // SHORT - view.free) for view in leader.views() if view.state is NodeState.ALIVE)
     while missing > 0 and leader.active:
-        page = await leader.services.database.look(queries.deleted_files, b"", MAX_ENDED)
-        ended: list[FileId] = []
-        for each in page.files:
+        ended: list[int] = []
+        for file_id, file in await leader.services.database.look(queries.next_in_trash, MAX_ENDED):
             if missing > 0:
-                ended.append(each.info.file_id)
-                missing -= each.info.size * each.info.replication
+                ended.append(file_id)
+                missing -= 0 if file.past.is_stand_in else file.size * file.replication
         if not ended or not leader.active:
             break
         await leader.services.database.propose(PurgeTrash(tuple(ended), True), Changed)

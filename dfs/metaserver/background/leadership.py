@@ -62,6 +62,7 @@ JOBS: dict[str, tuple[float, Round]] = {
     "usage": (10.0, folders.count_names),
     "folder renames": (10.0, folders.continue_renames),
     "expired files": (10.0, folders.expire_files),
+    "history": (5.0, folders.tend_history),
     "room": (30.0, housekeeping.make_room),  # so that a round knows what space the last one gave back
     "user keys": (2.0, user_keys.round),
     "cluster time": (1.0, housekeeping.advance_time),

@@ -15,11 +15,11 @@ from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.cluster.roster import Opinions
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.services import Services
-from dfs.metaserver.tables import queries
+from dfs.metaserver.tables import history, queries
 from dfs.metaserver.tables.survey import survey
 from dfs.metaserver.tables.visible import within
 from dfs.protocol import messages as m
-from dfs.protocol.errors import FileNotFound, Unavailable
+from dfs.protocol.errors import DeleteMarker, FileNotFound, Unavailable
 from dfs.protocol.messages import ChunkPage, FileInfo, FilePage, FilesOpened, OpenedFile, Replica, SurveyPage
 
 Found = TypeVar("Found")
@@ -38,11 +38,11 @@ class FileRequests:
 
     def get_file(self, request: m.GetFile) -> Awaitable[FileInfo]:
         self._leading()
-        return self._database.read(queries.get_file, request.name, request.file_id, request.properties)
+        return self._database.read(history.get_file, request)
 
     def list_files(self, request: m.ListFiles, user: m.User) -> Awaitable[FilePage]:
         self._leading()
-        return self._database.read(within, user, queries.list_files, *_names(request))
+        return self._database.read(within, user, history.list_files, request)
 
     def list_extents(self, request: m.ListExtents) -> Awaitable[m.ExtentPage]:
         self._leading()
@@ -74,12 +74,10 @@ class FileRequests:
     # ---- answered by any member
 
     async def get_file_at(self, request: m.GetFileAt) -> m.FileAt:
-        asked = request.request
-        names = asked.name, asked.file_id, asked.properties
-        return m.FileAt(*await self._read_at(request.at_least, queries.get_file, *names))
+        return m.FileAt(*await self._read_at(request.at_least, history.get_file, request.request))
 
     async def list_files_at(self, request: m.ListFilesAt, user: m.User) -> m.FilePageAt:
-        arguments = user, queries.list_files, *_names(request.request)
+        arguments = user, history.list_files, request.request
         return m.FilePageAt(*await self._read_at(request.at_least, within, *arguments))
 
     async def list_chunks_at(self, request: m.ListChunksAt) -> m.ChunkPageAt:
@@ -104,11 +102,6 @@ class FileRequests:
         return index, found
 
 
-def _names(request: m.ListFiles) -> tuple[Any, ...]:
-    """What dfs.metaserver.tables.queries.list_files is asked with."""
-    return request.prefix, request.token, request.limit, request.delimiter, request.properties
-
-
 def with_index(store: IKeyValueStore, question: Callable[..., Found], arguments: tuple[Any, ...]) -> tuple[int, Found]:
     """The answer and the entry up to which it holds, in one go on the thread of the tables."""
     head = queries.head(store)
@@ -123,8 +116,10 @@ def open_files(
     known: dict[int, Replica] = {}
     for file in files:
         try:
-            info = queries.get_file(store, file.name, file.file_id, file.properties)
-        except FileNotFound:
+            info = history.get_file(store, file)
+        except FileNotFound as error:
+            if isinstance(error, DeleteMarker):
+                raise
             opened.append(OpenedFile(None, None))
             continue
         chunk = queries.only_chunk(store, cluster_id, info.file_id, states, known) if info.count == 1 else None
@@ -134,7 +129,7 @@ def open_files(
 
 def open_range(store: IKeyValueStore, cluster_id: bytes, request: m.OpenRange, states: queries.States) -> m.RangeOpened:
     """Raises FileNotFound, BadRequest."""
-    info = queries.get_file(store, request.name, None, True)
+    info = history.get_file(store, m.GetFile(request.name, None, True, request.when))
     at, end, room = request.offset, min(request.offset + request.length, info.size), LOCATED
     located = []
     while at < end and room > 0:

@@ -26,6 +26,7 @@ from dfs.metaserver.requests.explain import ExplainRequests
 from dfs.metaserver.requests.files import FileRequests
 from dfs.metaserver.requests.folders import FolderRequests
 from dfs.metaserver.requests.handlers import handlers_of
+from dfs.metaserver.requests.history import HistoryRequests
 from dfs.metaserver.requests.inventories import InventoryRequests
 from dfs.metaserver.requests.keys import KeyRequests
 from dfs.metaserver.requests.machines import MachineRequests
@@ -73,6 +74,7 @@ class MetaService:
             ExplainRequests(services, self.leading),
             FileRequests(services, self.leading, self._leader),
             FolderRequests(services, self.leading),
+            HistoryRequests(services, self.leading),
             InventoryRequests(services, self.leading),
             MachineRequests(services, self.leading),
             MemberRequests(services, raft),

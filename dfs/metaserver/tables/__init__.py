@@ -10,6 +10,8 @@
     multipart     reading multipart uploads, parts and recipes
     accounts      users and their keys in memory
     visible       reading for the check of rights: names of file ids, listings within prefixes
+    history       reading the past: moments, versions, snapshots, the feed
+    quoting       names in remembered sentences
     survey        all files with their chunks, page by page
     overlay       changes of one run of entries over what the store holds
     transaction   typed reading and writing for the rules of dfs.metaserver.apply

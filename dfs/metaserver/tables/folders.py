@@ -6,10 +6,10 @@ from attrs import evolve
 
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.tables import queries, schema
-from dfs.metaserver.tables.records import ExpiryRecord, FileRecord, FolderRecord
+from dfs.metaserver.tables.records import ExpiryRecord, FileRecord, FolderRecord, UsageRecord
 from dfs.protocol.errors import BadRequest, FileNotFound, Unavailable
 from dfs.protocol.messages import Expiry, FileInfo, FolderRename, Usage, UsagePage
-from dfs.protocol.messages.folders import FolderInfo, top_folder
+from dfs.protocol.messages.folders import FolderInfo, PastUsage, top_folder
 from dfs.protocol.values import Properties
 
 STEP = 256  # names that one log entry renames, counts or expires
@@ -33,7 +33,9 @@ def get_folder(store: IKeyValueStore, folder: str) -> FolderInfo:
     first = next(iter(queries.list_files(store, folder, b"", 1, with_properties=True).files), None)
     marker = first if first and first.name == folder else None
     settings = evolve(record.settings, properties=folder_properties(record, marker))
-    return FolderInfo(first is not None, marker is not None, first.created_ms if first else 0, settings)
+    past = (schema.USAGE.get(store, folder) or UsageRecord()).past or PastUsage()
+    exists = bool(first or past.versions)
+    return FolderInfo(exists, marker is not None, first.created_ms if first else 0, settings, past)
 
 
 def is_counted(store: IKeyValueStore) -> bool:
@@ -47,8 +49,13 @@ def list_usage(store: IKeyValueStore, prefix: str, token: bytes) -> UsagePage:
         raise Unavailable("the files that were stored before the upgrade are still being counted", hint="ask later")
     pairs = schema.USAGE.scan(store, PAGE, prefix, after=token)
     records = [(key[1:].decode(), schema.USAGE.codec.decode(value)) for key, value in pairs]
-    folders = tuple(Usage(folder, each.files, each.bytes, each.quota) for folder, each in records)
+    usages = [Usage(folder, each.files, each.bytes, each.quota, _kept(each.past)) for folder, each in records]
+    folders = tuple(usage for usage in usages if usage.files or usage.quota is not None or usage.past)
     return UsagePage(folders, pairs[-1][0][1:] if len(pairs) == PAGE else b"")
+
+
+def _kept(past: PastUsage | None) -> PastUsage | None:
+    return past if past and (past.versions or past.held) else None
 
 
 def running_renames(store: IKeyValueStore) -> list[int]:

@@ -48,7 +48,7 @@ LEVEL_SCAN = 64
 AFTER_ALL = b"\xff"
 """No name has this byte, which is greater than each that one has: a page after ``reports/`` and this is after all names
 below ``reports/``."""
-ROW_BYTES = 200  # of a row besides its names, at most
+ROW_BYTES = 224  # of a row besides its names, at most
 
 Key = tuple[int, int]  # of a chunk: file id, index
 
@@ -137,6 +137,8 @@ def describe(file_id: int, file: FileRecord, with_properties: bool = False) -> F
         properties=file.properties if with_properties else None,
         changed_ms=file.changed_ms,
         spec=file.spec,
+        version_id=file.past.version_id,
+        origin=file.past.origin,
     )
 
 
@@ -148,7 +150,7 @@ def get_file(store: IKeyValueStore, name: str | None, file_id: int | None, with_
         check_name(name)
         file_id = named(store, name)
     file = None if file_id is None else schema.FILES.get(store, file_id)
-    if file is None or file_id is None or file.state is FileState.TRASHED:
+    if file is None or file_id is None or file.state in (FileState.TRASHED, FileState.HELD):
         what = f"named {name!r}" if name is not None else f"with id {file_id}"
         raise FileNotFound(f"there is no file {what}")
     return describe(file_id, file, with_properties)
@@ -159,7 +161,7 @@ def list_files(
 ) -> FilePage:
     """In byte order of the names.  A name that is there throughout appears exactly once over all pages.  A page ends
     at PAGE_BYTES too, so that it can be sent whatever the names are."""
-    _check_limit(limit)
+    check_limit(limit)
     if delimiter:
         return _list_level(store, prefix.encode(), token, limit, delimiter.encode(), with_properties)
     pairs = schema.NAMES.scan(store, limit + 1, prefix, after=token)
@@ -212,7 +214,7 @@ def _list_level(
 
 def list_extents(store: IKeyValueStore, file_id: int, offset: int, limit: int) -> ExtentPage:
     """Where the bytes of a composed file lie.  One look for each halving of its rows finds the first."""
-    _check_limit(limit)
+    check_limit(limit)
     file = readable_file(store, file_id)
     if not file.extents:
         raise BadRequest("this file has chunks of its own")
@@ -258,16 +260,16 @@ def ended_lists(store: IKeyValueStore, limit: int) -> list[int]:
 
 
 def deleted_files(store: IKeyValueStore, token: bytes, limit: int) -> TrashPage:
-    """Those that wait, the ones that end next first."""
-    _check_limit(limit)
+    """The trash without its stand-ins; the files that end next come first."""
+    check_limit(limit)
     pairs = schema.WAITING.scan(store, limit + 1, after=token)
     files: list[TrashedFile] = []
     size = 0
     for key, _ in pairs[:limit]:
         file_id = schema.file_id_of(key)
         file = schema.FILES.get(store, file_id)
-        if file is not None:
-            files.append(TrashedFile(describe(file_id, file), file.ends_ms))
+        if file is not None and not file.past.is_stand_in:
+            files.append(TrashedFile(describe(file_id, file), file.ends_ms, file.past.until))
             size += len(file.name.encode()) + ROW_BYTES
         token = key[1:]
         if size > PAGE_BYTES:
@@ -275,7 +277,12 @@ def deleted_files(store: IKeyValueStore, token: bytes, limit: int) -> TrashPage:
     return TrashPage(tuple(files), token if len(pairs) > limit else b"")
 
 
-def _check_limit(limit: int) -> None:
+def next_in_trash(store: IKeyValueStore, limit: int) -> list[tuple[int, FileRecord]]:
+    """The files that end next, stand-ins among them, with their ids."""
+    return [(file_id, readable_file(store, file_id)) for file_id, _ in schema.WAITING.page(store, limit)]
+
+
+def check_limit(limit: int) -> None:
     if not 1 <= limit <= MAX_PAGE:
         raise BadRequest(f"a page has 1 to {MAX_PAGE} entries, not {limit}")
 
@@ -290,7 +297,7 @@ def list_chunks(
 ) -> ChunkPage:
     """Committed chunks of a file or an upload.  ``states`` is the leader's opinion by node number; without one the
     recorded standing counts.  A page may be short (chunks of an upload that are not committed are passed over)."""
-    _check_limit(limit)
+    check_limit(limit)
     if schema.FILES.get(store, file_id) is None and upload(store, file_id) is None:
         raise FileNotFound(f"there is no file with id {file_id}")
     start = schema.CHUNKS.key(file_id, first_index)

@@ -16,12 +16,17 @@ from dfs.codec.fields import U8, U16, U32, U64, AtMost, Blob, Bytes16, Bytes32, 
 from dfs.codec.record import record
 from dfs.protocol.limits import Sentence
 from dfs.protocol.messages import Expiry, FolderRename, FolderSettings
+from dfs.protocol.messages.folders import PastUsage
+from dfs.protocol.messages.history import MAX_SNAPSHOTS, Snapshot
 from dfs.protocol.messages.notify import MAX_TARGETS, NotifyTarget
 from dfs.protocol.messages.users import MAX_CHOSEN, MAX_KEYS, KeyInfo, User
 from dfs.protocol.values import NOTHING, Name, PartKey, Properties, Replaces, Spec
 
 MAX_NODES_OF_A_CHUNK = 64  # replicas and tried targets together
 KEPT = (1 << 64) - 1  # the ends_ms of content that other files show
+HELD = KEPT - 1  # that of a file which a version, a window or a snapshot holds
+NEVER = (1 << 64) - 1  # above every stamp
+MAX_CLOCKS = 1024  # rows of CLOCKS; the oldest makes room
 RANGE_IDS = 1024  # ids that a leader reserves at once
 MAX_REVOKED = 64  # keys that chunk servers are told of
 MAX_ANSWERS = 64  # remembered answers of one session
@@ -34,7 +39,43 @@ class FileState(enum.Enum):
 
     LIVE = "it has its name"
     TRASHED = "it was deleted or replaced; it can still be read and restored"
+    HELD = "it is past the trash, and kept as a version, by a window or by a snapshot"
     CONTENT = "it has ended, and other files show its bytes"
+
+
+_STATES = {0: FileState.LIVE, HELD: FileState.HELD, KEPT: FileState.CONTENT}
+
+
+class Holder(enum.IntEnum):
+    """What keeps a file that has lost its name; see dfs.metaserver.apply.past."""
+
+    TRASH = 0
+    VERSION = 1
+    WINDOW = 2
+    SNAPSHOT = 3
+
+
+@record
+class History:
+    """What only some files have: a version id, a lock, or a past.
+
+    :ivar deadline_ms: the cluster time before which its retention does not end.
+    :ivar origin: for a stand-in, also after it was restored, the id that its bytes were stored under.
+    :ivar stand_in: the latest stand-in that it has left behind.
+    :ivar until: the stamp at which it lost its name.  ``snapshot`` is that of the snapshot that holds it.
+    """
+
+    version_id: U64 = 0
+    deadline_ms: U64 = 0
+    origin: U64 = 0
+    stand_in: U64 = 0
+    until: U64 = 0
+    is_stand_in: bool = False
+    holder: Holder = Holder.TRASH
+    snapshot: U64 = 0
+
+
+_NO_HISTORY = History()
 
 
 @record
@@ -44,6 +85,7 @@ class FileRecord:
     :ivar ends_ms: holds its :attr:`state`.  In the trash it is the cluster time at which the file is purged.
     :ivar extents: the list whose first ``size`` bytes it shows, 0 where it has chunks of its own.
     :ivar changed_ms: see FileInfo.
+    :ivar since: the stamp at which it got its name, 0 if that was before there were stamps.
     """
 
     name: Name
@@ -59,10 +101,21 @@ class FileRecord:
     extents: Annotated[U64, Since(3)] = 0
     changed_ms: Annotated[U64, Since(5)] = 0
     spec: Spec = None
+    since: Annotated[U64, Since(5)] = 0
+    history: Annotated[History | None, Since(5)] = None
 
     @property
     def state(self) -> FileState:
-        return FileState.LIVE if not self.ends_ms else FileState.CONTENT if self.ends_ms == KEPT else FileState.TRASHED
+        return _STATES.get(self.ends_ms, FileState.TRASHED)
+
+    @property
+    def past(self) -> History:
+        return self.history or _NO_HISTORY
+
+    @property
+    def order(self) -> int:
+        """The stamp by which it is ordered among the versions of its name."""
+        return self.past.version_id or self.since
 
     @property
     def last_change_ms(self) -> int:
@@ -75,19 +128,50 @@ class FolderRecord:
     dfs.metaserver.apply.settings moves and ends all three together.
 
     :ivar is_closing: its marker was removed, so the folder ends with its last name.
+    :ivar snapshots: their stamps, ascending.  ``dropped`` are those of former ones whose files wait to be judged.
+    :ivar dropped_before: the window holds no file that lost its name up to this stamp.
+    :ivar schedule_ms: the cluster time at which a schedule is due next.
+    :ivar feed_from: the feed has all changes after this stamp, in ``feed_rows`` rows.
     """
 
     settings: FolderSettings = FolderSettings()
     is_closing: bool = False
+    snapshots: Annotated[tuple[U64, ...], AtMost(MAX_SNAPSHOTS)] = ()
+    dropped: Annotated[tuple[U64, ...], AtMost(MAX_SNAPSHOTS)] = ()
+    dropped_before: U64 = 0
+    schedule_ms: U64 = 0
+    feed_from: U64 = 0
+    feed_rows: U64 = 0
+
+
+@frozen
+class SnapshotRecord:
+    """``deadline_ms`` is as in History."""
+
+    snapshot: Snapshot
+    deadline_ms: U64
+
+
+@record
+class VersionRecord:
+    """An older version of a name, or with ``file_id`` 0 a delete marker."""
+
+    version_id: U64
+    file_id: U64
+    changed_ms: U64
 
 
 @record
 class UsageRecord:
-    """The names below a top folder, the sum of their sizes, and its limit."""
+    """The names below a top folder, the sum of their sizes, and its limit.
+
+    Its moments are exact from the stamp ``floor`` on."""
 
     files: U64 = 0
     bytes: U64 = 0
     quota: U64 | None = None
+    floor: Annotated[U64, Since(5)] = 0
+    past: Annotated[PastUsage | None, Since(5)] = None
 
 
 @frozen
@@ -441,6 +525,12 @@ class Head:
     waiting_bytes: Annotated[U64, Since(3)] = 0
     reserved: Annotated[U64, Since(4)] = 0  # odd values of file_counter up to here belong to ranges
     wall_offset_ms: Annotated[U64, Since(5)] = 0  # wall time minus cluster time, as a leader last told it
+    stamp: Annotated[U64, Since(5)] = 0  # the last one that was issued
+    first_stamp: Annotated[U64, Since(5)] = 0
+    floor: Annotated[U64, Since(5)] = 0  # of all folders that have no row of usage
+    highest_floor: Annotated[U64, Since(5)] = 0  # of any folder
+    stand_ins: Annotated[U64, Since(5)] = 0  # in the trash, where ``waiting`` does not count them
+    held_bytes: Annotated[U64, Since(5)] = 0  # of the files without a name that ``waiting_bytes`` does not count
 
     def copied(self) -> Head:
         """As it is now; once for each command, so without ``copy``, which takes ten times as long."""

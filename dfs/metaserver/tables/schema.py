@@ -6,6 +6,7 @@ import struct
 
 from dfs.metaserver.tables import records as r
 from dfs.metaserver.tables.table import Table
+from dfs.protocol.messages.history import Change
 
 HEAD = Table(b"M", "", r.Head)
 
@@ -36,6 +37,16 @@ USAGE = Table(b"q", "n", r.UsageRecord)  # top folder
 COUNTED = Table(b"c", "", bytes)  # the last name that the usage covers, or ALL_COUNTED
 EXPIRY = Table(b"l", "n", r.ExpiryRecord)  # top folder
 RENAMES = Table(b"m", "Q", r.RenameRecord)  # number
+
+# ---- the past
+FORMER = Table(b"h", "nQ", r.NumberRecord)  # name, until: the id of the file that had the name
+VERSIONS = Table(b"v", "nQ", r.VersionRecord)  # name, NEVER minus its order: so the newest comes first
+NULL_VERSIONS = Table(b"o", "n", r.NumberRecord)  # name: the order of its null version, if that is in VERSIONS
+SNAPSHOTS = Table(b"s", "nQ", r.SnapshotRecord)  # top folder, stamp
+IN_WINDOW = Table(b"w", "nQQ", bytes)  # top folder, until, file id
+IN_SNAPSHOT = Table(b"j", "nQQ", bytes)  # top folder, stamp of the snapshot, file id
+FEED = Table(b"f", "nQn", Change)  # top folder, stamp, name
+CLOCKS = Table(b"t", "Q", r.NumberRecord)  # stamp: wall time minus cluster time from then on, in ms
 
 # ---- chunks
 CHUNKS = Table(b"C", "QI", r.ChunkRecord)  # file id, index

@@ -40,7 +40,7 @@ class _Page:
     def take(self, file_id: int, raw: bytes, first_index: int) -> bool:
         """Add a file's chunks from an index on, as far as there is room; whether all of them are in."""
         record = schema.FILES.codec.decode(raw)
-        if record.state is FileState.TRASHED or record.extents:  # its bytes are content, which is shown by itself
+        if record.state is FileState.TRASHED or record.extents or record.past.is_stand_in:  # content is shown itself
             self.at = schema.place(file_id, LAST_INDEX)
             self._left -= 1  # it was looked at: a page that is not full is the last one
             return True

@@ -104,6 +104,8 @@ class Transaction:
         self.head = head
         self.index = 0
         self.events: deque[Event] = deque()
+        self._stamp = 0
+        self._level = 0  # the highest that was found pinned
         self._saved = head
         self._saved_events = 0
 
@@ -116,7 +118,7 @@ class Transaction:
 
     def begin(self, index: int) -> None:
         """A command begins: what follows can be undone up to here."""
-        self.index = index
+        self.index, self._stamp = index, 0
         self._overlay.mark()
         self._saved = self.head.copied()
         self._saved_events = len(self.events)
@@ -124,9 +126,20 @@ class Transaction:
     def roll_back(self) -> None:
         """Undo the command."""
         self._overlay.roll_back()
-        self.head = self._saved
+        self.head, self._stamp = self._saved, 0
         while len(self.events) > self._saved_events:
             self.events.pop()
+
+    def stamp(self) -> int:
+        """The stamp of the change that is being made.  Each :meth:`begin` and :meth:`next_change` starts another."""
+        if not self._stamp:
+            head = self.head
+            self._stamp = head.stamp = max(head.stamp + 1, head.time_ms * 1000)
+            head.first_stamp = head.first_stamp or self._stamp
+        return self._stamp
+
+    def next_change(self) -> None:
+        self._stamp = 0
 
     def tell(self, event: Event) -> None:
         """Note for the leader's planner; no part of the state."""
@@ -282,4 +295,6 @@ class Transaction:
 
     def has_level(self, level: int) -> bool:
         """Whether all members apply the rules of this level (dfs.metaserver.cluster.feature_level)."""
-        return any(self.has(schema.MEMBERS, schema.pin_of(each)) for each in range(level, LEVEL + 1))
+        if level > self._level and any(self.has(schema.MEMBERS, schema.pin_of(at)) for at in range(level, LEVEL + 1)):
+            self._level = level
+        return level <= self._level

@@ -8,7 +8,7 @@ from typing import Any
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.codec.compile import Malformed
-from dfs.codec.fields import Absent, Flag, Items, Layout, Maybe, Number, Raw, Text
+from dfs.codec.fields import Absent, Choice, Flag, Items, Layout, Maybe, Number, Raw, Text
 from dfs.metaserver.apply import commands, table
 from dfs.metaserver.apply.answers import decode_answer
 from dfs.metaserver.tables.schema import pin_of
@@ -92,6 +92,8 @@ class Strange:
             return self.random.choice((None, self.value(name, kind.kind)))
         if isinstance(kind, Items):
             return tuple(self.value(name, kind.kind) for _ in range(self.random.choice((0, 1, 3, 3))))
+        if isinstance(kind, Choice):
+            return self.random.choice(list(kind.members))
         if isinstance(kind, Flag):
             return True
         if isinstance(kind, Raw):
@@ -101,7 +103,7 @@ class Strange:
         if isinstance(kind, Absent):
             return kind.value
         assert isinstance(kind, Text)
-        return self.random.choice(("a", "b", "one", "", "a\0b", "x" * 200, "y" * kind.limit))
+        return self.random.choice(("a", "b", "a/", "a/b", "one", "", "a\0b", "x" * 200, "y" * kind.limit))
 
     def number(self, name: str, top: int) -> int:
         """Mostly what may do something, else what is at an edge."""

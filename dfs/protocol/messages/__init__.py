@@ -4,6 +4,7 @@
 
     files     uploads, files, names; reads that any member answers
     folders   removing and renaming folders; usage, quota, expiry
+    history   moments, windows, snapshots, versions, locks, the feed
     multipart uploads whose parts come in any order
     batches   many small files in one request
     chunks    chunk servers: registration, heartbeats and jobs, inventories; streams of chunks
@@ -35,6 +36,7 @@ from dfs.protocol.messages.explain import *
 from dfs.protocol.messages.files import *
 from dfs.protocol.messages.folders import *
 from dfs.protocol.messages.health import *
+from dfs.protocol.messages.history import *
 from dfs.protocol.messages.keys import *
 from dfs.protocol.messages.machines import *
 from dfs.protocol.messages.members import *

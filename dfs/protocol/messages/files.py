@@ -19,6 +19,7 @@ from dfs.protocol.values import (
     FileId,
     Generation,
     Grant,
+    Lock,
     Name,
     NodeName,
     NodeState,
@@ -29,7 +30,11 @@ from dfs.protocol.values import (
     Sha256,
     Spec,
     Targets,
+    When,
 )
+
+Delimiter = Annotated[str, Text(MAX_DELIMITER)]
+At = Annotated[When | None, Since(5)]
 
 
 @record
@@ -186,7 +191,8 @@ class FileInfo:
     """A committed file.  Its times are wall times.
 
     ``created_ms`` is when its bytes were stored.  ``changed_ms`` is when it last got its name or other properties, or
-    0 if that was the same moment; use :attr:`last_change_ms`."""
+    0 if that was the same moment; use :attr:`last_change_ms`.  ``version_id`` is its S3 version, 0 for "null".  A file
+    that stands in for another one in the past has that one's id as its ``origin``."""
 
     name: Name
     file_id: FileId
@@ -199,6 +205,13 @@ class FileInfo:
     properties: Annotated[Properties | None, Since(3)] = None
     changed_ms: Annotated[U64, Since(5)] = 0
     spec: Spec = None
+    version_id: Annotated[U64, Since(5)] = 0
+    origin: Annotated[U64, Since(5)] = 0
+
+    @property
+    def lock(self) -> Lock | None:
+        """The lock of this version."""
+        return self.spec.lock if self.spec else None
 
     @property
     def last_change_ms(self) -> int:
@@ -208,11 +221,14 @@ class FileInfo:
 
 @record
 class GetFile:
-    """Exactly one of name and file_id is given.  ``properties``: they are wanted too."""
+    """Exactly one of name and file_id is given.  ``properties``: they are wanted too.
+
+    With ``when`` an id also finds a file that has lost its name."""
 
     name: Name | None
     file_id: FileId | None
     properties: Annotated[bool, Since(3)] = False
+    when: At = None
 
 
 @record
@@ -266,13 +282,14 @@ class ListFiles:
     """Files whose name starts with ``prefix``, in byte order, after ``token`` (b"" at first), at most ``limit``.
 
     With a ``delimiter`` one level of them: names that have it behind the prefix are answered as a folder, once,
-    whatever lies below."""
+    whatever lies below.  A page of the past may be empty and yet have a token."""
 
     prefix: Name
     token: Token
     limit: U16
-    delimiter: Annotated[str, Text(MAX_DELIMITER), Since(3)] = ""
+    delimiter: Annotated[Delimiter, Since(3)] = ""
     properties: Annotated[bool, Since(3)] = False
+    when: At = None
 
 
 @record
@@ -294,6 +311,7 @@ class SetProperties:
     version: U64
     properties: Properties
     former: Properties | None
+    version_id: Annotated[U64 | None, Since(5)] = None  # change the tags of this S3 version
 
 
 @record
@@ -304,6 +322,7 @@ class Source:
     version: U64 = 0
     offset: U64 = 0
     length: U64 | None = None
+    version_id: Annotated[U64 | None, Since(5)] = None  # an S3 version in place of the present file
 
 
 @record
@@ -351,6 +370,7 @@ class OpenRange:
     name: Name
     offset: U64
     length: U64
+    when: At = None
 
 
 @record
@@ -380,10 +400,11 @@ class ListTrash:
 
 @record
 class TrashedFile:
-    """``ends_ms``: cluster time at which its space is freed."""
+    """``ends_ms``: cluster time at which it is purged.  ``until``: the stamp at which it lost its name."""
 
     info: FileInfo
     ends_ms: U64
+    until: Annotated[U64, Since(5)] = 0
 
 
 @record
@@ -396,11 +417,12 @@ class TrashPage:
 
 @record
 class RestoreFile:
-    """Give a deleted file its name again, or ``name`` where that is not ""."""
+    """Give a deleted file its name again, or ``name`` where that is not "".  ``replaces`` is as in uploads."""
 
     operation: Operation
     file_id: FileId
     name: Name
+    replaces: Annotated[U64, Since(5)] = NOTHING
 
 
 @record

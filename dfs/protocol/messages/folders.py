@@ -5,14 +5,15 @@ A folder's name ends in ``/``.  A top folder has no other ``/``; the top folder 
 
 from __future__ import annotations
 
+import enum
 from typing import Annotated
 
-from dfs.codec.fields import U64, AtMost, Since, Text
+from dfs.codec.fields import U16, U64, AtMost, Since, Text
 from dfs.codec.record import record
 from dfs.protocol.limits import MAX_PAGE, Token
 from dfs.protocol.messages.files import Operation
 from dfs.protocol.messages.public import Public
-from dfs.protocol.values import Name, Properties
+from dfs.protocol.values import LockMode, Name, Properties
 
 MAX_RULES = 100  # of one top folder
 
@@ -20,6 +21,54 @@ MAX_RULES = 100  # of one top folder
 def top_folder(name: str) -> str:
     """The top folder that a name counts for."""
     return name[: name.find("/") + 1]
+
+
+class Versioning(enum.IntEnum):
+    OFF = 0
+    ENABLED = 1
+    SUSPENDED = 2
+
+
+@record
+class Locking:
+    """The folder allows locks.  A new version that asks for no retention gets one of ``mode`` for ``default_ms``.  No
+    lock in compliance mode reaches further ahead than ``longest_ms``."""
+
+    mode: LockMode = LockMode.NONE
+    default_ms: U64 = 0
+    longest_ms: U64 = 3653 * 86_400_000
+
+
+@record
+class Schedule:
+    """Take a snapshot ``every_ms``, and keep the newest ``count`` of them."""
+
+    every_ms: U64
+    count: U16
+
+
+@record
+class HistorySettings:
+    """What only an admin decides.  Every moment within ``window_ms`` can be read; ``feed``: changes are recorded."""
+
+    window_ms: U64 = 0
+    schedules: Annotated[tuple[Schedule, ...], AtMost(4)] = ()
+    feed: bool = False
+
+
+@record
+class PastUsage:
+    """What the past of a top folder holds, in files and bytes.  Bytes that several files share count for each.
+
+    ``versions`` are older S3 versions and delete markers, and count for the quota.  ``trashed`` files are in the trash.
+    ``held`` files have left it, and are kept by the window or a snapshot."""
+
+    versions: U64 = 0
+    version_bytes: U64 = 0
+    trashed: U64 = 0
+    trashed_bytes: U64 = 0
+    held: U64 = 0
+    held_bytes: U64 = 0
 
 
 @record
@@ -30,6 +79,9 @@ class FolderSettings:
 
     properties: Properties | None = None
     public: Public = Public()
+    history: HistorySettings = HistorySettings()
+    versioning: Versioning = Versioning.OFF
+    locking: Locking | None = None
 
 
 @record
@@ -39,7 +91,7 @@ class GetFolder:
 
 @record
 class FolderInfo:
-    """A top folder.  It ``exists`` while any name lies in it, but it can have settings before that.
+    """A top folder.  It ``exists`` while any name or version lies in it, but it can have settings before that.
 
     ``created_ms`` is the wall time of its marker, or of its first file if it has no marker."""
 
@@ -47,6 +99,7 @@ class FolderInfo:
     has_marker: bool
     created_ms: U64
     settings: FolderSettings
+    past: PastUsage = PastUsage()
 
 
 @record
@@ -108,12 +161,15 @@ class ListUsage:
 
 @record
 class Usage:
-    """The names below a top folder and the sum of their sizes; replicas and the trash do not count."""
+    """The names below a top folder and the sum of their sizes; replicas and the trash do not count.
+
+    ``past`` is None unless it has older versions, or files that a window or a snapshot holds."""
 
     folder: Name
     files: U64
     bytes: U64
     quota: U64 | None
+    past: Annotated[PastUsage | None, Since(5)] = None
 
 
 @record
@@ -136,13 +192,19 @@ class SetQuota:
 @record
 class ExpiryRule:
     """Files whose names begin with ``prefix`` are deleted ``after_ms`` after they were stored, and multipart uploads
-    are aborted ``uploads_after_ms`` after they began; 0 is never.  ``name`` is the user's own for the rule."""
+    are aborted ``uploads_after_ms`` after they began; 0 is never.  ``name`` is the user's own for the rule.
+
+    An older version is erased ``older_after_ms`` after it was replaced, unless it is among the newest ``keep_older``
+    of them.  With ``lone_markers`` a delete marker goes when it is the only version left."""
 
     prefix: Name
     after_ms: U64
     uploads_after_ms: U64 = 0
     name: Annotated[str, Text(255)] = ""
     enabled: bool = True
+    older_after_ms: Annotated[U64, Since(5)] = 0
+    keep_older: Annotated[U16, Since(5)] = 0
+    lone_markers: Annotated[bool, Since(5)] = False
 
 
 @record

@@ -75,6 +75,11 @@ def to_publish(request: m.SetPublic) -> list[Need]:
     return [(m.Right.MANAGE, request.folder), *given]
 
 
+def past_lock(right: m.Right, name: str, weakens: bool) -> list[Need]:
+    """Getting past a lock needs MANAGE as well."""
+    return [(right, name), *([(m.Right.MANAGE, name)] if weakens else [])]
+
+
 def needs(of_request: Callable[[Any], Iterable[Need]]) -> Rights:
     """For a request that the audit log treats as a read."""
     return Rights(of_request)

@@ -40,6 +40,7 @@ from dfs.protocol.messages.rights import (
     needs,
     on_files,
     on_upload,
+    past_lock,
     to_move,
     to_publish,
 )
@@ -159,6 +160,25 @@ REQUESTS: dict[int, Entry] = {
     0x54: _client(m.SetQuota, m.Done, ADMIN_CHANGE),
     0x55: _client(m.GetExpiry, m.Expiry, needs(lambda r: [(LIST | DELETE, r.folder)])),
     0x56: _client(m.SetExpiry, m.Done, changes(lambda r: [(DELETE, r.folder)])),
+    # the past
+    0x72: _client(m.GetMoment, m.Moment, needs(lambda r: [(READ | LIST, Below(r.folder))])),
+    0x73: _client(m.SetHistory, m.Done, ADMIN_CHANGE),
+    0x74: _client(m.DropHistory, m.Done, ADMIN_CHANGE),
+    0x75: _client(m.ListFormer, m.FormerPage, needs(lambda r: [(LIST, r.name)])),
+    0xE4: _client(m.PurgeFile, m.FileInfo, changes(lambda r: [(DELETE, r.file_id)])),
+    0xE5: _client(m.CreateSnapshot, m.Snapshot, ADMIN_CHANGE),
+    0xEB: _client(m.DropSnapshot, m.Done, ADMIN_CHANGE),
+    0xEC: _client(m.LockSnapshot, m.Snapshot, ADMIN_CHANGE),
+    0xED: _client(m.ListSnapshots, m.Snapshots, needs(lambda r: [(READ | LIST, Below(r.folder))])),
+    0xEE: _client(m.SetVersioning, m.Done, changes(lambda r: [(m.Right.MANAGE, r.folder)])),
+    0xEF: _client(m.ListVersions, m.VersionPage, needs(lambda r: [(LIST, Below(r.prefix))])),
+    0xF0: _client(m.MarkDeleted, m.Version, changes(lambda r: [(DELETE, r.name)])),
+    0xF1: _client(m.EraseVersion, m.Version, changes(lambda r: past_lock(DELETE, r.name, r.bypass))),
+    0xF2: _client(m.SetLocking, m.Done, changes(lambda r: [(m.Right.MANAGE, r.folder)])),
+    0xF3: _client(
+        m.SetLock, m.FileInfo, changes(lambda r: past_lock(WRITE, r.name, r.bypass or r.legal_hold is False))
+    ),
+    0xF4: _client(m.ListChanges, m.ChangePage, needs(lambda r: [(LIST, Below(r.folder))])),
     # the cluster
     0x76: _client(m.Echo, m.Echoed, Rights(rank=Rank.GUEST), purpose=None),  # on any connection
     0x0D: _client(m.GetStatus, m.Status, ANY_USER),
@@ -226,6 +246,13 @@ REQUESTS: dict[int, Entry] = {
 ANSWERS: dict[int, type[Any]] = {
     0x80: m.Done,
     0x110: m.FolderInfo,
+    0x111: m.Moment,
+    0x112: m.FormerPage,
+    0x113: m.Snapshot,
+    0x114: m.Snapshots,
+    0x115: m.Version,
+    0x116: m.VersionPage,
+    0x117: m.ChangePage,
     0x81: m.UploadGranted,
     0x82: m.Placements,
     0x83: m.Lease,

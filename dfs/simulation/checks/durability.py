@@ -147,8 +147,8 @@ class DurabilityCheck:
         head = max((machine.head for machine in machines), key=lambda head: head.index)
         if problem := sharing_problem(store_of(leader.program)):
             self.violated(problem)
-        if head.waiting:
-            return f"{head.waiting} deleted files wait"
+        if head.waiting or head.stand_ins:
+            return f"{head.waiting + head.stand_ins} deleted files wait"
         if head.garbage or head.uploads:
             return f"{head.garbage} files of garbage and {head.uploads} uploads are left"
         return self.replica_problem(full=True) or self.left_over()

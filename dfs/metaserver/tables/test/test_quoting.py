@@ -9,7 +9,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.metaserver.apply import files, nodes, uploads
 from dfs.metaserver.apply import rebuild as rebuilding
-from dfs.metaserver.apply.quoting import quoted
+from dfs.metaserver.tables.quoting import quoted
 
 LATER = "\N{HANGUL SYLLABLE GA}\U0001fae8"  # the second came with Unicode 15: Python 3.11 does not know it
 

@@ -1,0 +1,329 @@
+"""The past of folders: moments, differences, undo, windows, snapshots and the feed of changes (doc/history.md)."""
+
+from __future__ import annotations
+
+import enum
+from collections.abc import AsyncIterator, Callable, Iterable, Sequence
+from contextlib import suppress
+from datetime import UTC, datetime
+from functools import partial
+from typing import TYPE_CHECKING, Any, TypeVar
+
+from attrs import frozen
+
+from dfs.client.concurrency import gather
+from dfs.client.context import Context
+from dfs.client.errors import BadTime
+from dfs.client.folders import under
+from dfs.client.names import check_name
+from dfs.client.times import FORMS, parse_time, show_time, with_zone
+from dfs.protocol import messages as m
+from dfs.protocol.errors import (
+    BadRequest,
+    DFSError,
+    FileExists,
+    FileNotFound,
+    Forbidden,
+    HistoryGone,
+    Locked,
+    PreconditionFailed,
+    QuotaExceeded,
+)
+from dfs.protocol.messages.files import FileInfo
+from dfs.protocol.messages.folders import HistorySettings, Schedule, top_folder
+from dfs.protocol.messages.history import Moment, Retention, Snapshot
+from dfs.protocol.values import NOTHING, Lock, Properties, When
+
+if TYPE_CHECKING:
+    from dfs.client.api import Client
+
+Answer = TypeVar("Answer")
+
+AT_ONCE = 32  # steps of an undo
+
+Past = str | datetime | Moment
+"""A time as people type it, the label of a snapshot, a datetime, or a moment that was found before."""
+
+
+class DifferenceKind(enum.Enum):
+    ADDED = "added"
+    DELETED = "deleted"
+    REPLACED = "replaced"
+    PROPERTIES = "properties"
+
+
+@frozen
+class Difference:
+    """A name that differs between two moments: the file that it had ``before``, and the one that it has ``after``."""
+
+    name: str
+    before: FileInfo | None
+    after: FileInfo | None
+
+    @property
+    def kind(self) -> DifferenceKind:
+        if self.before is None or self.after is None:
+            return DifferenceKind.ADDED if self.before is None else DifferenceKind.DELETED
+        return DifferenceKind.PROPERTIES if has_same_bytes(self.before, self.after) else DifferenceKind.REPLACED
+
+
+@frozen
+class UndoResult:
+    """How many names were ``restored`` and ``deleted``, how many newer ones were ``kept``, and what ``failed``."""
+
+    restored: int
+    deleted: int
+    kept: int
+    failed: tuple[tuple[Difference, DFSError], ...]
+
+
+def has_same_bytes(one: FileInfo, other: FileInfo) -> bool:
+    return (one.origin or one.file_id) == (other.origin or other.file_id) or one.digest == other.digest
+
+
+def view_of(moment: Moment) -> When:
+    """Reads at a moment that was exact fail if it stops being so."""
+    return When(moment.stamp, moment.folder if moment.is_exact else None)
+
+
+def milliseconds(seconds: float) -> int:
+    """Raises BadRequest."""
+    if not 0 <= seconds < 1 << 40:
+        raise BadRequest(f"{seconds} is not a usable number of seconds")
+    return round(seconds * 1000)
+
+
+class History:
+    """``fs.history``: a folder as it was.  Settings and snapshots belong to top folders, and to admins."""
+
+    def __init__(self, context: Context, client: Client) -> None:
+        self._context, self._client = context, client
+
+    async def moment(self, name: str, when: Past = "now", *, partial: bool = False) -> Moment:
+        """Find a moment in the past of a file or folder, for :meth:`dfs.client.api.Client.at`.
+
+        :param name: only its top folder counts, so write a top folder with its ``/``.  "" stands for all folders.
+        :param when: such as ``10m``, ``yesterday``, ``2026-03-01T12:00``, the label of a snapshot, or a datetime.
+        :param partial: accept a moment of which some files may be gone.  Its ``is_exact`` is false then.
+        :raises BadTime: ``when`` is no time and no snapshot, is ambiguous, or lies in the future.
+        :raises HistoryGone: the moment is older than the history.
+        """
+        moment = when if isinstance(when, Moment) else await self._find(top_folder(name), when)
+        if not moment.is_exact and not partial:
+            raise HistoryGone(
+                f"the history of {moment.folder or 'the cluster'} is complete only from "
+                f"{show_time(moment.exact_from_ms + 999)} on, and {show_time(moment.wall_ms)} is before that",
+                hint="choose a later time or a snapshot, or take what is left with --partial",
+            )
+        return moment
+
+    async def _find(self, folder: str, when: str | datetime) -> Moment:
+        now = datetime.fromtimestamp(self._context.runtime.wall_time(), UTC)
+        try:
+            time = parse_time(when, now) if isinstance(when, str) else with_zone(when)
+        except BadTime as error:
+            if error.hint != FORMS or not isinstance(when, str) or not 0 < len(when.encode(errors="replace")) < 256:
+                raise
+            try:
+                return await self._context.ask(m.GetMoment(folder, None, when), Moment)
+            except FileNotFound:
+                raise BadTime(f"{when!r} is neither a time nor a snapshot of {folder or '/'}", FORMS) from None
+        wall_ms = max(0, round(time.timestamp() * 1000))
+        if time > now:
+            raise BadTime(f"{time.isoformat()} lies in the future", "check the date and the time zone")
+        return await self._context.ask(m.GetMoment(folder, None if time == now else wall_ms, ""), Moment)
+
+    async def former(self, name: str) -> AsyncIterator[m.FormerFile]:
+        """The files that had this name and are still kept, oldest first.  Any of them can be restored by its id."""
+        check_name(name)
+        after = 0
+        while files := (await self._context.ask(m.ListFormer(name, after), m.FormerPage)).files:
+            for file in files:
+                yield file
+            after = files[-1].until
+
+    async def diff(
+        self, prefix: str, before: Past, after: Past | None = None, *, partial: bool = False
+    ) -> AsyncIterator[Difference]:
+        """The names with this prefix that differ between two moments, in byte order.  ``after`` is now unless given."""
+        old = self._client.at(await self.moment(prefix, before, partial=partial)).list(prefix)
+        later = self._client if after is None else self._client.at(await self.moment(prefix, after, partial=partial))
+        new = later.list(prefix)
+        left, right = await anext(old, None), await anext(new, None)
+        while left or right:
+            name = min((info.name for info in (left, right) if info), key=str.encode)
+            found = Difference(name, *(info if info and info.name == name else None for info in (left, right)))
+            if found.kind is not DifferenceKind.PROPERTIES or _properties(left) != _properties(right):
+                yield found
+            left = await anext(old, None) if found.before else left
+            right = await anext(new, None) if found.after else right
+
+    async def undo(
+        self,
+        prefix: str,
+        to: Past,
+        *,
+        delete: bool = False,
+        partial: bool = False,
+        differences: Sequence[Difference] | None = None,
+        told: Callable[[Difference, DFSError | None], None] | None = None,
+    ) -> UndoResult:
+        """Give the names with this prefix the files and properties that they had at a moment.  No bytes are moved.
+        It can be repeated after an interruption, and it can be undone itself.
+
+        :param delete: also delete the names that were added since.  The moment must be exact for that.
+        :param partial: see :meth:`moment`.
+        :param differences: undo only these, as :meth:`diff` gave them.  A name that has changed since is not touched.
+        :param told: is called after each name, with the error if it failed.
+        """
+        moment = await self.moment(prefix, to, partial=partial)
+        if delete and not moment.is_exact:
+            hint = "leave --delete out, or choose a later time"
+            raise BadRequest("some files of that moment are gone, so new names cannot be told from old ones", hint)
+        if differences is None:
+            differences = [each async for each in self.diff(prefix, moment, partial=True)]
+        added = [each for each in differences if each.before is None]
+        changed = [each for each in differences if each.before is not None]
+        over_quota = await self._undo_all(changed, told, QuotaExceeded)
+        failed = [each for each in over_quota if not isinstance(each[1], QuotaExceeded)]
+        undeleted = await self._undo_all(added, told) if delete else []
+        failed += await self._undo_all([each for each, error in over_quota if isinstance(error, QuotaExceeded)], told)
+        deleted, kept = (len(added) - len(undeleted), 0) if delete else (0, len(added))
+        return UndoResult(len(changed) - len(failed), deleted, kept, (*failed, *undeleted))
+
+    async def _undo_all(
+        self,
+        differences: Iterable[Difference],
+        told: Callable[[Difference, DFSError | None], None] | None,
+        untold: type[DFSError] | tuple[()] = (),
+    ) -> list[tuple[Difference, DFSError]]:
+        """Returns those that failed.  Errors of the class ``untold`` are left to a second try."""
+        todo, failed = iter(differences), list[tuple[Difference, DFSError]]()
+
+        async def work() -> None:
+            for each in todo:
+                try:
+                    await self._undo_one(each)
+                except (FileNotFound, FileExists, PreconditionFailed, Forbidden, QuotaExceeded, BadRequest) as error:
+                    failed.append((each, error))
+                    if told and not isinstance(error, untold):
+                        told(each, error)
+                else:
+                    if told:
+                        told(each, None)
+
+        await gather(self._context.runtime.reactor, (work() for _ in range(AT_ONCE)))
+        return failed
+
+    async def _undo_one(self, found: Difference) -> None:
+        client, present = self._client, found.after.file_id if found.after else NOTHING
+        if found.before is None:
+            await client.delete(found.name, if_version=present)
+        elif found.kind is DifferenceKind.PROPERTIES:
+            former = _properties(found.after)
+            await client.set_properties(found.name, _properties(found.before), if_version=present, former=former)
+        else:
+            await client.restore(found.before.file_id, if_version=present)
+
+    # ---- windows
+
+    async def configure(
+        self,
+        folder: str,
+        *,
+        keep: float | None = None,
+        schedules: Sequence[Schedule] | None = None,
+        feed: bool | None = None,
+    ) -> HistorySettings:
+        """Change what a top folder keeps.  What is None stays as it is; ``fs.folders.info`` shows the settings.
+
+        :param keep: the window, in seconds: every moment that is younger can be read and restored.  0 ends it.
+        :param schedules: at most four, in place of those that it has.  Snapshots that were taken stay.
+        :param feed: whether it records its changes for :meth:`changes`.
+        """
+        former = (await self._client.folders.info(folder)).settings.history
+        wanted = HistorySettings(
+            former.window_ms if keep is None else milliseconds(keep),
+            former.schedules if schedules is None else tuple(schedules),
+            former.feed if feed is None else feed,
+        )
+        await self._change(m.SetHistory, m.Done, folder, wanted, former)
+        return wanted
+
+    async def drop(self, folder: str, before: Past = "now") -> list[Snapshot]:
+        """Give up the past of a top folder before a moment, to get its space back: the window, the trash and the
+        snapshots.  S3 versions stay.  Returns the snapshots that stay because they are locked."""
+        stamp, locked = (await self.moment(under(folder), before, partial=True)).stamp, []
+        await self._change(m.DropHistory, m.Done, folder, stamp)
+        for snapshot in await self.snapshots(folder):
+            if snapshot.stamp < stamp or (before == "now" and snapshot.stamp == stamp):
+                try:
+                    await self.delete_snapshot(folder, snapshot.label)
+                except Locked:
+                    locked.append(snapshot)
+        trashed = iter([
+            each.info.file_id async for each in self._client.trash()
+            if each.info.name.startswith(under(folder)) and each.until <= stamp
+        ])  # fmt: skip
+
+        async def purge() -> None:
+            for file_id in trashed:
+                with suppress(FileNotFound):
+                    await self._context.mutate(partial(m.PurgeFile, file_id=file_id), FileInfo)
+
+        await gather(self._context.runtime.reactor, (purge() for _ in range(AT_ONCE)))
+        return locked
+
+    # ---- snapshots
+
+    async def create_snapshot(
+        self, folder: str, label: str, *, at: Past | None = None, lock: Lock | None = None
+    ) -> Snapshot:
+        """Keep a top folder as it is now, or as it was ``at`` an exact moment.  It takes no time and copies nothing.
+
+        :raises FileExists: the folder has a snapshot with this label, or of that very moment.
+        """
+        with suppress(BadTime):
+            parse_time(label, datetime.fromtimestamp(self._context.runtime.wall_time(), UTC))
+            raise BadRequest(f"{label!r} would be read as a time", hint=f"choose another label, such as snap-{label}")
+        stamp = None if at is None else (await self.moment(under(folder), at)).stamp
+        return await self._change(m.CreateSnapshot, Snapshot, folder, label, stamp, lock)
+
+    async def snapshots(self, folder: str) -> tuple[Snapshot, ...]:
+        """The snapshots of a top folder, oldest first."""
+        return (await self._context.ask(m.ListSnapshots(under(folder)), m.Snapshots)).snapshots
+
+    async def delete_snapshot(self, folder: str, label: str, *, bypass: bool = False) -> None:
+        """The files that only this snapshot holds end.  Raises FileNotFound, Locked."""
+        await self._change(m.DropSnapshot, m.Done, folder, label, bypass)
+
+    async def lock_snapshot(
+        self,
+        folder: str,
+        label: str,
+        *,
+        retention: Retention | None = None,
+        legal_hold: bool | None = None,
+        bypass: bool = False,
+    ) -> Snapshot:
+        """Change the lock of a snapshot, as ``fs.versions.set_lock`` does for a version."""
+        return await self._change(m.LockSnapshot, Snapshot, folder, label, retention, legal_hold, bypass)
+
+    # ---- the feed
+
+    async def changes(self, folder: str, after: int | None = None) -> m.ChangePage:
+        """The next changes in a top folder after a stamp.  Without one it gives only the present ``position``.
+
+        :raises HistoryGone: the feed keeps seven days or 200,000 changes, and some after that stamp are gone.
+        """
+        return await self._context.ask(m.ListChanges(under(folder), after), m.ChangePage)
+
+    async def _change(self, request: Callable[..., object], answer: type[Answer], folder: str, *fields: Any) -> Answer:
+        check_name(folder)
+        return await self._context.mutate(
+            lambda operation: request(operation, under(folder), *fields), answer, repeatable=False
+        )
+
+
+def _properties(info: FileInfo | None) -> Properties:
+    return (info and info.properties) or Properties()

@@ -1,0 +1,59 @@
+"""Times as people type them: ``10m``, ``2 hours ago``, ``yesterday``, ``2026-03-01T12:00``."""
+
+from __future__ import annotations
+
+import re
+from datetime import UTC, datetime, timedelta
+
+from dfs.client.errors import BadTime
+
+FORMS = "write it as in 10m, 2d, yesterday, 2026-03-01, 2026-03-01T12:00 or 2026-03-01T12:00Z"
+_UNITS = {
+    name: seconds
+    for names, seconds in (
+        ("s sec secs second seconds", 1),
+        ("m min mins minute minutes", 60),
+        ("h hour hours", 3600),
+        ("d day days", 86_400),
+        ("w week weeks", 604_800),
+    )
+    for name in names.split()
+}
+_AMOUNT = r"([0-9]+(?:\.[0-9]+)?) ?([a-zA-Z]+) ?"
+
+
+def parse_time(text: str, now: datetime) -> datetime:
+    """The time that the text names, with its zone.  One without a zone is local time.
+
+    A duration, as in ``1h30m``, means that long before ``now``, and ``yesterday`` is the same as ``1d``.  A date means
+    the beginning of that day.  Raises BadTime, also for a local time that a change of the clocks skips or repeats."""
+    words = {"now": "0s", "yesterday": "1d"}.get(text.strip().lower(), text.strip()).removesuffix(" ago")
+    try:
+        if re.fullmatch(f"(?:{_AMOUNT})+", words):
+            if re.search(r"[0-9] ?M(?![a-zA-Z])", words):
+                raise BadTime(f"{text!r} may mean minutes or months", "write m for minutes, and days for months")
+            seconds = sum(float(number) * _UNITS[unit.lower()] for number, unit in re.findall(_AMOUNT, words))
+            return (now - timedelta(seconds=seconds)).astimezone()
+        if re.match(r"[0-9]{4}-[0-9]{2}-[0-9]{2}", words):
+            return with_zone(datetime.fromisoformat(words))
+    except (KeyError, ValueError, OverflowError, OSError):
+        pass  # the sentence below names the forms that are known
+    raise BadTime(f"{text!r} is not a time", FORMS)
+
+
+def with_zone(time: datetime) -> datetime:
+    """A time without a zone is taken as local time.  Raises BadTime where that is not exactly one moment."""
+    if time.tzinfo is not None:
+        return time
+    first, second = time.replace(fold=0).astimezone(), time.replace(fold=1).astimezone()
+    if first != second:
+        raise BadTime(
+            f"{time.isoformat()} is ambiguous here, because the clocks were changed then",
+            f"add the zone, as in {time.replace(tzinfo=first.tzinfo).isoformat()}",
+        )
+    return first
+
+
+def show_time(wall_ms: int) -> str:
+    """Local time with its zone, in a form that :func:`parse_time` reads."""
+    return datetime.fromtimestamp(wall_ms // 1000, UTC).astimezone().isoformat()

@@ -1,0 +1,100 @@
+"""S3 versions and object lock (doc/history.md)."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator, Callable
+from typing import Any, TypeVar
+
+from dfs.client.context import Context
+from dfs.client.folders import PAGE, under
+from dfs.client.names import check_name
+from dfs.protocol import messages as m
+from dfs.protocol.messages.files import FileInfo
+from dfs.protocol.messages.folders import Locking, Versioning
+from dfs.protocol.messages.history import Retention, Version, VersionPage
+from dfs.protocol.values import FileId, Properties, When
+
+Answer = TypeVar("Answer")
+
+
+class Versions:
+    """``fs.versions``: the versions of names in a top folder, and their locks.  The version id 0 is S3's "null".
+
+    To read a version, use ``fs.at_version``.  To copy one, give ``Source(name, version_id=...)``."""
+
+    def __init__(self, context: Context) -> None:
+        self._context = context
+
+    async def enable(self, folder: str) -> None:
+        """From now on a replaced or deleted file stays as a version until it is erased.  Needs the right `manage`."""
+        await self._change(m.SetVersioning, m.Done, under(folder), Versioning.ENABLED)
+
+    async def suspend(self, folder: str) -> None:
+        """Keep the versions that are there, but make no new ones.  Raises Locked if the folder allows locks."""
+        await self._change(m.SetVersioning, m.Done, under(folder), Versioning.SUSPENDED)
+
+    async def page(
+        self, prefix: str, *, delimiter: str = "", after: str = "", after_id: int | None = None, limit: int = PAGE
+    ) -> VersionPage:
+        """At most ``limit`` versions and folders, behind the version ``after_id`` of the name ``after``."""
+        return await self._context.ask(m.ListVersions(prefix, delimiter, after, after_id, limit), VersionPage)
+
+    async def list(self, prefix: str = "") -> AsyncIterator[Version]:
+        """All versions and delete markers of the names with this prefix, by name and the newest first."""
+        page = VersionPage((), (), True, "", None)
+        while page.more:
+            page = await self.page(prefix, after=page.after, after_id=page.after_id)
+            for version in page.versions:
+                yield version
+
+    async def id_of(self, file_id: int) -> int:
+        """The version id that an upload got, by the ``file_id`` of its result, even if it was replaced since."""
+        return (await self._context.ask(m.GetFile(None, FileId(file_id), when=When()), m.FileInfo)).version_id
+
+    async def delete(self, name: str, *, if_version: int = 0) -> Version:
+        """Delete a name in a folder that has versions, and return the delete marker.  The name need not be there.
+
+        :param if_version: only if the name has the file of this ``file_id``.
+        """
+        return await self._change(m.MarkDeleted, Version, name, if_version)
+
+    async def erase(self, name: str, version_id: int, *, bypass: bool = False) -> Version:
+        """Remove one version or delete marker, and return it.  If the newest one left is a file, it has the name again.
+
+        :param bypass: even if it is locked in governance mode.  Needs the right `manage`.
+        :raises FileNotFound, Locked:
+        """
+        return await self._change(m.EraseVersion, Version, name, version_id, bypass)
+
+    async def set_tags(self, name: str, version_id: int, properties: Properties, former: Properties) -> FileInfo:
+        """Give a version these properties, which may differ from its ``former`` ones in S3 tags only."""
+        return await self._change(m.SetProperties, FileInfo, name, 0, properties, former, version_id)
+
+    async def set_locking(self, folder: str, locking: Locking | None = None) -> None:
+        """Allow locks in a top folder, for good, and set the default for new versions.  Needs the right `manage`.
+
+        :raises PreconditionFailed: versioning is not enabled.
+        """
+        await self._change(m.SetLocking, m.Done, under(folder), locking or Locking())
+
+    async def set_lock(
+        self,
+        name: str,
+        version_id: int | None = None,
+        *,
+        retention: Retention | None = None,
+        legal_hold: bool | None = None,
+        bypass: bool = False,
+    ) -> FileInfo:
+        """Change the lock of a version, or of the present file.  What is None stays; ``FileInfo.lock`` shows the lock.
+
+        A retention can always be extended.  To shorten it or to change its mode takes ``bypass`` in governance mode,
+        and is impossible in compliance mode.  ``bypass`` and the lifting of a hold need the right `manage`.
+
+        :raises FileNotFound, Locked:
+        """
+        return await self._change(m.SetLock, FileInfo, name, version_id, retention, legal_hold, bypass)
+
+    async def _change(self, request: Callable[..., object], answer: type[Answer], name: str, *fields: Any) -> Answer:
+        check_name(name)
+        return await self._context.mutate(lambda operation: request(operation, name, *fields), answer, repeatable=False)

@@ -1,0 +1,40 @@
+"""The feed of a folder: a row for each change of a name, written by the entry that makes the change."""
+
+from __future__ import annotations
+
+from attrs import evolve
+
+from dfs.metaserver.tables.records import NEVER, FileRecord
+from dfs.metaserver.tables.schema import FEED
+from dfs.metaserver.tables.transaction import Transaction
+from dfs.protocol.messages.folders import top_folder
+from dfs.protocol.messages.history import FEED_MS, FEED_ROWS, Change, ChangeKind
+from dfs.protocol.values import ETAG
+
+
+def note(state: Transaction, name: str, kind: ChangeKind, version_id: int, file: FileRecord | None = None) -> None:
+    """Of several steps that one change takes at one name, the last one stays."""
+    record = state.folder(name)
+    if not record.settings.history.feed:
+        return
+    key = top_folder(name), state.stamp(), name
+    if not state.has(FEED, *key):
+        state.put_folder(key[0], evolve(record, feed_rows=record.feed_rows + 1))
+    etag = file.properties.get(ETAG).encode()[:255].decode(errors="ignore") if file and file.properties else ""
+    state.put(FEED, *key, Change(key[1], name, kind, state.wall_ms(), version_id, file.size if file else 0, etag))
+
+
+def outdated(state: Transaction, folder: str, limit: int) -> list[tuple[str, int, str]]:
+    """The keys of the oldest rows that are to go."""
+    record = state.folder(folder)
+    start = (state.head.time_ms - FEED_MS) * 1000 if record.settings.history.feed else NEVER
+    keys = state.keys(FEED, limit, folder + "\0") if record.feed_rows else []
+    return [key for at, key in enumerate(keys) if key[1] < start or record.feed_rows - at > FEED_ROWS]
+
+
+def trim(state: Transaction, folder: str, limit: int) -> None:
+    for key in outdated(state, folder, limit):
+        record = state.folder(folder)
+        state.put(FEED, *key, None)
+        record = evolve(record, feed_rows=record.feed_rows - 1, feed_from=max(record.feed_from, key[1]))
+        state.put_folder(folder, record)

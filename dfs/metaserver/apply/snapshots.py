@@ -1,0 +1,200 @@
+"""The rules of windows, snapshots and their schedules: what an admin decides about a folder's past.
+
+A snapshot is one row, whatever the folder holds.  It takes effect when a file is judged (dfs.metaserver.apply.past).
+When a window moves on or a snapshot is dropped, the leader has the files that they held judged again, STEP an entry.
+"""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from datetime import UTC, datetime, timedelta
+
+from attrs import evolve
+
+from dfs.metaserver.apply import feed, locks, past, settings
+from dfs.metaserver.apply.answers import Changed
+from dfs.metaserver.apply.commands import TendHistory
+from dfs.metaserver.apply.folders import check_top_folder
+from dfs.metaserver.tables.folders import STEP
+from dfs.metaserver.tables.history import floor_of, present_stamp, wall_time
+from dfs.metaserver.tables.quoting import quoted
+from dfs.metaserver.tables.records import MAX_CLOCKS, NEVER, FolderRecord, SnapshotRecord
+from dfs.metaserver.tables.schema import CLOCKS, IN_SNAPSHOT, IN_WINDOW, SNAPSHOTS
+from dfs.metaserver.tables.transaction import Transaction
+from dfs.protocol.errors import BadRequest, FileExists, FileNotFound, HistoryGone, Locked, PreconditionFailed
+from dfs.protocol.messages import Done
+from dfs.protocol.messages.folders import Locking
+from dfs.protocol.messages.history import (
+    MAX_SNAPSHOTS,
+    CreateSnapshot,
+    DropHistory,
+    DropSnapshot,
+    LockSnapshot,
+    SetHistory,
+    Snapshot,
+)
+from dfs.protocol.values import LAST_DATE_MS
+
+SHORTEST_PERIOD_MS = 1000
+
+
+def set_history(state: Transaction, command: SetHistory) -> Done:
+    folder, history = command.folder, command.history
+    check_top_folder(folder)
+    periods = [schedule.every_ms for schedule in history.schedules]
+    if len(set(periods)) < len(periods) or any(period < SHORTEST_PERIOD_MS for period in periods):
+        raise BadRequest("each schedule needs a period of its own, of at least a second")
+    counts = [schedule.count for schedule in history.schedules]
+    if 0 in counts or sum(counts) + len(counts) > MAX_SNAPSHOTS:
+        raise BadRequest(f"a schedule keeps at least one snapshot, and a folder fewer than {MAX_SNAPSHOTS} in all")
+    record = state.folder(folder)
+    if command.former != record.settings.history:
+        raise PreconditionFailed(f"somebody else changed the history settings of {quoted(folder)}", hint="try again")
+    if record.settings.history.window_ms and not history.window_ms:
+        record = evolve(record, dropped_before=state.stamp())  # the record stays until the window is empty
+    if history.feed and not record.settings.history.feed:
+        record = evolve(record, feed_from=state.stamp())
+    state.put_folder(folder, evolve(record, schedule_ms=0))
+    settings.change(state, folder, history=history)
+    return Done()
+
+
+def drop_history(state: Transaction, command: DropHistory) -> Done:
+    check_top_folder(command.folder)
+    record = state.folder(command.folder)
+    stamp = max(record.dropped_before, min(command.stamp, present_stamp(state.head)))
+    state.put_folder(command.folder, evolve(record, dropped_before=stamp))
+    return Done()
+
+
+# ---- snapshots
+
+
+def _all(state: Transaction, folder: str) -> list[SnapshotRecord]:
+    return [row for stamp in state.folder(folder).snapshots if (row := state.get(SNAPSHOTS, folder, stamp))]
+
+
+def _labelled(state: Transaction, folder: str, label: str) -> SnapshotRecord:
+    check_top_folder(folder)
+    for row in _all(state, folder):
+        if row.snapshot.label == label:
+            return row
+    raise FileNotFound(f"{quoted(folder)} has no snapshot {quoted(label)}", hint="`dfs snapshot list` shows them")
+
+
+def create(state: Transaction, command: CreateSnapshot) -> Snapshot:
+    check_top_folder(command.folder)
+    if command.stamp is None:
+        stamp, wall_ms = state.stamp(), state.wall_ms()
+    elif floor_of(state.get, command.folder, state.head) <= command.stamp <= present_stamp(state.head):
+        clocks = [(key[0], row) for key in state.keys(CLOCKS, MAX_CLOCKS) if (row := state.get(CLOCKS, *key))]
+        stamp, wall_ms = command.stamp, wall_time(clocks, command.stamp)
+    else:
+        raise HistoryGone(f"not all files that {quoted(command.folder)} had at that moment are kept")
+    return _create(state, command.folder, Snapshot(command.label, stamp, wall_ms, 0, command.lock))
+
+
+def _create(state: Transaction, folder: str, snapshot: Snapshot) -> Snapshot:
+    record, stamp = state.folder(folder), snapshot.stamp
+    if not snapshot.label or "\0" in snapshot.label:
+        raise BadRequest("a snapshot needs a label")
+    for row in _all(state, folder):
+        if row.snapshot.label == snapshot.label or row.snapshot.stamp == stamp:
+            raise FileExists(f"{quoted(folder)} has the snapshot {quoted(row.snapshot.label)} already")
+    if len(record.snapshots) + len(record.dropped) >= MAX_SNAPSHOTS:
+        raise BadRequest(f"{quoted(folder)} has {MAX_SNAPSHOTS} snapshots", hint="delete some, then wait a moment")
+    state.put(SNAPSHOTS, folder, stamp, SnapshotRecord(snapshot, locks.new_lock(state, snapshot.lock)))
+    dropped = tuple(each for each in record.dropped if each != stamp)
+    state.put_folder(folder, evolve(record, snapshots=tuple(sorted((*record.snapshots, stamp))), dropped=dropped))
+    return snapshot
+
+
+def drop(state: Transaction, command: DropSnapshot) -> Done:
+    _drop(state, command.folder, _labelled(state, command.folder, command.label), command.bypass)
+    return Done()
+
+
+def _drop(state: Transaction, folder: str, row: SnapshotRecord, bypass: bool) -> None:
+    locks.check_lock(state, f"the snapshot {quoted(row.snapshot.label)}", row.snapshot.lock, row.deadline_ms, bypass)
+    record, stamp = state.folder(folder), row.snapshot.stamp
+    state.put(SNAPSHOTS, folder, stamp, None)
+    left = tuple(each for each in record.snapshots if each != stamp)
+    state.put_folder(folder, evolve(record, snapshots=left, dropped=(*record.dropped, stamp)))
+
+
+def lock(state: Transaction, command: LockSnapshot) -> Snapshot:
+    row = _labelled(state, command.folder, command.label)
+    what, former = f"the snapshot {quoted(command.label)}", row.snapshot.lock or locks.UNLOCKED
+    new, deadline_ms = locks.changed(state, what, former, row.deadline_ms, command, Locking().longest_ms)
+    snapshot = evolve(row.snapshot, lock=None if new == locks.UNLOCKED else new)
+    state.put(SNAPSHOTS, command.folder, snapshot.stamp, SnapshotRecord(snapshot, deadline_ms))
+    return snapshot
+
+
+def _run_schedules(state: Transaction, folder: str) -> None:
+    """Take the snapshots that are due, and drop the oldest beyond each schedule's count.  Locked ones stay."""
+    now_ms, due = state.head.time_ms, []
+    for schedule in state.folder(folder).settings.history.schedules:
+        own = [row for row in _all(state, folder) if row.snapshot.every_ms == schedule.every_ms]
+        due_ms = own[-1].snapshot.stamp // 1000 + schedule.every_ms if own else 0
+        if due_ms <= now_ms:
+            due_ms = now_ms + schedule.every_ms
+            state.begin(state.index)
+            taken = datetime(1970, 1, 1, tzinfo=UTC) + timedelta(milliseconds=min(state.wall_ms(), LAST_DATE_MS))
+            label = f"every-{_period(schedule.every_ms)}-{taken:%Y%m%dT%H%M%SZ}"
+            with suppress(FileExists, BadRequest):  # the folder has too many: the next period tries again
+                _create(state, folder, Snapshot(label, state.stamp(), state.wall_ms(), schedule.every_ms))
+            own = [row for row in _all(state, folder) if row.snapshot.every_ms == schedule.every_ms]
+        for row in own[: -schedule.count]:
+            with suppress(Locked):
+                _drop(state, folder, row, False)
+        due.append(min(due_ms, NEVER))
+    state.put_folder(folder, evolve(state.folder(folder), schedule_ms=min(due)))
+
+
+def _period(every_ms: int) -> str:
+    units = (("d", 86_400_000), ("h", 3_600_000), ("m", 60_000), ("s", 1000), ("ms", 1))
+    return next(f"{every_ms // size}{unit}" for unit, size in units if not every_ms % size)
+
+
+# ---- the leader's part
+
+
+def _outside_window(state: Transaction, folder: str, limit: int) -> list[int]:
+    start = past.window_start(state, state.folder(folder))
+    return [file_id for _, until, file_id in state.keys(IN_WINDOW, limit, folder + "\0") if until <= start]
+
+
+def _is_scheduled(state: Transaction, record: FolderRecord) -> bool:
+    return bool(record.settings.history.schedules) and record.schedule_ms <= state.head.time_ms
+
+
+def is_due(state: Transaction, folder: str) -> bool:
+    """Whether TendHistory has anything to do."""
+    record = state.folder(folder)
+    has_window = bool(record.settings.history.window_ms)
+    if record.dropped or _is_scheduled(state, record) or (record.dropped_before and not has_window):
+        return True
+    return bool((has_window and _outside_window(state, folder, 1)) or feed.outdated(state, folder, 1))
+
+
+def tend(state: Transaction, command: TendHistory) -> Changed:
+    """One step of all that time asks of a folder's past."""
+    folder = command.folder
+    check_top_folder(folder)
+    if _is_scheduled(state, state.folder(folder)):
+        _run_schedules(state, folder)
+    feed.trim(state, folder, STEP)
+    record, due = state.folder(folder), _outside_window(state, folder, STEP)
+    if len(due) < STEP and not record.settings.history.window_ms:
+        record = evolve(record, dropped_before=0)
+    if record.dropped and (room := STEP - len(due)):
+        held = [file_id for _, _, file_id in state.keys(IN_SNAPSHOT, room, folder, record.dropped[0])]
+        record = evolve(record, dropped=record.dropped[len(held) < room :])
+        due += held
+    state.put_folder(folder, record)
+    for file_id in due:
+        file = state.file(file_id)
+        assert file is not None
+        past.let_go(state, file_id, file)
+    return Changed(len(due))

@@ -1,0 +1,75 @@
+"""S3 versions: which version id a file gets, what stays when it loses its name, and delete markers.
+
+The present file has no row in VERSIONS; older versions and markers do.  If a name has no file, its newest row is a
+marker.  A name has at most one null version.  The marker of the top folder itself has no versions.
+"""
+
+from __future__ import annotations
+
+from attrs import evolve
+
+from dfs.metaserver.apply import past
+from dfs.metaserver.tables.history import describe_version, find_version
+from dfs.metaserver.tables.records import NEVER, FileRecord, VersionRecord
+from dfs.metaserver.tables.schema import NULL_VERSIONS, VERSIONS
+from dfs.metaserver.tables.transaction import Transaction
+from dfs.protocol.messages.folders import Versioning, top_folder
+from dfs.protocol.messages.history import Version
+
+
+def mode(state: Transaction, name: str) -> Versioning:
+    versioning = state.folder(name).settings.versioning
+    return Versioning.OFF if versioning and name == top_folder(name) else versioning
+
+
+def outlives(state: Transaction, file: FileRecord) -> bool:
+    """Whether the present file stays as a version when it loses its name."""
+    return bool(file.past.version_id) or mode(state, file.name) is Versioning.ENABLED
+
+
+def _next_id(state: Transaction, name: str) -> int:
+    """While versioning is suspended, what comes next replaces the null version."""
+    versioning = mode(state, name)
+    if versioning is Versioning.SUSPENDED and state.has(NULL_VERSIONS, name):
+        drop(state, name, 0)
+    return state.stamp() if versioning is Versioning.ENABLED else 0
+
+
+def begin(state: Transaction, file: FileRecord) -> FileRecord:
+    """The file that gets its name now, with its stamp and its version id."""
+    version_id = _next_id(state, file.name)
+    history = evolve(file.past, version_id=version_id) if version_id else file.history
+    return evolve(file, since=state.stamp(), history=history)
+
+
+def mark_deleted(state: Transaction, name: str, wall_ms: int) -> Version:
+    """Add a delete marker, if the name has versions."""
+    row = VersionRecord(_next_id(state, name), 0, wall_ms)
+    if mode(state, name):
+        past.put_version(state, name, state.stamp(), row, 1)
+    return Version(name, row.version_id, True, wall_ms, None)
+
+
+def find(state: Transaction, name: str, version_id: int) -> Version:
+    """Raises FileNotFound."""
+    order, row = find_version(state.get, name, version_id)
+    newest = None if state.name(name) else state.first(VERSIONS, name + "\0")
+    is_latest = newest == (name, NEVER - order) or row.file_id == state.name(name)
+    return describe_version(state.get, name, row, is_latest)
+
+
+def drop(state: Transaction, name: str, version_id: int) -> None:
+    """Remove an older version or a marker.  The caller has checked its lock."""
+    order, row = find_version(state.get, name, version_id, only_older=True)
+    if (file := state.file(row.file_id)) is None:
+        past.put_version(state, name, order, row, -1)
+    else:
+        past.let_go(state, row.file_id, file)
+
+
+def newest_file(state: Transaction, name: str) -> tuple[int, FileRecord] | None:
+    """The newest row of a name, with its id, unless that is a marker."""
+    key = state.first(VERSIONS, name + "\0")
+    row = None if key is None else state.get(VERSIONS, *key)
+    file = None if row is None else state.file(row.file_id)
+    return None if row is None or file is None else (row.file_id, file)

@@ -1,0 +1,69 @@
+"""Requests about the past; see dfs.protocol.messages.history."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from attrs import evolve
+
+from dfs.metaserver.apply.commands import SetClock
+from dfs.metaserver.leader.leader import Leader
+from dfs.metaserver.services import Services
+from dfs.metaserver.tables import history
+from dfs.metaserver.tables.visible import within
+from dfs.protocol import messages as m
+from dfs.protocol.errors import BadRequest
+
+AHEAD_MS = 2000  # by which a client's clock may be ahead of the leader's
+
+
+class HistoryRequests:
+    """:param leading: the present leadership; raises NotLeader or Unavailable."""
+
+    def __init__(self, services: Services, leading: Callable[[], Leader]) -> None:
+        self._services, self._database, self._leading = services, services.database, leading
+
+    async def moment(self, request: m.GetMoment) -> m.Moment:
+        await self._leading().feature_level.check(SetClock(0))  # the past is recorded from that level on
+        if request.wall_ms is not None and request.wall_ms > self._services.wall_ms() + AHEAD_MS:
+            raise BadRequest("that time lies in the future", hint="check its time zone, and this machine's clock")
+        return await self._database.read(history.get_moment, request)
+
+    async def former(self, request: m.ListFormer) -> m.FormerPage:
+        self._leading()
+        return await self._database.read(history.list_former, request)
+
+    async def snapshots(self, request: m.ListSnapshots) -> m.Snapshots:
+        self._leading()
+        return await self._database.read(history.list_snapshots, request.folder)
+
+    async def versions(self, request: m.ListVersions, user: m.User) -> m.VersionPage:
+        self._leading()
+        return await self._database.read(within, user, history.list_versions, request)
+
+    async def changes(self, request: m.ListChanges, user: m.User) -> m.ChangePage:
+        self._leading()
+        page = await self._database.read(history.list_changes, request)
+        return evolve(page, changes=tuple(each for each in page.changes if user.may(m.Right.LIST, each.name)))
+
+    async def change(self, request: m.SetHistory | m.DropHistory | m.DropSnapshot) -> m.Done:
+        leader = self._leading()
+        done = await self._database.propose(request, m.Done)
+        leader.wake("history")
+        return done
+
+    async def configure(self, request: m.SetVersioning | m.SetLocking) -> m.Done:
+        self._leading()
+        return await self._database.propose(request, m.Done)
+
+    async def snapshot(self, request: m.CreateSnapshot | m.LockSnapshot) -> m.Snapshot:
+        self._leading()
+        return await self._database.propose(request, m.Snapshot)
+
+    async def delete(self, request: m.MarkDeleted | m.EraseVersion) -> m.Version:
+        self._leading()
+        return await self._database.propose(request, m.Version)
+
+    async def change_file(self, request: m.SetLock | m.PurgeFile) -> m.FileInfo:
+        self._leading()
+        return await self._database.propose(request, m.FileInfo)

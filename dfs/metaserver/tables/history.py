@@ -1,0 +1,308 @@
+"""Reads of the past: moments, names as they were, versions, snapshots and the feed.  Each call reads one bounded page.
+
+At the stamp T a name shows its present file if that has ``since <= T``.  Otherwise it shows the first former file with
+``until > T``, if that has ``since <= T``.  That is one seek, however long the history of the name is.
+"""
+
+from __future__ import annotations
+
+from bisect import bisect_right
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from typing import Any, Protocol
+
+from dfs.kv.interfaces import IKeyValueStore, prefix_end
+from dfs.metaserver.tables import queries, schema
+from dfs.metaserver.tables.queries import AFTER_ALL, MAX_PAGE, PAGE_BYTES, ROW_BYTES, describe
+from dfs.metaserver.tables.quoting import quoted
+from dfs.metaserver.tables.records import MAX_CLOCKS, NEVER, FileRecord, FolderRecord, Head, NumberRecord, VersionRecord
+from dfs.metaserver.tables.table import Record, Table
+from dfs.protocol import messages as m
+from dfs.protocol.errors import BadRequest, DeleteMarker, FileNotFound, HistoryGone, NotReady
+from dfs.protocol.messages.folders import top_folder
+from dfs.protocol.values import MAX_NAME, MAX_PROPERTIES, When, check_name, length_of
+
+MAX_NAMES = 2000  # that one page looks at; it may be empty then
+
+Clocks = Sequence[tuple[int, NumberRecord]]
+
+
+class Get(Protocol):
+    """Reads one record: Transaction.get, or :func:`getter`."""
+
+    def __call__(self, table: Table[Record], *key: Any) -> Record | None: ...
+
+
+def getter(store: IKeyValueStore) -> Get:
+    def get(table: Table[Record], *key: Any) -> Record | None:
+        return table.get(store, *key)
+
+    return get
+
+
+# ---- moments
+
+
+def present_stamp(head: Head) -> int:
+    """All changes so far have this stamp or a lower one, and all later ones a higher one."""
+    return max(head.stamp, head.time_ms * 1000 - 1)
+
+
+def floor_of(get: Get, folder: str, head: Head) -> int:
+    """From this stamp on every moment of the folder is exact.  The folder "" stands for all."""
+    usage = get(schema.USAGE, folder)
+    return max(head.first_stamp, head.highest_floor if not folder else usage.floor if usage else head.floor)
+
+
+def wall_time(clocks: Clocks, stamp: int) -> int:
+    """The wall time of a stamp, by the rows of CLOCKS."""
+    at = max(0, bisect_right(clocks, stamp, key=lambda row: row[0]) - 1)
+    return stamp // 1000 + (clocks[at][1].number if clocks else 0)
+
+
+def _stamp_at(clocks: Clocks, wall_ms: int, latest: int) -> int:
+    """A wall time at which the cluster was down stands for the last stamp before that."""
+    for begins, offset in reversed(clocks):
+        if begins // 1000 + offset.number <= wall_ms:
+            return min((wall_ms - offset.number) * 1000 + 999, latest)
+        latest = begins - 1
+    return max(0, min((wall_ms - clocks[0][1].number) * 1000 + 999, latest))
+
+
+def get_moment(store: IKeyValueStore, request: m.GetMoment) -> m.Moment:
+    """Raises FileNotFound for an unknown snapshot, BadRequest, NotReady."""
+    folder, head, clocks = request.folder, queries.head(store), schema.CLOCKS.page(store, MAX_CLOCKS)
+    if folder != top_folder(folder):
+        raise BadRequest(f"{folder!r} is not a top folder")
+    if head is None or not clocks:
+        raise NotReady("the cluster is about to begin its history")
+    floor = floor_of(getter(store), folder, head)
+    if request.label:
+        found = [each for each in list_snapshots(store, folder).snapshots if each.label == request.label]
+        if not found:
+            raise FileNotFound(f"{folder!r} has no snapshot {request.label!r}", hint="`dfs snapshot list` shows them")
+        return m.Moment(folder, found[0].stamp, found[0].wall_ms, True, wall_time(clocks, floor))
+    stamp = present_stamp(head) if request.wall_ms is None else _stamp_at(clocks, request.wall_ms, present_stamp(head))
+    wall_ms = wall_time(clocks, stamp) if request.wall_ms is None else request.wall_ms
+    return m.Moment(folder, stamp, wall_ms, _is_exact(store, folder, stamp, head), wall_time(clocks, floor))
+
+
+def _is_exact(store: IKeyValueStore, folder: str, stamp: int, head: Head) -> bool:
+    return stamp >= floor_of(getter(store), folder, head) or schema.SNAPSHOTS.get(store, folder, stamp) is not None
+
+
+def _check_exact(store: IKeyValueStore, when: When) -> None:
+    head = queries.head(store)
+    if when.exact_in is not None and (head is None or not _is_exact(store, when.exact_in, when.stamp, head)):
+        raise HistoryGone("some files of that moment are not kept any more", hint="choose a later moment")
+
+
+def list_snapshots(store: IKeyValueStore, folder: str) -> m.Snapshots:
+    return m.Snapshots(tuple(row.snapshot for _, row in schema.SNAPSHOTS.page(store, m.MAX_SNAPSHOTS, folder + "\0")))
+
+
+# ---- names at a stamp
+
+
+def _file_at(store: IKeyValueStore, name: str, stamp: int) -> tuple[int, FileRecord] | None:
+    file_id = queries.named(store, name)
+    if file_id is not None and (file := queries.readable_file(store, file_id)).since <= stamp:
+        return file_id, file
+    for _, row in schema.FORMER.page(store, 1, name + "\0", start=(name, min(stamp + 1, NEVER))):
+        if (file := queries.readable_file(store, row.number)).since <= stamp:
+            return row.number, file
+    return None
+
+
+def get_file(store: IKeyValueStore, request: m.GetFile) -> m.FileInfo:
+    """See GetFile.  Raises FileNotFound, HistoryGone, BadRequest."""
+    name, file_id, when = request.name, request.file_id, request.when
+    if when is None or (name is None) == (file_id is None):
+        return queries.get_file(store, name, file_id, request.properties)
+    if name is None:
+        assert file_id is not None
+        return describe(file_id, queries.readable_file(store, file_id), request.properties)
+    check_name(name)
+    if when.version_id is not None:
+        return describe(*version_file(getter(store), name, when.version_id), request.properties)
+    _check_exact(store, when)
+    if (found := _file_at(store, name, when.stamp)) is None:
+        raise FileNotFound(f"there was no file named {name!r} at that moment")
+    return describe(*found, request.properties)
+
+
+class _Names:
+    """Walks through the names of NAMES and of another table whose keys begin with a name, together and in order."""
+
+    def __init__(self, store: IKeyValueStore, other: Table[Any], prefix: str) -> None:
+        self._store, self._prefix = store, prefix
+        self._next: dict[Table[Any], bytes | None] = {schema.NAMES: b"", other: b""}
+
+    def after(self, token: bytes) -> str | None:
+        """The first name that is greater than ``token``."""
+        for table, known in self._next.items():
+            if known is not None and known <= token:
+                begin = table.prefix(self._prefix)
+                pairs = self._store.scan(max(begin, table.letter + token + b"\x01"), prefix_end(begin), 1)
+                self._next[table] = pairs[0][0][1:].partition(b"\0")[0] if pairs else None
+        found = min((name for name in self._next.values() if name is not None), default=None)
+        return None if found is None else found.decode()
+
+
+def _folder_of(name: str, prefix: str, delimiter: str) -> str:
+    """The folder that a listing shows in place of the name, or ""."""
+    cut = name.find(delimiter, len(prefix)) if delimiter else -1
+    return name[: cut + len(delimiter)] if cut >= 0 else ""
+
+
+def list_files(store: IKeyValueStore, request: m.ListFiles) -> m.FilePage:
+    """See ListFiles.  Raises HistoryGone, BadRequest."""
+    prefix, token, when = request.prefix, request.token, request.when
+    if when is None:
+        return queries.list_files(store, prefix, token, request.limit, request.delimiter, request.properties)
+    if when.version_id is not None:
+        raise BadRequest("a version id belongs to one name, so no listing can have one")
+    queries.check_limit(request.limit)
+    _check_exact(store, when)
+    files: list[m.FileInfo] = []
+    folders: list[str] = []
+    names, size = _Names(store, schema.FORMER, prefix), 0
+    for _ in range(MAX_NAMES):
+        if (name := names.after(token)) is None:
+            return m.FilePage(tuple(files), b"", tuple(folders))
+        if len(files) + len(folders) == request.limit or size > PAGE_BYTES:
+            break
+        token = name.encode()
+        if (found := _file_at(store, name, when.stamp)) is None:
+            continue
+        size += len(token) + ROW_BYTES + length_of(found[1].properties)
+        if folder := _folder_of(name, prefix, request.delimiter):
+            folders.append(folder)
+            token = folder.encode() + AFTER_ALL
+        else:
+            files.append(describe(*found, request.properties))
+    return m.FilePage(tuple(files), token, tuple(folders))
+
+
+def list_former(store: IKeyValueStore, request: m.ListFormer) -> m.FormerPage:
+    name, clocks, limit = request.name, schema.CLOCKS.page(store, MAX_CLOCKS), PAGE_BYTES // (MAX_NAME + MAX_PROPERTIES)
+    check_name(name)
+    rows = schema.FORMER.page(store, limit, name + "\0", start=(name, min(request.after + 1, NEVER)))
+    files = [(describe(row.number, queries.readable_file(store, row.number), True), until) for until, row in rows]
+    return m.FormerPage(tuple(m.FormerFile(info, until, wall_time(clocks, until)) for info, until in files))
+
+
+# ---- versions
+
+
+def _present(get: Get, name: str) -> tuple[int, VersionRecord] | None:
+    """The present file as :func:`find_version` gives it."""
+    file = None if (named := get(schema.NAMES, name)) is None else get(schema.FILES, named.number)
+    if named is None or file is None:
+        return None
+    return file.order, VersionRecord(file.past.version_id, named.number, file.last_change_ms)
+
+
+def find_version(get: Get, name: str, version_id: int, only_older: bool = False) -> tuple[int, VersionRecord]:
+    """The stamp by which a version is ordered, and its row.  Raises FileNotFound, BadRequest."""
+    check_name(name)
+    if not only_older and (present := _present(get, name)) and present[1].version_id == version_id:
+        return present
+    null = None if version_id else get(schema.NULL_VERSIONS, name)
+    order = null.number if null else version_id
+    if (row := get(schema.VERSIONS, name, NEVER - order)) is None or row.version_id != version_id:
+        raise FileNotFound(f"{quoted(name)} has no version {version_id or 'null'}", hint="`dfs versions` shows them")
+    return order, row
+
+
+def version_file(get: Get, name: str, version_id: int) -> tuple[int, FileRecord]:
+    """The file of a version, with its id.  Raises FileNotFound, DeleteMarker."""
+    file_id = find_version(get, name, version_id)[1].file_id
+    if (file := get(schema.FILES, file_id)) is None:
+        raise DeleteMarker(f"version {version_id or 'null'} of {quoted(name)} is a delete marker")
+    return file_id, file
+
+
+def describe_version(get: Get, name: str, row: VersionRecord, is_latest: bool) -> m.Version:
+    file = get(schema.FILES, row.file_id)
+    info = None if file is None else describe(row.file_id, file, True)
+    return m.Version(name, row.version_id, is_latest, row.changed_ms, info)
+
+
+def _versions_of(store: IKeyValueStore, name: str, below: int, limit: int) -> Iterator[m.Version]:
+    """Those whose order is below a stamp, the newest first."""
+    get = getter(store)
+    if (present := _present(get, name)) and present[0] < below:
+        yield describe_version(get, name, present[1], True)
+    newest = [] if present else [key for key, _ in schema.VERSIONS.page(store, 1, name + "\0")]
+    for key, row in schema.VERSIONS.page(store, limit, name + "\0", start=(name, NEVER - below + 1)) if below else ():
+        yield describe_version(get, name, row, key in newest)
+
+
+def list_versions(store: IKeyValueStore, request: m.ListVersions) -> m.VersionPage:
+    """See ListVersions.  Raises BadRequest."""
+    queries.check_limit(request.limit)
+    versions: list[m.Version] = []
+    folders: list[str] = []
+    last, size = (request.after, request.after_id), 0
+    for entry in _entries(store, request):
+        if len(versions) + len(folders) == request.limit or size > PAGE_BYTES:
+            return m.VersionPage(tuple(versions), tuple(folders), True, *last)
+        if isinstance(entry, str):
+            folders.append(entry)
+            last, size = (entry, None), size + len(entry.encode())
+        else:
+            versions.append(entry)
+            last = entry.name, entry.version_id
+            size += 2 * len(entry.name.encode()) + ROW_BYTES + (length_of(entry.info.properties) if entry.info else 0)
+    return m.VersionPage(tuple(versions), tuple(folders), False, "", None)
+
+
+def _entries(store: IKeyValueStore, request: m.ListVersions) -> Iterator[m.Version | str]:
+    """Versions and folders, in the order of the listing."""
+    prefix, after = request.prefix, request.after
+    names, token = _Names(store, schema.VERSIONS, prefix), after.encode()
+    if after.startswith(prefix) and (folder := _folder_of(after, prefix, request.delimiter)):
+        token = folder.encode() + AFTER_ALL
+    elif request.after_id is not None and _is_listed(store, after, prefix):
+        below = request.after_id or NEVER  # if the null version is gone, so are those that were listed before it
+        if not request.after_id:
+            with suppress(FileNotFound):
+                below = find_version(getter(store), after, 0)[0]
+        yield from _versions_of(store, after, below, request.limit + 1)
+    while (name := names.after(token)) is not None:
+        if folder := _folder_of(name, prefix, request.delimiter):
+            yield folder
+            token = folder.encode() + AFTER_ALL
+        else:
+            yield from _versions_of(store, name, NEVER, request.limit + 1)
+            token = name.encode()
+
+
+def _is_listed(store: IKeyValueStore, name: str, prefix: str) -> bool:
+    """By a scan, because only scans hide the names that a user may not list."""
+    starts = (schema.NAMES.key(name), schema.VERSIONS.prefix(name))
+    return bool(name) and name.startswith(prefix) and any(store.scan(start, start + b"\x01", 1) for start in starts)
+
+
+# ---- the feed
+
+
+def list_changes(store: IKeyValueStore, request: m.ListChanges) -> m.ChangePage:
+    """A page never ends between two changes of one stamp.  Raises HistoryGone, BadRequest."""
+    folder, after, head = request.folder, request.after, queries.head(store)
+    record = schema.FOLDERS.get(store, folder) or FolderRecord()
+    if head is None or not record.settings.history.feed:
+        raise BadRequest(f"{folder!r} has no feed of changes", hint="an admin turns it on with `dfs history set`")
+    if after is None:
+        return m.ChangePage((), present_stamp(head), False)
+    if after < record.feed_from:
+        raise HistoryGone(f"the feed of {folder!r} does not reach back that far", hint="compare the folder anew")
+    changes: list[m.Change] = []
+    size = 0
+    for _, change in schema.FEED.page(store, MAX_PAGE, folder + "\0", start=(folder, min(after + 1, NEVER))):
+        if changes and change.stamp != changes[-1].stamp and (size > PAGE_BYTES or len(changes) >= MAX_PAGE // 2):
+            return m.ChangePage(tuple(changes), changes[-1].stamp, True)
+        changes.append(change)
+        size += len(change.name.encode()) + ROW_BYTES + len(change.etag)
+    return m.ChangePage(tuple(changes), max(after, present_stamp(head)), False)

@@ -1,0 +1,289 @@
+"""What clients ask about the past: moments, windows, snapshots, S3 versions, locks and the feed of changes.
+
+Each change of a name has a *stamp*: a number that only rises, about the cluster time in microseconds.  A moment, a
+snapshot, a version id and a place in the feed are all stamps.  The version id 0 is S3's "null".  A ``folder`` is a top
+folder, and times in ``_ms`` are wall times or durations.  doc/adr/history.md has the design.
+"""
+
+from __future__ import annotations
+
+import enum
+from typing import Annotated
+
+from dfs.codec.fields import U16, U64, AtMost, Text
+from dfs.codec.record import record
+from dfs.protocol.limits import MAX_PAGE
+from dfs.protocol.messages.files import Delimiter, FileInfo, Operation
+from dfs.protocol.messages.folders import HistorySettings, Locking, Versioning
+from dfs.protocol.values import Lock, LockMode, Name
+
+MAX_SNAPSHOTS = 1000  # of one folder
+FEED_MS = 7 * 86_400_000
+FEED_ROWS = 200_000  # of one folder
+
+SnapshotLabel = Annotated[str, Text(255)]
+
+
+@record
+class GetMoment:
+    """The moment of the snapshot with this ``label``, else that of ``wall_ms``, else the present.  The folder "" stands
+    for all folders."""
+
+    folder: Name
+    wall_ms: U64 | None
+    label: SnapshotLabel
+
+
+@record
+class Moment:
+    """A moment in the past of a folder.  Unless it ``is_exact``, some files of that time may be gone; all moments from
+    ``exact_from_ms`` on are exact."""
+
+    folder: Name
+    stamp: U64
+    wall_ms: U64
+    is_exact: bool
+    exact_from_ms: U64
+
+
+@record
+class SetHistory:
+    """Replace the history settings of a folder.  Refused where it has others than ``former``."""
+
+    operation: Operation
+    folder: Name
+    history: HistorySettings
+    former: HistorySettings
+
+
+@record
+class DropHistory:
+    """The folder's window lets go of all files that lost their name up to this stamp.  Snapshots keep theirs."""
+
+    operation: Operation
+    folder: Name
+    stamp: U64
+
+
+@record
+class PurgeFile:
+    """End a file's time in the trash.  Unlike DeleteFile it never deletes one that was restored meanwhile."""
+
+    operation: Operation
+    file_id: U64
+
+
+@record
+class ListFormer:
+    """The files that had a name and are still kept, oldest first: those that lost it after the stamp ``after``."""
+
+    name: Name
+    after: U64
+
+
+@record
+class FormerFile:
+    """It had the name from its last change until the stamp ``until``, at ``until_ms``."""
+
+    info: FileInfo
+    until: U64
+    until_ms: U64
+
+
+@record
+class FormerPage:
+    """An empty page is the last."""
+
+    files: Annotated[tuple[FormerFile, ...], AtMost(MAX_PAGE)]
+
+
+# ---- snapshots
+
+
+@record
+class Snapshot:
+    """A folder as it was at one moment.  ``every_ms`` is the period of the schedule that took it, or 0."""
+
+    label: SnapshotLabel
+    stamp: U64
+    wall_ms: U64
+    every_ms: U64 = 0
+    lock: Lock | None = None
+
+
+@record
+class CreateSnapshot:
+    """Of the moment ``stamp``, which must be exact, or of the present."""
+
+    operation: Operation
+    folder: Name
+    label: SnapshotLabel
+    stamp: U64 | None
+    lock: Lock | None
+
+
+@record
+class DropSnapshot:
+    operation: Operation
+    folder: Name
+    label: SnapshotLabel
+    bypass: bool
+
+
+@record
+class LockSnapshot:
+    """As SetLock."""
+
+    operation: Operation
+    folder: Name
+    label: SnapshotLabel
+    retention: Retention | None
+    legal_hold: bool | None
+    bypass: bool
+
+
+@record
+class ListSnapshots:
+    folder: Name
+
+
+@record
+class Snapshots:
+    """Oldest first."""
+
+    snapshots: Annotated[tuple[Snapshot, ...], AtMost(MAX_SNAPSHOTS)]
+
+
+# ---- S3 versions
+
+
+@record
+class SetVersioning:
+    """It cannot be turned off again, and with locking it cannot be suspended."""
+
+    operation: Operation
+    folder: Name
+    versioning: Versioning
+
+
+@record
+class Version:
+    """A version of a name.  A delete marker has no ``info``."""
+
+    name: Name
+    version_id: U64
+    is_latest: bool
+    changed_ms: U64
+    info: FileInfo | None
+
+
+@record
+class ListVersions:
+    """Versions by name, the newest first.  The page begins behind the version ``after_id`` of the name ``after``, or
+    with None behind all its versions.  ``delimiter`` is as in ListFiles."""
+
+    prefix: Name
+    delimiter: Delimiter
+    after: Name
+    after_id: U64 | None
+    limit: U16
+
+
+@record
+class VersionPage:
+    """If there are ``more``, the next page is asked for with ``after`` and ``after_id``."""
+
+    versions: Annotated[tuple[Version, ...], AtMost(MAX_PAGE)]
+    folders: Annotated[tuple[Name, ...], AtMost(MAX_PAGE)]
+    more: bool
+    after: Name
+    after_id: U64 | None
+
+
+@record
+class MarkDeleted:
+    """Delete a name in a folder that has versions, and answer with the delete marker.  The name need not be there.
+    Refused where it has another file than ``file_id``; 0 is any."""
+
+    operation: Operation
+    name: Name
+    file_id: U64
+
+
+@record
+class EraseVersion:
+    """Remove one version or delete marker.  ``bypass``: even if a lock in governance mode protects it."""
+
+    operation: Operation
+    name: Name
+    version_id: U64
+    bypass: bool
+
+
+# ---- locks
+
+
+@record
+class SetLocking:
+    """Allow locks in a folder, for good, and set its default.  Versioning must be enabled."""
+
+    operation: Operation
+    folder: Name
+    locking: Locking
+
+
+@record
+class Retention:
+    """The part of a lock that ends by itself."""
+
+    mode: LockMode
+    until_ms: U64
+
+
+@record
+class SetLock:
+    """Change the lock of a version, or with None of the present file.  What is None stays as it is."""
+
+    operation: Operation
+    name: Name
+    version_id: U64 | None
+    retention: Retention | None
+    legal_hold: bool | None
+    bypass: bool
+
+
+# ---- the feed
+
+
+class ChangeKind(enum.IntEnum):
+    PUT = 1  # the name has a new file, or new properties
+    DELETED = 2  # the name has no file any more
+    ERASED = 3  # an older version is gone; the name has what it had
+
+
+@record
+class Change:
+    stamp: U64
+    name: Name
+    kind: ChangeKind
+    wall_ms: U64
+    version_id: U64
+    size: U64
+    etag: Annotated[str, Text(255)]
+
+
+@record
+class ListChanges:
+    """The changes in a folder after a stamp, or with None from now on.  HistoryGone: the feed lacks some of them."""
+
+    folder: Name
+    after: U64 | None
+
+
+@record
+class ChangePage:
+    """``position`` is the ``after`` of the next request."""
+
+    changes: Annotated[tuple[Change, ...], AtMost(MAX_PAGE)]
+    position: U64
+    more: bool
