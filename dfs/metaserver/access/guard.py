@@ -125,7 +125,7 @@ class Guard:
             raise PermissionDenied("permission denied: this needs a login, even in an open cluster", LOG_IN)
         if user.admin:
             return user, request
-        may_be_public = caller.gateway is not None and type(request) in public.REQUESTS
+        may_be_public = caller.gateway is not None and public.applies(request)
         _check_rank(GUEST if user is UNSIGNED and not may_be_public else user, row.rank)
         needs = asked = list(row.needs(request))
         if any(isinstance(subject, int | Chunks) for _, subject in asked):

@@ -30,6 +30,14 @@ _NARROWED: dict[int, Right] = {Right.ALL: Right.READ, Right.WRITE | Right.LIST: 
 """The one public right that counts where a user needs any of several."""
 
 
+def applies(request: object) -> bool:
+    """Whether public rules count for the request.  They never do for the past, for versions or for locks."""
+    parts = [request, getattr(request, "source", None)]
+    parts += [part for name in ("files", "sources", "uploads") for part in getattr(request, name, ())]
+    beyond = (getattr(part, name, None) for part in parts for name in ("when", "version_id", "spec"))
+    return type(request) in REQUESTS and all(value is None for value in beyond)
+
+
 def _name(need: Need) -> str:
     subject = need[1]
     return subject.prefix if isinstance(subject, Below) else subject if isinstance(subject, str) else ""

@@ -8,7 +8,7 @@ from typing import Any
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.codec.compile import Malformed
-from dfs.codec.fields import Absent, Choice, Flag, Items, Layout, Maybe, Number, Raw, Text
+from dfs.codec.fields import Absent, Blob, Choice, Flag, Items, Layout, Maybe, Number, Raw, Text
 from dfs.metaserver.apply import commands, table
 from dfs.metaserver.apply.answers import decode_answer
 from dfs.metaserver.tables.schema import pin_of
@@ -102,6 +102,8 @@ class Strange:
             return self.number(name, TOP[kind.code])
         if isinstance(kind, Absent):
             return kind.value
+        if isinstance(kind, Blob):
+            return self.random.choice((b"", b"x" * kind.limit))
         assert isinstance(kind, Text)
         return self.random.choice(("a", "b", "a/", "a/b", "one", "", "a\0b", "x" * 200, "y" * kind.limit))
 

@@ -23,6 +23,7 @@ from dfs.metaserver.tables import queries
 from dfs.protocol.values import chunk_id
 from dfs.raft.core import RaftCore
 from dfs.raft.core.types import Role
+from dfs.simulation.checks.history import history_problem
 from dfs.simulation.checks.raft import RaftCheck
 from dfs.simulation.checks.sharing import sharing_problem
 from dfs.simulation.cluster.cluster import DATA, SimulatedCluster
@@ -145,7 +146,7 @@ class DurabilityCheck:
         if len({machine.state_hash() for machine in machines}) > 1 and len(set(applied)) == 1:
             return f"the metadata servers differ at entry {applied[0]}"
         head = max((machine.head for machine in machines), key=lambda head: head.index)
-        if problem := sharing_problem(store_of(leader.program)):
+        if problem := sharing_problem(store_of(leader.program)) or history_problem(store_of(leader.program)):
             self.violated(problem)
         if head.waiting or head.stand_ins:
             return f"{head.waiting + head.stand_ins} deleted files wait"

@@ -7,4 +7,5 @@
     workload.py   the clients, the run and its checks
     changes.py    clients that append, copy, compose, send parts and restore
     folders.py    clients that make, list, rename and remove folders, and set quotas and expiry
+    history.py    clients that change folders with windows, snapshots, versions and locks, and read their past
 """

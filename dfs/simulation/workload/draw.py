@@ -42,6 +42,7 @@ def plan_of(seed: int) -> Plan:
     settings = evolve(settings, encrypted=Dice(World(seed).random("encryption")).chance(0.25))
     if changers:
         settings = evolve(settings, keep_deleted=dice.pick([0.0, 3.0, 3.0]))
+    plan = evolve(plan, past_changers=Dice(World(seed).random("history")).pick([0, 0, 2]))
     return evolve(plan, settings=settings, changers=changers, folder_changers=dice.pick([0, 0, 2, 0]))
 
 

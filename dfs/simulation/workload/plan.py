@@ -42,6 +42,7 @@ class Plan:
     :ivar keep: numbers of the faults that are carried out (:mod:`dfs.simulation.faults.context`); None is all.
     :ivar changers: further clients, those of :mod:`dfs.simulation.workload.changes`.
     :ivar folder_changers: and those of :mod:`dfs.simulation.workload.folders`.
+    :ivar past_changers: and those of :mod:`dfs.simulation.workload.history`.
     :ivar latency: of every link, in seconds at least; up to as much again is drawn for each packet.
     """
 
@@ -60,6 +61,7 @@ class Plan:
     keep: frozenset[int] | None = None
     changers: int = 0
     folder_changers: int = 0
+    past_changers: int = 0
 
 
 @frozen

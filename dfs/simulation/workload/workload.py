@@ -32,6 +32,7 @@ from dfs.simulation.history.files import ANY, FileHistory, Kind, Operation, Outc
 from dfs.simulation.workload.changes import Changes, Work
 from dfs.simulation.workload.draw import plan_of
 from dfs.simulation.workload.folders import FolderChanges
+from dfs.simulation.workload.history import HistoryChanges
 from dfs.simulation.workload.plan import REQUESTS, Plan, Result, result_of
 from dfs.simulation.world.dice import Dice
 from dfs.simulation.world.host import TimedOut, World
@@ -59,6 +60,7 @@ class Workload:
         self.acknowledged = AcknowledgedCheck(self.durability, self.faults)
         self.changes = Changes(self.faults.context, self.durability.violated)
         self.folders = FolderChanges(self.durability.violated)
+        self.past = HistoryChanges(self.durability.violated)
         self.counts: Counter[str] = Counter()
         self._active = True
         self._contents: dict[bytes, str] = {}  # what metadata says of a content, and its SHA-256
@@ -74,6 +76,9 @@ class Workload:
         if self.plan.folder_changers:
             await self.folders.prepare(await cluster.client().enter())
         works: list[Work] = [*[self.changes] * self.plan.changers, *[self.folders] * self.plan.folder_changers]
+        if self.plan.past_changers:
+            await self.past.prepare(await cluster.client().enter())
+            works += [self.past] * self.plan.past_changers
         dice = Dice(self.world.random("clients"))
         made = [cluster.client(dice.chance(self.plan.any_member)) for _ in range(self.plan.clients)]
         clients = [Deferred.fromCoroutine(self._live(client)) for client in made]

@@ -1,0 +1,346 @@
+"""The past in the state machine: moments, snapshots, versions, locks and the feed."""
+
+import contextlib
+from random import Random
+
+from dfs.metaserver.apply import commands as c
+from dfs.metaserver.apply import feed, snapshots, table
+from dfs.metaserver.apply.test.test_folders import DAY, FolderCase
+from dfs.metaserver.tables import folders, history, queries, schema
+from dfs.metaserver.tables.transaction import Transaction
+from dfs.metaserver.test.bench import CHUNK
+from dfs.metaserver.test.test_any_command import Strange
+from dfs.protocol import errors
+from dfs.protocol import messages as m
+from dfs.protocol.messages import HistorySettings, Locking, Retention, Versioning
+from dfs.protocol.values import ANYTHING, APPEND, FileSpec, Lock, LockMode, Properties, When
+from dfs.simulation.checks.history import history_problem
+from dfs.simulation.checks.sharing import sharing_problem
+
+WALL = 1_700_000_000_000
+GOVERNANCE, COMPLIANCE = LockMode.GOVERNANCE, LockMode.COMPLIANCE
+
+
+class PastCase(FolderCase):
+    """A step has two files here, and a page looks at three names."""
+
+    def setUp(self):
+        super().setUp()
+        self.patch(snapshots, "STEP", 2)
+        self.patch(history, "MAX_NAMES", 3)
+        self.bench.upgrade()
+        self.bench.do(c.SetClock(WALL))
+        self.count()
+
+    def put(self, name, replaces=ANYTHING):
+        granted = self.bench.create(name, replaces=replaces)
+        self.bench.write(granted, granted.placements[0])
+        return self.bench.finish(granted.file_id, granted.epoch, 1)
+
+    def now(self):
+        return history.present_stamp(self.bench.machine.head)
+
+    def wait(self, seconds):
+        for _ in range(seconds):
+            self.bench.time_ms += 1000
+            self.bench.do(c.AdvanceTime())
+
+    def configure(self, **settings):
+        former = folders.get_folder(self.tables, "a/").settings.history
+        self.do(m.SetHistory, "a/", HistorySettings(**settings), former)
+
+    def tend(self):
+        """All that a leader would do."""
+        due = [at for at, file in queries.next_in_trash(self.tables, 256)]
+        self.bench.do(c.PurgeTrash(tuple(due), False))
+        while snapshots.is_due(Transaction.for_reading(self.tables), "a/"):
+            self.bench.do(c.TendHistory("a/"))
+        for extents in queries.ended_lists(self.tables, 1000):
+            self.bench.do(c.EndExtents(extents))
+
+    def listing(self, stamp=None, delimiter=""):
+        """Of a/, in small pages.  Raises HistoryGone."""
+        found, token, when = {}, b"", None if stamp is None else When(stamp, "a/")
+        while True:
+            page = history.list_files(self.tables, m.ListFiles("a/", token, 2, delimiter, True, when))
+            found |= {info.name: (info.origin or info.file_id, info.size, info.properties) for info in page.files}
+            found |= dict.fromkeys(page.folders)
+            if not (token := page.token):
+                return found
+
+    def versions(self, delimiter=""):
+        found, page = [], m.VersionPage((), (), True, "", None)
+        while page.more:
+            page = history.list_versions(self.tables, m.ListVersions("a/", delimiter, page.after, page.after_id, 2))
+            found += [*page.versions, *page.folders]
+        return found
+
+
+class ModelTests(PastCase):
+    NAMES = ("a/1", "a/2", "a/d/1", "a/d/2", "a/e/1", "b/1")
+
+    def change(self, random):
+        name, other = random.choice(self.NAMES), random.choice(self.NAMES)
+        ids = [at for at, _ in schema.FILES.page(self.tables, 1000)] or [1]
+        version = random.choice(self.versions() or [m.Version(name, 0, True, 0, None)])
+        label = f"s{random.randrange(3)}"
+        random.choice([
+            *[lambda: self.put(name)] * 3,
+            lambda: self.put(name, APPEND),
+            lambda: self.copy(name, other),
+            lambda: self.do(m.DeleteFile, name, None),
+            lambda: self.do(m.DeleteFile, None, random.choice(ids)),
+            lambda: self.do(m.RenameFile, name, other, True),
+            lambda: self.do(m.RenameFolder, *random.sample(["a/d/", "a/e/"], 2), True),
+            lambda: self.do(m.SetProperties, name, 0, Properties(random.randrange(1, 9)), None),
+            lambda: self.do(m.RestoreFile, random.choice(ids), random.choice(["", name]), ANYTHING),
+            lambda: self.do(m.MarkDeleted, name, 0),
+            lambda: self.do(m.EraseVersion, version.name, version.version_id, False),
+            lambda: self.do(m.CreateSnapshot, "a/", label, random.choice([None, *list(self.seen)[-5:]]), None),
+            lambda: self.do(m.DropSnapshot, "a/", label, False),
+            lambda: self.configure(window_ms=random.choice([0, 3000, DAY, DAY]), feed=True),
+            lambda: self.bench.do(c.SetTrashTime(random.choice([0, 2000]))),
+            lambda: self.wait(1),
+            self.tend,
+        ])()  # fmt: skip
+
+    def play(self, seed, modes):
+        random, self.seen, compared = Random(seed), {}, 0
+        self.configure(feed=True)
+        began = self.now()
+        for step in range(250):
+            if modes and not step % 25:
+                self.do(m.SetVersioning, "a/", random.choice(modes))
+            with contextlib.suppress(errors.DFSError):
+                self.change(random)
+            self.seen[self.now()] = self.listing(), self.listing(None, "/")
+            pinned = [each.stamp for each in history.list_snapshots(self.tables, "a/").snapshots]
+            floor = history.floor_of(history.getter(self.tables), "a/", self.bench.machine.head)
+            exact = [stamp for stamp in self.seen if stamp >= floor]
+            for stamp in (*pinned, exact[0], random.choice(exact)):
+                self.assertEqual((self.listing(stamp), self.listing(stamp, "/")), self.seen[stamp], step)
+                compared += stamp != self.now()
+            self.assertEqual(history_problem(self.tables) or sharing_problem(self.tables), "", step)
+        self.assertGreater(compared, 250)
+        self.check_feed(began)
+        self.drop_all()
+
+    def check_feed(self, began):
+        names = {}
+        for change in history.list_changes(self.tables, m.ListChanges("a/", began)).changes:
+            if change.kind is not m.ChangeKind.ERASED:
+                names[change.name] = change.size if change.kind is m.ChangeKind.PUT else None
+        self.assertEqual(
+            {name: size for name, size in names.items() if size is not None},
+            {name: size for name, (_, size, _) in self.listing().items()},
+        )
+
+    def drop_all(self):
+        for version in self.versions():
+            self.do(m.EraseVersion, version.name, version.version_id, False)
+        for name in self.names():
+            self.do(m.DeleteFile, name, None)
+        for snapshot in history.list_snapshots(self.tables, "a/").snapshots:
+            self.do(m.DropSnapshot, "a/", snapshot.label, False)
+        self.configure()
+        self.wait(3)
+        self.tend()
+        for name in ("FILES", "FORMER", "VERSIONS", "NULL_VERSIONS", "IN_WINDOW", "IN_SNAPSHOT", "FEED", "USAGE"):
+            self.assertEqual(schema.TABLES[name].scan(self.tables, 1), [], name)
+
+    def test_without_versions(self):
+        """After any changes, each exact moment and each snapshot reads as the present did; dropped, nothing is left."""
+        self.play(1, ())
+
+    def test_with_versions(self):
+        """The same while versioning is enabled and suspended by turns."""
+        self.play(2, (Versioning.ENABLED, Versioning.ENABLED, Versioning.SUSPENDED))
+
+
+class MomentTests(PastCase):
+    def test_trash_alone(self):
+        """With nothing set the trash gives the past, renames too; a moment is refused once a file of it has ended."""
+        self.bench.do(c.SetTrashTime(2000))
+        self.store("a/1", "a/2")
+        stamp, then = self.now(), self.listing()
+        self.do(m.RenameFile, "a/1", "a/2", True)
+        self.assertEqual(self.listing(stamp), then)
+        self.assertEqual([each.info.name for each in queries.deleted_files(self.tables, b"", 9).files], ["a/2"])
+        self.wait(2)
+        self.tend()
+        self.assertRaises(errors.HistoryGone, self.listing, stamp)
+
+    def test_window_binds_users(self):
+        """Neither a delete by id, nor a short disk, nor the removal of the folder ends what a window holds."""
+        self.bench.do(c.SetTrashTime(DAY))
+        self.configure(window_ms=DAY)
+        marker, file_id = self.store("a/", "a/1")
+        stamp, then = self.now(), self.listing()
+        for each in (file_id, file_id, marker):
+            self.do(m.DeleteFile, None, each)
+        self.assertRaises(errors.BadRequest, self.do, m.DeleteFile, None, file_id)
+        self.bench.do(c.PurgeTrash((file_id, marker), True))
+        self.tend()
+        self.assertEqual(self.listing(stamp), then)
+        self.do(m.DropHistory, "a/", self.now())
+        self.tend()
+        self.assertEqual(schema.FILES.scan(self.tables, 1), [])
+
+    def test_purge_takes_stand_ins(self):
+        """Emptying the trash frees the bytes of a file that was renamed before it was deleted."""
+        self.bench.do(c.SetTrashTime(DAY))
+        (file_id,) = self.store("a/1")
+        self.do(m.RenameFile, "a/1", "a/2", False)
+        self.do(m.DeleteFile, "a/2", None)
+        self.do(m.PurgeFile, file_id)
+        self.tend()
+        self.assertIsNotNone(queries.garbage(self.tables, file_id))
+
+    def test_wall_time(self):
+        """A wall time finds its stamp, also across an outage, in which cluster time stands still."""
+        self.configure(window_ms=DAY)
+        self.wait(1)
+        self.put("a/1")
+        self.wait(1)
+        self.bench.do(c.SetClock(WALL + DAY))
+        self.put("a/2")
+        self.wait(1)
+        for wall_ms, count in ((WALL + 999, 0), (WALL + 1000, 1), (WALL + DAY - 1, 1), (WALL + DAY, 2)):
+            moment = history.get_moment(self.tables, m.GetMoment("a/", wall_ms, ""))
+            self.assertEqual((len(self.listing(moment.stamp)), moment.is_exact), (count, True), wall_ms - WALL)
+        self.assertFalse(history.get_moment(self.tables, m.GetMoment("a/", WALL - 1, "")).is_exact)
+
+    def test_schedule(self):
+        """A schedule takes a snapshot each period and keeps its count; others and locked ones stay."""
+        self.do(m.CreateSnapshot, "a/", "mine", None, None)
+        self.configure(schedules=(m.Schedule(2000, 2),))
+        self.tend()
+        self.do(m.LockSnapshot, "a/", "every-2s-20231114T221320Z", None, True, False)
+        for _ in range(8):
+            self.wait(1)
+            self.tend()
+        labels = [each.label[-7:] for each in history.list_snapshots(self.tables, "a/").snapshots]
+        self.assertEqual(labels, ["mine", "221320Z", "221326Z", "221328Z"])
+
+    def test_gap_in_the_feed(self):
+        """The feed keeps a bounded number of rows, and a reader who is further behind is told so."""
+        self.patch(feed, "FEED_ROWS", 2)
+        self.configure(feed=True)
+        stamps = [(self.put(f"a/{number}"), self.now())[1] for number in range(4)]
+        self.tend()
+        self.assertRaises(errors.HistoryGone, history.list_changes, self.tables, m.ListChanges("a/", stamps[0]))
+        page = history.list_changes(self.tables, m.ListChanges("a/", stamps[1]))
+        self.assertEqual(([each.name for each in page.changes], page.position), (["a/2", "a/3"], stamps[3]))
+
+
+class VersionTests(PastCase):
+    def summary(self):
+        return [(each.version_id, each.is_latest, each.info and each.info.file_id) for each in self.versions()]
+
+    def test_as_in_s3(self):
+        """Writes and deletes stack up; erasing the newest uncovers the next; suspension replaces the null version."""
+        null = self.put("a/1")
+        self.do(m.SetVersioning, "a/", Versioning.ENABLED)
+        second = self.put("a/1")
+        marker = self.do(m.MarkDeleted, "a/1", 0)
+        older = [(second.version_id, False, second.file_id), (0, False, null.file_id)]
+        self.assertEqual(self.summary(), [(marker.version_id, True, None), *older])
+        request = m.GetFile("a/1", None, when=When(version_id=marker.version_id))
+        self.assertRaises(errors.DeleteMarker, history.get_file, self.tables, request)
+        self.assertRaises(errors.FolderNotEmpty, self.do, m.RemoveFolder, "a/")
+        self.do(m.EraseVersion, "a/1", marker.version_id, False)
+        self.assertEqual(self.files(), (second,))
+        self.do(m.SetVersioning, "a/", Versioning.SUSPENDED)
+        third = self.put("a/1")
+        self.assertEqual(self.summary(), [(0, True, third.file_id), older[0]])
+        self.do(m.DeleteFile, "a/1", None)
+        self.assertEqual(self.summary(), [(0, True, None), older[0]])
+
+    def test_folders_in_listings(self):
+        """With a delimiter a folder is listed once, even if it has only delete markers."""
+        self.do(m.SetVersioning, "a/", Versioning.ENABLED)
+        for name in ("a/d/1", "a/d/2", "a/e/1", "a/f/1", "a/f/1"):
+            self.do(m.MarkDeleted, name, 0)
+        self.assertEqual(self.versions("/"), ["a/d/", "a/e/", "a/f/"])
+
+    def test_quota(self):
+        """Older versions count for the quota until they are erased, also those that a rename leaves."""
+        self.do(m.SetVersioning, "a/", Versioning.ENABLED)
+        self.do(m.SetQuota, "a/", 2 * CHUNK)
+        first, _ = self.put("a/1"), self.put("a/1")
+        self.assertRaises(errors.QuotaExceeded, self.put, "a/1")
+        self.assertRaises(errors.QuotaExceeded, self.do, m.RenameFile, "a/1", "a/2", False)
+        self.do(m.EraseVersion, "a/1", first.version_id, False)
+        self.put("a/1")
+
+
+class LockTests(PastCase):
+    def setUp(self):
+        super().setUp()
+        self.do(m.SetVersioning, "a/", Versioning.ENABLED)
+        self.do(m.SetLocking, "a/", Locking(COMPLIANCE, 5000, DAY))
+        self.version = self.put("a/1").version_id
+
+    def erase(self, bypass=True):
+        return self.do(m.EraseVersion, "a/1", self.version, bypass)
+
+    def lock(self, mode, until_ms, bypass=False):
+        return self.do(m.SetLock, "a/1", self.version, Retention(mode, until_ms), None, bypass)
+
+    def test_both_clocks(self):
+        """A wall clock that jumps ahead frees nothing, and neither does cluster time while the date is not reached."""
+        self.bench.do(c.SetClock(WALL + 3650 * DAY))
+        self.assertRaises(errors.Locked, self.erase)
+        self.bench.do(c.SetClock(WALL - DAY))
+        self.wait(6)
+        self.assertRaises(errors.Locked, self.erase)
+        self.bench.do(c.SetClock(WALL + 6000))
+        self.erase(False)
+
+    def test_compliance(self):
+        """It can be extended up to the folder's limit, and never weakened."""
+        self.assertEqual(self.lock(COMPLIANCE, WALL + 9000).lock, Lock(COMPLIANCE, WALL + 9000))
+        for mode, until_ms in ((COMPLIANCE, WALL + 8000), (GOVERNANCE, WALL + 9000), (LockMode.NONE, 0)):
+            self.assertRaises(errors.Locked, self.lock, mode, until_ms, True)
+        self.assertRaises(errors.BadRequest, self.lock, COMPLIANCE, WALL + 2 * DAY)
+        self.assertRaises(errors.Locked, self.do, m.SetVersioning, "a/", Versioning.SUSPENDED)
+
+    def test_governance_and_hold(self):
+        """A copy asks for its own lock.  Bypass gets past governance, and not past a legal hold."""
+        spec = FileSpec(Lock(GOVERNANCE, WALL + DAY, True))
+        self.assertRaises(errors.BadRequest, self.do, c.ComposeFile, "b/1", (m.Source("a/1"),), 0, None, 8, spec)
+        self.version = self.do(c.ComposeFile, "a/1", (m.Source("a/1"),), ANYTHING, None, 8, spec).version_id
+        self.assertRaises(errors.Locked, self.erase)
+        self.do(m.SetLock, "a/1", None, None, False, False)
+        self.assertRaises(errors.Locked, self.erase, False)
+        self.erase()
+
+    def test_lock_stays_behind(self):
+        """A rename or a restore leaves the locked version where it was, and takes no lock to another folder."""
+        self.assertIsNone(self.do(m.RenameFile, "a/1", "b/1", False).lock)
+        self.do(m.RestoreFile, history.version_file(history.getter(self.tables), "a/1", self.version)[0], "b/2")
+        self.assertRaises(errors.Locked, self.erase)
+
+    def test_every_command(self):
+        """No command ends a version in compliance mode, with the trash purged early and the clock ten years ahead."""
+        self.do(m.SetLocking, "a/", Locking())
+        self.lock(COMPLIANCE, WALL + 365 * DAY)
+        content, strange = self.files()[0].file_id, Strange(0)
+        self.bench.do(c.SetClock(WALL + 3650 * DAY))
+        strange.bench, drawn = self.bench, strange.value
+
+        def aimed(name, kind):
+            locked = history.version_file(history.getter(self.tables), "a/1", self.version)[0]
+            aims = {"name": "a/1", "folder": "a/", "target": strange.random.choice(("a/1", "b/")), "prefix": "a/"}
+            aims |= {"version_id": self.version, "file_id": locked, "files": locked, "wall_ms": WALL + 3650 * DAY}
+            is_plain = not hasattr(kind, "kind") and not hasattr(kind, "fields")
+            return aims[name] if is_plain and name in aims and strange.random.random() < 0.9 else drawn(name, kind)
+
+        strange.value = aimed
+        for codec in [*table.CODECS.values()] * 6:
+            if codec.cls is not c.RemoveReplicas:  # it only records that a disk has lost a replica
+                strange.apply(codec.cls(*(aimed(field.name, field.kind) for field in codec.layout.fields)))
+            file = history.version_file(history.getter(self.tables), "a/1", self.version)[1]
+            self.assertEqual((file.size, file.spec.lock.mode), (CHUNK, COMPLIANCE), codec.cls)
+            self.assertIsNotNone(queries.copies(self.tables, content, 0), codec.cls)
+        self.assertEqual(history_problem(self.tables) or sharing_problem(self.tables), "")

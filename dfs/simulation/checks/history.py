@@ -1,0 +1,83 @@
+"""The tables of the past agree with the files: each file without a name has just the rows of its holder."""
+
+from __future__ import annotations
+
+from collections import Counter, defaultdict
+from itertools import pairwise
+from typing import Any
+
+from attrs import asdict
+
+from dfs.kv.interfaces import IKeyValueStore, scan_all
+from dfs.metaserver.tables import queries, schema
+from dfs.metaserver.tables.records import NEVER, FileRecord, FileState, Holder
+from dfs.metaserver.tables.table import Table
+from dfs.protocol.messages.folders import top_folder
+
+
+def rows(store: IKeyValueStore, table: Table[Any]) -> dict[tuple[Any, ...], Any]:
+    return {table.parse(key): table.codec.decode(value) for key, value in scan_all(store, table.letter)}
+
+
+def history_problem(store: IKeyValueStore) -> str:
+    """What is wrong, or "".  It holds after every log entry."""
+    files = {key[0]: file for key, file in rows(store, schema.FILES).items() if file.state is not FileState.CONTENT}
+    past = {file_id: file for file_id, file in files.items() if file.state is not FileState.LIVE}
+    versions, head = rows(store, schema.VERSIONS), queries.head(store)
+    held = {holder: {at: file for at, file in past.items() if file.past.holder is holder} for holder in Holder}
+    former = {(file.name, file.past.until): file_id for file_id, file in past.items() if file.past.until}
+    visible = [file for file in held[Holder.TRASH].values() if not file.past.is_stand_in]
+    assert head is not None
+    pairs: dict[str, tuple[object, object]] = {
+        "former names": ({key: row.number for key, row in rows(store, schema.FORMER).items()}, former),
+        "the trash": (set(rows(store, schema.WAITING)), {(f.ends_ms, at) for at, f in held[Holder.TRASH].items()}),
+        "windows": (
+            set(rows(store, schema.IN_WINDOW)),
+            {(top_folder(file.name), file.past.until, at) for at, file in held[Holder.WINDOW].items()},
+        ),
+        "snapshots": (
+            set(rows(store, schema.IN_SNAPSHOT)),
+            {(top_folder(file.name), file.past.snapshot, at) for at, file in held[Holder.SNAPSHOT].items()},
+        ),
+        "versions": (
+            {key: row.file_id for key, row in versions.items() if row.file_id},
+            {(file.name, NEVER - file.order): at for at, file in held[Holder.VERSION].items()},
+        ),
+        "null versions": (
+            sorted((key[0], NEVER - row.number) for key, row in rows(store, schema.NULL_VERSIONS).items()),
+            sorted(key for key, row in versions.items() if not row.version_id),
+        ),
+        "the counters": (
+            (head.waiting, head.stand_ins, head.waiting_bytes + head.held_bytes),
+            (len(visible), len(held[Holder.TRASH]) - len(visible), sum(file.size for file in past.values())),
+        ),
+        "the usage of the past": (_counted_usage(store), _true_usage(held, [name for name, _ in versions])),
+        "the spans of names": (_overlapping(list(files.values())), []),
+    }
+    return next((f"{what}: {found} is not {true}" for what, (found, true) in pairs.items() if found != true), "")
+
+
+def _counted_usage(store: IKeyValueStore) -> Counter[tuple[str, str]]:
+    usages = {folder: asdict(row.past) for (folder,), row in rows(store, schema.USAGE).items() if row.past}
+    return Counter({(folder, name): count for folder, usage in usages.items() for name, count in usage.items()})
+
+
+def _true_usage(held: dict[Holder, dict[int, FileRecord]], versioned: list[str]) -> Counter[tuple[str, str]]:
+    usage = Counter((top_folder(name), "versions") for name in versioned)
+    for holder, files in held.items():
+        for file in files.values():
+            folder = top_folder(file.name)
+            if holder is Holder.VERSION:
+                usage[folder, "version_bytes"] += file.size
+            elif file.past.until:
+                kind = "trashed" if holder is Holder.TRASH else "held"
+                usage[folder, kind] += 1
+                usage[folder, f"{kind}_bytes"] += 0 if holder is Holder.TRASH and file.past.is_stand_in else file.size
+    return usage
+
+
+def _overlapping(files: list[FileRecord]) -> list[str]:
+    spans = defaultdict(list)
+    for file in files:
+        spans[file.name].append((file.since, NEVER if file.state is FileState.LIVE else file.past.until))
+    return [name for name, own in spans.items() if any(one[1] > other[0] for one, other in pairwise(sorted(own)))]
