@@ -7,14 +7,14 @@ from collections.abc import AsyncIterator, Callable, Iterable, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime
 from functools import partial
-from typing import TYPE_CHECKING, Any, TypeVar
+from typing import Any, Protocol, TypeVar
 
 from attrs import frozen
 
 from dfs.client.concurrency import gather
 from dfs.client.context import Context
 from dfs.client.errors import BadTime
-from dfs.client.folders import under
+from dfs.client.folders import Folders, under
 from dfs.client.names import check_name
 from dfs.client.times import FORMS, parse_time, show_time, with_zone
 from dfs.protocol import messages as m
@@ -34,15 +34,33 @@ from dfs.protocol.messages.folders import HistorySettings, Schedule, top_folder
 from dfs.protocol.messages.history import Moment, Retention, Snapshot
 from dfs.protocol.values import NOTHING, Lock, Properties, When
 
-if TYPE_CHECKING:
-    from dfs.client.api import Client
-
 Answer = TypeVar("Answer")
 
 AT_ONCE = 32  # steps of an undo
 
 Past = str | datetime | Moment
 """A time as people type it, the label of a snapshot, a datetime, or a moment that was found before."""
+
+
+class Files(Protocol):
+    """What is used here of :class:`dfs.client.api.Client`."""
+
+    @property
+    def folders(self) -> Folders: ...
+
+    def at(self, moment: Moment) -> Files: ...
+
+    def list(self, prefix: str) -> AsyncIterator[FileInfo]: ...
+
+    def trash(self) -> AsyncIterator[m.TrashedFile]: ...
+
+    async def delete(self, name: str, *, if_version: int) -> FileInfo: ...
+
+    async def restore(self, file_id: int, *, if_version: int) -> FileInfo: ...
+
+    async def set_properties(
+        self, name: str, properties: Properties, *, if_version: int, former: Properties
+    ) -> FileInfo: ...
 
 
 class DifferenceKind(enum.Enum):
@@ -96,7 +114,7 @@ def milliseconds(seconds: float) -> int:
 class History:
     """``fs.history``: a folder as it was.  Settings and snapshots belong to top folders, and to admins."""
 
-    def __init__(self, context: Context, client: Client) -> None:
+    def __init__(self, context: Context, client: Files) -> None:
         self._context, self._client = context, client
 
     async def moment(self, name: str, when: Past = "now", *, partial: bool = False) -> Moment:
