@@ -7,17 +7,19 @@ import fcntl
 import os
 import shlex
 import sys
+from contextlib import suppress
 from typing import TYPE_CHECKING, Any
 
 from dfs.cli.errors import CommandFailed
 from dfs.runtime import local_cluster
 from dfs.runtime.errors import SettingError
-from dfs.runtime.options import SHARED
+from dfs.runtime.options import DISK_KEY_FILE, SHARED
 from dfs.runtime.settings import Setting, Settings, resolve, text_of
 
 if TYPE_CHECKING:
     from dfs.client.api import Client
     from dfs.client.logins import Login
+    from dfs.disk.keys import DiskKeys
     from dfs.runtime.interfaces import Runtime
 
 KEY_FILE = "cluster.key"
@@ -67,20 +69,55 @@ def folder_login(options: argparse.Namespace, addresses: list[str]) -> Login | N
         return given
     folder = cluster_folder(options)
     admin = logins.read(os.path.join(folder, logins.ADMIN_FILE))
+    if admin is None and options.dir and is_served_disk(folder):
+        return _sealed_disk_login(folder, addresses)
     if admin is None or (set(admin.meta).isdisjoint(addresses) and (options.meta or not options.dir)):
         return None
     return logins.find(admin.cluster, (), folder)
 
 
+def _sealed_disk_login(folder: str, addresses: list[str]) -> Login | None:
+    """An encrypted disk has no login.  Without a saved one, the disk key gives admin's."""
+    from dfs.client import logins
+
+    if logins.saved_for(addresses) is not None or not os.environ.get(DISK_KEY_FILE.name):
+        return None
+    return key_login(os.path.join(folder, KEY_FILE))
+
+
+def disk_keys(path: str) -> DiskKeys | None:
+    """None if no file is named.  Raises CommandFailed."""
+    from dfs.disk.keys import DiskKeys, WrongKey
+    from dfs.disk.real import RealDisk
+
+    try:
+        return DiskKeys.read(RealDisk(), os.path.abspath(path)) if path else None
+    except WrongKey as error:
+        raise CommandFailed(str(error), "", 2) from error
+
+
+def _read_key(path: str) -> bytes:
+    """A cluster's key file, which DFS_DISK_KEY_FILE opens if it is sealed.  Raises CommandFailed, DiskError,
+    Forbidden."""
+    from dfs.cli.serve import sealing
+    from dfs.disk.keys import WrongKey
+
+    named = os.environ.get(DISK_KEY_FILE.name, "") if sealing.sealed_content(path) else None
+    if named == "":
+        raise CommandFailed(f"{path} is encrypted", f"set {DISK_KEY_FILE.name} to the file with the disk key", 2)
+    try:
+        return sealing.read_key(path, disk_keys(named or ""))
+    except WrongKey as error:
+        raise CommandFailed(str(error), "", 2) from error
+
+
 def cluster_key(options: argparse.Namespace) -> tuple[str, bytes]:
     """The path and the content of --key-file, DFS_KEY_FILE or the local cluster's.  Raises CommandFailed, Forbidden."""
     from dfs.disk.errors import DiskError
-    from dfs.disk.real import RealDisk
-    from dfs.protocol.security.keys import read_key_file
 
     path = options.key_file or os.environ.get("DFS_KEY_FILE") or os.path.join(cluster_folder(options), KEY_FILE)
     try:
-        return os.path.realpath(path), read_key_file(RealDisk(), path)
+        return os.path.realpath(path), _read_key(path)
     except DiskError as error:
         raise CommandFailed(f"cannot read the cluster's key: {error}", "name it with --key-file", 2) from error
 
@@ -88,12 +125,10 @@ def cluster_key(options: argparse.Namespace) -> tuple[str, bytes]:
 def key_login(key_file: str) -> Login:
     """That of admin, from the cluster's key.  Raises CommandFailed, Forbidden."""
     from dfs.disk.errors import DiskError
-    from dfs.disk.real import RealDisk
-    from dfs.protocol.security.keys import read_key_file
     from dfs.protocol.security.logins import admin_login
 
     try:
-        return admin_login(read_key_file(RealDisk(), os.path.abspath(key_file)))
+        return admin_login(_read_key(os.path.abspath(key_file)))
     except DiskError as error:
         raise CommandFailed(
             f"cannot read {error}", "give the key file of a server, and run the command as its owner"
@@ -175,8 +210,12 @@ def disk_addresses(folder: str) -> list[str]:
     path = os.path.join(folder, logins.ADMIN_FILE)
     if (admin := logins.read(path)) is not None:
         return list(admin.meta)
-    if not os.path.exists(path):
+    if not os.path.exists(os.path.join(folder, KEY_FILE)):
         raise CommandFailed(f"{folder} is no longer part of a cluster", "name another disk", 2)
+    with suppress(OSError, ValueError), open(os.path.join(folder, local_cluster.DISK_FILE), "rb") as file:
+        from dfs.cli.serve.record import MAX_FILE, decode  # an encrypted disk has no login
+
+        return list(decode(file.read(MAX_FILE)).notes.members.values())
     raise CommandFailed(f"{folder} belongs to another user", "use sudo, or run `dfs login` and leave out --dir", 7)
 
 

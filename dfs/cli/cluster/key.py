@@ -6,6 +6,7 @@ import argparse
 import os
 import shutil
 from functools import partial
+from tempfile import TemporaryDirectory
 
 from attrs import evolve
 
@@ -13,9 +14,11 @@ from dfs.cli import flags
 from dfs.cli.command import Action, Command, Parser
 from dfs.cli.connect import cluster_key, key_login, meta_addresses
 from dfs.cli.output import print_json
+from dfs.cli.serve.sealing import sealed_content
 from dfs.client import logins
 from dfs.client.admin.keys import KeyState, Rotation
 from dfs.disk.real import RealDisk
+from dfs.protocol.security.keys import write_key_file
 from dfs.protocol.security.logins import FIRST_USER_KEY
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.options import META, PATIENCE
@@ -24,6 +27,17 @@ from dfs.runtime.settings import Settings
 
 async def key(options: argparse.Namespace, settings: Settings, runtime: Runtime) -> int:
     path, held = await runtime.threads.run(cluster_key, options)
+    if not await runtime.threads.run(sealed_content, path):
+        return await _change(options, settings, runtime, path, held, path)
+    with TemporaryDirectory(dir="/dev/shm") as folder:  # in memory; `dfs serve` seals the new key on its disks itself
+        await runtime.threads.run(write_key_file, RealDisk(), f"{folder}/key", held)
+        return await _change(options, settings, runtime, f"{folder}/key", held, path)
+
+
+async def _change(
+    options: argparse.Namespace, settings: Settings, runtime: Runtime, path: str, held: bytes, shown: str
+) -> int:
+    """:param shown: the key file as the user knows it."""
     rotation = Rotation(runtime, RealDisk(), path, held, meta_addresses(options, settings, META), settings[PATIENCE])
     rotation.prepare = partial(copy_access, path)
     try:
@@ -36,9 +50,9 @@ async def key(options: argparse.Namespace, settings: Settings, runtime: Runtime)
     await runtime.threads.run(renew_logins, path)
     if options.json:
         keys = [each.number for each in state.ring.keys]
-        print_json({"key_file": path, "current": state.ring.current, "keys": keys, "absent": state.absent})
+        print_json({"key_file": shown, "current": state.ring.current, "keys": keys, "absent": state.absent})
     else:
-        print("\n".join(lines(state, path)))
+        print("\n".join(lines(state, shown)))
     return 0
 
 

@@ -14,7 +14,7 @@ from ipaddress import ip_address
 
 from dfs.cli.cluster.supervisor import stop_signals
 from dfs.cli.command import Command, Parser
-from dfs.cli.connect import KEY_FILE, settings_of
+from dfs.cli.connect import KEY_FILE, disk_keys, settings_of
 from dfs.cli.errors import CommandFailed, UsageError
 from dfs.cli.serve import install, invite, network, recover
 from dfs.cli.serve.launcher import Launcher, LauncherGone
@@ -24,7 +24,7 @@ from dfs.cli.serve.service import Service
 from dfs.runtime.address import Address, parse_address, parse_addresses
 from dfs.runtime.errors import SettingError
 from dfs.runtime.interfaces import Runtime
-from dfs.runtime.options import DEAD_AFTER, LOG_FORMAT, META, PROTECT, SHARED, TRASH
+from dfs.runtime.options import DEAD_AFTER, DISK_KEY_FILE, LOG_FORMAT, META, PROTECT, SHARED, TRASH
 from dfs.runtime.owners import check_owner
 from dfs.runtime.settings import Settings
 
@@ -74,6 +74,7 @@ def _flags(parser: Parser) -> None:
     add("--cert", metavar="FILE", help="your own certificate for HTTPS; it is read again when it changes")
     add("--cert-key", metavar="FILE", help="the key of --cert, if it is in a file of its own")
     add("--external-url", metavar="URL", help="the address that S3 clients use, if that is a name or a proxy")
+    add("--disk-key-file", metavar="FILE", help="encrypt new disks with this key from `dfs disk-key create`")
     add("--join", metavar="INVITATION", help="join the cluster that printed this with `dfs invite`; - reads stdin")
     add("--name", type=_name, help="this machine's name in the names of its new disks (default: the host name)")
     add("--any-folder", action="store_true", help="use each folder as a disk, even on the system disk or a shared one")
@@ -111,7 +112,8 @@ def _check(options: argparse.Namespace) -> None:
 def given_settings(settings: Settings) -> dict[str, str]:
     """The settings that the user chose, as environment variables."""
     origins = {setting.name: settings.origin(setting) for setting in SHARED if setting is not META}
-    return {name: origin.text for name, origin in origins.items() if not origin.place.endswith("(default)")}
+    given = {name: origin.text for name, origin in origins.items() if not origin.place.endswith("(default)")}
+    return given | ({DISK_KEY_FILE.name: os.path.abspath(settings[DISK_KEY_FILE])} if settings[DISK_KEY_FILE] else {})
 
 
 def _before(options: argparse.Namespace) -> None:
@@ -121,9 +123,12 @@ def _before(options: argparse.Namespace) -> None:
         raise SettingError("`dfs serve` makes protected clusters only, because S3 needs logins: unset DFS_PROTECT")
     if options.join == "-":
         options.join = sys.stdin.readline().strip()
+    options.disk_keys = disk_keys(settings[DISK_KEY_FILE])
     if not options.install:
         os.environ.update({TRASH.name: TRASH_DEFAULT, **given_settings(settings)})
         options.key_file = KeyFile()
+        if options.disk_keys:
+            os.environ[DISK_KEY_FILE.name] = KeyFile(options.disk_keys.text()).path
         options.launcher = Launcher(options.verbose, settings[LOG_FORMAT] == "json")
 
 
@@ -157,7 +162,8 @@ async def serve(options: argparse.Namespace, settings: Settings, runtime: Runtim
     if options.address and (reason := network.why_not_free(Address(options.address, 0))):
         raise CommandFailed(f"--address {options.address}: {reason}", "name an address of this machine", 2)
     hints = tuple(map(str, parse_addresses(options.meta or "")))
-    wishes = Wishes(tuple(options.names), options.address or "", options.name or "", options.any_folder, hints)
+    address, name = options.address or "", options.name or ""
+    wishes = Wishes(tuple(options.names), address, name, options.any_folder, hints, options.disk_keys)
     machine = Machine(wishes, runtime, tell)
     if options.install:
         return await install.install(options, machine, given_settings(settings), runtime)
@@ -170,6 +176,8 @@ async def serve(options: argparse.Namespace, settings: Settings, runtime: Runtim
         await disk.lane.run(check_owner, disk.path, KEY_FILE)
     if options.recover and await recover.request(machine, runtime):
         return 0
+    for note in machine.encryption_notes():
+        tell(note)
     if is_there:
         await machine.saved()
     doors = doors_of(options, machine.interface, tell)

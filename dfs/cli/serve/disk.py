@@ -13,18 +13,21 @@ import shutil
 from collections.abc import Callable, Mapping
 from contextlib import suppress
 
-from attrs import field, frozen
+from attrs import evolve, field, frozen
 from twisted.internet.defer import Deferred
 
+from dfs.chunkserver.errors import RefusedStart
+from dfs.chunkserver.files.encryption import is_encrypted
 from dfs.cli.connect import KEY_FILE
 from dfs.cli.serve import record as records
+from dfs.cli.serve import sealing
 from dfs.cli.serve.mounts import FileSystem, file_system_of
 from dfs.cli.serve.record import CHUNKS, METADATA, DiskRecord
 from dfs.client.logins import ADMIN_FILE
 from dfs.disk.errors import DiskError
+from dfs.disk.keys import DiskKeys, WrongKey
 from dfs.disk.real import RealDisk
 from dfs.protocol.errors import DFSError
-from dfs.protocol.security.keys import read_key_file
 from dfs.protocol.security.ring_store import RingStore
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.local_cluster import DISK_FILE
@@ -43,6 +46,8 @@ class Sighting:
 
     :ivar problem: the end of a sentence that begins with the folder's path.
     :ivar inode: device and inode of the folder. It changes when another file system is mounted there.
+    :ivar is_sealed: its cluster key is sealed with a disk key. Without a ``key`` that is not the one that was given.
+    :ivar is_plain: its chunk server's folder was formatted without encryption.
     """
 
     path: str
@@ -52,13 +57,15 @@ class Sighting:
     key: bytes = field(default=b"", repr=False)
     problem: str = ""
     wants_recovery: bool = False
+    is_sealed: bool = False
+    is_plain: bool = False
 
     @property
     def is_empty(self) -> bool:
         return self.record is None and not self.problem
 
 
-def look(path: str, runtime: Runtime) -> Sighting:
+def look(path: str, runtime: Runtime, keys: DiskKeys | None = None) -> Sighting:
     """Blocks."""
     try:
         path = os.path.realpath(path)
@@ -72,8 +79,13 @@ def look(path: str, runtime: Runtime) -> Sighting:
             return Sighting(path, file_system, inode, problem=_why_unusable(path, names))
         with open(os.path.join(path, DISK_FILE), "rb") as file:
             record = records.decode(file.read(records.MAX_FILE))
-        key = b"" if record.is_retired else _newest_key(path, runtime)
-        return Sighting(path, file_system, inode, record, key, wants_recovery=RECOVER_FILE in names)
+        seen = Sighting(path, file_system, inode, record, wants_recovery=RECOVER_FILE in names)
+        if record.is_retired:
+            return seen
+        is_sealed = bool(sealing.sealed_content(f"{path}/{KEY_FILE}"))
+        return evolve(seen, key=_newest_key(path, runtime, keys), is_sealed=is_sealed, is_plain=_is_plain(path))
+    except WrongKey as error:
+        return Sighting(path, problem=f"cannot be opened: {error}", is_sealed=True)
     except OSError as error:
         return Sighting(path, problem=f"cannot be read: {error.strerror}")
     except (DiskError, DFSError) as error:
@@ -96,9 +108,16 @@ def _why_unusable(path: str, names: set[str]) -> str:
     return ""
 
 
-def _newest_key(path: str, runtime: Runtime) -> bytes:
+def _is_plain(path: str) -> bool:
+    try:
+        return is_encrypted(RealDisk(), os.path.join(path, CHUNKS)) is False
+    except (RefusedStart, DiskError):  # its chunk server will say what is wrong
+        return False
+
+
+def _newest_key(path: str, runtime: Runtime, keys: DiskKeys | None) -> bytes:
     """The key file's key, or the newer one that the chunk server was given by `dfs key rotate`."""
-    rings = RingStore(runtime, RealDisk(), os.path.join(path, CHUNKS), read_key_file(RealDisk(), f"{path}/{KEY_FILE}"))
+    rings = RingStore(runtime, RealDisk(), os.path.join(path, CHUNKS), sealing.read_key(f"{path}/{KEY_FILE}", keys))
     rings.load()
     return rings.keys.ring.encode()
 
@@ -111,8 +130,10 @@ class Disk:
     :ivar sets_member_aside: a member that is dropped from the record keeps its folder, under another name.
     """
 
-    def __init__(self, path: str, runtime: Runtime, secrets: Callable[[], Mapping[str, bytes]]) -> None:
-        self.path = path
+    def __init__(
+        self, path: str, runtime: Runtime, secrets: Callable[[], Mapping[str, bytes]], keys: DiskKeys | None = None
+    ) -> None:
+        self.path, self._keys = path, keys
         self.sighting: Sighting | None = None
         self.record: DiskRecord | None = None
         self.saved: DiskRecord | None = None
@@ -173,7 +194,7 @@ class Disk:
         record, secrets, before = self.record, self._secrets() if is_unsaved else {}, self.sighting
         try:
             failure = await self._save(before, record, secrets) if is_unsaved and before and record else None
-            self.sighting = await self.lane.run(look, self.path, self._runtime)
+            self.sighting = await self.lane.run(look, self.path, self._runtime, self._keys)
         finally:
             self._busy_since = None
             self._next_look = self._runtime.reactor.seconds() + LOOK_INTERVAL

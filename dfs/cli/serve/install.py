@@ -9,6 +9,7 @@ from __future__ import annotations
 import argparse
 import os
 import pwd
+import shlex
 import shutil
 import subprocess
 import sys
@@ -83,6 +84,12 @@ async def install(options: argparse.Namespace, machine: Machine, settings: Mappi
     is_there = await machine.find_disks()
     user = await runtime.threads.run(_choose_user, [disk.path for disk, _ in machine.in_use()])
     await runtime.threads.run(_check_access, user, options.names)
+    keys = machine.wishes.disk_keys
+    if keys is not None and not await runtime.threads.run(_may, user, ["test", "-r", keys.path]):
+        hint = f"run `chown {user.pw_name} {shlex.quote(keys.path)}`, and keep it in a folder that this user may enter"
+        raise CommandFailed(f"the user {user.pw_name} cannot read the disk key", hint)
+    for note in machine.encryption_notes():
+        print(f"dfs: {note}", file=sys.stderr)
     if options.join:
         await invite.join(machine, options.join, runtime)
     elif not is_there:

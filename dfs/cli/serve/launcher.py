@@ -23,6 +23,7 @@ from typing import Any, NoReturn
 from attrs import define, evolve
 from twisted.logger import LogEvent, LogLevel, formatEvent, globalLogBeginner
 
+from dfs.disk.keys import WARNING
 from dfs.runtime.logging import format_json
 
 PLUGINS = {"dfs-meta": "dfs.metaserver.tap", "dfs-chunk": "dfs.chunkserver.tap", "dfs-s3": "dfs.gateway.tap"}
@@ -201,6 +202,8 @@ class _Log:
         level, text = event.get("log_level", LogLevel.info), formatEvent(event)
         if level is LogLevel.critical and text.startswith((f"{self.name} stops", f"{self.name} cannot start")):
             self.report(text.partition(": ")[2])
+        elif event.get("log_format") == WARNING:
+            pass  # `dfs serve` has said it once for all disks
         elif level >= (LogLevel.info if self.is_verbose else LogLevel.warn):
             if self.is_json:
                 line = format_json({**event, "log_namespace": f"{self.name}/{event.get('log_namespace', '')}"}) or ""

@@ -14,18 +14,20 @@ from attrs import evolve, frozen
 
 from dfs.cli.connect import KEY_FILE
 from dfs.cli.errors import CommandFailed
-from dfs.cli.serve import mounts, network
+from dfs.cli.serve import mounts, network, sealing
 from dfs.cli.serve.admission import Surroundings, objection, replaced_by
 from dfs.cli.serve.disk import HANGS_AFTER, IN_USE, Disk, Sighting
 from dfs.cli.serve.record import DiskRecord, KnownDisk, Notes
 from dfs.client.concurrency import pause
 from dfs.client.logins import ADMIN_FILE
+from dfs.disk.keys import WARNING, DiskKeys
 from dfs.protocol.security.keys import key_file_text, new_cluster_key
 from dfs.protocol.security.logins import Login, admin_login
 from dfs.protocol.security.ring import Ring
 from dfs.runtime.address import Address, parse_address
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.local_cluster import disk_of, machine_of
+from dfs.runtime.owners import key_on_disk, open_key
 
 POLL = 0.02
 SLOW_START = 3.0
@@ -42,6 +44,7 @@ class Wishes:
     """What the command line says. An empty ``address`` or ``name`` is found out.
 
     :ivar hints: addresses of members on other machines, for when those have moved.
+    :ivar disk_keys: new disks are encrypted with these, and the cluster's key is sealed on all disks.
     """
 
     paths: tuple[str, ...]
@@ -49,6 +52,7 @@ class Wishes:
     name: str = ""
     any_folder: bool = False
     hints: tuple[str, ...] = ()
+    disk_keys: DiskKeys | None = None
 
 
 def host_name() -> str:
@@ -57,7 +61,9 @@ def host_name() -> str:
 
 
 @lru_cache(1)
-def _secrets(key: bytes, meta: tuple[str, ...]) -> Mapping[str, bytes]:
+def _secrets(key: bytes, meta: tuple[str, ...], keys: DiskKeys | None) -> Mapping[str, bytes]:
+    if keys is not None:
+        return {KEY_FILE: sealing.seal(key, keys), ADMIN_FILE: b""}
     return {KEY_FILE: key_file_text(key), ADMIN_FILE: f"{evolve(admin_login(key), meta=meta).line()}\n".encode()}
 
 
@@ -69,7 +75,10 @@ class Machine:
 
     def __init__(self, wishes: Wishes, runtime: Runtime, tell: Callable[[str], None]) -> None:
         self.wishes = wishes
-        self.disks = [Disk(path, runtime, lambda: _secrets(self.key, self.addresses)) for path in wishes.paths]
+        keys = wishes.disk_keys
+        self.disks = [
+            Disk(path, runtime, lambda: _secrets(self.key, self.addresses, keys), keys) for path in wishes.paths
+        ]
         self.key = b""
         self.notes = Notes()
         self.name = wishes.name or host_name()
@@ -119,6 +128,7 @@ class Machine:
                 break
             await self.tend_once()
         found = self._sightings()
+        self._check_disk_key(found)
         if not found:
             return False
         by_cluster = {seen.record.cluster: seen.path for seen in found if seen.record}
@@ -132,6 +142,26 @@ class Machine:
         self.find_address()
         self._take_up()
         return True
+
+    def _check_disk_key(self, found: list[Sighting]) -> None:
+        """Raises CommandFailed if disks are sealed and the disk key opens none of them."""
+        locked = [disk for disk in self.disks if disk.sighting and disk.sighting.is_sealed and not disk.sighting.key]
+        if locked and not any(seen.is_sealed for seen in found):
+            raise CommandFailed(f"{locked[0].path} {locked[0].problem}", "nothing was changed", 2)
+
+    def encryption_notes(self) -> list[str]:
+        """What a start with a disk key has to say. Ask before the disks are written."""
+        keys, found = self.wishes.disk_keys, self._sightings()
+        if keys is None:
+            return []
+        notes = [] if any(seen.is_sealed for seen in found) else [WARNING.format(path=keys.path)]
+        notes += [key_on_disk(keys.path, path) for path in self.wishes.paths]
+        notes += [
+            f"{seen.path} is not encrypted yet: run `dfs retire {seen.path}`, erase the disk, and mount it again"
+            for seen in found
+            if seen.is_plain
+        ]
+        return [note for note in (*notes, open_key(keys.path, "the disk key")) if note]
 
     def _sightings(self) -> list[Sighting]:
         return [disk.sighting for disk in self.disks if disk.sighting and disk.sighting.key]

@@ -3,8 +3,8 @@
 ::
 
     DISK/disk.json      the record below
-    DISK/cluster.key    the cluster's key
-    DISK/admin.login    admin's login, with the present addresses of the metadata members
+    DISK/cluster.key    the cluster's key; sealed if there is a disk key
+    DISK/admin.login    admin's login, with the present addresses of the metadata members; not with a disk key
     DISK/chunks/        the folder of the disk's chunk server
     DISK/metadata/      the folder of its metadata member, if it has one
 
@@ -15,11 +15,12 @@ from __future__ import annotations
 
 import json
 import os
-from collections.abc import Mapping
-from contextlib import suppress
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager, nullcontext, suppress
 
 from attrs import asdict, field, frozen
 
+from dfs.disk.keys import is_sealed
 from dfs.runtime.local_cluster import DISK_FILE, member_name
 
 VERSION = 1
@@ -108,17 +109,41 @@ def read_file(folder: int, name: str) -> bytes:
 
 
 def write_files(folder: int, record: DiskRecord, secrets: Mapping[str, bytes]) -> None:
-    """Write the record and these other files durably. After a crash each has its old or its new content."""
+    """Write the record and these other files durably. After a crash each has its old or its new content.
+
+    A secret without content is removed. What a sealed secret replaces, or what is removed, is overwritten with zeros.
+    """
     _write_new(folder, DISK_FILE, encode(record))  # first, so that a half-made disk is recognized as ours
     for name, content in secrets.items():
         with suppress(FileNotFoundError):
             if read_file(folder, name) == content:
                 continue
-        _write_new(folder, name, content)
-        os.rename(f"{name}.new", name, src_dir_fd=folder, dst_dir_fd=folder)
-        os.fsync(folder)
+        with _erasing(folder, name) if not content or is_sealed(content) else nullcontext():
+            if content:
+                _write_new(folder, name, content)
+                os.rename(f"{name}.new", name, src_dir_fd=folder, dst_dir_fd=folder)
+            else:
+                with suppress(FileNotFoundError):
+                    os.unlink(name, dir_fd=folder)
+            os.fsync(folder)
     os.rename(f"{DISK_FILE}.new", DISK_FILE, src_dir_fd=folder, dst_dir_fd=folder)
     os.fsync(folder)
+
+
+@contextmanager
+def _erasing(folder: int, name: str) -> Iterator[None]:
+    """Afterwards overwrite the file that has this name now, so that it does not linger in the disk's free space."""
+    try:
+        former = os.open(name, os.O_WRONLY, dir_fd=folder)
+    except FileNotFoundError:
+        yield
+        return
+    try:
+        yield
+        os.write(former, bytes(os.fstat(former).st_size))
+        os.fsync(former)
+    finally:
+        os.close(former)
 
 
 def _write_new(folder: int, name: str, content: bytes) -> None:

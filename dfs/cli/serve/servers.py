@@ -28,10 +28,11 @@ GATEWAY = "gateway"
 
 
 class KeyFile:
-    """The cluster's key as a file in memory. The servers inherit it, so none of them depends on another's disk."""
+    """A key as a file in memory. The servers inherit it, so none of them depends on another's disk."""
 
-    def __init__(self) -> None:
-        self._descriptor, self._key = os.memfd_create("cluster.key"), b""
+    def __init__(self, content: bytes = b"") -> None:
+        self._descriptor, self._key = os.memfd_create("key"), b""
+        os.write(self._descriptor, content)
         os.fchmod(self._descriptor, 0o600)
         self.path = f"/proc/self/fd/{self._descriptor}"
 
@@ -198,6 +199,8 @@ class Servers:
     def _chunk_server(self, disk: Disk, record: DiskRecord) -> Wanted:
         machine = self._machine
         arguments = self._common(record.name, os.path.join(disk.path, CHUNKS), record.port)
+        is_plain = disk.sighting is not None and disk.sighting.is_plain
+        arguments += ("--disk-key-file=",) if is_plain else ()  # the others find the disk key in their environment
         version = (disk.path, machine.host, record.port, machine.notes.epoch)
         return Wanted(record.name, "dfs-chunk", (*arguments, f"--meta={','.join(machine.addresses)}"), version, disk)
 

@@ -1,0 +1,38 @@
+"""The cluster's key on a disk of `dfs serve --disk-key-file`.
+
+It is sealed with the disk key, because whoever has it is an admin of the cluster. Such a disk has no login of admin.
+Everything here blocks.
+"""
+
+from __future__ import annotations
+
+import os
+from contextlib import closing
+
+from dfs.disk.keys import DiskKeys, WrongKey, is_sealed
+from dfs.disk.real import RealDisk
+from dfs.protocol.security.keys import read_key_file
+
+PURPOSE = b"cluster key"
+MAX_FILE = 1 << 16
+
+
+def seal(key: bytes, keys: DiskKeys) -> bytes:
+    """The content of a sealed key file."""
+    return keys.seal(PURPOSE, key, os.urandom)
+
+
+def sealed_content(path: str) -> bytes:
+    """b"" for a key file that is not sealed. Raises DiskError."""
+    with closing(RealDisk().open(path, writable=False)) as file:
+        content = file.pread(MAX_FILE, 0)
+    return content if is_sealed(content) else b""
+
+
+def read_key(path: str, keys: DiskKeys | None) -> bytes:
+    """The cluster's key from a key file of either kind. Raises WrongKey, DiskError, Forbidden."""
+    if not (sealed := sealed_content(path)):
+        return read_key_file(RealDisk(), path)
+    if keys is None:
+        raise WrongKey(f"{path} is encrypted, and needs the disk key: give --disk-key-file or set DFS_DISK_KEY_FILE")
+    return keys.unseal(PURPOSE, sealed, path)
