@@ -62,7 +62,7 @@ def main() -> int:
         parser.error(f"{options.folder} is no clone of github.com/ceph/s3-tests")
     names = options.tests or Path(__file__).with_suffix(".txt").read_text().split()
     pytest = [suite_python(), "-m", "pytest", "-q", "--tb=no", "-rN", "--disable-warnings"]
-    with served() as gateway:
+    with served(encrypted=True) as gateway:
         settings, report = (Path(gateway.cluster.folder, name) for name in ("s3tests.conf", "report.xml"))
         settings.write_text(configuration(gateway))
         command = [*pytest, f"--junitxml={report}", *(f"{IN_HEADERS.get(name, MODULE)}::test_{name}" for name in names)]

@@ -8,6 +8,7 @@ import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
+from tempfile import NamedTemporaryFile
 
 from attrs import frozen
 
@@ -34,10 +35,23 @@ class Served:
 
 
 @contextmanager
-def served() -> Iterator[Served]:
-    """One metadata server, three chunk servers and a gateway.  Raises RuntimeError if the gateway logs a traceback."""
+def _disk_key(is_wanted: bool) -> Iterator[dict[str, str]]:
+    """The settings for a cluster with a new disk key, or without one."""
+    with NamedTemporaryFile("w") as file:
+        print(os.urandom(32).hex(), file=file, flush=True)
+        yield {"DFS_DISK_KEY_FILE": file.name} if is_wanted else {}
+
+
+@contextmanager
+def served(encrypted: bool = False) -> Iterator[Served]:
+    """One metadata server, three chunk servers and a gateway.  Raises RuntimeError if the gateway logs a traceback.
+
+    :param encrypted: the disks are encrypted, and the gateway answers SSE-S3.
+    """
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that `timeout` leaves no server behind
-    with LocalCluster(1, 3) as cluster, Processes("gateway") as run:
+    with _disk_key(encrypted) as settings, LocalCluster(1, 3, settings) as cluster, Processes("gateway") as run:
+        if encrypted:
+            cluster.dfs("protect", "--at-rest")
         http, https = free_ports(2)
         pid_file = Path(run.folder, "pid")
         run.start(

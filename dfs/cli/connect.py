@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import fcntl
+import json
 import os
 import shlex
 import sys
@@ -99,8 +100,8 @@ def disk_keys(path: str) -> DiskKeys | None:
 def _read_key(path: str) -> bytes:
     """A cluster's key file, which DFS_DISK_KEY_FILE opens if it is sealed.  Raises CommandFailed, DiskError,
     Forbidden."""
-    from dfs.cli.serve import sealing
     from dfs.disk.keys import WrongKey
+    from dfs.protocol.security import sealing
 
     named = os.environ.get(DISK_KEY_FILE.name, "") if sealing.sealed_content(path) else None
     if named == "":
@@ -212,10 +213,8 @@ def disk_addresses(folder: str) -> list[str]:
         return list(admin.meta)
     if not os.path.exists(os.path.join(folder, KEY_FILE)):
         raise CommandFailed(f"{folder} is no longer part of a cluster", "name another disk", 2)
-    with suppress(OSError, ValueError), open(os.path.join(folder, local_cluster.DISK_FILE), "rb") as file:
-        from dfs.cli.serve.record import MAX_FILE, decode  # an encrypted disk has no login
-
-        return list(decode(file.read(MAX_FILE)).notes.members.values())
+    with suppress(OSError, ValueError, KeyError), open(os.path.join(folder, local_cluster.DISK_FILE), "rb") as file:
+        return list(json.load(file)["notes"]["members"].values())  # an encrypted disk has no login
     raise CommandFailed(f"{folder} belongs to another user", "use sudo, or run `dfs login` and leave out --dir", 7)
 
 

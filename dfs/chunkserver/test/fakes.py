@@ -168,9 +168,9 @@ def formatted(disk: IDisk, root: str, node: str = "chunk-1") -> Layout:
 DISK_KEYS = DiskKeys("/key", (b"d" * 32,))
 
 
-def encrypted_disk(root: str) -> SimulatedDisk:
-    """A disk with an encrypted folder."""
-    disk = SimulatedDisk()
+def encrypted_disk(root: str, disk: SimulatedDisk | None = None) -> SimulatedDisk:
+    """This disk or a new one, with an encrypted folder."""
+    disk = disk or SimulatedDisk()
     folder = open_folder(disk, root, "chunk-1", CLUSTER)
     encryption.claim(disk, folder, FolderIdentity("chunk-1", CLUSTER, b"i" * 16), DISK_KEYS, os.urandom)
     folder.lock.release()

@@ -14,12 +14,12 @@ from dfs.cli import flags
 from dfs.cli.command import Action, Command, Parser
 from dfs.cli.connect import cluster_key, key_login, meta_addresses
 from dfs.cli.output import print_json
-from dfs.cli.serve.sealing import sealed_content
 from dfs.client import logins
 from dfs.client.admin.keys import KeyState, Rotation
 from dfs.disk.real import RealDisk
 from dfs.protocol.security.keys import write_key_file
 from dfs.protocol.security.logins import FIRST_USER_KEY
+from dfs.protocol.security.sealing import sealed_content
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.options import META, PATIENCE
 from dfs.runtime.settings import Settings

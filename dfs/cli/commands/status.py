@@ -17,6 +17,7 @@ from dfs.runtime.interfaces import Runtime
 from dfs.runtime.units import format_duration, format_size
 
 OPEN = "open: whoever reaches the ports may read, write and delete; `dfs protect on` ends that"
+AT_REST = "all encrypted; a chunk server without encryption is refused"
 
 
 def repair(document: dict[str, Any]) -> str:
@@ -98,6 +99,8 @@ def show(document: dict[str, Any]) -> str:
     if document.get("protected") is not None:
         lines.append(f"access  protected; you are {document['user']}" if document["protected"] else f"access  {OPEN}")
     lines += exposure_lines(document)
+    if document.get("at_rest"):
+        lines.append(f"disks   {AT_REST}")
     if doubtful := silent(document):
         lines.append(f"silent  {doubtful}")
     lines += [f"waiting {sentence}" for sentence in document.get("healing", {}).get("paused", ())]

@@ -10,7 +10,7 @@ from typing import Any
 
 from dfs.cli import flags
 from dfs.cli.command import Action, Command, Parser
-from dfs.cli.commands.status import OPEN
+from dfs.cli.commands.status import AT_REST, OPEN
 from dfs.cli.errors import UsageError
 from dfs.cli.output import print_json, printable, table
 from dfs.client.admin.users import show_rule
@@ -151,6 +151,8 @@ def _show_key(key: KeyInfo) -> str:
 
 async def protect(client: Client, options: argparse.Namespace) -> int:
     """`dfs protect`."""
+    if options.at_rest:
+        return await _protect_at_rest(client, options)
     if options.state and not options.dry_run:
         protected = options.state == "on"
         await client.users.protect(protected)
@@ -166,6 +168,15 @@ async def protect(client: Client, options: argparse.Namespace) -> int:
     rows += [(each.host, str(each.count), each.request, format_duration(each.ago_ms // 1000)) for each in guests]
     text = table(rows) if guests else "nobody came without a login since the metadata servers started"
     _say(options, {"protected": protected, "guests": found}, f"{PROTECTION[protected]}\n{text}")
+    return 0
+
+
+async def _protect_at_rest(client: Client, options: argparse.Namespace) -> int:
+    is_on = options.state != "off"
+    await client.operator.require_encryption(is_on, options.dry_run)
+    at_rest = (await client.users.whoami()).at_rest if options.dry_run else is_on
+    text = f"disks: {AT_REST}" if is_on else "disks need not be encrypted, and S3 refuses server-side encryption"
+    _say(options, {"at_rest": at_rest}, "that would succeed; nothing was changed" if options.dry_run else text)
     return 0
 
 
@@ -220,6 +231,11 @@ def _revoke_flags(parser: Parser) -> None:
 def _protect_flags(parser: Parser) -> None:
     parser.add_argument("state", nargs="?", choices=("on", "off"), help="without it, the current state is shown")
     parser.add_argument("--dry-run", action="store_true", help="only list the hosts that connect without a login")
+    parser.add_argument(
+        "--at-rest",
+        action="store_true",
+        help="instead, admit only chunk servers with encrypted disks and answer SSE-S3; with off, end that",
+    )
 
 
 PROTECT = Command(protect, _protect_flags)

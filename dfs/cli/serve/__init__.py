@@ -3,7 +3,6 @@
 - :mod:`~dfs.cli.serve.command`: the flags, and what happens before the first server starts;
 - :mod:`~dfs.cli.serve.service`: the loops of the running process;
 - :mod:`~dfs.cli.serve.record`: what `dfs serve` keeps on each disk;
-- :mod:`~dfs.cli.serve.sealing`: the cluster's key on an encrypted disk;
 - :mod:`~dfs.cli.serve.mounts`: which file system and device a folder is on;
 - :mod:`~dfs.cli.serve.disk`: one named folder, watched from a thread of its own;
 - :mod:`~dfs.cli.serve.admission`: whether an empty folder is a new disk (pure);

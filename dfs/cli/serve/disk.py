@@ -20,7 +20,6 @@ from dfs.chunkserver.errors import RefusedStart
 from dfs.chunkserver.files.encryption import is_encrypted
 from dfs.cli.connect import KEY_FILE
 from dfs.cli.serve import record as records
-from dfs.cli.serve import sealing
 from dfs.cli.serve.mounts import FileSystem, file_system_of
 from dfs.cli.serve.record import CHUNKS, METADATA, DiskRecord
 from dfs.client.logins import ADMIN_FILE
@@ -28,6 +27,7 @@ from dfs.disk.errors import DiskError
 from dfs.disk.keys import DiskKeys, WrongKey
 from dfs.disk.real import RealDisk
 from dfs.protocol.errors import DFSError
+from dfs.protocol.security import sealing
 from dfs.protocol.security.ring_store import RingStore
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.local_cluster import DISK_FILE

@@ -14,13 +14,14 @@ from attrs import evolve, frozen
 
 from dfs.cli.connect import KEY_FILE
 from dfs.cli.errors import CommandFailed
-from dfs.cli.serve import mounts, network, sealing
+from dfs.cli.serve import mounts, network
 from dfs.cli.serve.admission import Surroundings, objection, replaced_by
 from dfs.cli.serve.disk import HANGS_AFTER, IN_USE, Disk, Sighting
 from dfs.cli.serve.record import DiskRecord, KnownDisk, Notes
 from dfs.client.concurrency import pause
 from dfs.client.logins import ADMIN_FILE
 from dfs.disk.keys import WARNING, DiskKeys
+from dfs.protocol.security import sealing
 from dfs.protocol.security.keys import key_file_text, new_cluster_key
 from dfs.protocol.security.logins import Login, admin_login
 from dfs.protocol.security.ring import Ring

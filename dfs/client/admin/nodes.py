@@ -7,6 +7,7 @@ from collections.abc import AsyncIterator
 from dfs.client.context import Context
 from dfs.protocol.messages import (
     ChangeNode,
+    Done,
     Event,
     EventPage,
     GetRedundancy,
@@ -20,6 +21,7 @@ from dfs.protocol.messages import (
     RebalanceAction,
     Rebalanced,
     Redundancy,
+    RequireEncryption,
 )
 
 PAGE = 1000
@@ -52,6 +54,11 @@ class Operator:
     async def rebalance(self, action: RebalanceAction, threshold: int = 0, dry_run: bool = False) -> Rebalanced:
         """Start, pause or stop rebalancing.  ``threshold`` is in per mille of a disk, and applies to START."""
         return await self._context.ask(Rebalance(action, threshold, dry_run), Rebalanced)
+
+    async def require_encryption(self, on: bool = True, dry_run: bool = False) -> None:
+        """Admit only chunk servers with encrypted disks, and let gateways answer SSE-S3; with False end that.  Raises
+        BadRequest while a chunk server is not known to be encrypted."""
+        await self._context.ask(RequireEncryption(on, dry_run), Done)
 
     async def redundancy(self) -> Redundancy:
         """How many chunks lack copies, and how fast they are being repaired."""

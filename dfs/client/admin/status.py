@@ -253,8 +253,8 @@ async def _access(runtime: Runtime, address: str, via: Via) -> dict[str, Any]:
     try:
         access = await ask(runtime, address, GetAccess(), Access, via)
     except DFSError as error:
-        return {"protected": False if isinstance(error, UnknownRequest) else None, "user": None}
-    return {"protected": access.protected, "user": access.user.name}
+        return {"protected": False if isinstance(error, UnknownRequest) else None, "user": None, "at_rest": None}
+    return {"protected": access.protected, "user": access.user.name, "at_rest": access.at_rest}
 
 
 def status(runtime: Runtime, addresses: list[str], via: Via = None) -> Deferred[dict[str, Any]]:

@@ -4,6 +4,7 @@ api          the table of operations; authenticates a request and calls its oper
 buckets, listing, objects, multipart, lifecycle, tags, cors, public
              the operations
 call         one authenticated request, as an operation sees it
+encryption   SSE-S3, while all disks are encrypted
 headers      which headers are refused, because no operation would obey them
 payload      a request's body: ``aws-chunked``, and every check of its bytes
 conditions   If-Match and the like, and ranges

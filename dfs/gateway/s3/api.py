@@ -13,6 +13,7 @@ from dfs.gateway.s3 import (
     buckets,
     checksums,
     cors,
+    encryption,
     forms,
     lifecycle,
     listing,
@@ -67,7 +68,9 @@ OPERATIONS: dict[str, tuple[str, Operation | None]] = {
     "PUT /bucket?policy": ("PutBucketPolicy", public.put_policy),
     "DELETE /bucket?policy": ("DeleteBucketPolicy", public.delete_policy),
     "GET /bucket?policyStatus": ("GetBucketPolicyStatus", public.get_policy_status),
-    "GET /bucket?encryption": ("GetBucketEncryption", absent("ServerSideEncryptionConfigurationNotFoundError")),
+    "GET /bucket?encryption": ("GetBucketEncryption", encryption.get),
+    "PUT /bucket?encryption": ("PutBucketEncryption", encryption.put),
+    "DELETE /bucket?encryption": ("DeleteBucketEncryption", encryption.delete),
     "GET /bucket?object-lock": ("GetObjectLockConfiguration", absent("ObjectLockConfigurationNotFoundError")),
     "POST /bucket": (FORM, None),
     "PUT /bucket/key": ("PutObject", objects.put_object),
@@ -137,6 +140,7 @@ class S3:
     def __init__(self, services: Services) -> None:
         self._services = services
         self._buckets = Buckets(services)
+        self._encryption = encryption.Encryption(services)
 
     def hosted_bucket(self, request: Request) -> str:
         """The bucket that the host name names, "" where the path does."""
@@ -183,12 +187,14 @@ class S3:
             request.share.trust()
         if operation is None:
             raise S3Error("NotImplemented", f"dfs does not support {route}")
+        encryption.check_consistent(request.headers, name)
         check_headers(request, "PutObject" if name == FORM else name)
         objects.check_version(request.query.get("versionId"))
         fs = (await services.client()).acting_as(sender.access_key)
         call = Call(services, self._buckets, request, sender, fs, bucket, key)
+        encrypted = await self._encryption.headers_for(request.headers, name)
         try:
-            return await operation(call)
+            response = await operation(call)
         except FileNotFound:
             await self._buckets.get(bucket, cached=bool(key))
             raise _no_such_key(key) from None
@@ -196,6 +202,8 @@ class S3:
             if not sender.is_guest:
                 raise
             raise _no_such_key(key) if await objects.is_listed_as_missing(call) else _not_public() from None
+        response.headers |= encrypted
+        return response
 
     async def _admit_guest(self, request: Request, operation: str, bucket: str) -> None:
         """The cluster checks what guests may do.  This keeps from it what cannot be public at all."""

@@ -10,10 +10,11 @@ from dfs.gateway.s3.documents import OWNER
 from dfs.gateway.s3.errors import S3Error
 
 NO_ACLS = "objects have no ACLs; use a bucket policy or `dfs public`, or share a presigned link"
+OWN_KEYS = "only AES256 with the cluster's own keys is supported; or encrypt in the client"
 
 UNSUPPORTED = {
-    "x-amz-server-side-encryption": "encrypt the disks, or encrypt in the client",
-    "x-amz-copy-source-server-side-encryption": "encrypt the disks, or encrypt in the client",
+    "x-amz-server-side-encryption-": OWN_KEYS,
+    "x-amz-copy-source-server-side-encryption": OWN_KEYS,
     "x-amz-object-lock-": "objects cannot be locked",
     "x-amz-bucket-object-lock-enabled": "objects cannot be locked",
     "x-amz-if-match-": "use If-Match with the ETag",

@@ -128,6 +128,7 @@ COMMANDS: dict[int, Row] = {
     108: Row(m.RevokeKeys, 4, users.revoke),
     109: Row(m.Protect, 4, users.protect),
     110: Row(c.SkipIds, 5, rebuild.skip_ids),
+    119: Row(m.RequireEncryption, 5, users.require_encryption),
     120: Row(c.ReserveRange, 4, ranges.reserve),
     121: Row(c.CloseRange, 4, ranges.close),
     122: Row(c.CreateFiles, 4, batches.create_files),

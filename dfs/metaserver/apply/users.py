@@ -10,7 +10,17 @@ from dfs.metaserver.tables.quoting import quoted
 from dfs.metaserver.tables.records import MAX_REVOKED, AccountRecord, KeyRecord
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest, FileExists, FileNotFound, PreconditionFailed
-from dfs.protocol.messages import ChangeUser, Done, Protect, Public, RevokeKeys, Right, SetPublic, User
+from dfs.protocol.messages import (
+    ChangeUser,
+    Done,
+    Protect,
+    Public,
+    RequireEncryption,
+    RevokeKeys,
+    Right,
+    SetPublic,
+    User,
+)
 from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.messages.users import ADMIN, MAX_KEYS, MAX_RULE_BYTES, MAX_RULES, MAX_USERS, is_user_name
 
@@ -92,6 +102,11 @@ def set_public(state: Transaction, command: SetPublic) -> Done:
     if command.former not in (None, present.rules(folder)):
         raise PreconditionFailed(f"somebody else changed what is public in {quoted(folder)}", hint="try again")
     settings.change(state, folder, public=public)
+    return Done()
+
+
+def require_encryption(state: Transaction, command: RequireEncryption) -> Done:
+    state.put(schema.ACCESS, evolve(state.access(), at_rest=command.on))
     return Done()
 
 

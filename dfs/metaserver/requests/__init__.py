@@ -15,6 +15,7 @@
     nodes.py            operators: chunk servers, rebalancing, redundancy, events
     members.py          operators: metadata members
     users.py            operators: users, their keys, protection; signing keys for gateways
+    at_rest.py          operators: only encrypted disks are admitted
     keys.py             tickets for chunk servers; how a new cluster key spreads
     chunk_servers.py    chunk servers register and send heartbeats
     job_results.py      how their jobs ended

@@ -26,6 +26,7 @@ from dfs.metaserver.apply.commands import NodeReturned, RegisterNode
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.leader.liveness import Beat
 from dfs.metaserver.requests import job_results
+from dfs.metaserver.requests.at_rest import check_admitted
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables import queries, schema
 from dfs.metaserver.tables.records import NodeRecord, Standing
@@ -66,6 +67,7 @@ class ChunkServerRequests:
             raise Forbidden("a node must register with the name and folder that it gave in Hello")
         if self._is_shut_out(peer):
             raise Forbidden(f"this cluster is protected, and {peer.name} is too old to check logins", hint="upgrade it")
+        check_admitted(services, request)
         known = await services.database.look(_known, request.incarnation)
         leader.check()
         if known is not None:
@@ -76,6 +78,7 @@ class ChunkServerRequests:
         number = known.number if known is not None else 0
         if known is None or not _is_recorded(known.record, request):
             number = await self._record(leader, request)
+        check_admitted(services, request)  # again: the promise may have been made meanwhile
         self._registered(leader, number, request)
         interval_ms = int(services.config.heartbeat_interval * 1000)
         return Registered(NodeNumber(number), interval_ms, leader.now_ms(), inventory=False)

@@ -20,6 +20,7 @@ from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.cluster.raft_transport import RaftTransport
 from dfs.metaserver.database import not_leader, translate
 from dfs.metaserver.leader.leader import Leader
+from dfs.metaserver.requests.at_rest import AtRestRequests
 from dfs.metaserver.requests.chunk_servers import ChunkServerRequests
 from dfs.metaserver.requests.damage import DamageRequests
 from dfs.metaserver.requests.explain import ExplainRequests
@@ -70,6 +71,7 @@ class MetaService:
             self.keys,
             self.metrics,
             ChunkServerRequests(services, self.leading, self._leader, lambda: status.cluster_time_ms),
+            AtRestRequests(services, self.leading),
             DamageRequests(services, self.leading, self._leader),
             ExplainRequests(services, self.leading),
             FileRequests(services, self.leading, self._leader),

@@ -34,7 +34,8 @@ class UserRequests:
 
     async def access(self, request: m.GetAccess, user: m.User) -> m.Access:
         """See GetAccess."""
-        return m.Access(user, self._services.machine.accounts.protected)
+        accounts = self._services.machine.accounts
+        return m.Access(user, accounts.protected, accounts.at_rest)
 
     async def list_users(self, request: m.ListUsers) -> m.AccountPage:
         """See ListUsers."""

@@ -21,6 +21,7 @@ class Accounts:
     by_name: Mapping[str, AccountRecord]
     by_key: Mapping[int, tuple[User, KeyRecord]]
     by_chosen: Mapping[str, KeyRecord]
+    at_rest: bool = False
 
     @property
     def sealed_by(self) -> set[int]:
@@ -37,4 +38,5 @@ def read_accounts(store: IKeyValueStore) -> Accounts:
         {record.user.name: record for record in records},
         {key.info.number: (record.user, key) for record in records for key in record.keys},
         {key.info.access_key: key for record in records for key in record.keys if key.info.access_key},
+        access.at_rest,
     )

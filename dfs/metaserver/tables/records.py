@@ -495,6 +495,7 @@ class AccessRecord:
     protected: bool = False
     users: U32 = 0
     revoked: Annotated[tuple[U64, ...], AtMost(MAX_REVOKED)] = ()
+    at_rest: Annotated[bool, Since(5)] = False  # only chunk servers with encrypted disks are admitted
 
 
 @define

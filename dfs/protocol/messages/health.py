@@ -80,6 +80,14 @@ def disk_info(probe: Probe, condition: Condition, encrypted: bool = False, key: 
 
 
 @record
+class RequireEncryption:
+    """Admit only chunk servers with encrypted disks from now on, or any again.  Refused while one is not encrypted."""
+
+    on: bool
+    dry_run: bool
+
+
+@record
 class ReportHealth:
     """How a chunk server's disk does, told to every metadata node when it changes.  ``trouble``: why the node had
     better get nothing new, "" for nothing.  ``unreadable`` replicas since its start; the scrub has verified

@@ -205,6 +205,7 @@ REQUESTS: dict[int, Entry] = {
     0x69: _client(m.ChangeUser, m.Done, KEY_CHANGE),
     0x6A: _client(m.RevokeKeys, m.Done, KEY_CHANGE),
     0x6B: _client(m.Protect, m.Done, KEY_CHANGE),
+    0x2B: _client(m.RequireEncryption, m.Done, ADMIN_CHANGE),
     0x6D: _client(m.GetSigningKey, m.SigningKey, Rights(rank=Rank.GATEWAY, login=True)),
     0x64: _client(m.GetChosenSigningKey, m.SigningKey, Rights(rank=Rank.GATEWAY, login=True)),
     0x65: _client(m.CheckSignature, m.SignatureChecked, Rights(rank=Rank.GATEWAY, login=True)),

@@ -110,6 +110,7 @@ class GetAccess:
 class Access:
     user: User
     protected: bool
+    at_rest: Annotated[bool, Since(5)] = False  # every chunk server's disk is encrypted; see RequireEncryption
 
 
 @record

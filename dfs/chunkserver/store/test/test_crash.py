@@ -374,3 +374,17 @@ class EncryptedCrashTests(CrashTests):
 
     def new_disk(self):
         return encrypted_disk(ROOT)
+
+    def test_every_step_of_a_format(self) -> None:
+        """A power cut near the end of a format leaves a folder that the next start formats or opens."""
+        operations = encrypted_disk(ROOT).operations
+        for count in range(operations - 20, operations + 2):
+            disk = SimulatedDisk()
+            disk.crash_at(count)
+            with contextlib.suppress(SimulatedCrash):
+                encrypted_disk(ROOT, disk)
+            disk.crash(Random(count))
+            if not disk.exists(f"{ROOT}/identity"):
+                encrypted_disk(ROOT, disk)
+            store = self.successResultOf(Deferred.fromCoroutine(opened(fake_runtime(), disk, ROOT)))
+            self.assertEqual(store.numbers.last, 0)

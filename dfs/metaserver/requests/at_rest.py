@@ -1,0 +1,63 @@
+"""`dfs protect --at-rest`: the cluster promises that every chunk server's disk is encrypted.
+
+The promise is made only while every recorded chunk server, dead ones too, has reported an encrypted disk.  From then on
+a server without one cannot register.  Gateways answer SSE-S3 only under this promise.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from dfs.metaserver.leader.leader import Leader
+from dfs.metaserver.services import Services
+from dfs.protocol import messages as m
+from dfs.protocol.errors import BadRequest, Forbidden
+
+NAMED = 8
+
+
+class AtRestRequests:
+    """:param leading: the present leadership; raises NotLeader or Unavailable."""
+
+    def __init__(self, services: Services, leading: Callable[[], Leader]) -> None:
+        self._services, self._leading = services, leading
+
+    async def require(self, request: m.RequireEncryption) -> m.Done:
+        """Raises BadRequest, which names the servers that are in the way."""
+        leader, database = self._leading(), self._services.database
+        if not request.on:
+            return m.Done() if request.dry_run else await database.propose(request, m.Done)
+        await leader.run("table changes")
+        self._check_disks()
+        if request.dry_run or self._services.machine.accounts.at_rest:
+            return m.Done()
+        await database.propose(request, m.Done)
+        try:
+            self._check_disks()  # a server may have registered while the command was on its way
+        except BadRequest:
+            await database.propose(m.RequireEncryption(on=False, dry_run=False), m.Done)
+            raise
+        return m.Done()
+
+    def _check_disks(self) -> None:
+        roster = self._services.roster
+        disks = [(entry.record.name, entry.disk) for number in roster.numbers() if (entry := roster.entry(number))]
+        if plain := [name for name, disk in disks if disk is not None and not disk.encrypted]:
+            raise BadRequest(
+                f"these chunk servers have disks that are not encrypted: {', '.join(plain[:NAMED])}",
+                hint="convert them as doc/encryption.md says; on dm-crypt, start them with --disk-is-encrypted yes",
+            )
+        if unknown := [name for name, disk in disks if disk is None]:
+            raise BadRequest(
+                f"these chunk servers have not said whether their disks are encrypted: {', '.join(unknown[:NAMED])}",
+                hint="start or upgrade them, or remove them with `dfs node remove`",
+            )
+
+
+def check_admitted(services: Services, request: m.Register) -> None:
+    """Raises Forbidden for a server that would break the promise."""
+    if services.machine.accounts.at_rest and not request.encrypted:
+        raise Forbidden(
+            f"this cluster stores files only on encrypted disks, and that of {request.name} is not",
+            hint="start it with an empty folder and --disk-key-file, or run `dfs protect off --at-rest`",
+        )
