@@ -18,7 +18,7 @@ from dfs.chunkserver.transfer.targets import check_tree
 from dfs.protocol.counters import RequestCounters
 from dfs.protocol.errors import BadRequest, Busy, Forbidden, Unavailable, UnknownRequest, WrongCluster
 from dfs.protocol.interfaces import IBlockSink, IConnection, IIncomingStream, IOutgoingStream, IService, PeerInfo
-from dfs.protocol.limits import MAX_BATCH, MAX_SMALL
+from dfs.protocol.limits import MAX_MEDIUM
 from dfs.protocol.messages import (
     AdoptCluster,
     GetChunk,
@@ -33,7 +33,7 @@ from dfs.protocol.messages import (
 )
 from dfs.protocol.security.keys import Spread
 from dfs.protocol.security.labels import check_label, label_evidence
-from dfs.protocol.values import MAX_CHUNK_SIZE, ChunkRef, Grant, GrantKind, Label, Role
+from dfs.protocol.values import MAX_CHUNK_SIZE, PIECE, ChunkRef, Grant, GrantKind, Label, Role
 
 MOST_PUTS = 64
 """Chunks coming in at once; see :mod:`dfs.chunkserver.transfer.put` for the memory of one."""
@@ -127,7 +127,7 @@ class ChunkService:
         if isinstance(request, PutChunks):
             self._check_room(request)
             check_batch(request, connection.peer, self._gate)
-            payload = BatchPayload(self._services, request)
+            payload = BatchPayload(self._services, request, _is_chunk_server(connection))
         else:
             self._check_put(connection, request)
             payload = ChunkPayload(self._services, request, _is_chunk_server(connection))
@@ -192,14 +192,14 @@ def _is_chunk_server(connection: IConnection) -> bool:
 
 def check_batch(request: PutChunks, peer: PeerInfo, gate: Gate) -> None:
     """Raises BadRequest where a limit is broken, Forbidden where a grant is not metadata's for just this chunk."""
-    if not request.chunks or sum(chunk.length for chunk in request.chunks) > MAX_BATCH:
-        raise BadRequest(f"a batch must have at least one chunk and at most {MAX_BATCH} bytes")
+    if not request.chunks or sum(chunk.length for chunk in request.chunks) > MAX_MEDIUM:
+        raise BadRequest(f"a batch must have at least one chunk and at most {MAX_MEDIUM} bytes")
     if len({chunk.file_id for chunk in request.chunks}) != len(request.chunks):
         raise BadRequest("a batch names a file twice")
     spread = Spread(request.targets, request.quorum)
     for chunk in request.chunks:
-        if not 0 < chunk.length <= MAX_SMALL:
-            raise BadRequest(f"a small chunk must have 1 to {MAX_SMALL} bytes, not {chunk.length}")
+        if not chunk.length or len(chunk.more_crcs) != (chunk.length - 1) // PIECE:
+            raise BadRequest(f"a chunk of a batch must have bytes, and one checksum for every {PIECE} of them")
         named = (chunk.file_id, 0, chunk.generation)
         label = Label(chunk.name, chunk.length, request.chunk_size, request.replication)
         grant = Grant(GrantKind.PUT, *named, request.expires_ms, label_evidence(label), chunk.mac)

@@ -24,6 +24,7 @@ from dfs.client.download.replicas import ChunkRange
 from dfs.client.small.requests import SharedRequests
 from dfs.client.small.small import get_small, open_small
 from dfs.protocol.errors import DFSError, UnknownRequest
+from dfs.protocol.limits import MAX_BATCH
 from dfs.protocol.messages import ChunkInfo, FileInfo, GetFile, OpenRange, RangeOpened
 from dfs.protocol.values import PIECE
 
@@ -211,7 +212,8 @@ class RemoteFile:
     ) -> None:
         self._check_open()
         end = _end_of(offset, length, self.size)
-        if 0 < end - offset <= PIECE:
+        is_batched = self._only is not None and end - offset == self.size <= MAX_BATCH
+        if end > offset and (end - offset <= PIECE or is_batched):
             small = kind(0, end - offset)
             small.write(0, [memoryview(await self._fetch(offset, end))])
             await write(small)

@@ -3,7 +3,7 @@
 =================================  =====================================================================
 source                             route
 =================================  =====================================================================
-up to 64 KiB, held in memory       shares its requests with other small files (:mod:`dfs.client.small`)
+one chunk up to 4 MiB, in memory   shares its requests with other such files (:mod:`dfs.client.small`)
 a path                             has a manifest, so it can be resumed
 anything else, and every part      is streamed once, chunk by chunk
 =================================  =====================================================================
@@ -20,6 +20,7 @@ from typing import BinaryIO
 from attrs import evolve
 
 from dfs.client.context import Context
+from dfs.client.context.context import LARGE
 from dfs.client.progress import Observer
 from dfs.client.results import UploadResult
 from dfs.client.small.requests import SharedRequests
@@ -27,7 +28,7 @@ from dfs.client.small.small import upload_small, write_granted
 from dfs.client.upload.begin import UploadOptions
 from dfs.client.upload.sources import ISource, from_file_object, from_iterator
 from dfs.client.upload.upload import upload_path, upload_stream
-from dfs.protocol.limits import MAX_SMALL
+from dfs.protocol.limits import MAX_MEDIUM
 
 Uploadable = str | os.PathLike[str] | bytes | BinaryIO | AsyncIterator[bytes] | ISource
 
@@ -37,10 +38,12 @@ def upload_any(
 ) -> Awaitable[UploadResult]:
     """Store a source by the fastest route that fits it.  Raises TypeError for anything that is not a source."""
     context, is_file = requests.context, options.part is None
-    if isinstance(source, io.BytesIO) and source.getbuffer().nbytes - source.tell() <= MAX_SMALL:
+    # From far away a large chunk is worth the search for the nearest server, which only a stream makes.
+    most = min(LARGE - 1 if context.caller.is_far else MAX_MEDIUM, options.chunk_size_for(None))
+    if isinstance(source, io.BytesIO) and source.getbuffer().nbytes - source.tell() <= most:
         source = source.read()
     if isinstance(source, bytes):
-        if not is_file or len(source) > MAX_SMALL:
+        if not is_file or len(source) > most:
             return _upload_file_object(context, io.BytesIO(source), options, progress)
         if options.final_properties is not None:
             options = evolve(options, properties=options.final_properties(), final_properties=None)

@@ -20,13 +20,17 @@ def piece_crc(data: memoryview, crc: int = 0) -> int:
     return found
 
 
+def piece_crcs(data: memoryview) -> tuple[int, ...]:
+    """The CRC-32C of each piece."""
+    return tuple([crc32c(data[at : at + PIECE], 0, _KEEP_LOCK) for at in range(0, len(data), PIECE)])
+
+
 def cut_blocks(data: memoryview, offset: int) -> list[Block]:
     """Blocks over ``data``, which lies at ``offset`` (a multiple of PIECE) of its chunk, with their checksums."""
     blocks = []
     for start in range(0, len(data), BLOCK):
         run = data[start : start + BLOCK]
-        crcs = tuple([crc32c(run[at : at + PIECE], 0, _KEEP_LOCK) for at in range(0, len(run), PIECE)])
-        blocks.append(Block(offset=offset + start, length=len(run), crcs=crcs, pieces=(run,)))
+        blocks.append(Block(offset=offset + start, length=len(run), crcs=piece_crcs(run), pieces=(run,)))
     return blocks
 
 

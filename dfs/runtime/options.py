@@ -226,7 +226,7 @@ SEGMENTS: Setting[str] = Setting(
     "DFS_SEGMENTS",
     one_of("on", "off"),
     "on",
-    "on: chunks of up to 64 KiB are packed into segment files and share syncs; off: each gets its own file.",
+    "on: small chunks are packed into segment files and share syncs; off: each gets its own file.",
 )
 WRITE_HASH: Setting[str] = Setting(
     "DFS_WRITE_HASH",

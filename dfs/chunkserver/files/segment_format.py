@@ -5,7 +5,7 @@ page of 4096 bytes; each record begins at a page's start and is filled up with z
 ever touches a sector that holds an older record.  All numbers big endian.  Head of a segment::
 
     offset size
-       0     1   version, 1
+       0     1   version: 1, or 2 where chunks may be longer than one piece
        1     3   magic, "DFG"
        4     4   number of the segment
        8    16   cluster id
@@ -52,13 +52,18 @@ from dfs.protocol.values import PIECE, ChunkRef, FileId, Generation
 
 PAGE = 4096
 VERSION = 1
+MEDIUM_VERSION = 2
+"""Of a segment.  A program that knows only version 1 would take a chunk of several pieces for a torn write."""
 SEGMENT_MAGIC = b"DFG"
 RECORD_MAGIC = b"DFR"
 BODY = 128
 """Offset of the body in a record."""
 
 SMALL = PIECE
-"""Bytes of the longest chunk that is packed: one piece, so it has at most one checksum."""
+"""Bytes of the longest chunk that is packed however it arrives.  Every server compares its SHA-256."""
+
+MAX_PACKED = 1 << 20
+"""Bytes of the longest chunk that is packed if it arrives in a batch."""
 
 REPLICA, REMOVED, ASIDE = 1, 2, 3
 
@@ -81,6 +86,7 @@ class SegmentHead:
     number: int
     cluster: bytes
     nonce: bytes
+    version: int = VERSION
 
 
 @record
@@ -117,7 +123,7 @@ def record_size(body: int) -> int:
 
 def encode_segment(head: SegmentHead) -> bytes:
     """The first page of a segment."""
-    body = _SEGMENT.pack(VERSION, SEGMENT_MAGIC, head.number, head.cluster, head.nonce)
+    body = _SEGMENT.pack(head.version, SEGMENT_MAGIC, head.number, head.cluster, head.nonce)
     return (body + crc32c(body).to_bytes(4, "big")).ljust(PAGE, b"\0")
 
 
@@ -129,9 +135,9 @@ def decode_segment(content: bytes) -> SegmentHead | None:
     version, magic, number, cluster, nonce = _SEGMENT.unpack(body)
     if magic != SEGMENT_MAGIC:
         return None
-    if version != VERSION:
-        raise NewerRecord(f"the segment has version {version}, not {VERSION}")
-    return SegmentHead(number, cluster, nonce)
+    if version not in (VERSION, MEDIUM_VERSION):
+        raise NewerRecord(f"the segment has version {version}, not {VERSION} or {MEDIUM_VERSION}")
+    return SegmentHead(number, cluster, nonce, version)
 
 
 def encode_head(head: RecordHead) -> bytes:

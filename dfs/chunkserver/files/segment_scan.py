@@ -24,7 +24,7 @@ from dfs.chunkserver.files.segment_format import BODY, PAGE, REPLICA, NewerRecor
 from dfs.chunkserver.files.segment_writer import name_of, number_of
 from dfs.disk.errors import MEDIA_ERRORS, DiskError
 from dfs.disk.interfaces import IDisk, IDiskFile
-from dfs.protocol.blocks import piece_crc
+from dfs.protocol.blocks import piece_crcs
 
 WINDOW = 32 << 10
 """Bytes read by one call of the disk: the heads of several short records, and not all of a long one."""
@@ -170,7 +170,7 @@ class _Scan:
         return (
             footer.ref == head.ref
             and footer.cluster == self._layout.cluster
-            and footer.crcs == ((piece_crc(memoryview(content)),) if content else ())
+            and footer.crcs == piece_crcs(memoryview(content))
             and hashlib.sha256(content).digest() == footer.sha256 == head.held.sha256
         )
 

@@ -26,13 +26,13 @@ from attrs import define, evolve, frozen
 from dfs.chunkserver.files import footer as footers
 from dfs.chunkserver.files import segment_format
 from dfs.chunkserver.files.paths import Layout
-from dfs.chunkserver.files.segment_format import BODY, PAGE, REPLICA, Place, RecordHead, SegmentHead
-from dfs.chunkserver.files.writer import ChunkWriter, WriteRules, coming, sync_file
+from dfs.chunkserver.files.segment_format import BODY, PAGE, REPLICA, SMALL, Place, RecordHead, SegmentHead
+from dfs.chunkserver.files.writer import ChunkWriter, WriteRules, check_pieces, coming, sync_file
 from dfs.codec.record import record
 from dfs.disk.errors import DiskError, DiskFull, SyncFailed
 from dfs.disk.interfaces import IDisk, IDiskFile
-from dfs.protocol.blocks import piece_crc
 from dfs.protocol.errors import DFSError, NoSpace, ReplicaCorrupt
+from dfs.protocol.interfaces import Block
 from dfs.protocol.messages import HeldReplica
 from dfs.protocol.values import ChunkRef, Description
 
@@ -41,22 +41,22 @@ _NAME = re.compile(r"([0-9]{8})\.seg")
 
 @record
 class SmallPut:
-    """One small replica to store: its bytes, the client's checksums (one, or none for no bytes) and SHA-256, and what
-    the footer says of the file, None where nobody told."""
+    """One small replica to store: its bytes, the client's checksums (one for each piece) and SHA-256, and what the
+    footer says of the file, None where nobody told.  ``hashes`` is False where the SHA-256 was already compared."""
 
     ref: ChunkRef
-    content: bytes
+    content: bytes | memoryview
     crcs: tuple[int, ...]
     sha256: bytes
     description: Description | None = None
+    hashes: bool = True
 
     def check(self) -> None:
         """Compare the bytes with checksum and hash.  Raises ReplicaCorrupt."""
         if len(self.crcs) != footers.piece_count(len(self.content)):
             raise ReplicaCorrupt(f"{len(self.content)} bytes came with {len(self.crcs)} checksums")
-        if self.crcs and piece_crc(memoryview(self.content)) != self.crcs[0]:
-            raise ReplicaCorrupt("the piece at offset 0 does not match its CRC-32C")
-        if hashlib.sha256(self.content).digest() != self.sha256:
+        check_pieces(Block(0, len(self.content), self.crcs, (memoryview(self.content),)))
+        if self.hashes and hashlib.sha256(self.content).digest() != self.sha256:
             raise ReplicaCorrupt(f"the SHA-256 of the {len(self.content)} bytes received differs from the sender's")
 
     def held(self, number: int) -> HeldReplica:
@@ -129,7 +129,7 @@ def body_of(cluster: bytes, put: SmallPut, number: int) -> bytes:
         put.crcs,
         description=put.description,
     )
-    return put.content + footers.encode(footer)
+    return b"".join((put.content, footers.encode(footer)))
 
 
 class SegmentWriter:
@@ -150,6 +150,7 @@ class SegmentWriter:
         self._under_way = under_way
         self._last = last
         self._open: _Open | None = None
+        self._version = segment_format.VERSION  # of new segments; it rises with the first chunk that needs it
 
     @property
     def current(self) -> int:
@@ -159,6 +160,9 @@ class SegmentWriter:
 
     def append(self, added: Sequence[Record]) -> list[Place | DiskError]:
         """Make replicas durable; for each its place, or why it is not stored.  Raises SyncFailed."""
+        if self._version < segment_format.MEDIUM_VERSION and any(each.held.length > SMALL for each in added):
+            self._version = segment_format.MEDIUM_VERSION
+            self._forget()
         outcomes: list[Place | DiskError] = []
         while len(outcomes) < len(added):
             group: Sequence[Record] = added[len(outcomes) :]
@@ -242,7 +246,7 @@ class SegmentWriter:
         number = self._last + 1
         file = self._disk.open(self._layout.segment(name_of(number)), create=True, exclusive=True)
         self._last = number
-        self._open = _Open(file, SegmentHead(number, self._layout.cluster, self._entropy(8)), PAGE)
+        self._open = _Open(file, SegmentHead(number, self._layout.cluster, self._entropy(8), self._version), PAGE)
         return self._open
 
     def _forget(self) -> None:

@@ -9,7 +9,7 @@ from contextlib import ExitStack, suppress
 from dfs.chunkserver.errors import Unreadable
 from dfs.chunkserver.files.paths import Layout
 from dfs.chunkserver.files.reader import ChunkReader
-from dfs.chunkserver.files.segment_format import BODY, REPLICA, SMALL, NewerRecord, Place, decode_head
+from dfs.chunkserver.files.segment_format import BODY, MAX_PACKED, REPLICA, SMALL, NewerRecord, Place, decode_head
 from dfs.chunkserver.files.segment_writer import name_of
 from dfs.chunkserver.store.damage import DamageCheck
 from dfs.chunkserver.store.disk import StoreDisk
@@ -71,8 +71,8 @@ def read_batch(
 
 
 def _read_sound(disk: IDisk, layout: Layout, wanted: Sequence[tuple[ChunkRef, Place | None]]) -> dict[int, memoryview]:
-    """The packed ones whose head and SHA-256 are right, by their place in ``wanted``; each segment is opened once.
-    :func:`_read` finds out what is wrong with the others.  Only it and the scrub look at footers."""
+    """The packed ones of one piece whose head and SHA-256 are right, by their place in ``wanted``.  Each segment is
+    opened once.  :func:`_read` reads the others: for a longer one the CRCs of its footer cost less than a hash."""
     sound: dict[int, memoryview] = {}
     files: dict[int, IDiskFile] = {}
     with suppress(DiskError, NewerRecord), ExitStack() as stack:
@@ -94,7 +94,7 @@ def _read(disk: IDisk, layout: Layout, ref: ChunkRef, place: Place | None, most:
     reader = ChunkReader(disk, layout, ref, place)
     try:
         length = reader.footer.length
-        if not 0 < length <= min(SMALL, most):
+        if not 0 < length <= min(MAX_PACKED, most):
             raise BadRequest(f"{length} bytes do not fit in a batch here")
         (block,) = reader.read(0, length)
         return block.pieces[0]

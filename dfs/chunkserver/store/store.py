@@ -171,8 +171,8 @@ class ChunkStore:
         return evolve(description, written_ms=int(1000 * self._runtime.wall_time()))
 
     def put_small(self, puts: Sequence[SmallPut]) -> Deferred[list[HeldReplica | DFSError]]:
-        """Make many replicas of at most SMALL bytes durable together; what became of each, in order.  Each that has a
-        HeldReplica is durable when this fires; nothing is left of the others."""
+        """Make many replicas of at most MAX_PACKED bytes durable together; what became of each, in order.  Each that
+        has a HeldReplica is durable when this fires; nothing is left of the others."""
         return Deferred.fromCoroutine(self._put_small(puts))
 
     async def _put_small(self, puts: Sequence[SmallPut]) -> list[HeldReplica | DFSError]:
@@ -186,7 +186,7 @@ class ChunkStore:
         length = len(small.content)
         blocks = [Block(0, length, small.crcs, (memoryview(small.content),))] if length else []
         try:
-            return await self.begin(small.ref, max(1, length), length, small.description).finish(
+            return await self.begin(small.ref, max(1, length), length, small.description, small.hashes).finish(
                 blocks, length, small.sha256
             )
         except DFSError as error:

@@ -5,7 +5,6 @@ from __future__ import annotations
 from collections.abc import Coroutine
 from typing import Any, TypeVar
 
-from crc32c import crc32c
 from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
@@ -16,6 +15,7 @@ from dfs.chunkserver.files.writer import WriteRules
 from dfs.chunkserver.store.store import ChunkStore, OpenReport
 from dfs.chunkserver.test.fakes import CLUSTER, content_of, fake_runtime, put, sha256_of, store_on
 from dfs.disk.interfaces import IDisk
+from dfs.protocol.blocks import piece_crcs
 from dfs.protocol.values import ChunkRef, FileId, Generation
 from dfs.runtime.interfaces import IThreads
 from dfs.simulation.world.disk import SimulatedDisk
@@ -38,7 +38,7 @@ def bytes_of(file_id: int, length: int = 1000) -> bytes:
 def small(file_id: int, length: int = 1000) -> SmallPut:
     """A put of it."""
     content = bytes_of(file_id, length)
-    return SmallPut(ref(file_id), content, (crc32c(content),) if content else (), sha256_of(content))
+    return SmallPut(ref(file_id), content, piece_crcs(memoryview(content)), sha256_of(content))
 
 
 async def open_packed(

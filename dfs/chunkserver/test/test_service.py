@@ -12,7 +12,7 @@ from dfs.chunkserver.test.fakes import CLUSTER, sha256_of
 from dfs.chunkserver.transfer.test.test_targets import targets
 from dfs.protocol.errors import BadRequest, DFSError, Forbidden
 from dfs.protocol.interfaces import PeerInfo
-from dfs.protocol.limits import MAX_BATCH, MAX_SMALL
+from dfs.protocol.limits import MAX_MEDIUM, MAX_SMALL
 from dfs.protocol.messages import PutChunks, SmallChunk
 from dfs.protocol.security.keys import KeyRing, Spread
 from dfs.protocol.security.labels import label_evidence
@@ -46,11 +46,11 @@ class BatchTests(SynchronousTestCase):
         self.assertRaises(error, check, request, now_ms)
 
     def test_limits(self) -> None:
-        """A batch has chunks, each of them small and there once, and no more bytes than fit in memory (S43)."""
+        """A batch has chunks, each with its checksums and there once, and no more bytes than fit in memory (S43)."""
         check(batch(chunk(1), chunk(2)))
-        most = MAX_BATCH // MAX_SMALL
-        check(batch(*[chunk(number, MAX_SMALL) for number in range(1, most + 1)]))
-        self.refused(BadRequest, batch(*[chunk(number, MAX_SMALL) for number in range(1, most + 2)]))
+        half = [evolve(chunk(number, MAX_MEDIUM // 2), more_crcs=(0,) * 31) for number in (1, 2)]
+        check(batch(*half))
+        self.refused(BadRequest, batch(*half, chunk(3, 1)))
         for wrong in ([], [chunk(1, 0)], [chunk(1, MAX_SMALL + 1)], [chunk(1), chunk(2), chunk(1)]):
             self.refused(BadRequest, batch(*wrong))
 

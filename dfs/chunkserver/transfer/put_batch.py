@@ -1,21 +1,28 @@
-"""A put that carries a batch of small chunks in one stream: stored here with shared syncs.
+"""A put that carries a batch of small or medium chunks in one stream: stored here with shared syncs.
 
-A batch has at most MAX_BATCH bytes, so it is held in memory until it is whole, here and in each child's transport; a
-slow member does not hold up its sender.  Otherwise it goes the way of a single chunk (dfs.chunkserver.transfer.put).
+A batch has at most MAX_MEDIUM bytes, so it is held in memory until it is whole, here and in each child's transport.
+A slow member does not hold up its sender.  Otherwise it goes the way of a single chunk (dfs.chunkserver.transfer.put).
 
 Each chunk has an outcome of its own.  One that is bad, or that has no quorum, is refused; the others are stored.
+
+Every server compares the SHA-256 of a small chunk.  That of a medium chunk is compared by the primary, before it
+forwards the end of the stream.  If it is wrong the whole batch fails, because the children would not notice.
 """
 
 from __future__ import annotations
 
+import hashlib
 from collections.abc import Callable, Sequence
 
 from attrs import evolve
+from twisted.internet.defer import Deferred
 
+from dfs.chunkserver.files.segment_format import MAX_PACKED, SMALL
 from dfs.chunkserver.files.segment_writer import SmallPut
 from dfs.chunkserver.transfer.put import BlockQueue, PutServices
 from dfs.chunkserver.transfer.targets import Quorum
-from dfs.protocol.errors import BadRequest, DFSError
+from dfs.protocol.errors import BadRequest, DFSError, ReplicaCorrupt
+from dfs.protocol.interfaces import Block
 from dfs.protocol.messages import (
     ChunkCommit,
     ChunkOutcome,
@@ -24,6 +31,7 @@ from dfs.protocol.messages import (
     HeldReplica,
     PutChunks,
     Refusal,
+    SmallChunk,
 )
 from dfs.protocol.values import ChunkRef, Description, Label
 
@@ -33,31 +41,57 @@ def refusal_of(error: DFSError) -> Refusal:
     return Refusal(error.code, error.message[:500], error.hint[:250])
 
 
-def small_puts(request: PutChunks, content: bytes) -> list[SmallPut]:
-    """The chunks of a whole batch."""
-    puts, start = [], 0
-    for chunk in request.chunks:
-        end = start + chunk.length
-        ref = ChunkRef(chunk.file_id, 0, chunk.generation)
-        label = Label(chunk.name, chunk.length, request.chunk_size, request.replication)
-        description = Description(label, True, 0)
-        puts.append(SmallPut(ref, content[start:end], (chunk.crc,), chunk.sha256, description))
-        start = end
-    return puts
+def split(chunks: Sequence[SmallChunk], received: Sequence[memoryview]) -> list[list[memoryview]]:
+    """The bytes of each chunk, as views of what was received."""
+    views, rest = iter(received), memoryview(b"")
+    contents = []
+    for chunk in chunks:
+        content, missing = [], chunk.length
+        while missing:
+            rest = rest or next(views)
+            content.append(rest[:missing])
+            rest, missing = rest[missing:], missing - len(content[-1])
+        contents.append(content)
+    return contents
+
+
+def compare_hashes(medium: Sequence[tuple[SmallChunk, Sequence[memoryview]]]) -> None:
+    """Blocks.  Raises ReplicaCorrupt."""
+    for chunk, content in medium:
+        digest = hashlib.sha256()
+        for view in content:
+            digest.update(view)
+        if digest.digest() != chunk.sha256:
+            raise ReplicaCorrupt(f"the SHA-256 of the {chunk.length} bytes received differs from the sender's")
 
 
 class BatchPayload:
-    """Many small chunks."""
+    """Many small or medium chunks."""
 
     is_clients = True
     is_bounded = True
 
-    def __init__(self, services: PutServices, request: PutChunks) -> None:
-        """The request's tree, grants and limits were checked by the caller."""
+    def __init__(self, services: PutServices, request: PutChunks, is_forwarded: bool = False) -> None:
+        """The request's tree, grants and limits were checked by the caller.
+
+        :param is_forwarded: the sender proved to be a chunk server of this cluster.
+        """
         self.request, self.count = request, len(request.chunks)
         self._services = services
+        self._hashes = services.all_hash or not is_forwarded
 
     async def store(self, blocks: BlockQueue, forward_end: Callable[[], None]) -> list[HeldReplica | DFSError]:
+        chunks = self.request.chunks
+        parts = list(zip(chunks, split(chunks, await self._receive(blocks)), strict=True))
+        if self._hashes and (medium := [part for part in parts if part[0].length > SMALL]):
+            await self._services.runtime.threads.run(compare_hashes, medium)
+        forward_end()
+        files = [Deferred.fromCoroutine(self._put_file(*part)) for part in parts if part[0].length > MAX_PACKED]
+        puts = [self._small_put(*part) for part in parts if part[0].length <= MAX_PACKED]
+        packed = iter(await self._services.store.put_small(puts) if puts else ())
+        return [await files.pop(0) if chunk.length > MAX_PACKED else next(packed) for chunk in chunks]
+
+    async def _receive(self, blocks: BlockQueue) -> list[memoryview]:
         length, received, last = sum(chunk.length for chunk in self.request.chunks), 0, False
         pieces: list[memoryview] = []
         while not last:
@@ -66,8 +100,25 @@ class BatchPayload:
             received += sum(block.length for block in batch)
             if received > length or (last and received < length):
                 raise BadRequest(f"a batch of {length} bytes came with {received}")
-        forward_end()
-        return await self._services.store.put_small(small_puts(self.request, b"".join(pieces)))
+        return pieces
+
+    def _description(self, chunk: SmallChunk) -> Description:
+        return Description(Label(chunk.name, chunk.length, self.request.chunk_size, self.request.replication), True, 0)
+
+    def _small_put(self, chunk: SmallChunk, content: Sequence[memoryview]) -> SmallPut:
+        ref, crcs = ChunkRef(chunk.file_id, 0, chunk.generation), (chunk.crc, *chunk.more_crcs)
+        whole = content[0] if len(content) == 1 else b"".join(content)
+        return SmallPut(ref, whole, crcs, chunk.sha256, self._description(chunk), hashes=chunk.length <= SMALL)
+
+    async def _put_file(self, chunk: SmallChunk, content: Sequence[memoryview]) -> HeldReplica | DFSError:
+        """A chunk that is too long to be packed."""
+        ref, length = ChunkRef(chunk.file_id, 0, chunk.generation), chunk.length
+        block = Block(0, length, (chunk.crc, *chunk.more_crcs), tuple(content))
+        try:
+            writing = self._services.store.begin(ref, length, length, self._description(chunk), hashes=False)
+            return await writing.finish([block], length, chunk.sha256)
+        except DFSError as error:
+            return error
 
     def forwarded(self, position: int) -> PutChunks:
         return evolve(self.request, position=position)

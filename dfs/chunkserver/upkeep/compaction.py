@@ -11,6 +11,7 @@ where no record begins is left alone: what is damaged there is kept as it is.
 
 from __future__ import annotations
 
+from collections.abc import Iterator, Sequence
 from typing import Any
 
 from twisted.internet.defer import Deferred, DeferredList
@@ -40,7 +41,8 @@ PART = 3
 """Rounds take this part of the time: a store from which much is removed gets its space back at the disk's speed."""
 
 BATCH = 64
-"""Records moved at once; at most 4 MiB of memory."""
+BATCH_BYTES = 4 << 20
+"""Records moved at once, and the bytes of their chunks."""
 
 SPARSE = 2
 """Half of a segment is removed before the rest of it is worth a copy."""
@@ -68,6 +70,20 @@ def is_sparse(usage: Usage, part: int = SPARSE) -> bool:
 def is_due(usage: Usage, size: int, part: int) -> bool:
     """Whether a segment that is not written any more should go: that part of it is removed, or it is short."""
     return usage.whole and (is_sparse(usage, part) or usage.length * SHORT < size)
+
+
+def batches(heads: Sequence[RecordHead]) -> Iterator[list[RecordHead]]:
+    """The records in order, as many together as are moved at once."""
+    batch: list[RecordHead] = []
+    length = 0
+    for head in heads:
+        if len(batch) == BATCH or length + head.held.length > BATCH_BYTES:
+            yield batch
+            batch, length = [], 0
+        batch.append(head)
+        length += head.held.length
+    if batch:
+        yield batch
 
 
 class Compactor:
@@ -123,11 +139,11 @@ class Compactor:
         store, packing = self._store, self._store.packed
         store.disk.check_writable()
         found = await self._scan(number)
-        for at in range(0, len(found.replicas), BATCH):
+        for batch in batches(found.replicas):
             if self._rounds.stopped:
                 return
             with packing.groups.together():
-                moves = [Deferred.fromCoroutine(self._move(head)) for head in found.replicas[at : at + BATCH]]
+                moves = [Deferred.fromCoroutine(self._move(head)) for head in batch]
             outcomes: list[tuple[bool, Any]] = await DeferredList(moves, consumeErrors=True)
             for failure in (outcome for ok, outcome in outcomes if not ok):
                 failure.raiseException()

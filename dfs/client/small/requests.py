@@ -35,7 +35,7 @@ from dfs.protocol.errors import (
     UnknownRequest,
 )
 from dfs.protocol.interfaces import Block, IBlockSink, IConnection, IIncomingStream
-from dfs.protocol.limits import MAX_BATCH, MAX_TOGETHER
+from dfs.protocol.limits import MAX_BATCH, MAX_MEDIUM, MAX_SMALL, MAX_TOGETHER
 from dfs.protocol.messages import (
     ChunkInfo,
     ChunkOutcome,
@@ -149,13 +149,17 @@ class SharedRequests:
             reactor, self._send_creates, _shape, _upload_bytes, MAX_TOGETHER, ASKED_BYTES
         )
         self._reserves: Coalescer[SmallUpload, BegunUpload | None] = Coalescer(
-            reactor, self._send_reserves, _shape, _upload_bytes, MAX_TOGETHER, ASKED_BYTES
+            reactor, self._send_reserves, _kind, _reserved_bytes, MAX_TOGETHER, ASKED_BYTES
         )
         self._to_ask: set[str] = set()  # chunk servers for which gets have gathered
         self._older_until = 0.0  # the leader does not know ReserveUploads
         self._puts: Coalescer[BatchedPut, ChunkOutcome] = Coalescer(
             reactor, self._send_puts, lambda part: part.placement, lambda part: part.chunk.length, MAX_TOGETHER,
             MAX_BATCH, PUTS_AT_ONCE,
+        )  # fmt: skip
+        self._medium_puts: Coalescer[BatchedPut, ChunkOutcome] = Coalescer(  # apart, so that no small file waits
+            reactor, self._send_puts, lambda part: part.placement, lambda part: part.chunk.length, MAX_TOGETHER,
+            MAX_MEDIUM, PUTS_AT_ONCE,
         )  # fmt: skip
         self._commits: Coalescer[FinishedUpload, Refusal | None] = Coalescer(
             reactor, self._send_commits, lambda part: None, lambda part: 64, MAX_TOGETHER, ASKED_BYTES
@@ -183,7 +187,7 @@ class SharedRequests:
 
     async def put(self, chunk: BatchedPut) -> ChunkOutcome:
         """One try to store a chunk.  Raises DFSError where it is not known to be durable and committed."""
-        outcome = await self._puts.add(chunk)
+        outcome = await (self._puts if chunk.chunk.length <= MAX_SMALL else self._medium_puts).add(chunk)
         if outcome.refusal is not None:
             raise error_of(outcome.refusal)
         return outcome
@@ -397,6 +401,17 @@ def _refused(refusal: Refusal | None) -> Refusal:
 
 def _shape(part: SmallUpload) -> tuple[int, int]:
     return part.chunk_size, part.replication
+
+
+def _kind(part: SmallUpload) -> tuple[int, int, bool]:
+    return part.chunk_size, part.replication, part.upload.size > MAX_SMALL
+
+
+def _reserved_bytes(part: SmallUpload) -> int:
+    """All files of a request get the same targets.  So a medium file counts as its share of one put, and the next
+    put goes to other servers."""
+    share = part.upload.size * ASKED_BYTES // MAX_MEDIUM if part.upload.size > MAX_SMALL else 0
+    return max(share, _upload_bytes(part))
 
 
 def _granted(answer: UploadsGranted, parts: Sequence[SmallUpload]) -> list[BegunUpload | None]:

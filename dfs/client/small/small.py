@@ -1,8 +1,9 @@
-"""Small files: at most MAX_SMALL bytes, which travel together with others that are under way at the same time.
+"""Small and medium files, which travel together with others that are under way at the same time.
 
 Two steps, each shared with whatever else this client does meanwhile: the leader grants a reserved id, and the put makes
 the file (doc/adr/reserved-ids.md).  Where either fails the upload is begun through the log.  After a failed put the
-file goes on alone, as any other upload: re-placed, tried again, until patience ends.
+file goes on alone, as any other upload: re-placed, tried again, until patience ends.  A medium file that gets
+no reserved id is uploaded like a large one.
 """
 
 from __future__ import annotations
@@ -18,12 +19,12 @@ from dfs.client.progress import Meter, Observer
 from dfs.client.results import UploadResult
 from dfs.client.small.requests import BatchedPut, BatchPlacement, BegunUpload, SharedRequests, SmallUpload
 from dfs.client.upload.begin import GIVING_UP, UploadOptions, abort_upload, committed_file
-from dfs.client.upload.sources import BufferedBody, ISource
+from dfs.client.upload.sources import READ, BufferedBody, ISource
 from dfs.client.upload.store_chunk import FINAL
 from dfs.client.upload.upload import Upload, show_digest, upload_stream
-from dfs.protocol.blocks import piece_crc
+from dfs.protocol.blocks import piece_crcs
 from dfs.protocol.errors import DFSError, FileExists, UnknownRequest, UploadGone
-from dfs.protocol.limits import MAX_SMALL
+from dfs.protocol.limits import MAX_BATCH, MAX_SMALL
 from dfs.protocol.messages import (
     AbortReserved,
     ChunkInfo,
@@ -48,7 +49,8 @@ class HeldSource:
 
     def __init__(self, content: bytes) -> None:
         self.size: int | None = len(content)
-        self._left = [BufferedBody(0, len(content), (content,), True)] if content else []
+        segments = tuple([content[at : at + READ] for at in range(0, len(content), READ)])
+        self._left = [BufferedBody(0, len(content), segments, True)] if content else []
 
     async def next_body(self) -> BufferedBody | None:
         """The only one, once."""
@@ -64,14 +66,18 @@ class HeldSource:
 async def upload_small(
     requests: SharedRequests, content: bytes, options: UploadOptions, progress: Observer | None
 ) -> UploadResult:
-    """Store a small file; when it returns the file is durable and visible.  Raises what an upload raises."""
+    """Store a file of one chunk; when it returns the file is durable and visible.  Raises what an upload raises."""
     context, size = requests.context, len(content)
     began = context.runtime.reactor.seconds()
     upload = NewUpload(options.name, size, options.replaces, options.properties, options.spec)
     file = SmallUpload(upload, options.chunk_size_for(size), options.replication)
-    writer = SmallWriter(requests, options.name, content, Meter(context.runtime.reactor.seconds, size, progress))
+    sha256 = _sha256(content) if size <= MAX_SMALL else await context.runtime.threads.run(_sha256, content)
+    meter = Meter(context.runtime.reactor.seconds, size, progress)
+    writer = SmallWriter(requests, options.name, content, sha256, meter)
     begun = reserved = await requests.reserve(file) if content else None
     if begun is None or not await writer.write_reserved(begun):
+        if size > MAX_SMALL:
+            return await upload_stream(context, HeldSource(content), options, progress)
         try:
             begun = await requests.create(file)
         except UnknownRequest:  # a leader of version 0.1 while a metadata server is down
@@ -90,10 +96,14 @@ async def write_granted(
     batch = BatchPlacement(
         upload.lease_ms, place.targets, place.quorum, place.grant.expires_ms, upload.chunk_size, upload.replication
     )
-    writer, size = SmallWriter(requests, name, content, meter), len(content)
+    writer, size = SmallWriter(requests, name, content, _sha256(content), meter), len(content)
     begun = BegunUpload(upload.file_id, place.generation, place.grant.mac, batch, place.note)
     await writer.write_created(begun, alone=False)
     return UploadResult(name, upload.file_id, size, show_digest(writer.digest), 1, writer.degraded, size, 0, 0.0)
+
+
+def _sha256(content: bytes) -> bytes:
+    return hashlib.sha256(content).digest()
 
 
 class SmallWriter:
@@ -102,15 +112,15 @@ class SmallWriter:
     :ivar degraded: copies are missing.
     """
 
-    def __init__(self, requests: SharedRequests, name: str, content: bytes, meter: Meter) -> None:
+    def __init__(self, requests: SharedRequests, name: str, content: bytes, sha256: bytes, meter: Meter) -> None:
         self._requests, self._context = requests, requests.context
         self._name, self._content, self._meter = name, content, meter
-        self._sha256 = hashlib.sha256(content).digest()
+        self._sha256 = sha256
         self.digest = file_digest(self._sha256 if content else b"")
         self.degraded = False
 
     async def write_reserved(self, begun: BegunUpload) -> bool:
-        """Whether the file appeared.  If not it never will under this id, so another try cannot make it twice (S26)."""
+        """Whether the file appeared.  If not it never will under this id, so another try cannot make it twice."""
         try:
             if await self._put(begun):
                 return True
@@ -163,9 +173,11 @@ class SmallWriter:
 
     async def _put(self, begun: BegunUpload) -> bool:
         """One try in a batch; whether the file has its name."""
-        content, crc = self._content, piece_crc(memoryview(self._content))
-        label = begun.note + self._name
-        chunk = SmallChunk(begun.file_id, begun.generation, len(content), crc, self._sha256, begun.mac, label)
+        content, label = self._content, begun.note + self._name
+        crcs = piece_crcs(memoryview(content))
+        chunk = SmallChunk(
+            begun.file_id, begun.generation, len(content), crcs[0], self._sha256, begun.mac, label, crcs[1:]
+        )
         outcome = await self._requests.put(BatchedPut(begun.placement, chunk, content))
         self._meter.advance(len(content))
         self.degraded = len(outcome.replicas) < begun.placement.replication
@@ -184,8 +196,8 @@ async def open_small(requests: SharedRequests, file: GetFile) -> OpenedFile:
 
 
 async def get_small(requests: SharedRequests, info: FileInfo, chunk: ChunkInfo) -> bytes | None:
-    """All of a small file's bytes, verified; None where they must be fetched as a larger one's are."""
-    if chunk.length > MAX_SMALL or file_digest(chunk.sha256) != info.digest:
+    """All bytes of a file that fits into a batch, verified; None where they must be fetched alone."""
+    if chunk.length > MAX_BATCH or file_digest(chunk.sha256) != info.digest:
         return None
     try:
         return await requests.get(info, chunk)

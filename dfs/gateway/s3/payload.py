@@ -22,7 +22,7 @@ from dfs.gateway.s3 import checksums
 from dfs.gateway.s3.checksums import Checksum
 from dfs.gateway.s3.errors import S3Error, number
 from dfs.gateway.s3.signature import ALGORITHM, UNSIGNED, ChunkVerifier, Signature
-from dfs.protocol.limits import MAX_SMALL
+from dfs.protocol.limits import MAX_MEDIUM, MAX_SMALL
 from dfs.protocol.values import CHECKSUM, CHUNK_SIZE, ETAG, Properties
 from dfs.runtime.interfaces import IThreads
 
@@ -142,8 +142,8 @@ class Payload:
         return content
 
     async def source(self) -> bytes | StreamSource:
-        """For an upload.  A small body is read now, so that it can travel together with others."""
-        if self._length is not None and self._length <= MAX_SMALL:
+        """For an upload.  A small or medium body is read now, so that it can travel together with others."""
+        if self._length is not None and self._length <= MAX_MEDIUM:
             return b"".join([piece async for piece in self.pieces()])
         return await self.stream(CHUNK_SIZE)
 

@@ -52,6 +52,7 @@ class ChunkServerEntry:
     client_rate: int = 0
     ring: int = 0
     outdated: bool = False
+    level: int = 0
     disk: DiskInfo | None = None
 
     @property
@@ -109,7 +110,7 @@ class Roster:
         if peer.incarnation != incarnation or is_other:
             raise Forbidden(f"{peer.name} sent a report for another node's folder")
         if entry is not None:
-            entry.outdated = peer.level < NOISE_LEVEL
+            entry.outdated, entry.level = peer.level < NOISE_LEVEL, peer.level
 
     def recorded(self, number: int, record: NodeRecord, life: NodeAdminRecord | None = None) -> None:
         """This is recorded of the node now."""

@@ -30,7 +30,7 @@ from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, DFSError, UploadGone
 from dfs.protocol.interfaces import PeerInfo
-from dfs.protocol.limits import MAX_PLACEMENTS, MAX_SMALL
+from dfs.protocol.limits import MAX_MEDIUM, MAX_PLACEMENTS, MAX_SMALL, MEDIUM_LEVEL
 from dfs.protocol.messages import (
     Done,
     FileInfo,
@@ -242,15 +242,18 @@ class UploadRequests:
         quorum = config.write_quorum.of(request.replication)
         check_shape(None, request.chunk_size, request.replication, quorum)
         outcomes = [m.UploadOutcome(None, None)] * len(request.uploads)
-        latest, fitting = await self._database.look(_fitting, request.uploads)
+        most = min(MAX_MEDIUM, request.chunk_size) if leader.feature_level.has(MEDIUM_LEVEL) else MAX_SMALL
+        latest, fitting = await self._database.look(_fitting, request.uploads, most)
         leader.check()
         reservation, length = leader.allocation.reserve(), sum(request.uploads[at].size for at in fitting)
         nodes = reservation.chunk(0, request.replication, length) if fitting else ()
-        records = [(node, entry.record) for node in nodes if (entry := self._services.roster.entry(node))]
-        targets = tuple(Target(NodeNumber(node), record.name, record.address) for node, record in records)
+        entries = [(node, entry) for node in nodes if (entry := self._services.roster.entry(node))]
+        targets = tuple(Target(NodeNumber(node), entry.record.name, entry.record.address) for node, entry in entries)
+        if any(entry.level < MEDIUM_LEVEL for _, entry in entries):
+            fitting = [at for at in fitting if request.uploads[at].size <= MAX_SMALL]
         ids: list[tuple[FileId, Generation]] = []
         try:
-            if len(targets) >= quorum:
+            if fitting and len(targets) >= quorum:
                 ids = await self._reserved_ids(leader, len(fitting), latest)
         finally:
             if not ids:
@@ -337,8 +340,8 @@ class UploadRequests:
         return upload
 
 
-def _fitting(store: IKeyValueStore, parts: tuple[m.NewUpload, ...]) -> tuple[int, list[int]]:
-    """The highest file id in use, and the places of the parts that could be committed now."""
+def _fitting(store: IKeyValueStore, parts: tuple[m.NewUpload, ...], most: int) -> tuple[int, list[int]]:
+    """The highest file id in use, and the places of the parts of 1 to ``most`` bytes that could be committed now."""
     state, fitting = Transaction.for_reading(store), []
     for at, part in enumerate(parts):
         try:
@@ -346,7 +349,7 @@ def _fitting(store: IKeyValueStore, parts: tuple[m.NewUpload, ...]) -> tuple[int
             check_new(state, part)
         except DFSError:
             continue  # these tables may be old, so the writer hears the reason from the log
-        if 0 < part.size <= MAX_SMALL:
+        if 0 < part.size <= most:
             fitting.append(at)
     return state.head.incarnation << 48 | state.head.file_counter, fitting
 

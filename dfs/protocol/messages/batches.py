@@ -2,7 +2,10 @@
 
 A file is small if it has at most ``MAX_SMALL`` bytes, so one chunk or none.  Each part of a batch has an outcome of its
 own: a part that is refused takes none of the others along.  The whole batch is one operation: asked again it is
-answered as before, part by part, and nothing of it is done twice (S26).
+answered as before, part by part, and nothing of it is done twice.
+
+A *medium* file has one chunk of more than ``MAX_SMALL`` and at most ``MAX_MEDIUM`` bytes.  ReserveUploads grants it
+only where the metadata servers and all targets have MEDIUM_LEVEL.  Otherwise it is uploaded like a large file.
 """
 
 from __future__ import annotations
@@ -12,12 +15,13 @@ from typing import Annotated
 
 from dfs.codec.fields import U8, U16, U32, U64, AtMost, Bytes32, Since
 from dfs.codec.record import record
-from dfs.protocol.limits import MAX_TOGETHER, Hint, Sentence
+from dfs.protocol.limits import MAX_MEDIUM, MAX_TOGETHER, MEDIUM_LEVEL, Hint, Sentence
 from dfs.protocol.messages.chunks import ChunkCommit, DurableReplicas
 from dfs.protocol.messages.files import ChunkInfo, FileInfo, GetFile, Operation
 from dfs.protocol.values import (
     MAX_REPLICATION,
     NOTHING,
+    PIECE,
     FileId,
     Generation,
     Name,
@@ -42,7 +46,7 @@ class Refusal:
 
 @record
 class NewUpload:
-    """One part of CreateUploads; ``size`` is at most ``MAX_SMALL``."""
+    """A small file of CreateUploads, or a small or medium one of ReserveUploads."""
 
     name: Name
     size: U32
@@ -196,8 +200,8 @@ class FilesOpened:
 
 @record
 class SmallChunk:
-    """One chunk of a PutChunks: the only one of its file, so of index 0.  ``crc`` is the CRC-32C of its bytes, ``mac``
-    its grant's, ``name`` its file's."""
+    """One chunk of a PutChunks: the only one of its file, so of index 0.  ``mac`` is its grant's, ``name`` its file's.
+    ``crc`` is the CRC-32C of its first piece; a medium chunk has those of the other pieces in ``more_crcs``."""
 
     file_id: FileId
     generation: Generation
@@ -206,13 +210,15 @@ class SmallChunk:
     sha256: Sha256
     mac: Bytes32
     name: Name
+    more_crcs: Annotated[tuple[U32, ...], AtMost(MAX_MEDIUM // PIECE), Since(MEDIUM_LEVEL)] = ()
 
 
 @record
 class PutChunks:
     """Opens a stream with the bytes of at most ``MAX_TOGETHER`` small chunks, one after the other, for the same
-    targets; the whole has at most ``MAX_BATCH`` bytes.  The fields are those of a PutChunk, the grants expire together;
-    the primary commits all that are durable with metadata, and their files with them, before it answers."""
+    targets; the whole has at most ``MAX_BATCH`` bytes, or ``MAX_MEDIUM`` if the chunks are medium.  The fields are
+    those of a PutChunk, and the grants expire together.  Before it answers, the primary commits all durable chunks with
+    metadata, and their files with them."""
 
     chunk_size: U32
     replication: U8
@@ -253,7 +259,8 @@ class WantedChunk:
 
 @record
 class GetChunks:
-    """Asks for at most ``MAX_TOGETHER`` small chunks of one server, of at most ``MAX_BATCH`` bytes in all."""
+    """Asks for at most ``MAX_TOGETHER`` chunks of one server, of at most ``MAX_BATCH`` bytes in all.  A server below
+    MEDIUM_LEVEL refuses each chunk that is not small."""
 
     chunks: Annotated[tuple[WantedChunk, ...], AtMost(MAX_TOGETHER)]
 

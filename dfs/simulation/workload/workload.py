@@ -199,10 +199,10 @@ class Workload:
             await self._try_upload(client, name, content, upload, again=True)
 
     async def _upload_many(self, client: ClusterClient, dice: Dice) -> None:
-        """Upload small files at once, so that they share requests; a name may come twice."""
+        """Upload small and medium files at once, so that they share requests; a name may come twice."""
         uploads = []
         for _ in range(2 + dice.below(8)):
-            name, length = self._name(client, dice), dice.pick([0, 1, 4096, MAX_SMALL - 1, MAX_SMALL])
+            name, length = self._name(client, dice), dice.pick([0, 1, 4096, MAX_SMALL - 1, MAX_SMALL, 200_000])
             content = dice.content(dice.below(2) if self.plan.small else length)
             upload = client.files.upload(content, name, chunk_size=self.plan.settings.chunk_size)
             uploads.append(Deferred.fromCoroutine(self._try_upload(client, name, content, upload)))

@@ -7,7 +7,6 @@ from itertools import combinations
 from random import Random
 
 from attrs import evolve, frozen
-from crc32c import crc32c
 
 from dfs.chunkserver.errors import RefusedStart
 from dfs.chunkserver.files.segment_writer import SmallPut
@@ -17,9 +16,10 @@ from dfs.chunkserver.test.packed import PACK, open_packed
 from dfs.chunkserver.upkeep.compaction import Compactor
 from dfs.disk.errors import DiskError
 from dfs.disk.interfaces import IDisk
+from dfs.protocol.blocks import piece_crcs
 from dfs.protocol.errors import DFSError
 from dfs.protocol.messages import HeldReplica
-from dfs.protocol.values import PIECE, ChunkRef, FileId, Generation
+from dfs.protocol.values import ChunkRef, FileId, Generation
 from dfs.test.crash.chunks import FILES, Chunks, OpenedChunks, bytes_of, run, told
 from dfs.test.crash.subjects import Mark, Opened, Refused
 
@@ -54,7 +54,6 @@ class OpenedSegments(OpenedChunks):
     def _put_some(self, chance: Random, mark: Mark) -> None:
         """Of a group that was not answered any part may be there."""
         refs = sorted({self._any(chance) for _ in range(3)}, key=str)
-        refs = [ref for ref in refs if len(bytes_of(ref)) <= PIECE]
         subsets = (set(some) for count in range(len(refs) + 1) for some in combinations(refs, count))
         mark(*{self._told(some) for some in subsets})
         for ref, outcome in zip(refs, run(self._put_small(refs)), strict=True):
@@ -67,7 +66,7 @@ class OpenedSegments(OpenedChunks):
         puts = []
         for ref in refs:
             content = bytes_of(ref)
-            puts.append(SmallPut(ref, content, (crc32c(content),) if content else (), sha256_of(content)))
+            puts.append(SmallPut(ref, content, piece_crcs(memoryview(content)), sha256_of(content)))
         return await self._store.put_small(puts)
 
     def _remove(self, chance: Random, mark: Mark) -> None:

@@ -79,7 +79,7 @@ class RecordTests(SynchronousTestCase):
             (segment_format.encode_segment(SEGMENT), segment_format.decode_segment),
         ):
             length = 96 if content[3:4] == b"R" else 32
-            newer = b"\x02" + content[1:length]
+            newer = (b"\x02" if length == 96 else b"\x03") + content[1:length]
             self.assertRaises(NewerRecord, decode, newer + crc32c(newer).to_bytes(4, "big"))
 
     def test_size(self) -> None:

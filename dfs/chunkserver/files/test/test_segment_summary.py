@@ -107,11 +107,11 @@ class SummaryTests(PackedCase):
     def test_newer_segment(self) -> None:
         """A segment that a newer program wrote refuses the start with a sentence, with a summary too (S39)."""
         self.assertTrue(self.disk.exists(self.layout.summary(1)))
-        head = bytes([segment_format.VERSION + 1]) + self.content()[1:32]
+        head = bytes([segment_format.MEDIUM_VERSION + 1]) + self.content()[1:32]
         self.disk.open(self.segment()).pwrite([head + crc32c(head).to_bytes(4, "big")], 0)
         self.disk.end_process()
         failure = self.failureResultOf(Deferred.fromCoroutine(open_packed(self.disk)), RefusedStart)
-        self.assertIn("newer", str(failure.value))
+        self.assertIn("upgrade dfs", str(failure.value))
 
     def test_full_disk(self) -> None:
         """Without room for a summary a start goes on without one (S21)."""

@@ -115,6 +115,21 @@ class PowerCutTests(PackedCase):
         self.each_cut(put_three, check, fresh=True, seeds=20)
         self.assertTrue(any(len(set(each)) == 2 for each in seen), seen)
 
+    def test_medium(self) -> None:
+        """The same holds for a replica of several pieces, which begins a segment of version 2."""
+        outcomes = set()
+
+        def check(answered: bool, where: str) -> None:
+            there = self.holds(1, 140_000)
+            self.assertTrue(self.holds(9) and (there or not answered) and not self.report.damaged, where)
+            outcomes.add((there, answered))
+
+        async def put_medium(store: ChunkStore) -> object:
+            return await store.put_small([small(1, 140_000)])
+
+        self.each_cut(put_medium, check, seeds=2)
+        self.assertLessEqual({(False, False), (True, True)}, outcomes)
+
     def test_delete(self) -> None:
         """A power cut at any operation of a removal leaves the replica whole or absent, absent if it was answered
         (S09, S15)."""

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from attrs import evolve
 from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
@@ -18,7 +19,7 @@ from dfs.chunkserver.transfer.put_batch import BatchPayload
 from dfs.chunkserver.transfer.test.test_targets import targets
 from dfs.disk.errors import DiskFull, SyncFailed
 from dfs.disk.real import RealDisk
-from dfs.protocol.blocks import cut_blocks, piece_crc
+from dfs.protocol.blocks import cut_blocks, piece_crcs
 from dfs.protocol.errors import (
     Cancelled,
     DeadlinePassed,
@@ -78,8 +79,8 @@ class BatchCase(SynchronousTestCase):
     def request(self, *parents: int, quorum: int = 2) -> PutChunks:
         chunks = tuple(
             SmallChunk(
-                FileId(number + 1), Generation(9), len(content), piece_crc(memoryview(content)), sha256_of(content),
-                bytes(32), f"file-{number + 1}",
+                FileId(number + 1), Generation(9), len(content), piece_crcs(memoryview(content))[0],
+                sha256_of(content), bytes(32), f"file-{number + 1}", piece_crcs(memoryview(content))[1:],
             )
             for number, content in enumerate(self.contents)
         )  # fmt: skip
@@ -88,11 +89,11 @@ class BatchCase(SynchronousTestCase):
     def put(self, *parents: int, quorum: int = 2) -> Put:
         return self.begin(self.request(*parents, quorum=quorum))
 
-    def begin(self, request: PutChunks) -> Put:
+    def begin(self, request: PutChunks, is_forwarded: bool = False) -> Put:
         services = PutServices(
             self.runtime, "n1", self.store, self.pool, self.commit, self.added.append, self.finish_all
         )  # fmt: skip
-        put = Put(services, BatchPayload(services, request), self.stream)
+        put = Put(services, BatchPayload(services, request, is_forwarded), self.stream)
         verifyObject(IBlockSink, put)
         return put
 
@@ -128,6 +129,41 @@ class BatchCase(SynchronousTestCase):
         """Files of which a replica is listed."""
         refs = [ChunkRef(FileId(number + 1), 0, Generation(9)) for number in range(len(LENGTHS))]
         return [ref.file_id for ref in refs if self.store.index.get(ref) is not None]
+
+
+class MediumTests(BatchCase):
+    """The chunks begin and end anywhere in the blocks of the stream; the third is too long to be packed."""
+
+    def setUp(self) -> None:
+        super().setUp()
+        self.contents = [content_of(length, at) for at, length in enumerate((65_537, 1 << 20, 1_100_000, 7))]
+
+    def test_stored(self) -> None:
+        """Each is stored with its own bytes."""
+        put = self.put(0, quorum=1)
+        self.send(put)
+        self.assertEqual(self.codes(put), [0] * 4)
+        refs = [ChunkRef(FileId(number), 0, Generation(9)) for number in (1, 2, 3, 4)]
+        self.assertEqual([self.store.index.place(ref) is None for ref in refs], [False, False, True, False])
+        for ref, content in zip(refs, self.contents, strict=True):
+            footer = self.successResultOf(Deferred.fromCoroutine(self.store.verify(ref)))
+            self.assertEqual(footer.sha256, sha256_of(content))
+
+    def test_wrong_hash(self) -> None:
+        """The primary finds a wrong SHA-256 before any child gets the end of the stream, and nothing is stored."""
+        request = self.request(0, 0, 0)
+        first, *others = request.chunks
+        put = self.begin(evolve(request, chunks=(evolve(first, sha256=bytes(32)), *others)))
+        self.send(put)
+        self.failureResultOf(put.answer, ReplicaCorrupt)
+        self.assertEqual((self.child(2).ended, self.child(3).ended, self.held()), (None, None, []))
+
+    def test_damage_on_the_way(self) -> None:
+        """A secondary finds a flipped bit in a later piece by its CRC, and refuses only those chunks."""
+        put = self.begin(self.request(0, quorum=1), is_forwarded=True)
+        sound, *bad, last = self.contents
+        self.send(put, sound, *(content[:-1] + bytes([content[-1] ^ 1]) for content in bad), last)
+        self.assertEqual((self.codes(put), self.held()), ([0, ReplicaCorrupt.code, ReplicaCorrupt.code, 0], [1, 4]))
 
 
 class BatchTests(BatchCase):

@@ -8,6 +8,7 @@ from attrs import evolve
 from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 
+from dfs.chunkserver.files import segment_scan
 from dfs.chunkserver.files.segment_format import PAGE, Place
 from dfs.chunkserver.files.segment_writer import Record
 from dfs.chunkserver.store.damage import Damage
@@ -44,6 +45,27 @@ class CompactingCase(PackedCase):
 
     def names(self) -> list[str]:
         return self.disk.list_folder(self.layout.segments)
+
+
+class MediumTests(PackedCase):
+    def test_version(self) -> None:
+        """A replica of several pieces is only ever in a segment of version 2, also after it was moved."""
+        self.put(1)
+        self.successResultOf(self.store.put_small([small(2, 70_000), small(3, 80_000)]))
+        self.assertEqual([self.content(number)[0] for number in (1, 2)], [1, 2])
+        self.run_now(self.store.delete(ref(3)))
+        self.restart()
+        self.assertEqual(self.run_now(Compactor(fake_runtime(), self.store).round()), 2)
+        self.restart()
+        self.assertEqual((self.store.index.place(ref(2)), self.content(3)[0]), (Place(3, PAGE), 2))
+        self.assertTrue(self.holds(1) and self.holds(2, 70_000))
+
+    def test_memory(self) -> None:
+        """No more than BATCH_BYTES are moved at once."""
+        self.patch(compaction, "BATCH_BYTES", 150_000)
+        self.successResultOf(self.store.put_small([small(file_id, 70_000) for file_id in range(1, 6)]))
+        heads = segment_scan.scan(self.disk, self.layout, 1, False).replicas
+        self.assertEqual([len(batch) for batch in compaction.batches(heads)], [2, 2, 1])
 
 
 class CompactingTests(CompactingCase):

@@ -1,0 +1,77 @@
+"""Medium objects on a simulated cluster: they share puts and segments, and older servers get them as streams."""
+
+from hashlib import sha256
+
+from dfs.chunkserver.files.segment_format import MAX_PACKED
+from dfs.client.concurrency import gather
+from dfs.client.test.fakes import sample
+from dfs.gateway.test.simulated import BOX, GatewayCase
+from dfs.metaserver.cluster.feature_level import FeatureLevel
+from dfs.metaserver.requests import uploads
+from dfs.protocol.limits import MAX_MEDIUM, MAX_SMALL, MEDIUM_LEVEL
+from dfs.protocol.values import ChunkRef
+from dfs.simulation.cluster.cluster import ClusterSettings
+
+
+class MediumTests(GatewayCase):
+    settings = ClusterSettings(meta_nodes=1, segments=True)
+
+    def setUp(self):
+        super().setUp()
+        self.cluster.run(self.cluster.until(lambda: self.cluster.world.clock.now > 10, 30, "the first inventories"))
+
+    def packed(self, content):
+        """For each replica with these bytes, whether it is in a segment."""
+        indexes = [server.store.index for _, server in self.cluster.chunk_servers()]
+        return [
+            index.place(ChunkRef(held.file_id, held.index, held.generation)) is not None
+            for index in indexes
+            for held in index.page(b"", 100)[0]
+            if held.sha256 == sha256(content).digest()
+        ]
+
+    def round_trip(self, length):
+        content = sample(length, length)
+        self.s3.put_object(**BOX, Key=str(length), Body=content)
+        self.assertTrue(self.get(str(length)) == content)
+        self.assertEqual(self.get(str(length), Range="bytes=65530-65536"), content[65530:65537])
+        return self.packed(content)
+
+    def test_sizes(self):
+        """Objects of up to 1 MiB are packed, longer ones get files, and all are read back."""
+        self.assertEqual(self.round_trip(MAX_SMALL + 1), [True] * 3)
+        self.assertEqual(self.round_trip(MAX_PACKED), [True] * 3)
+        self.assertEqual(self.round_trip(MAX_PACKED + 1), [False] * 3)
+        self.assertEqual(self.round_trip(MAX_MEDIUM), [False] * 3)
+
+    def test_one_log_entry(self):
+        """Medium files that are under way at the same time take one log entry together."""
+        self.round_trip(100_000)
+        raft = self.cluster.meta_servers()[0][1]._raft
+        before, contents = raft.applied_index, [sample(200_000 + number, number) for number in range(8)]
+        stores = (self.fs.upload(content, f"box/{number}") for number, content in enumerate(contents))
+        self.cluster.run(gather(self.gateway.services.runtime.reactor, stores))
+        self.assertEqual(raft.applied_index - before, 1)
+        self.assertTrue([self.get(str(number)) for number in range(8)] == contents)
+
+    def test_older_chunk_servers(self):
+        """Chunk servers below the level get a medium object as a stream, and still get small ones in batches."""
+        self.patch(uploads, "MEDIUM_LEVEL", MEDIUM_LEVEL + 100)
+        self.patch(FeatureLevel, "has", lambda *_: True)
+        self.assertEqual(self.round_trip(MAX_SMALL + 1), [False] * 3)
+        self.assertEqual(self.round_trip(MAX_SMALL), [True] * 3)
+
+    def test_older_metadata_server(self):
+        """While a metadata server is below the level, no segment gets a version that would prevent a downgrade."""
+        self.patch(FeatureLevel, "has", lambda _, level: level < MEDIUM_LEVEL)
+        self.patch(FeatureLevel, "check", lambda *_: self.cluster.sleep(0))
+        self.assertEqual(self.round_trip(MAX_SMALL + 1), [False] * 3)
+
+    def test_a_server_is_gone(self):
+        """A batch whose primary has just died is stored as a stream on the others, once."""
+        self.round_trip(100_000)
+        for number, (name, _) in enumerate(self.cluster.chunk_servers()[:3]):
+            node = self.cluster.nodes[name]
+            node.kill()
+            self.assertIn(len(self.round_trip(1_500_000 + number)), (2, 3))
+            node.start()
