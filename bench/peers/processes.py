@@ -108,6 +108,10 @@ class Processes:
         with open(os.path.join(self.folder, f"{name}.out"), encoding="utf-8", errors="replace") as file:
             return file.read()[-2000:]
 
+    def pids(self) -> list[int]:
+        """Of all that run."""
+        return [process.pid for process in self._running.values()]
+
     def cpu_seconds(self) -> float:
         """Of all that run."""
         return sum(process_cpu(process.pid) for process in self._running.values())

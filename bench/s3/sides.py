@@ -1,0 +1,170 @@
+"""The two sides of bench.s3.minio: `dfs serve` and MinIO at their defaults, each "machine" on a loopback address."""
+
+from __future__ import annotations
+
+import hmac
+import json
+import os
+import random
+import re
+import subprocess
+import sys
+import time
+from collections import Counter
+from contextlib import suppress
+from http.client import HTTPConnection, HTTPException
+from pathlib import Path
+from typing import Any
+
+from bench.peers.processes import Peer, free_ports, wait
+from dfs.gateway.s3.signature import REGION, moment_of, presign
+
+DFS = [sys.executable, "-c", "import sys; from dfs.cli.entry import main; sys.exit(main())"]
+BUCKET = "bench"
+
+
+class Side(Peer):
+    """A running S3 service with the bucket BUCKET.
+
+    :param machines: how many disks each machine has.
+    """
+
+    port = 9000
+    keys = ("bench", "bench-secret")
+
+    def __init__(self, machines: list[int]) -> None:
+        super().__init__()
+        network = f"127.{random.randrange(1, 255)}.{random.randrange(256)}"
+        self.hosts = [f"{network}.{number + 1}" for number in range(len(machines))]
+        self.disks = [[self.processes.path(f"m{at}-d{n}") for n in range(count)] for at, count in enumerate(machines)]
+        self.environment = {"PATH": os.environ["PATH"], "HOME": self.processes.folder}
+
+    def start(self, is_new: bool) -> None:
+        """Start all machines."""
+        raise NotImplementedError
+
+    def begin(self) -> None:
+        self.start(is_new=True)
+        self._wait("PUT", BUCKET)
+
+    def restart(self) -> None:
+        """Stop and start, so that no process remembers anything."""
+        for at in range(len(self.hosts)):
+            self.processes.stop(f"m{at}")
+        self.start(is_new=False)
+        self._wait("PUT", f"{BUCKET}/restarted")
+
+    def _wait(self, method: str, name: str) -> None:
+        def succeeds() -> bool:
+            connection = HTTPConnection(self.hosts[0], self.port, timeout=30)
+            try:
+                connection.request(method, self.links(method, [name])[0], b"x" if "/" in name else b"")
+                return connection.getresponse().status == 200
+            except (OSError, HTTPException):
+                return False
+            finally:
+                connection.close()
+
+        try:
+            wait(succeeds, self.name)
+        except TimeoutError as error:
+            raise TimeoutError(f"{error}:\n{self.processes.log('m0')}") from None
+
+    def links(self, method: str, names: list[str]) -> list[str]:
+        """The signed path and query for each name."""
+        now, url, key = time.time(), f"http://{self.hosts[0]}:{self.port}", f"AWS4{self.keys[1]}".encode()
+        for part in (moment_of(now)[:8], REGION, "s3", "aws4_request"):
+            key = hmac.digest(key, part.encode(), "sha256")
+        return [presign(method, url, name, self.keys[0], key, now, 3600).removeprefix(url) for name in names]
+
+    def family(self) -> list[int]:
+        """The ids of all its processes."""
+        found = self.processes.pids()
+        for pid in found:
+            for children in Path(f"/proc/{pid}/task").glob("*/children"):
+                with suppress(OSError):  # the thread has ended
+                    found += map(int, children.read_text().split())
+        return found
+
+    def cpu(self) -> dict[str, float]:
+        """CPU seconds so far, by the name of the process."""
+        total: dict[str, float] = Counter()  # type: ignore[assignment]
+        for pid in self.family():
+            clock = ~pid << 3 | 2  # as clock_getcpuclockid(3) makes it; /proc counts only hundredths of a second
+            total[Path(f"/proc/{pid}/comm").read_text().strip()] += time.clock_gettime(clock)
+        return total
+
+    def memory(self) -> float:
+        """The proportional set size of all its processes, in MiB."""
+        texts = (Path(f"/proc/{pid}/smaps_rollup").read_text() for pid in self.family())
+        return sum(int(re.findall(r"^Pss: +(\d+)", text, re.MULTILINE)[0]) for text in texts) / 1024
+
+    def forget_files(self) -> None:
+        """Drop its files from the kernel's cache."""
+        for folder, _, names in os.walk(self.processes.folder):
+            for name in names:
+                with suppress(OSError), open(os.path.join(folder, name), "rb") as file:  # some come and go
+                    os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+
+
+class Dfs(Side):
+    """It obeys the DFS_ settings of this process, so that one can be tried."""
+
+    name = "dfs"
+
+    def start(self, is_new: bool) -> None:
+        self.environment |= {name: value for name, value in os.environ.items() if name.startswith("DFS_")}
+        for at, (host, disks) in enumerate(zip(self.hosts, self.disks, strict=True)):
+            join = ["--join", self._dfs("invite")["invitation"]] if is_new and at else []
+            words = ["serve", "--json", "--any-folder", "--address", host, "--name", f"m{at}", *join, *disks]
+            self.processes.start(f"m{at}", [*DFS, *words], self.environment)
+            if is_new:
+                wait(lambda at=at: '"urls"' in self.processes.log(f"m{at}"), "dfs serve")  # type: ignore[misc]
+        if is_new:
+            login = self._dfs("login", "--s3")
+            self.keys = login["access_key_id"], login["secret_access_key"]
+        wait(self._is_whole, "every server of dfs")
+
+    def _is_whole(self) -> bool:
+        """Whether all disks are alive, and the metadata members vote and are on different machines where possible."""
+        try:
+            status = self._dfs("status")
+        except subprocess.CalledProcessError:
+            return False
+        voters = [
+            each["address"].rpartition(":")[0] for each in status["meta"] if each["role"] in ("leader", "follower")
+        ]
+        is_spread = len(voters) == len(status["meta"]) == 3 and len(set(voters)) == min(3, len(self.hosts))
+        return is_spread and sum(each["state"] == "alive" for each in status["chunk_servers"]) == sum(
+            map(len, self.disks)
+        )
+
+    def _dfs(self, *words: str) -> Any:
+        command = [*DFS, *words, "--json", "--dir", self.disks[0][0]]
+        return json.loads(subprocess.run(command, env=self.environment, capture_output=True, check=True).stdout)
+
+
+class Minio(Side):
+    """MinIO takes all loopback addresses for one machine, so its processes differ in their ports."""
+
+    name = "MinIO"
+
+    def __init__(self, machines: list[int], program: str) -> None:
+        super().__init__(machines)
+        self._program, self._ports = program, free_ports(len(machines))
+        self.port = self._ports[0]
+        self.environment |= {
+            "MINIO_ROOT_USER": self.keys[0],
+            "MINIO_ROOT_PASSWORD": self.keys[1],
+            "MINIO_UPDATE": "off",
+            "MINIO_CALLHOME_ENABLE": "off",
+            "MINIO_BROWSER": "off",  # its console would listen on all addresses
+            "MINIO_CI_CD": "1",  # it takes folders of the system disk then, as `dfs serve --any-folder` does
+        }
+
+    def start(self, is_new: bool) -> None:
+        addresses = [f"{self.hosts[0]}:{port}" for port in self._ports]
+        disks = [f"http://{address}{disk}" for address, own in zip(addresses, self.disks, strict=True) for disk in own]
+        for at, address in enumerate(addresses):
+            words = ["server", "--quiet", "--address", address, *(disks if len(addresses) > 1 else self.disks[0])]
+            self.processes.start(f"m{at}", [self._program, *words], self.environment)
