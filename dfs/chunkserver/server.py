@@ -226,7 +226,7 @@ class ChunkServer(Service):
         remover = Remover(
             runtime.reactor, store, quarantine, keys, self.clock, lambda: status.number, lambda: status.term
         )
-        worker = Worker(runtime.reactor, config.node, store, self._pool, remover, lambda: status.number)
+        worker = Worker(runtime, config.node, store, self._pool, remover, lambda: status.number)
         jobs = self._jobs = JobQueue(runtime.reactor, worker.perform, config.copies, self._kick)
         who = NodeInfo(config.node, config.advertise, folder.incarnation, runtime.entropy(16), config.rack)
         if config.disk_keys is not None or config.disk_is_encrypted:

@@ -125,7 +125,10 @@ def key_file(parser: Parser) -> None:
 def replication(parser: Parser) -> None:
     """--replication."""
     parser.add_argument(
-        "--replication", type=at_least_one, metavar="N", help="how many copies to keep (DFS_REPLICATION)"
+        "--replication",
+        type=at_least_one,
+        metavar="N",
+        help="keep N copies, whatever `dfs redundancy` says for the folder (DFS_REPLICATION)",
     )
 
 

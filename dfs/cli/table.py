@@ -55,6 +55,7 @@ GROUPS: dict[str, tuple[Row, ...]] = {
         Row("tree", "files.folders:TREE", "Show a folder and everything below it as a tree."),
         Row("du", "files.folders:DU", "Show the size of a folder and of each folder in it."),
         Row("quota", "files.folders:QUOTA", "Limit how much a top folder may hold."),
+        Row("redundancy", "files.redundancy:REDUNDANCY", "Store a top folder as copies or with an erasure code."),
         Row("expire", "files.folders:EXPIRE", "Delete the files of a folder when they reach an age."),
     ),
     "look after a cluster": (

@@ -60,7 +60,7 @@ from dfs.client.trees import Trees
 from dfs.client.upload.begin import PARALLEL, GivenProperties, UploadOptions
 from dfs.client.upload.sources import ISource
 from dfs.client.upload.upload import show_digest
-from dfs.client.upload_route import Uploadable, upload_any
+from dfs.client.upload_route import Uploadable, check_source, upload_any
 from dfs.client.versions import Versions
 from dfs.disk.interfaces import IDisk, IFilePassing
 from dfs.disk.real import RealDisk
@@ -221,7 +221,7 @@ class Client:
         source: Uploadable,
         name: str,
         *,
-        replication: int = 3,
+        replication: int | None = None,
         chunk_size: int | None = None,
         parallel: int | None = None,
         resume: bool = True,
@@ -236,6 +236,7 @@ class Client:
 
         :param source: a path (which can be resumed), the bytes, a file object, or an async iterator of bytes.  Small
             files that are held in memory (bytes, BytesIO) travel together with others under way at the same time.
+        :param replication: keep so many copies, whatever is set for the folder.  None follows the folder's redundancy.
         :param chunk_size: bytes of each chunk but the last; None takes 4 MiB, and 16 MiB for the path of a file of
             256 MiB or more.
         :param parallel: chunks in flight at once; None takes 8, and fewer while this process has many uploads.
@@ -254,13 +255,16 @@ class Client:
         """
         check_name(name)
         check_parallel(PARALLEL if parallel is None else parallel)
+        check_source(source)
         if append and (replace or if_version is not None):
             raise BadRequest("append cannot be combined with replace or if_version")
         replaces = APPEND if append else condition(replace, if_version)
         resume = resume and not append  # a repeated append must append again
-        options = UploadOptions(name, chunk_size, replication, parallel, resume, replaces).with_properties(properties)
-        if lock is not None:
-            options = evolve(options, spec=FileSpec(lock), resume=False)  # a former upload may have had no lock
+        copies, spec = await self._context.policies.copies(name, replication)
+        options = UploadOptions(name, chunk_size, copies, parallel, resume, replaces, spec=spec)
+        options = options.with_properties(properties)
+        if lock is not None:  # it is not resumed, because a former upload may have had no lock
+            options = evolve(options, spec=evolve(spec or FileSpec(), lock=lock), resume=False)
         if not append:
             return await upload_any(self._requests, source, options, progress)
         result = await upload_any(self._requests, source, evolve(options, unshare=self.multipart.unshare), progress)

@@ -19,6 +19,7 @@ from dfs.client.names import check_name
 from dfs.protocol import messages as m
 from dfs.protocol.errors import FileExists, UnknownRequest
 from dfs.protocol.messages import ExpiryRule, FileInfo, FilePage, FolderRename, ListFiles, Usage
+from dfs.protocol.redundancy import Scheme, best_scheme, policy_for
 from dfs.protocol.values import Properties
 
 PAGE = 1000
@@ -185,6 +186,31 @@ class Folders:
     async def set_quota(self, folder: str, quota: int | None) -> None:
         """Limit the bytes of a top folder, or with None lift the limit.  Writes beyond it raise QuotaExceeded."""
         await self._change(m.SetQuota, under(folder), quota)
+
+    async def redundancy(self, folder: str) -> m.FolderPolicy:
+        """The policy that applies to a top folder, and where it is set.  The folder "" holds the default."""
+        return await self._context.ask(m.GetPolicy(under(folder)), m.FolderPolicy)
+
+    async def set_redundancy(self, folder: str, scheme: Scheme | str | None, *, automatic: bool = False) -> None:
+        """Set how the files of a top folder are stored, also those that are there.  The folder "" sets the default.
+
+        :param scheme: such as ``"4+2"`` for an erasure code, ``"3"`` for copies, or ``"auto"``.  None unsets it.
+        :param automatic: for ``dfs serve``, which may then choose again when the cluster grows.
+        :raises BadRequest: the scheme is not possible, or the cluster has too few disks for it.
+        """
+        policy = None
+        if scheme is not None:
+            machines = (await self.coding()).machines
+            if isinstance(scheme, str):
+                scheme = best_scheme(machines) if scheme == "auto" else Scheme.parse(scheme)
+            scheme.check()
+            policy = policy_for(scheme, machines, automatic)
+        await self._change(m.SetPolicy, under(folder), policy)
+        self._context.policies.forget()
+
+    async def coding(self) -> m.Coding:
+        """All policies, the disks of each machine, and how many bytes wait for their conversion."""
+        return await self._context.ask(m.GetCoding(), m.Coding)
 
     async def expiry(self, folder: str) -> tuple[ExpiryRule, ...]:
         """The rules by which files of a top folder are deleted when they are old."""

@@ -113,8 +113,8 @@ class UploadMany:
     """
 
     def __init__(
-        self, requests: SharedRequests, pairs: AsyncIterator[Pair], options_for: Callable[[str], UploadOptions],
-        skip_same: bool, told: OnFileDone, meter: Meter,
+        self, requests: SharedRequests, pairs: AsyncIterator[Pair],
+        options_for: Callable[[str], Awaitable[UploadOptions]], skip_same: bool, told: OnFileDone, meter: Meter,
     ) -> None:  # fmt: skip
         self._requests, self._context = requests, requests.context
         self._pairs, self._options_for, self._skip_same = pairs, options_for, skip_same
@@ -155,7 +155,7 @@ class UploadMany:
         """(whether it was there, its bytes).  Raises DFSError."""
         if found.error is not None:
             raise found.error
-        options = self._options_for(found.pair.name)
+        options = await self._options_for(found.pair.name)
         if found.content is None:
             return await locked(self._large, lambda: self._upload_large(found.pair, options))
         options, size = evolve(options, properties=found.properties), len(found.content)

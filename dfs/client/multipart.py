@@ -16,6 +16,8 @@ import hashlib
 from collections.abc import AsyncIterator, Sequence
 from contextlib import suppress
 
+from attrs import evolve
+
 from dfs.client.download.chunk_map import find_file
 from dfs.client.names import check_name
 from dfs.client.progress import Observer
@@ -28,6 +30,7 @@ from dfs.protocol.errors import BadRequest, DFSError, PreconditionFailed, TooMan
 from dfs.protocol.limits import MAX_PAGE
 from dfs.protocol.messages import FileInfo, MultipartUpload, Part, Source
 from dfs.protocol.messages.multipart import MAX_PARTS, PARTS_AT_ONCE
+from dfs.protocol.redundancy import follows_policy
 from dfs.protocol.values import ANYTHING, NOTHING, FileSpec, Lock, PartKey, Properties, When, with_checksums
 
 NAMED_BYTES = 32 << 10
@@ -46,13 +49,16 @@ class Multipart:
         self._requests, self._context, self._recipes = requests, requests.context, recipes
 
     async def begin(
-        self, name: str, properties: Properties | None = None, replication: int = 3, *, lock: Lock | None = None
+        self, name: str, properties: Properties | None = None, replication: int | None = None, *,
+        lock: Lock | None = None,
     ) -> MultipartUpload:
         """Open an upload.  Nothing happens to the name before :meth:`complete`."""
         check_name(name)
         kept = with_checksums(properties, None)
+        copies, spec = await self._context.policies.copies(name, replication)
+        spec = spec if lock is None else evolve(spec or FileSpec(), lock=lock)
         return await self._context.mutate(
-            lambda operation: m.BeginMultipart(operation, name, replication, kept, _spec(lock)), MultipartUpload
+            lambda operation: m.BeginMultipart(operation, name, copies, kept, spec), MultipartUpload
         )
 
     async def get(self, name: str, upload_id: int) -> MultipartUpload:
@@ -194,7 +200,8 @@ class Multipart:
     ) -> FileInfo:
         when = None if sources[0].version_id is None else When(version_id=sources[0].version_id)
         first = await self._context.read(m.GetFile(sources[0].name, None, True, when), FileInfo)
-        upload = await self.begin(target, properties or first.properties, first.replication, lock=lock)
+        copies = None if follows_policy(first.replication, first.spec) else first.replication
+        upload = await self.begin(target, properties or first.properties, copies, lock=lock)
         try:
             parts = [await self.copy_part(upload, number, source) for number, source in enumerate(sources, 1)]
             return await self.complete(upload, parts, if_version=replaces)

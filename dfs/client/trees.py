@@ -63,7 +63,7 @@ class Trees:
         pairs: AsyncIterator[Pair] | Iterable[Pair],
         told: OnFileDone,
         *,
-        replication: int = 3,
+        replication: int | None = None,
         chunk_size: int | None = None,
         parallel: int | None = None,
         skip_same: bool = False,
@@ -82,9 +82,10 @@ class Trees:
         at_once = AT_ONCE if parallel is None else parallel
         check_parallel(at_once)
 
-        def options_for(name: str) -> UploadOptions:
+        async def options_for(name: str) -> UploadOptions:
             check_name(name)
-            return UploadOptions(name, chunk_size, replication, parallel, True, ANYTHING if replace else NOTHING)
+            copies, spec = await self._requests.context.policies.copies(name, replication)
+            return UploadOptions(name, chunk_size, copies, parallel, True, ANYTHING if replace else NOTHING, spec=spec)
 
         meter = Meter(self._requests.context.runtime.reactor.seconds, None, progress)
         given = pairs if isinstance(pairs, AsyncIterator) else _one_by_one(pairs)

@@ -57,9 +57,15 @@ def upload_any(
         return upload_stream(context, from_iterator(source, options.chunk_size_for(None)), options, progress)
     if ISource.providedBy(source):
         return upload_stream(context, source, options, progress)
-    if hasattr(source, "read"):
-        return _upload_file_object(context, source, options, progress)
-    raise TypeError(f"a source is a path, bytes, a file or an async iterator, not {type(source).__name__}")
+    check_source(source)
+    return _upload_file_object(context, source, options, progress)
+
+
+def check_source(source: object) -> None:
+    """Raises TypeError unless it can be uploaded."""
+    is_usual = isinstance(source, bytes | str | os.PathLike | AsyncIterator) or hasattr(source, "read")
+    if not is_usual and not ISource.providedBy(source):
+        raise TypeError(f"a source is a path, bytes, a file or an async iterator, not {type(source).__name__}")
 
 
 async def _upload_file_object(

@@ -14,6 +14,7 @@ combination of losses.
 from __future__ import annotations
 
 import ctypes
+import hashlib
 from collections.abc import Callable, Mapping, Sequence
 from functools import cache, reduce
 from importlib.metadata import PackageNotFoundError, distribution
@@ -128,3 +129,14 @@ def joined(slices: Sequence[Bytes], length: int) -> bytearray:
     chunk = bytearray().join(slices)
     del chunk[length:]
     return chunk
+
+
+def is_proven(shards: Sequence[Bytes], k: int, length: int, sha256: bytes) -> bool:
+    """Whether any ``k`` of these shards, which are all of a chunk in order, give the bytes that have this hash.
+
+    The last ``k`` include every parity shard.  If they decode to the right bytes, and the data shards equal the slices,
+    then each shard is exactly what :func:`encode` makes."""
+    slices = decode(dict(list(enumerate(shards))[-k:]))
+    padded = bytearray().join(slices)
+    is_right = hashlib.sha256(memoryview(padded)[:length]).digest() == sha256 and not any(padded[length:])
+    return is_right and slices == list(shards[:k])

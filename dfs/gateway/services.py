@@ -39,7 +39,7 @@ class GatewayConfig:
     domain: str = ""
     external_url: str = ""
     advertise: str = ""
-    replication: int = 3
+    replication: int | None = None
     patience: float = 30.0
     memory: int = DEFAULT_MEMORY
 

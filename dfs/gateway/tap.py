@@ -64,7 +64,7 @@ class Options(DaemonOptions):
             domain=(self["domain"] or "").lower(),
             external_url=(self["external-url"] or "").rstrip("/"),
             advertise=self["advertise"] or "",
-            replication=settings[REPLICATION],
+            replication=settings.chosen(REPLICATION),
             patience=settings[PATIENCE],
             memory=self._memory(),
         )

@@ -37,6 +37,7 @@ from dfs.mount.callers import UNKNOWN, process_of
 from dfs.mount.inodes import FRESH, Holding, Inode, Inodes, refusal, type_of
 from dfs.mount.local_copy import TAIL, CopyFolder, CopySource, LocalCopy
 from dfs.protocol.messages import Access, Right, Source
+from dfs.protocol.redundancy import follows_policy
 from dfs.protocol.values import CHUNK_SIZE, S3_TIME, Properties, for_other_bytes
 from dfs.runtime.interfaces import IThreads
 
@@ -52,7 +53,7 @@ class WriteOptions:
     """``folder`` holds the local copies."""
 
     folder: str
-    replication: int
+    replication: int | None
     chunk_size: int
 
 
@@ -442,8 +443,11 @@ class Files:
     def _properties(self, inode: Inode) -> Properties:
         return evolve(for_other_bytes(inode.properties).changed({S3_TIME: None}), modified_ns=inode.modified_ns)
 
-    def _replication(self, inode: Inode) -> int:
-        return inode.info.replication if inode.info else self.options.replication
+    def _replication(self, inode: Inode) -> int | None:
+        """A file keeps the copies that its writer asked for."""
+        info = inode.info
+        is_own = info is not None and not follows_policy(info.replication, info.spec)
+        return info.replication if info and is_own else self.options.replication
 
     def _begin_early(self, file: OpenFile) -> None:
         source = CopySource(self._copy(file), 0, self.options.chunk_size)

@@ -22,6 +22,8 @@ from dfs.mount.inodes import Dentry, Inode, Inodes, refusal, serial_of, with_mod
 from dfs.mount.listing import Listing
 from dfs.protocol.errors import UnknownRequest
 from dfs.protocol.messages import FileInfo
+from dfs.protocol.messages.folders import top_folder
+from dfs.protocol.redundancy import DEFAULT_COPIES
 from dfs.protocol.values import LINK, NodeState, Properties
 
 NEIGHBOURS = 4  # names asked for in a look-up: "a.txt" lies between "a" and "a/"
@@ -244,7 +246,12 @@ class Namespace:
             raise refusal(errno.ESTALE) from error
 
     async def space(self) -> tuple[int, int]:
-        """Bytes in all and free, for files with the mount's number of copies."""
+        """Bytes in all and free, for files with the mount's redundancy."""
         servers = [each for each in (await self._client.status()).chunk_servers if each.state == NodeState.ALIVE]
-        copies = max(1, min(self._files.options.replication, len(servers)))
-        return sum(each.used + each.free for each in servers) // copies, sum(each.free for each in servers) // copies
+        copies: float = self._files.options.replication or DEFAULT_COPIES
+        with suppress(UnknownRequest):  # older servers have no policies
+            policy = (await self._client.folders.redundancy(top_folder(self._inodes.root.name))).policy
+            copies = policy.scheme.overhead if policy and self._files.options.replication is None else copies
+        copies = max(1, min(copies, len(servers)))
+        used, free = sum(each.used for each in servers), sum(each.free for each in servers)
+        return int((used + free) / copies), int(free / copies)

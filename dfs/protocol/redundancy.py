@@ -1,10 +1,45 @@
-"""How a chunk is protected against lost disks.  Metadata servers and clients judge a chunk by the same rules."""
+"""How a chunk is protected against lost disks.  Metadata servers and clients judge a chunk by the same rules.
+
+A chunk is stored as whole copies, or as the shards of an erasure code (dfs.codec.erasure).  A shard is stored like any
+chunk, under the file id and generation of its chunk and an index of its own:
+
+=====  ==========================================
+bits   meaning
+=====  ==========================================
+31     1
+8-30   the index of the chunk
+4-7    ``k``, the number of data shards
+0-3    the position of the shard, data first
+=====  ==========================================
+
+So an index always means the same bytes, and two schemes can exist side by side while one replaces the other.
+"""
 
 from __future__ import annotations
 
-from attrs import frozen
+import re
+from collections.abc import Sequence
+
+from attrs import evolve, frozen
 
 from dfs.codec.fields import U8
+from dfs.protocol.errors import BadRequest
+from dfs.protocol.values import (
+    MAX_NAME,
+    MAX_REPLICATION,
+    MIN_CHUNK_SIZE,
+    PIECE,
+    CopiesChosenBy,
+    Description,
+    FileSpec,
+    Label,
+)
+
+FIRST_SHARD = 1 << 31  # the lowest index of a shard
+MAX_DATA, MAX_PARITY = 12, 4
+DEFAULT_COPIES = 3
+LABEL_ROOM = 1024  # bytes that the label of a shard may need besides the file's name
+SHARDS_LEVEL = 5  # the feature level from which a peer knows shards
 
 
 @frozen
@@ -19,9 +54,44 @@ class Scheme:
     def copies(cls, count: int) -> Scheme:
         return cls(1, count - 1)
 
+    @classmethod
+    def parse(cls, text: str) -> Scheme:
+        """From ``4+2``, or ``3`` for copies.  Raises BadRequest."""
+        found = re.fullmatch(r"([0-9]{1,3})(?:\+([0-9]{1,3}))?", text)
+        if found is None:
+            raise BadRequest(f"{text!r} is not a scheme", "give K+M such as 4+2, a number of copies, or auto")
+        scheme = cls.copies(int(found[1])) if found[2] is None else cls(int(found[1]), int(found[2]))
+        scheme.check()
+        return scheme
+
+    def check(self) -> None:
+        """Raises BadRequest unless dfs can store it."""
+        if self.data == 1 and not 1 <= self.pieces <= MAX_REPLICATION:
+            raise BadRequest(f"the number of copies must be from 1 to {MAX_REPLICATION}, not {self.pieces}")
+        if self.data != 1 and not (self.data <= MAX_DATA and 1 <= self.parity <= min(self.data, MAX_PARITY)):
+            hint = f"K must be from 2 to {MAX_DATA}, and M from 1 to {MAX_PARITY} and not above K"
+            raise BadRequest(f"{self.data}+{self.parity} is not a possible scheme", hint)
+
+    def __str__(self) -> str:
+        return f"{self.data}+{self.parity}" if self.is_coded else f"{self.pieces} cop{'ies' if self.parity else 'y'}"
+
+    @property
+    def is_coded(self) -> bool:
+        return self.data > 1
+
     @property
     def pieces(self) -> int:
         return self.data + self.parity
+
+    @property
+    def overhead(self) -> float:
+        """Bytes on disk for each byte of a file."""
+        return self.pieces / self.data
+
+    @property
+    def written_copies(self) -> int:
+        """How many copies a writer stores, and how many a chunk keeps that is too small to be coded."""
+        return max(DEFAULT_COPIES, self.parity + 1) if self.is_coded else self.pieces
 
     def tolerance(self, live: int) -> int:
         """How many more pieces may be lost while ``live`` are left.  It is negative if the chunk cannot be read."""
@@ -29,3 +99,151 @@ class Scheme:
 
     def is_whole(self, live: int) -> bool:
         return live >= self.pieces
+
+    def indexes(self, chunk: int) -> tuple[int, ...]:
+        """The index under which each piece of a chunk is stored, by position."""
+        if not self.is_coded:
+            return (chunk,) * self.pieces
+        first = FIRST_SHARD | chunk << 8 | self.data << 4
+        return tuple(range(first, first + self.pieces))
+
+
+@frozen
+class Policy:
+    """The redundancy that is set for a folder.
+
+    :ivar per_machine: a chunk is only converted if no machine gets more of its pieces than this.
+    :ivar automatic: `dfs serve` chose it, and may choose again when the cluster grows.
+    """
+
+    scheme: Scheme
+    per_machine: U8
+    automatic: bool = False
+
+
+def follows_policy(copies: int, spec: FileSpec | None) -> bool:
+    """A file keeps the copies that its writer asked for.  Where it is not recorded who chose them, two or three copies
+    are taken for a default, and any other number for the writer's wish."""
+    chosen_by = spec.copies if spec else CopiesChosenBy.UNKNOWN
+    return chosen_by is CopiesChosenBy.FOLDER or (chosen_by is CopiesChosenBy.UNKNOWN and 2 <= copies <= DEFAULT_COPIES)
+
+
+# ---- shards
+
+
+def is_shard(index: int) -> bool:
+    return index >= FIRST_SHARD
+
+
+def chunk_of(index: int) -> int:
+    """The index of the chunk that a shard belongs to.  The index of a chunk is returned as it is."""
+    return (index - FIRST_SHARD) >> 8 if is_shard(index) else index
+
+
+def data_of(index: int) -> int:
+    """How many pieces like this one give the chunk."""
+    return index >> 4 & 15 if is_shard(index) else 1
+
+
+def is_piece_of(index: int, chunk: int) -> bool:
+    """Whether the index is that of the chunk itself, or of a possible shard of it."""
+    return chunk_of(index) == chunk and (index == chunk or data_of(index) > 1)
+
+
+def position_of(index: int) -> int:
+    return index & 15 if is_shard(index) else 0
+
+
+def piece_length(index: int, chunk_length: int) -> int:
+    return -(-chunk_length // data_of(index))
+
+
+def piece_name(index: int) -> str:
+    """For messages."""
+    return f"shard {position_of(index)} of chunk {chunk_of(index)}" if is_shard(index) else f"chunk {index}"
+
+
+def can_be_coded(index: int, length: int, name: str) -> bool:
+    """Small chunks keep their copies, because shards would save little and cost many records."""
+    return length > PIECE and index < 1 << 23 and len(name.encode()) + LABEL_ROOM <= MAX_NAME
+
+
+@frozen
+class ShardLabel:
+    """What a shard says of its chunk, so that a rebuild needs nothing but shards.
+
+    :ivar description: that of the chunk's copies, None if they had none.
+    """
+
+    parity: int
+    length: int
+    sha256: bytes
+    description: Description | None
+
+    def encode(self) -> Description:
+        """The name in the label becomes ``rs1.M.LENGTH.SHA256``, NUL and the former name.  Raises BadRequest."""
+        said = self.description or Description(Label("", None, MIN_CHUNK_SIZE, DEFAULT_COPIES), False, 0)
+        name = f"rs1.{self.parity}.{self.length}.{self.sha256.hex()}\0{said.label.name}"
+        if len(name.encode()) > MAX_NAME:
+            raise BadRequest("the name under which the file was written is too long for the label of a shard")
+        return evolve(said, label=evolve(said.label, name=name))
+
+    @classmethod
+    def decode(cls, said: Description | None) -> ShardLabel | None:
+        """None if it is not the description of a shard."""
+        found = re.match(r"rs1\.([0-9]+)\.([0-9]+)\.([0-9a-f]{64})\0", said.label.name) if said else None
+        if said is None or found is None:
+            return None
+        name = said.label.name[found.end() :]
+        inner = evolve(said, label=evolve(said.label, name=name)) if name else None
+        return cls(int(found[1]), int(found[2]), bytes.fromhex(found[3]), inner)
+
+
+# ---- what fits a cluster; ``machines`` is the number of disks of each machine
+
+
+def crowding(scheme: Scheme, machines: Sequence[int]) -> int | None:
+    """The most pieces on one machine if they are spread evenly.  None if there are too few disks."""
+    limits = range(1, scheme.pieces + 1)
+    return next((most for most in limits if sum(min(most, disks) for disks in machines) >= scheme.pieces), None)
+
+
+def machines_survived(scheme: Scheme, machines: Sequence[int]) -> int:
+    """How many machines may be lost, whichever they are, if the pieces are spread evenly."""
+    most, lost = crowding(scheme, machines) or scheme.pieces, 0
+    for count, disks in enumerate(sorted(machines, reverse=True)):
+        lost += min(most, disks)
+        if lost > scheme.parity:
+            return count
+    return 0
+
+
+def best_scheme(machines: Sequence[int]) -> Scheme:
+    """What ``auto`` chooses: the cheapest of the usual schemes that survives a machine, if there are several."""
+    for scheme in (Scheme(4, 2), Scheme(3, 2), Scheme(2, 2), Scheme(2, 1)):
+        most = crowding(scheme, machines)
+        if most is not None and (len(machines) == 1 or most <= scheme.parity):
+            return scheme
+    return Scheme.copies(max(1, min(DEFAULT_COPIES, sum(machines))))
+
+
+def safe_scheme(machines: Sequence[int]) -> Scheme:
+    """The best scheme if it survives as many lost disks and machines as copies would, and else copies."""
+    best, copies = best_scheme(machines), Scheme.copies(max(1, min(DEFAULT_COPIES, sum(machines))))
+    return copies if is_weaker(best, copies, machines) else best
+
+
+def is_weaker(scheme: Scheme, other: Scheme, machines: Sequence[int]) -> bool:
+    """Whether it survives fewer lost disks or machines than the other."""
+    return scheme.parity < other.parity or machines_survived(scheme, machines) < machines_survived(other, machines)
+
+
+def policy_for(scheme: Scheme, machines: Sequence[int], automatic: bool = False) -> Policy:
+    """Raises BadRequest if the cluster is too small, and names schemes that fit."""
+    most, disks = crowding(scheme, machines), sum(machines)
+    if most is None:
+        coded = [f"{min(disks - m, MAX_DATA)}+{m}" for m in (2, 1) if disks - m >= 2]
+        fitting = ", ".join([*coded, f"up to {Scheme.copies(min(disks, MAX_REPLICATION))}"])
+        hint = f"these fit: {fitting}" if disks else "start chunk servers first"
+        raise BadRequest(f"{scheme} would need {scheme.pieces} disks, and the cluster has {disks} in service", hint)
+    return Policy(scheme, max(most, scheme.parity), automatic)

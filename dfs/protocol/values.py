@@ -108,6 +108,14 @@ class When:
     version_id: U64 | None = None
 
 
+class CopiesChosenBy(enum.IntEnum):
+    """Who chose a file's number of copies.  The policy of a folder does not change what a writer chose."""
+
+    UNKNOWN = 0
+    WRITER = 1
+    FOLDER = 2
+
+
 @frozen
 class FileSpec:
     """What a writer asks the cluster to guarantee for a new file.  It travels whole from the request to the record.
@@ -115,6 +123,7 @@ class FileSpec:
     Unlike Properties it is never left out for an older server, and SetProperties cannot replace it."""
 
     lock: Lock | None = None
+    copies: CopiesChosenBy = CopiesChosenBy.UNKNOWN
 
 
 Spec = Annotated[FileSpec | None, Since(5)]

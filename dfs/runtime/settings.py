@@ -56,6 +56,7 @@ class Origin:
 
     place: str
     text: str
+    is_default: bool = field(default=False, eq=False)
 
 
 class Settings:
@@ -68,6 +69,10 @@ class Settings:
     def __getitem__(self, setting: Setting[T]) -> T:
         value: T = self._values[setting.name]
         return value
+
+    def chosen(self, setting: Setting[T]) -> T | None:
+        """The value if somebody has set it, and None if it is only the default."""
+        return None if self.origin(setting).is_default else self[setting]
 
     def origin(self, setting: Setting[Any]) -> Origin:
         return self._origins[setting.name]
@@ -140,7 +145,7 @@ def _find(
         return Origin(setting.name, environment[setting.name])
     if setting.key in from_file:
         return Origin(f"{setting.key} in {file_name}", from_file[setting.key])
-    return Origin(f"{setting.name} (default)", setting.default)
+    return Origin(f"{setting.name} (default)", setting.default, is_default=True)
 
 
 def text_of(content: bytes) -> str:

@@ -2,7 +2,8 @@
 
 - DELETE, of garbage: a grant names what ended the file, and its last generation.
 - TRIM, of a surplus replica or one of a stale generation: a signed Removal names it by its number, and those that stay.
-  It goes to the quarantine, not away.
+  It goes to the quarantine.  One that another scheme has replaced is deleted at once, because freeing its space is the
+  purpose of the change.
 - RESTORE: a replica that was trimmed is served again.
 """
 
@@ -17,7 +18,7 @@ from dfs.chunkserver.store.store import ChunkStore
 from dfs.chunkserver.upkeep.quarantine import QuarantineReview
 from dfs.protocol.errors import BadRequest, Forbidden
 from dfs.protocol.messages import Job
-from dfs.protocol.messages.removal import refusal
+from dfs.protocol.messages.removal import RemovalKind, refusal
 from dfs.protocol.security.keys import KeyRing
 from dfs.protocol.values import ChunkRef, GrantKind, NodeNumber, may_delete
 
@@ -66,6 +67,8 @@ class Remover:
         sentence = refusal(removal, self._number(), held.number if held is not None else removal.number, self._term())
         if sentence:
             raise Forbidden(sentence)
+        if removal.kind is RemovalKind.RECODED:
+            return await self._store.delete(ref, removal.number)
         return await self._store.trim(ref, removal.number, removal.kind.name.lower())
 
     async def restore(self, job: Job) -> int:

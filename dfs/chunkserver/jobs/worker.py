@@ -1,4 +1,4 @@
-"""Perform jobs: copy a replica to another server, verify one; dfs.chunkserver.jobs.remove has the others.
+"""Perform jobs: copy a replica to another server, or verify one.  The modules remove and recode have the others.
 
 A copy is read, checked against the footer's CRC-32C and hashed while it is sent; it is ended,
 and so becomes a replica at the target, only if that hash is the one that metadata recorded
@@ -8,30 +8,26 @@ its own footer and bytes disagree.
 
 from __future__ import annotations
 
-import hashlib
 from collections.abc import Callable, Sequence
+from functools import partial
 
-from attrs import asdict, evolve
-from twisted.internet.defer import Deferred
-from twisted.internet.interfaces import IReactorTime
+from attrs import evolve
 
+from dfs.chunkserver.jobs.recode import Recoding
 from dfs.chunkserver.jobs.remove import Remover
 from dfs.chunkserver.store.handles import ReadHandle
 from dfs.chunkserver.store.store import ChunkStore
-from dfs.chunkserver.transfer.forward import PUT_TIMEOUT, Pool
-from dfs.chunkserver.transfer.send import Sender
+from dfs.chunkserver.transfer.forward import Pool, connected
+from dfs.chunkserver.transfer.send import copy_request, send_copy
 from dfs.protocol.errors import (
     BadRequest,
-    DeadlinePassed,
-    DFSError,
-    Disconnected,
     DiskFailed,
     ReplicaCorrupt,
     ReplicaNotFound,
 )
-from dfs.protocol.interfaces import IConnection
-from dfs.protocol.messages import ChunkWritten, Job, JobKind, JobResult, PutChunk, PutLabelled
+from dfs.protocol.messages import Job, JobKind, JobResult
 from dfs.protocol.values import ChunkRef, NodeNumber
+from dfs.runtime.interfaces import Runtime
 
 
 class Worker:
@@ -42,14 +38,14 @@ class Worker:
 
     def __init__(
         self,
-        clock: IReactorTime,
+        runtime: Runtime,
         node: str,
         store: ChunkStore,
         pool: Pool,
         remover: Remover,
         number: Callable[[], NodeNumber],
     ) -> None:
-        self._clock, self._node, self._store, self._pool = clock, node, store, pool
+        self._runtime, self._node, self._store, self._pool = runtime, node, store, pool
         self._remover, self._number = remover, number
 
     async def perform(self, job: Job) -> Sequence[JobResult]:
@@ -65,6 +61,8 @@ class Worker:
                 return [_done(job, self._number(), await self._remover.trim(job))]
             case JobKind.RESTORE:
                 return [_done(job, self._number(), await self._remover.restore(job))]
+            case JobKind.RECODE:
+                return [await Recoding(self._runtime, self._store, self._pool, self._number(), job).run()]
 
     # ---- copy -------------------------------------------------------------------------------------
 
@@ -72,19 +70,19 @@ class Worker:
         if not job.targets or job.grant is None:
             raise BadRequest("an order to copy needs a target and a grant")
         ref = _ref(job)
+
+        async def check(sha256: bytes) -> None:
+            if sha256 != job.sha256:
+                if await self._store.damage.look_again(ref, "its bytes are not those that were committed") is None:
+                    raise self._other_bytes()
+                raise DiskFailed(f"{self._node} read a replica wrongly once", nodes=(self._node,))
+
         reading = await self._store.open_reader(ref)
         try:
             self._check_source(job, reading)
-            connection = await self._pool.acquire(job.targets[0].address, expect=job.targets[0].name)
-            try:
-                written = await self._send(job, ref, reading, connection)
-            except (Disconnected, DeadlinePassed):
-                connection.abort()  # the pool learns of it by itself
-                raise
-            except BaseException:
-                self._pool.release(connection)
-                raise
-            self._pool.release(connection)
+            request = copy_request(ref, job.length, job.targets, job.grant, reading.footer.description)
+            send = partial(send_copy, self._runtime.reactor, request=request, source=reading, sha256=job.sha256)
+            written = await connected(self._pool, job.targets[0], partial(send, check=check))
         finally:
             reading.close()
         wanted = {target.node for target in job.targets}
@@ -98,42 +96,6 @@ class Worker:
     def _other_bytes(self) -> ReplicaCorrupt:
         """Metadata removes the replica from its record.  The file stays: a wrong order must not move a good replica."""
         return ReplicaCorrupt(f"{self._node} holds bytes that differ from the committed ones", nodes=(self._node,))
-
-    async def _send(self, job: Job, ref: ChunkRef, reading: ReadHandle, connection: IConnection) -> ChunkWritten:
-        assert job.grant is not None
-        request = PutChunk(
-            ref.file_id,
-            ref.index,
-            ref.generation,
-            job.length,
-            max(1, job.length),
-            job.targets,
-            0,
-            len(job.targets),
-            False,
-            job.grant,
-        )
-        description = reading.footer.description
-        if description is not None:
-            request = PutLabelled(**asdict(request, recurse=False), description=description)
-        put = connection.open_put(request, PUT_TIMEOUT)
-        digest = hashlib.sha256()
-        try:
-            await Sender(self._clock, reading, put, 0, job.length, digest).run()
-            if digest.digest() != job.sha256:
-                if await self._store.damage.look_again(ref, "its bytes differ from the committed ones") is None:
-                    raise self._other_bytes()
-                raise DiskFailed(f"{self._node} had a transient error when it read a replica", nodes=(self._node,))
-        except DFSError as error:
-            put.abort(error)  # the target leaves nothing behind
-            await _first_failure(put.answer, error)
-        put.end(job.length, job.sha256)
-        written = await put.answer
-        if not isinstance(written, ChunkWritten) or written.sha256 != job.sha256:
-            raise ReplicaCorrupt(
-                f"{job.targets[0].name} wrote bytes that differ from those sent", nodes=(job.targets[0].name,)
-            )
-        return written
 
     # ---- verify --------------------------------------------------------------------------
 
@@ -159,12 +121,3 @@ def _ref(job: Job) -> ChunkRef:
 
 def _done(job: Job, node: NodeNumber, number: int) -> JobResult:
     return JobResult(job.job, job.kind, job.file_id, job.index, job.generation, node, number, 0, "")
-
-
-async def _first_failure(answer: Deferred[object], error: DFSError) -> None:
-    """Raise what the target said, where it said something before we gave up; else our own reason."""
-    try:
-        await answer
-    except DFSError as told:
-        raise told from error
-    raise error

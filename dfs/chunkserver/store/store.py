@@ -216,10 +216,15 @@ class ChunkStore:
                 self.numbers.settle(taken)
             return taken
 
-    async def delete(self, ref: ChunkRef) -> int:
-        """Remove a replica durably; the number of the remove.  A replica that is not there is removed already."""
+    async def delete(self, ref: ChunkRef, only: int | None = None) -> int:
+        """Remove a replica durably; the number of the remove.  A replica that is not there is removed already.
+
+        :param only: the number that the replica must have.  Raises Forbidden if it has another.
+        """
         async with self.locks.hold(ref):
             self.disk.check_writable()
+            if (held := self.index.get(ref)) is not None and only not in (None, held.number):
+                raise Forbidden(f"{self.disk.node} made this replica anew since the order was given")
             number = await self.numbers.take()
             there, place = self.index.get(ref), self.index.place(ref)
             self.index.remove(ref)

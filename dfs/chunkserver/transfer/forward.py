@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 from typing import Protocol, TypeVar
 
 from twisted.internet.defer import Deferred
@@ -164,3 +164,18 @@ class Forwarder:
     def stopProducing(self) -> None:
         """The connection is gone: the answer fails, and says so."""
         self.give_up(Cancelled("the connection is gone"))
+
+
+async def connected(pool: Pool, target: Target, work: Callable[[IConnection], Awaitable[Answer]]) -> Answer:
+    """Do something with a connection to another server.  The connection is used again, unless it broke or timed out."""
+    connection = await pool.acquire(target.address, expect=target.name)
+    try:
+        answer = await work(connection)
+    except (Disconnected, DeadlinePassed):
+        connection.abort()  # the pool learns of it by itself
+        raise
+    except BaseException:
+        pool.release(connection)
+        raise
+    pool.release(connection)
+    return answer

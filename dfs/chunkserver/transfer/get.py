@@ -37,7 +37,7 @@ MOST_A_HOST = 128
 class BatchContent:
     """Bytes that were read and checked already, for a Sender."""
 
-    def __init__(self, content: bytes) -> None:
+    def __init__(self, content: bytes | bytearray | memoryview) -> None:
         self.length = len(content)
         self._content = memoryview(content)
 

@@ -7,6 +7,8 @@ that buffer (1 MiB) in SLOWEST seconds is given up: a very slow reader cannot ke
 
 from __future__ import annotations
 
+import hashlib
+from collections.abc import Awaitable, Callable
 from typing import Any, Protocol
 
 from twisted.internet.defer import Deferred
@@ -14,8 +16,11 @@ from twisted.internet.interfaces import IPushProducer, IReactorTime
 from zope.interface import implementer
 
 from dfs.chunkserver.files.reader import READ, Digest
-from dfs.protocol.errors import Cancelled, DeadlinePassed, DFSError
-from dfs.protocol.interfaces import Block, IOutgoingStream
+from dfs.chunkserver.transfer.forward import PUT_TIMEOUT
+from dfs.protocol.errors import Cancelled, DeadlinePassed, DFSError, ReplicaCorrupt
+from dfs.protocol.interfaces import Block, IConnection, IOutgoingStream
+from dfs.protocol.messages import ChunkWritten, PutChunk, PutLabelled
+from dfs.protocol.values import ChunkRef, Description, Grant, Targets
 
 SLOWEST = 60.0
 
@@ -117,3 +122,40 @@ class Sender:
         wake, self._wake = self._wake, None
         if wake is not None:
             wake.callback(None)
+
+
+def copy_request(ref: ChunkRef, length: int, targets: Targets, grant: Grant, said: Description | None) -> PutChunk:
+    """The put by which one server gives a replica to others."""
+    fields = ref.file_id, ref.index, ref.generation, length, max(1, length), targets, 0, len(targets), False, grant
+    return PutChunk(*fields) if said is None else PutLabelled(*fields, said)
+
+
+async def send_copy(
+    clock: IReactorTime,
+    connection: IConnection,
+    request: PutChunk,
+    source: Source,
+    sha256: bytes,
+    check: Callable[[bytes], Awaitable[None]] | None = None,
+) -> ChunkWritten:
+    """Send a whole replica.  Raises DFSError; then the target keeps nothing of it.
+
+    :param check: is given the hash of what was sent, and raises DFSError unless the replica may become durable.
+    """
+    put, length, digest = connection.open_put(request, PUT_TIMEOUT), request.length or 0, hashlib.sha256()
+    try:
+        await Sender(clock, source, put, 0, length, digest if check else None).run()
+        if check is not None:
+            await check(digest.digest())
+    except DFSError as error:
+        put.abort(error)
+        try:
+            await put.answer
+        except DFSError as told:  # what the target said before we gave up tells more
+            raise told from error
+        raise
+    put.end(length, sha256)
+    written, name = await put.answer, request.targets[0].name
+    if not isinstance(written, ChunkWritten) or written.sha256 != sha256:
+        raise ReplicaCorrupt(f"{name} wrote something else", nodes=(name,))
+    return written

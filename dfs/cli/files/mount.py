@@ -94,7 +94,7 @@ async def mount(client: Client, options: argparse.Namespace, settings: Settings,
             warn(error.message)
 
     inodes = Inodes(reactor, prefix)
-    writing = WriteOptions(copies, settings[REPLICATION], settings[CHUNK_SIZE] or USUAL_CHUNK_SIZE)
+    writing = WriteOptions(copies, settings.chosen(REPLICATION), settings[CHUNK_SIZE] or USUAL_CHUNK_SIZE)
     files = Files(client, threads, inodes, writing, warn)
     namespace = Namespace(client, inodes, files)
     await namespace.load_root()

@@ -23,7 +23,8 @@ from dfs.client.errors import DFSError, FileNotFound, PermissionDenied
 from dfs.client.folders import Folder, is_pattern, under
 from dfs.client.upload.upload import show_digest
 from dfs.protocol.errors import UnknownRequest
-from dfs.protocol.messages import FileInfo
+from dfs.protocol.messages import ChunkInfo, FileInfo, Replica
+from dfs.protocol.redundancy import Scheme
 from dfs.runtime.units import format_size
 
 COLUMNS = "{:>10}  {:>6}  {:<20}  {}"
@@ -273,7 +274,8 @@ async def show_file(client: Client, info: FileInfo, options: argparse.Namespace)
             "id": chunk.chunk_id.hex(),
             "length": chunk.length,
             "sha256": chunk.sha256.hex(),
-            "replicas": [{"node": r.node, "state": r.state.name.lower()} for r in chunk.replicas],
+            "replicas": _replicas(chunk.replicas),
+            **_shards(chunk),
         }
         async for chunk in client.chunks(info)
     ]
@@ -297,7 +299,9 @@ async def show_file(client: Client, info: FileInfo, options: argparse.Namespace)
     print(f"file id      {info.file_id}")
     print(f"size         {info.size} ({format_size(info.size)})")
     print(f"digest       {show_digest(info.digest, is_composed(info))}")
-    print(f"replication  {info.replication}")
+    copies = str(Scheme.copies(info.replication))
+    schemes = dict.fromkeys(str(each.get("scheme", copies)) for each in chunks)
+    print(f"replication  {', '.join(schemes) if set(schemes) - {copies} else info.replication}")
     print(f"created      {show_time(info.created_ms)}")
     print(f"changed      {show_time(info.last_change_ms)}")
     for key, value in properties_of(info).items():
@@ -305,8 +309,28 @@ async def show_file(client: Client, info: FileInfo, options: argparse.Namespace)
     if not chunks:
         return
     rows: list[tuple[str, ...]] = [("chunk", "length", "id", "replicas")]
-    rows += [(str(c["index"]), str(c["length"]), str(c["id"])[:16], where(c["replicas"])) for c in chunks]
+    rows += [(str(c["index"]), str(c["length"]), str(c["id"])[:16], _stored(c)) for c in chunks]
     print(table(rows))
+
+
+def _replicas(replicas: tuple[Replica, ...]) -> list[dict[str, str]]:
+    return [{"node": each.node, "state": each.state.name.lower()} for each in replicas]
+
+
+def _shards(chunk: ChunkInfo) -> dict[str, Any]:
+    if chunk.stripe is None:
+        return {}
+    shards = [
+        {"sha256": each.sha256.hex(), "replicas": _replicas(each.replicas)} for each in chunk.stripe.shards
+    ]
+    return {"scheme": str(chunk.stripe.scheme), "shards": shards}
+
+
+def _stored(chunk: dict[str, Any]) -> str:
+    """The nodes of a chunk's copies, or of its shards by position."""
+    if "shards" not in chunk:
+        return where(chunk["replicas"])
+    return f"{chunk['scheme']}: " + " | ".join(where(each["replicas"]) for each in chunk["shards"])
 
 
 def properties_of(info: FileInfo) -> dict[str, str]:

@@ -106,7 +106,7 @@ async def upload(client: Client, options: argparse.Namespace, settings: Settings
         result = await client.upload(
             source,
             name,
-            replication=settings[REPLICATION],
+            replication=settings.chosen(REPLICATION),
             chunk_size=settings[CHUNK_SIZE],
             parallel=settings[PARALLEL],
             resume=options.resume,
@@ -186,7 +186,7 @@ async def upload_many(
     work = client.trees.upload(
         pairs(),
         tally.ended,
-        replication=settings[REPLICATION],
+        replication=settings.chosen(REPLICATION),
         chunk_size=settings[CHUNK_SIZE],
         parallel=settings[PARALLEL] and at_once(options, settings),
         skip_same=options.skip_same or (options.resume and not options.recursive),

@@ -55,7 +55,7 @@ class FromDisk(DiskRoute):
         settings = self.settings
         await self.client.trees.upload(
             (Pair(os.path.join(self.folder, each.path), self.prefix + each.path) async for each in changes), told,
-            replication=settings[REPLICATION], chunk_size=settings[CHUNK_SIZE], skip_same=True, replace=True,
+            replication=settings.chosen(REPLICATION), chunk_size=settings[CHUNK_SIZE], skip_same=True, replace=True,
             parallel=settings[PARALLEL] and at_once(self.options, settings), progress=progress,
         )  # fmt: skip
 
@@ -65,7 +65,7 @@ class FromDisk(DiskRoute):
         if change.former and change.path.endswith("/"):
             return await self.touch(change)
         await self.client.upload(
-            link.encode(), self.prefix + change.path, replication=self.settings[REPLICATION], replace=True,
+            link.encode(), self.prefix + change.path, replication=self.settings.chosen(REPLICATION), replace=True,
             properties=Properties().changed({LINK: link}) if link else Properties(mode=change.entry.mode),
         )  # fmt: skip
 

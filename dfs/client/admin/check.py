@@ -16,10 +16,13 @@ from attrs import evolve, frozen
 from dfs.client.admin.survey import Part
 from dfs.client.concurrency import gather
 from dfs.client.context import Context
+from dfs.client.destination import Destination, MemoryDestination
 from dfs.client.download.replicas import ChunkRange, open_replica
 from dfs.client.errors import DFSError
+from dfs.codec import erasure
 from dfs.protocol.errors import FileNotFound, Forbidden, ReplicaCorrupt, ReplicaNotFound, StaleGeneration
 from dfs.protocol.messages import ChunkInfo, ChunkPage, ListChunks, Replica, ReportCorrupt, SurveyedChunk, SurveyedNode
+from dfs.protocol.redundancy import chunk_of, is_shard, position_of
 from dfs.protocol.values import FileId, NodeState, chunk_id
 
 
@@ -83,12 +86,15 @@ class RecordCheck:
         return found
 
     def _redundancy(self, part: Part, chunk: SurveyedChunk) -> list[Finding]:
-        readable, scheme = len(part.readable(chunk)), part.scheme(chunk)
+        readable, scheme = part.live(chunk), part.scheme(chunk)
         if scheme.is_whole(readable):
             return []
-        none, tolerance = Damage.LOST if chunk.nodes else Damage.UNSOUND, scheme.tolerance(readable)
+        recorded = sum(bool(each.nodes) for each in chunk.stripe.shards) if chunk.stripe else len(chunk.nodes)
+        none, tolerance = Damage.LOST if recorded >= scheme.data else Damage.UNSOUND, scheme.tolerance(readable)
         damage = none if tolerance < 0 else Damage.SHORT if tolerance else Damage.SINGLE
-        sentence = f"{readable} of {scheme.pieces} replicas can be read ({len(chunk.nodes)} are recorded)"
+        sentence = f"{readable} of {scheme.pieces} replicas can be read ({recorded} are recorded)"
+        if scheme.is_coded:
+            sentence = f"{readable} of {scheme.pieces} shards can be read, and {scheme.data} are needed"
         return [self._finding(part, chunk.index, damage, sentence)]
 
     def _whole(self, part: Part) -> list[Finding]:
@@ -115,7 +121,7 @@ def on_suspect_servers(part: Part) -> list[Finding]:
     for chunk in part.chunks:
         nodes = part.readable(chunk)
         suspect = [node.name for node in nodes if node.state is NodeState.SUSPECT]
-        if not part.scheme(chunk).is_whole(len(nodes) - len(suspect)):
+        if not part.scheme(chunk).is_whole(part.live(chunk, lambda node: node.state is NodeState.SUSPECT)):
             where = info.name, info.file_id, chunk.index
             found += [Finding(*where, Damage.UNREACHABLE, name, "its disk has failed") for name in suspect]
     return found
@@ -133,35 +139,57 @@ class DeepCheck:
 
     async def take(self, part: Part) -> list[Finding]:
         """What is wrong with the replicas of these chunks."""
-        jobs = iter([(chunk, node) for chunk in part.chunks for node in part.readable(chunk)])
+        jobs = iter([(chunk, node) for chunk in part.chunks if not chunk.stripe for node in part.readable(chunk)])
+        coded = (chunk for chunk in part.chunks if chunk.stripe)
         found: list[Finding] = []
 
         async def worker() -> None:
             for chunk, node in jobs:
-                found.extend(await self._replica(part, chunk, node))
+                found.extend(await self._replica(part, chunk, node, NullDestination()))
+            for chunk in coded:
+                found.extend(await self._shards(part, chunk))
 
         await gather(self._context.runtime.reactor, (worker() for _ in range(self._parallel)))
         return sorted(found, key=lambda finding: (finding.index or 0, finding.node))
 
-    async def _replica(self, part: Part, chunk: SurveyedChunk, node: SurveyedNode) -> list[Finding]:
+    async def _shards(self, part: Part, chunk: SurveyedChunk) -> list[Finding]:
+        """Read every shard.  If all are sound, prove that together they give the chunk."""
+        found, contents, scheme = [], {}, part.scheme(chunk)
+        for shard in part.stored(chunk):
+            for node in part.readable(shard):
+                destination = MemoryDestination(0, shard.length)
+                found += await self._replica(part, shard, node, destination)
+                contents[shard.index] = destination.data
+        proof = erasure.is_proven, list(contents.values()), scheme.data, chunk.length, chunk.sha256
+        if not found and len(contents) == scheme.pieces and not await self._context.runtime.threads.run(*proof):
+            sentence = "its shards do not give its SHA-256"
+            found.append(Finding(part.info.name, part.info.file_id, chunk.index, Damage.BROKEN, "", sentence))
+        return found
+
+    async def _replica(
+        self, part: Part, chunk: SurveyedChunk, node: SurveyedNode, destination: Destination
+    ) -> list[Finding]:
         self.replicas += 1
-        error = await self._read(part, chunk, node)
+        error = await self._read(part, chunk, node, destination)
         if isinstance(error, Forbidden):  # a page of the survey may take longer than its grants last
             try:
-                page = await self._context.ask(ListChunks(part.info.file_id, chunk.index, 1), ChunkPage)
+                page = await self._context.ask(ListChunks(part.info.file_id, chunk_of(chunk.index), 1), ChunkPage)
             except FileNotFound:
                 return []
             for listed in page.chunks:
-                error = await self._read(part, evolve(chunk, grant=listed.grant), node)
+                error = await self._read(part, evolve(chunk, grant=listed.grant), node, destination)
         if error is None:
             return []
         damage = DAMAGE_OF.get(type(error), Damage.UNREACHABLE)
         if self._report and damage in (Damage.CORRUPT, Damage.MISSING):
             report = ReportCorrupt(FileId(part.info.file_id), chunk.index, chunk.generation, node.name)
             self._context.reports.send(report)
-        return [Finding(part.info.name, part.info.file_id, chunk.index, damage, node.name, str(error))]
+        sentence = f"shard {position_of(chunk.index)}: {error}" if is_shard(chunk.index) else str(error)
+        return [Finding(part.info.name, part.info.file_id, chunk_of(chunk.index), damage, node.name, sentence)]
 
-    async def _read(self, part: Part, chunk: SurveyedChunk, node: SurveyedNode) -> DFSError | None:
+    async def _read(
+        self, part: Part, chunk: SurveyedChunk, node: SurveyedNode, destination: Destination
+    ) -> DFSError | None:
         """What was wrong with one replica, None if nothing was."""
         context = self._context
         identity = chunk_id(context.caller.cluster, FileId(part.info.file_id), chunk.index)
@@ -169,7 +197,7 @@ class DeepCheck:
         info = ChunkInfo(chunk.index, identity, chunk.generation, chunk.length, chunk.sha256, (replica,), chunk.grant)
         wanted = ChunkRange(part.info.name, part.info.file_id, info, 0, chunk.length)
         try:
-            opened = await open_replica(context, wanted, NullDestination(), replica)
+            opened = await open_replica(context, wanted, destination, replica)
         except DFSError as error:
             return error
         try:

@@ -104,9 +104,11 @@ async def _still(context: Context, part: Part, finding: Finding) -> bool:
         page = await context.ask(ListChunks(file_id, finding.index, 1), ChunkPage)
     except FileNotFound:
         return False
-    generation = next(chunk.generation for chunk in part.chunks if chunk.index == finding.index)
+    seen = next(chunk for chunk in part.chunks if chunk.index == finding.index)
     return any(
-        chunk.index == finding.index and chunk.generation == generation and replica.node == finding.node
+        (chunk.index, chunk.generation) == (seen.index, seen.generation)
+        and (chunk.stripe and chunk.stripe.scheme) == (seen.stripe and seen.stripe.scheme)
+        and replica.node == finding.node
         for chunk in page.chunks
-        for replica in chunk.replicas
+        for replica in chunk.holders
     )

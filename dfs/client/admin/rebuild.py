@@ -443,8 +443,9 @@ class Rebuild:
     async def _record(self, metadata: LeaderCaller, candidate: Candidate, name: str) -> bool:
         """In parts; whether any of it was new.  Raises FileExists where the name is another's."""
         new = False
-        count = len(candidate.chunks)
-        for first in range(0, count, MAX_RECOVERED):
+        count, shards = len(candidate.chunks), {found.index: found for found in candidate.shards}
+        step = MAX_RECOVERED // 16 if shards else MAX_RECOVERED
+        for first in range(0, count, step):
             part = RecoverFile(
                 candidate.file_id,
                 name,
@@ -455,8 +456,9 @@ class Rebuild:
                 candidate.digest,
                 candidate.created_ms,
                 first,
-                candidate.chunks[first : first + MAX_RECOVERED],
+                candidate.chunks[first : first + step],
                 candidate.properties,
+                tuple(shards[index] for index in range(first, first + step) if index in shards),
             )
             answer = await self._tell(metadata, part)
             new = new or (isinstance(answer, Recovered) and answer.new)

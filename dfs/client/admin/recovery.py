@@ -30,16 +30,19 @@ from collections.abc import Iterable, Sequence
 
 from attrs import evolve, frozen
 
-from dfs.protocol.messages import CommittedChunk, DescribedReplica
+from dfs.protocol.messages import CommittedChunk, DescribedReplica, FoundShard, FoundShards
+from dfs.protocol.redundancy import Scheme, ShardLabel, chunk_of, data_of, is_shard
 from dfs.protocol.values import (
     HISTORY_SHIFT,
     LOST,
     MAX_CHUNK_SIZE,
     MAX_NAME,
     MIN_CHUNK_SIZE,
+    NO_DIGEST,
     PIECE,
     Description,
     FileId,
+    Generation,
     Label,
     PartKey,
     Properties,
@@ -83,6 +86,7 @@ class Candidate:
     rival: str = ""
     part: PartKey | None = None  # it is not the file of that name, but a part or a recipe of it
     properties: Properties | None = None  # as far as its labels keep them
+    shards: tuple[FoundShards, ...] = ()
 
     @property
     def is_recipe(self) -> bool:
@@ -102,6 +106,8 @@ class Assembly:
         self._chunks: list[CommittedChunk] = []
         self._label: Label | None = None
         self._properties: Properties | None = None
+        self._shards: dict[int, list[DescribedReplica]] = {}  # by chunk
+        self._found: list[FoundShards] = []
         self._last: int | None = None
         self._written: list[int] = []
         self._copies = 1
@@ -109,6 +115,9 @@ class Assembly:
 
     def add(self, index: int, replicas: Sequence[DescribedReplica]) -> None:
         """All replicas of one chunk, of any generation, at least one; indexes ascend."""
+        if is_shard(index):
+            self._shards.setdefault(chunk_of(index), []).extend(replicas)
+            return
         newest = max(replica.held.generation for replica in replicas)
         chosen = [replica for replica in replicas if replica.held.generation == newest]
         contents = Counter((replica.held.length, replica.held.sha256) for replica in chosen)
@@ -120,6 +129,32 @@ class Assembly:
         for replica in chosen:
             if replica.description is not None and (replica.held.length, replica.held.sha256) == (length, sha256):
                 self._describe(index, replica.description)
+
+    def _add_shards(self) -> None:
+        """A chunk is there if it has a copy, or k shards of one k.  With a copy it counts as stored in copies, because
+        nothing tells whether its shards had been proven."""
+        chunks = {chunk.index: chunk for chunk in self._chunks}
+        for index, replicas in self._shards.items():
+            generation, copy = max(each.held.generation for each in replicas), chunks.get(index)
+            labels = [(each.held, ShardLabel.decode(each.description)) for each in replicas]
+            told = [(held, label) for held, label in labels if label and held.generation == generation]
+            if not told or (copy is not None and copy.generation > generation):
+                continue
+            length, sha256 = Counter((label.length, label.sha256) for _, label in told).most_common(1)[0][0]
+            if copy is not None and copy.generation == generation:
+                length, sha256 = copy.length, copy.sha256
+            told = [(held, label) for held, label in told if (label.length, label.sha256) == (length, sha256)]
+            scheme = None
+            if copy is None or copy.generation < generation:
+                scheme = _best_scheme([(held.index, label.parity) for held, label in told])
+                chunks[index] = CommittedChunk(index, generation, length if scheme else 0, sha256)  # 0: it is missing
+                if (said := told[0][1].description) is not None:
+                    self._describe(index, said)
+            shards = {held.index: FoundShard(held.index, held.sha256) for held, _ in told}
+            self._found.append(FoundShards(index, scheme, tuple(shards.values())))
+        self._chunks, self._shards = [chunks[index] for index in sorted(chunks)], {}
+        if not self._chunks:  # only shards that say nothing
+            self._chunks = [CommittedChunk(0, Generation(0), 0, NO_DIGEST)]
 
     def _describe(self, index: int, said: Description) -> None:
         properties, name = split_label(said.label.name)  # an older client that resumed the upload wrote none
@@ -140,6 +175,7 @@ class Assembly:
 
     def finish(self) -> Candidate:
         """The verdict."""
+        self._add_shards()
         label = self._label or self._guess()
         chunk_size = label.chunk_size
         count = self._count(label)
@@ -164,6 +200,7 @@ class Assembly:
             tuple(self._contradictions),
             part=part,
             properties=self._properties,
+            shards=tuple(self._found) if whole else (),
         )
 
     def _count(self, label: Label) -> int | None:
@@ -213,6 +250,15 @@ class Histories:
         found.sort(key=lambda each: (each[1].whole, each[1].created_ms, each[0]), reverse=True)
         first, *others = (candidate for _, candidate in found)
         return [first, *(evolve(other, rival=first.name or lost_name(first)) for other in others)]
+
+
+def _best_scheme(shards: Sequence[tuple[int, int]]) -> Scheme | None:
+    """The scheme of which the most shards could be spared, from (index, the parity that its label names).
+    None if no scheme has enough."""
+    spare = Counter(data_of(index) for index in {index for index, _ in shards})
+    data = max(spare, key=lambda k: (spare[k] - k, k))
+    parity = max(parity for index, parity in shards if data_of(index) == data)
+    return Scheme(data, parity) if spare[data] >= data else None
 
 
 def _gaps(good: set[int], count: int) -> tuple[int, ...]:

@@ -5,13 +5,13 @@ A long file comes in several parts, one after the other; nothing here keeps more
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Container, Mapping
+from collections.abc import AsyncIterator, Callable, Container, Mapping
 
 from attrs import evolve, frozen
 
 from dfs.client.context import Context
 from dfs.protocol.messages import FileInfo, Survey, SurveyedChunk, SurveyedNode, SurveyPage
-from dfs.protocol.redundancy import Scheme
+from dfs.protocol.redundancy import Scheme, piece_length
 from dfs.protocol.values import NodeState
 
 ROWS = 500
@@ -30,7 +30,22 @@ class Part:
     last: bool
 
     def scheme(self, chunk: SurveyedChunk) -> Scheme:
-        return Scheme.copies(self.info.replication)
+        return chunk.stripe.scheme if chunk.stripe else Scheme.copies(self.info.replication)
+
+    def stored(self, chunk: SurveyedChunk) -> list[SurveyedChunk]:
+        """The chunk as chunk servers know it: itself, or its shards by position."""
+        if chunk.stripe is None:
+            return [chunk]
+        shards = zip(chunk.stripe.scheme.indexes(chunk.index), chunk.stripe.shards, strict=True)
+        return [
+            SurveyedChunk(at, chunk.generation, piece_length(at, chunk.length), each.sha256, each.nodes, chunk.grant)
+            for at, each in shards
+        ]
+
+    def live(self, chunk: SurveyedChunk, is_lost: Callable[[SurveyedNode], bool] = lambda node: False) -> int:
+        """How many of its copies or shards can be read, without the nodes that ``is_lost`` picks."""
+        counts = [sum(not is_lost(node) for node in self.readable(each)) for each in self.stored(chunk)]
+        return sum(map(bool, counts)) if chunk.stripe else counts[0]
 
     def without(self, names: Container[str]) -> Part:
         """The same part as if these servers were dead."""
@@ -38,8 +53,9 @@ class Part:
         return evolve(self, nodes={**self.nodes, **dead})
 
     def readable(self, chunk: SurveyedChunk) -> list[SurveyedNode]:
-        """The nodes that can give the chunk: those recorded whose node is not dead."""
-        known = (self.nodes.get(number) for number in chunk.nodes)
+        """The nodes that can give a copy or a shard of the chunk: those that are recorded and not dead."""
+        numbers = [node for shard in chunk.stripe.shards for node in shard.nodes] if chunk.stripe else chunk.nodes
+        known = (self.nodes.get(number) for number in dict.fromkeys(numbers))
         return [node for node in known if node is not None and node.state is not NodeState.DEAD]
 
 

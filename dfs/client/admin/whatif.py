@@ -22,8 +22,8 @@ NAMED = 100
 class Losses:
     """What a loss would cost.
 
-    :ivar lost: chunks (and their bytes) of which no readable replica would be left, of those that have one now.
-    :ivar single: chunks of which one would be left.
+    :ivar lost: chunks (and their bytes) that could not be read any more, of those that can be read now.
+    :ivar single: chunks that could not lose another copy or shard.
     :ivar to_copy: bytes of the copies to be made until each chunk that is left has its replication again.
     :ivar chunks_without_place: of those short of copies, that want more than there would be nodes.
     :ivar names: of the first files with a lost chunk.
@@ -57,21 +57,20 @@ class WhatIf:
         """Fold a part in."""
         losses = self.losses
         for chunk in part.chunks:
-            now = part.readable(chunk)
-            left = sum(not self._loses(node) for node in now)
-            if not now:
+            scheme, left = part.scheme(chunk), part.live(chunk, self._loses)
+            if scheme.tolerance(part.live(chunk)) < 0:
                 losses.already_lost += 1
                 continue
-            if left == 0 and not self._drains:
+            if scheme.tolerance(left) < 0 and not self._drains:
                 self._file_lost = True
                 losses.chunks_lost += 1
                 losses.bytes_lost += chunk.length
                 continue
-            if left < part.info.replication:
+            if not scheme.is_whole(left):
                 losses.chunks_short += 1
-                losses.chunks_without_place += part.info.replication > self._places
-                losses.to_copy += (part.info.replication - left) * chunk.length
-            if left == 1 and not self._drains:
+                losses.chunks_without_place += scheme.pieces > self._places
+                losses.to_copy += (scheme.pieces - left) * -(-chunk.length // scheme.data)
+            if scheme.tolerance(left) == 0 and not self._drains:
                 losses.chunks_single += 1
                 self._file_single = True
         if part.last:
@@ -114,19 +113,17 @@ class AllLosses:
     def take(self, part: Part) -> None:
         """Fold a part in."""
         for chunk in part.chunks:
-            holders = part.readable(chunk)
+            scheme, holders = part.scheme(chunk), part.readable(chunk)
             self.nodes.update({node.number: node for node in holders})
-            numbers = sorted(node.number for node in holders)
-            self.already_lost += not numbers
-            for number in numbers:
+            live = part.live(chunk)
+            tolerance = scheme.tolerance(live)
+            self.already_lost += tolerance < 0
+            costs = {node.number: live - part.live(chunk, node.__eq__) if chunk.stripe else 1 for node in holders}
+            for number, cost in costs.items():
                 self.chunks[number] += 1
-                self.bytes[number] += chunk.length
-                self.lost[number] += len(numbers) == 1
-                self.single[number] += len(numbers) == 2
-            if len(numbers) <= 2:
-                self._pairs(numbers)
-
-    def _pairs(self, numbers: list[int]) -> None:
-        """A chunk on two nodes is lost with that pair; one on a single node is the single loss, and not told twice."""
-        for one, other in combinations(numbers, 2):
-            self.pairs_lost[Pair(one, other)] += 1
+                self.bytes[number] += -(-chunk.length // scheme.data)
+                self.lost[number] += cost > tolerance >= 0
+                self.single[number] += cost == tolerance > 0
+            for one, other in combinations(sorted(costs), 2):  # a single loss is not told again with each pair
+                if max(costs[one], costs[other]) <= tolerance < costs[one] + costs[other]:
+                    self.pairs_lost[Pair(one, other)] += 1

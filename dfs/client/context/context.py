@@ -13,6 +13,7 @@ from dfs.client.concurrency import ByteSemaphore, after, at_most, cancellable
 from dfs.client.context.any_member import AnyMember
 from dfs.client.context.corruption_reports import Reports
 from dfs.client.context.login import LoginSearch
+from dfs.client.context.policies import Policies
 from dfs.client.context.read_rates import ReadRates
 from dfs.client.context.session import Session
 from dfs.client.destination import Destination
@@ -131,6 +132,7 @@ class Context:
     ``any_member``: whom reads of names and chunk lists go to instead of the leader.
     ``short_circuit``: reads from files of chunk servers on this machine, where that can be.
     ``renewed``: by file, grants to read that replace those in the chunk lists of files that are open for long.
+    ``decoded``: by chunk id, the last chunks that had to be decoded from shards.
     ``upload_memory``: what uploads share, of UPLOAD_MEMORY bytes.
     ``hedge_after``: seconds without an answer after which a second replica is asked beside the first."""
 
@@ -151,8 +153,14 @@ class Context:
     read_rates: ReadRates = field(factory=ReadRates)
     when: When | None = None  # names are read as they were then, and nothing can be changed
     renewed: dict[FileId, ReadGrant] = field(init=False, factory=dict)
+    decoded: dict[bytes, bytearray] = field(factory=dict)
+    policies: Policies = field(init=False)
     _latest: Obstacle = field(init=False, factory=Obstacle)
     _older: Older = field(factory=Older)
+
+    @policies.default
+    def _policies(self) -> Policies:
+        return Policies(self.runtime.reactor.seconds, self.ask)
 
     async def log_in(self) -> None:
         """Before the first request.  Raises Unavailable, SettingError."""

@@ -5,95 +5,80 @@ One that drips is left, once, for one that promises to be done sooner.
 If the first has not answered after a short delay the next is asked beside it and
 the first to answer serves (Dean and Barroso, "The Tail at Scale", 2013); blocks
 flow from one replica at a time.  A corrupt replica is reported to metadata as a
-hint.  When all have failed the places are looked up again, until patience ends.
+hint.
 """
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from functools import partial
 
-from attrs import evolve, frozen
+from attrs import define, field
 
 from dfs.client.concurrency import every
 from dfs.client.context import Context
 from dfs.client.context.context import LARGE
-from dfs.client.context.patience import Patience
 from dfs.client.destination import Destination
-from dfs.client.download.chunk_map import file_gone
 from dfs.client.download.replicas import ChunkRange, Opened, open_first, ranks
-from dfs.client.errors import ChunkUnreachable, ChunkUnreadable, LocalFileError
+from dfs.client.errors import LocalFileError
 from dfs.protocol.errors import (
     Cancelled,
     DeadlinePassed,
     DFSError,
-    FileNotFound,
-    Forbidden,
     ReplicaCorrupt,
-    ReplicaNotFound,
 )
 from dfs.protocol.limits import MAX_SMALL
-from dfs.protocol.messages import ChunkInfo, ChunkPage, ListChunks, Replica, ReportCorrupt
+from dfs.protocol.messages import Replica, ReportCorrupt
 from dfs.protocol.values import NodeState
 
 LOOK = 1.0  # seconds between looks at the pace of a read
 SOONER = 4  # another replica must promise the whole so many times sooner than this one the rest
-MAX_RENEWED = 1024  # files whose renewed grants are kept
-FIRST_PAUSE = 0.1  # at most, before the second round
-ROUNDS_OF_CORRUPTION = 2  # how often all replicas must be found bad before we say so
-BRING_BACK = "`dfs stat` shows where its replicas are; bring one of those nodes back, then run the same command again"
-FROM_ELSEWHERE = (
-    "`dfs explain` names the nodes that may have damaged bytes of it in quarantine; if you have the file elsewhere, "
-    "upload it under another name, then replace this one with `dfs mv --force`"
-)
-NONE_IS_SOUND = "no chunk server is known to have a sound replica"  # none is recorded, as a dead node's would be
 
 
-@frozen
-class Failed:
-    """What was seen at a node, and whether it was the node, not its bytes, that failed."""
+@define
+class Tries:
+    """What went wrong so far while one chunk was read.
 
-    reason: str
-    unreachable: bool
+    :ivar moved: called whenever bytes come.
+    :ivar failed: the error of each node that failed.
+    :ivar has_left: a slow replica was left for another, which happens only once.
+    """
+
+    moved: Callable[[], None]
+    failed: dict[str, BaseException] = field(factory=dict)
+    has_left: bool = False
 
 
 class Fetch:
-    """Tries one replica after the other until the bytes are there."""
+    """Tries each replica once, until one gives the bytes.
 
-    def __init__(self, context: Context, wanted: ChunkRange, destination: Destination) -> None:
-        self._context = context
-        self._wanted = wanted
-        self._destination = destination
-        self._tried: dict[str, Failed] = {}
-        self._has_left = False
-        self._patience = Patience(context, FIRST_PAUSE)
-        self._was_refused = False
-        listed, renewed = wanted.chunk.grant, context.renewed.get(wanted.file_id)
-        if listed and renewed and renewed.expires_ms >= listed.expires_ms:
-            self._wanted = evolve(wanted, chunk=evolve(wanted.chunk, grant=renewed))
+    :param moved: called whenever bytes come.
+    :ivar local: how many of the bytes came by a short circuit.
+    """
 
-    async def run(self) -> bool:
-        """Whether the bytes came by a short circuit.  Raises ChunkUnreadable, LocalFileError."""
+    def __init__(self, context: Context, wanted: ChunkRange, tries: Tries, moved: Callable[[], None]) -> None:
+        self._context, self._wanted, self._tries, self._moved = context, wanted, tries, moved
+        self.local = 0
+
+    async def run(self, destination: Destination) -> bool:
+        """Whether the range is written now.  Raises LocalFileError."""
         replicas = self._wanted.chunk.replicas
-        if await self._short_circuit(replicas):
+        if await self._short_circuit(replicas, destination):
+            self.local = self._wanted.length
             return True
-        if self._wanted.length >= LARGE:
+        if self._wanted.length >= LARGE and len(replicas) > 1:
             alive = {each.address: each.node for each in replicas if each.state is NodeState.ALIVE}
             await self._context.find_nearest(alive)
-        rounds = 0
-        while True:
-            remaining = self._ordered(replicas)
-            while remaining:
-                with self._context.read_rates.reading(remaining[0].node):
-                    if await self._attempt(remaining):
-                        return False
-                rank = ranks(self._context, replicas)
-                remaining.sort(key=lambda each: rank[each.node])
-            rounds += 1
-            self._judge(rounds)
-            await self._patience.pause()
-            replicas = await self._look_up()
+        remaining = self._ordered(replicas)
+        while remaining:
+            with self._context.read_rates.reading(remaining[0].node):
+                if await self._attempt(remaining, destination):
+                    return True
+            rank = ranks(self._context, replicas)
+            remaining.sort(key=lambda each: rank[each.node])
+        return False
 
-    async def _short_circuit(self, replicas: tuple[Replica, ...]) -> bool:
+    async def _short_circuit(self, replicas: tuple[Replica, ...], destination: Destination) -> bool:
         """Whether a chunk server on this machine passed its file, and the whole chunk came from it."""
         wanted, short_circuit = self._wanted, self._context.short_circuit
         if short_circuit is None or not wanted.whole or wanted.length <= MAX_SMALL:  # the small ones are packed
@@ -102,7 +87,7 @@ class Fetch:
         for replica in self._ordered(replicas):
             try:
                 cluster, node = self._context.caller.cluster, replica.node
-                if await short_circuit.read(cluster, node, wanted.file_id, wanted.chunk, self._destination, ticket):
+                if await short_circuit.read(cluster, node, wanted.file_id, wanted.chunk, destination, ticket):
                     return True
             except ReplicaCorrupt as error:
                 self._note(replica.node, error)
@@ -113,12 +98,12 @@ class Fetch:
         rank, reads, draw = ranks(context, replicas), context.read_rates.reads, context.runtime.random.random
         return sorted(replicas, key=lambda each: (rank[each.node], reads[each.node], draw()))
 
-    async def _attempt(self, remaining: list[Replica]) -> bool:
+    async def _attempt(self, remaining: list[Replica], destination: Destination) -> bool:
         """Ask the first of ``remaining`` (whoever answers or fails is taken off it); True when the bytes are there."""
-        opened = await open_first(self._context, self._wanted, self._destination, remaining, self._note)
+        opened = await open_first(self._context, self._wanted, destination, remaining, self._note)
         if opened is None:
             return False
-        opened.sink.moved = self._patience.moved
+        opened.sink.moved = self._moved
         reactor = self._context.runtime.reactor
         began = reactor.seconds()
         try:
@@ -150,7 +135,7 @@ class Fetch:
         if opened.sink.is_writing or length < LARGE:  # the destination or the round trips set the pace
             return
         rate = self._note_rate(opened, began)
-        if self._has_left or rest <= rate * LOOK:
+        if self._tries.has_left or rest <= rate * LOOK:
             return
         for other in others:
             known = context.read_rates.get(other.node, context.runtime.reactor.seconds())
@@ -159,54 +144,13 @@ class Fetch:
             else:
                 is_better = known * rest > SOONER * rate * length
             if is_better and other.state is NodeState.ALIVE:
-                self._has_left = True
+                self._tries.has_left = True
                 opened.connection.abort(Cancelled("it is slow"))  # what is on its way would hold up the next read
                 return
 
     def _note(self, node: str, error: BaseException) -> None:
         """Remember what was tried where; report what looks corrupt."""
-        self._was_refused |= isinstance(error, Forbidden)
-        corrupt = isinstance(error, ReplicaCorrupt)
-        self._tried[node] = Failed(
-            str(error) or type(error).__name__, not corrupt and not isinstance(error, ReplicaNotFound)
-        )
-        if corrupt:
+        self._tries.failed[node] = error
+        if isinstance(error, ReplicaCorrupt):
             chunk = self._wanted.chunk
             self._context.reports.send(ReportCorrupt(self._wanted.file_id, chunk.index, chunk.generation, node))
-
-    def _judge(self, rounds: int) -> None:
-        """Raise when there is no sense in another round."""
-        unreachable = any(failed.unreachable for failed in self._tried.values())
-        all_bad = bool(self._tried) and not unreachable and rounds >= ROUNDS_OF_CORRUPTION
-        tried = sorted(self._tried.items())
-        where = "; ".join(f"{node}: {failed.reason}" for node, failed in tried) or NONE_IS_SOUND
-        if not self._patience.is_over(where) and not all_bad:
-            return
-        wanted = self._wanted
-        if unreachable and (error := self._context.mtu_error(each.address for each in wanted.chunk.replicas)):
-            raise ChunkUnreachable(f"{wanted.name!r} cannot be read: {error.message}", error.hint)
-        kind = ChunkUnreachable if unreachable else ChunkUnreadable
-        raise kind(
-            f"chunk {wanted.chunk.index} of {wanted.name!r} ({wanted.chunk.chunk_id.hex()}) cannot be read: {where}",
-            BRING_BACK if unreachable else FROM_ELSEWHERE,
-            tuple(node for node, _ in tried),
-        )
-
-    async def _look_up(self) -> tuple[Replica, ...]:
-        """Where the replicas are now; a new grant comes with it.  Raises FileGone, PermissionDenied."""
-        wanted = self._wanted
-        found: list[ChunkInfo] = []
-        try:
-            request = ListChunks(wanted.file_id, wanted.chunk.index, 1, wanted.shown_by)
-            page = await self._context.read(request, ChunkPage)
-            found = [chunk for chunk in page.chunks if chunk.index == wanted.chunk.index]
-        except FileNotFound:
-            found = []
-        if not found or found[0].generation != wanted.chunk.generation:
-            raise file_gone(wanted.name)
-        self._wanted, renewed = evolve(wanted, chunk=found[0]), self._context.renewed
-        if self._was_refused and found[0].grant is not None:
-            if len(renewed) >= MAX_RENEWED:
-                del renewed[next(iter(renewed))]
-            renewed[wanted.file_id] = found[0].grant
-        return found[0].replicas

@@ -1,20 +1,60 @@
-"""The one place where a stored chunk becomes the bytes of a file."""
+"""The one place where a stored chunk becomes the bytes of a file.
+
+A chunk is read from one of its copies, or from its shards.  When that fails its locations are looked up again, until
+the client's patience ends.  The new answer may name another scheme, because chunks are converted while they are read.
+"""
 
 from __future__ import annotations
 
+from contextlib import suppress
+
+from attrs import evolve
+
 from dfs.client.context import Context
+from dfs.client.context.patience import Patience
 from dfs.client.destination import Destination, MemoryDestination
-from dfs.client.download.fetch import Fetch
+from dfs.client.download.chunk_map import file_gone
+from dfs.client.download.fetch import Fetch, Tries
 from dfs.client.download.replicas import ChunkRange
+from dfs.client.download.shards import ShardFetch
+from dfs.client.errors import ChunkUnreachable, ChunkUnreadable
 from dfs.client.progress import Meter
+from dfs.protocol.errors import DFSError, FileNotFound, Forbidden, ReplicaCorrupt, ReplicaNotFound
+from dfs.protocol.messages import ChunkInfo, ChunkPage, ListChunks
+
+MAX_RENEWED = 1024  # files whose renewed grants are kept
+FIRST_PAUSE = 0.1  # at most, before the second round
+ROUNDS_OF_CORRUPTION = 2  # how often all replicas must be found bad before we say so
+BRING_BACK = "`dfs stat` shows where its replicas are; bring one of those nodes back, then run the same command again"
+FROM_ELSEWHERE = (
+    "`dfs explain` names the nodes that may have damaged bytes of it in quarantine; if you have the file elsewhere, "
+    "upload it under another name, then replace this one with `dfs mv --force`"
+)
+NONE_IS_SOUND = "no chunk server is known to have a sound replica"  # none is recorded, as a dead node's would be
 
 
 async def read_into(context: Context, wanted: ChunkRange, destination: Destination, meter: Meter | None = None) -> None:
     """Write a verified range of a chunk to its destination.  Raises ChunkUnreadable, LocalFileError."""
-    is_local = await Fetch(context, wanted, destination).run()
+    listed, renewed = wanted.chunk.grant, context.renewed.get(wanted.file_id)
+    if listed and renewed and renewed.expires_ms >= listed.expires_ms:
+        wanted = evolve(wanted, chunk=evolve(wanted.chunk, grant=renewed))
+    patience = Patience(context, FIRST_PAUSE)
+    tries, rounds = Tries(patience.moved), 0
+    while True:
+        stripe = wanted.chunk.stripe
+        fetch = ShardFetch(context, wanted, stripe, tries) if stripe else Fetch(context, wanted, tries, tries.moved)
+        if await fetch.run(destination):
+            break
+        rounds += 1
+        _judge(context, wanted, tries, patience, rounds)
+        await patience.pause()
+        chunk = await _look_up(context, wanted, tries)
+        if (chunk.stripe and chunk.stripe.scheme) != (stripe and stripe.scheme):
+            tries, rounds = Tries(patience.moved), 0
+        wanted = evolve(wanted, chunk=chunk)
     if meter is not None:
         meter.advance(wanted.length)
-        meter.short_circuit += is_local * wanted.length
+        meter.short_circuit += fetch.local
 
 
 async def read_chunk(context: Context, wanted: ChunkRange) -> bytearray:
@@ -22,3 +62,39 @@ async def read_chunk(context: Context, wanted: ChunkRange) -> bytearray:
     destination = MemoryDestination(wanted.offset, wanted.length)
     await read_into(context, wanted, destination)
     return destination.data
+
+
+def _judge(context: Context, wanted: ChunkRange, tries: Tries, patience: Patience, rounds: int) -> None:
+    """Raise ChunkUnreadable when there is no sense in another round."""
+    tried = sorted(tries.failed.items())
+    unreachable = any(not isinstance(error, ReplicaCorrupt | ReplicaNotFound) for _, error in tried)
+    all_bad = bool(tried) and not unreachable and rounds >= ROUNDS_OF_CORRUPTION
+    where = "; ".join(f"{node}: {str(error) or type(error).__name__}" for node, error in tried) or NONE_IS_SOUND
+    if not patience.is_over(where) and not all_bad:
+        return
+    chunk = wanted.chunk
+    if unreachable and (lost := context.mtu_error(each.address for each in chunk.holders)):
+        raise ChunkUnreachable(f"{wanted.name!r} cannot be read: {lost.message}", lost.hint)
+    if chunk.stripe is not None:
+        where = f"{chunk.stripe.scheme.data} of its {chunk.stripe.scheme.pieces} shards are needed; {where}"
+    kind: type[DFSError] = ChunkUnreachable if unreachable else ChunkUnreadable
+    raise kind(
+        f"chunk {chunk.index} of {wanted.name!r} ({chunk.chunk_id.hex()}) cannot be read: {where}",
+        BRING_BACK if unreachable else FROM_ELSEWHERE,
+        tuple(node for node, _ in tried),
+    )
+
+
+async def _look_up(context: Context, wanted: ChunkRange, tries: Tries) -> ChunkInfo:
+    """Where the chunk is now; a new grant comes with it.  Raises FileGone, PermissionDenied."""
+    found: list[ChunkInfo] = []
+    with suppress(FileNotFound):
+        page = await context.read(ListChunks(wanted.file_id, wanted.chunk.index, 1, wanted.shown_by), ChunkPage)
+        found = [chunk for chunk in page.chunks if chunk.index == wanted.chunk.index]
+    if not found or found[0].generation != wanted.chunk.generation:
+        raise file_gone(wanted.name)
+    if found[0].grant is not None and any(isinstance(error, Forbidden) for error in tries.failed.values()):
+        if len(context.renewed) >= MAX_RENEWED:
+            del context.renewed[next(iter(context.renewed))]
+        context.renewed[wanted.file_id] = found[0].grant
+    return found[0]

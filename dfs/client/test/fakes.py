@@ -270,6 +270,9 @@ class FakeMetadata:
         del self.files[info.file_id]
         return info
 
+    def _GetPolicy(self, request: m.GetPolicy) -> m.FolderPolicy:
+        return m.FolderPolicy("", None)
+
     def _GetFile(self, request: m.GetFile) -> m.FileInfo:
         if request.name is not None:
             found = self.file(request.name).info

@@ -59,7 +59,7 @@ class Health:
         self._looked = services.runtime.reactor.seconds()
 
     async def _look(self) -> Document:
-        fs, replication = await self._services.client(), self._services.config.replication
+        fs, replication = await self._services.client(), self._services.config.replication or 3
         status = await fs.monitor.status()
         try:
             overview = await fs.monitor.overview() if "healing" in status else None

@@ -22,7 +22,7 @@ from dfs.metaserver.apply.commit import commit as commit_file
 from dfs.metaserver.apply.uploads import NO_HASH
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.records import ChunkRecord, ReplicaRecord, Standing
-from dfs.metaserver.tables.transaction import Transaction
+from dfs.metaserver.tables.transaction import Transaction, UploadCommitted
 from dfs.protocol.errors import BadRequest, DFSError
 from dfs.protocol.limits import MAX_HINT, MAX_SENTENCE, MAX_SMALL
 from dfs.protocol.messages import (
@@ -43,7 +43,7 @@ from dfs.protocol.messages import (
     UploadsFinished,
     UploadsGranted,
 )
-from dfs.protocol.values import ANYTHING, NOTHING, FileId, Generation, NodeNumber, Target, file_digest
+from dfs.protocol.values import ANYTHING, NOTHING, PIECE, FileId, Generation, NodeNumber, Target, file_digest
 
 Done = TypeVar("Done")
 NO_MAC = bytes(32)
@@ -230,4 +230,6 @@ def add_ordinary(
     state.next_change()
     names.link(state, item.file_id, file)
     state.head.chunks += 1
+    if item.length > PIECE:  # it may have to be coded
+        state.tell(UploadCommitted(item.file_id))
     return True

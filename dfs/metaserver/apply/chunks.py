@@ -14,8 +14,10 @@ from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import RemoveReplicas
 from dfs.metaserver.apply.uploads import NO_HASH, mark_garbage
 from dfs.metaserver.tables.records import MAX_NODES_OF_A_CHUNK, ChunkRecord, ReplicaRecord, UploadRecord
-from dfs.metaserver.tables.transaction import Transaction
+from dfs.metaserver.tables.transaction import SparePiece, Transaction
 from dfs.protocol.messages import AddReplicas, ChunkCommit, CommitChunks, CommitOutcome, CommitOutcomes, DurableReplica
+from dfs.protocol.redundancy import chunk_of, is_shard
+from dfs.protocol.values import Generation, may_delete
 
 
 def commit(state: Transaction, command: CommitChunks) -> CommitOutcomes:
@@ -34,7 +36,7 @@ def _commit(state: Transaction, item: ChunkCommit) -> CommitOutcome:
     if chunk.committed:
         if not _matches(chunk, item):
             return CommitOutcome.STALE
-        _record(state, item, chunk, _known(state, item), wanted(state, item.file_id))
+        _record(state, item, chunk, _known(state, item), wanted(state, item.file_id, item.index) or 0)
         return CommitOutcome.COMMITTED
     if upload is None or chunk.generation != item.generation or chunk.epoch != upload.epoch:
         return CommitOutcome.STALE
@@ -109,6 +111,8 @@ def _record(
     tried = tuple(node for node in chunk.tried if node not in nodes)
     state.put_chunk(item.file_id, item.index, evolve(chunk, nodes=nodes, tried=tried))
     state.put_short(item.file_id, item.index, len(nodes), replication, has_died)
+    if not replication:
+        state.tell(SparePiece(item.file_id, chunk_of(item.index)))
 
 
 def _may_return(state: Transaction, item: ChunkCommit, replica: DurableReplica) -> bool:
@@ -122,12 +126,13 @@ def _may_return(state: Transaction, item: ChunkCommit, replica: DurableReplica) 
     return True
 
 
-def wanted(state: Transaction, file_id: int) -> int:
-    """The replication of a living file or upload; 0 where it has ended."""
-    if (upload := state.upload(file_id)) is not None:
-        return upload.replication
-    file = state.file(file_id)
-    return 0 if file is None else file.replication
+def wanted(state: Transaction, file_id: int, index: int) -> int | None:
+    """How many replicas a chunk or a shard needs.  None if its file has ended; 0 if it lives but does not belong to the
+    scheme in force."""
+    owner, whole = state.upload(file_id) or state.file(file_id), state.chunk(file_id, chunk_of(index))
+    if owner is None:
+        return None
+    return 0 if whole is None else whole.wants(chunk_of(index), index, owner.replication)
 
 
 def add(state: Transaction, command: AddReplicas) -> Changed:
@@ -138,21 +143,29 @@ def add(state: Transaction, command: AddReplicas) -> Changed:
         chunk = state.chunk(item.file_id, item.index) or _mark_garbage_abandoned(state, item)
         if chunk is None:
             continue
-        replication = wanted(state, item.file_id)
-        if replication and _matches(chunk, item):
+        replication = wanted(state, item.file_id, item.index)
+        is_new_shard = is_shard(item.index) and not chunk.committed and replication is not None
+        if is_new_shard and (chunk.generation, chunk.length) == (item.generation, item.length):
+            chunk = evolve(chunk, committed=True, sha256=item.sha256)
+        if replication is not None and _matches(chunk, item):
             _record(state, item, chunk, _known(state, item), replication)
             count += 1
-        elif not replication or not chunk.committed:
+        elif replication is None or not chunk.committed:
             _note_tried(state, item, chunk)
     return Changed(count)
 
 
 def _mark_garbage_abandoned(state: Transaction, item: ChunkCommit) -> ChunkRecord | None:
-    """What an interrupted writer left under a reserved id becomes garbage like any other."""
-    if item.index or ranges.unused(state, item.file_id, item.generation) is not ranges.Unused.ABANDONED:
+    """What an interrupted writer left under a reserved id becomes garbage like any other.  So does a shard that was
+    written while its file was deleted; only the job that wrote it reports one without a record, never an inventory."""
+    if is_shard(item.index):
+        is_issued = state.has_level(5) and may_delete(Generation(state.head.generation), item.generation)
+        if not is_issued or wanted(state, item.file_id, item.index) is not None:
+            return None
+    elif item.index or ranges.unused(state, item.file_id, item.generation) is not ranges.Unused.ABANDONED:
         return None
     chunk = ChunkRecord(item.generation, 1, False, 0, NO_HASH, (), ())
-    state.put_chunk(item.file_id, 0, chunk)
+    state.put_chunk(item.file_id, item.index, chunk)
     if state.garbage(item.file_id) is None:
         mark_garbage(state, item.file_id, was_committed=False)
     return chunk
@@ -185,6 +198,7 @@ def remove(state: Transaction, command: RemoveReplicas) -> Changed:
             nodes = tuple(node for node in chunk.nodes if node != command.node)
             tried = tried_with(chunk.tried, command.node)
             state.put_chunk(item.file_id, item.index, evolve(chunk, nodes=nodes, tried=tried))
-            state.put_short(item.file_id, item.index, len(nodes), wanted(state, item.file_id), may_be_dead=bool(nodes))
+            replication = wanted(state, item.file_id, item.index) or 0
+            state.put_short(item.file_id, item.index, len(nodes), replication, may_be_dead=bool(nodes))
             state.disturb(nodes)
     return Changed(count)

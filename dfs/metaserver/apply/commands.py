@@ -22,6 +22,7 @@ from dfs.protocol.limits import MAX_COMMITS, MAX_PLACEMENTS, MAX_TOGETHER, Sente
 from dfs.protocol.messages import ChunkCommit, FinishedUpload, NewUpload, Operation
 from dfs.protocol.messages.chunks import DurableReplicas
 from dfs.protocol.messages.users import User, UserName
+from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import MAX_REPLICATION, NOTHING, Name, PartKey, Properties, Replaces, Spec
 
 Command = object
@@ -306,6 +307,46 @@ class RemoveNode:
 class Place:
     file_id: U64
     index: U32
+
+
+@frozen
+class SetCopies:
+    """The files of these chunks get this number of copies.  A file without chunks is named with index 0."""
+
+    copies: U8
+    places: Annotated[tuple[Place, ...], AtMost(MAX_MOVES)]
+
+
+@frozen
+class PlacedPiece:
+    """A copy or a shard at a node, and the number of that replica once it is written."""
+
+    index: U32
+    node: U32
+    number: U64
+
+
+PlacedPieces = Annotated[tuple[PlacedPiece, ...], AtMost(MAX_REPLICATION)]
+
+
+@frozen
+class BeginPieces:
+    """These pieces of a chunk are about to be written."""
+
+    file_id: U64
+    index: U32
+    pieces: PlacedPieces
+
+
+@frozen
+class SwitchScheme:
+    """These pieces, by position, were read and give the committed bytes.  The chunk is to have them and no others."""
+
+    file_id: U64
+    index: U32
+    scheme: Scheme
+    per_machine: U8
+    pieces: PlacedPieces
 
 
 @frozen

@@ -14,10 +14,11 @@ from dfs.metaserver.apply.uploads import check_version, named_file, writer
 from dfs.metaserver.tables.queries import describe
 from dfs.metaserver.tables.quoting import quoted
 from dfs.metaserver.tables.records import KEPT, FileRecord, FileState, PartRecord, UploadRecord
+from dfs.metaserver.tables.schema import MULTIPARTS
 from dfs.metaserver.tables.transaction import Transaction, UploadCommitted
 from dfs.protocol.errors import BadRequest, FileExists
 from dfs.protocol.messages.files import FileInfo
-from dfs.protocol.values import APPEND, NOTHING, PartKey, check_properties
+from dfs.protocol.values import APPEND, NOTHING, FileSpec, PartKey, check_properties
 
 
 def commit(state: Transaction, command: CommitFile) -> FileInfo:
@@ -69,6 +70,9 @@ def _keep_content(state: Transaction, command: CommitFile, upload: UploadRecord)
 
 
 def _keep_part(state: Transaction, command: CommitFile, upload: UploadRecord, key: PartKey) -> FileInfo:
+    owner = state.get(MULTIPARTS, key.owner) if key.number else state.file(key.owner)
+    if owner is not None and owner.spec is not None:  # the part has its owner's copies, for the same reason
+        upload = evolve(upload, spec=evolve(upload.spec or FileSpec(), copies=owner.spec.copies))
     content = _keep_content(state, command, upload)
     part = PartRecord(command.file_id, command.file_id, 0, 0, command.size, command.wall_ms, upload.properties)
     if key.number:

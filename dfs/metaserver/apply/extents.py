@@ -31,7 +31,7 @@ from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest, FileNotFound, PreconditionFailed
 from dfs.protocol.messages import Source
 from dfs.protocol.messages.recipes import RECIPE_ROWS
-from dfs.protocol.values import NO_DIGEST, PartKey, extended_digest, file_digest
+from dfs.protocol.values import NO_DIGEST, FileSpec, PartKey, extended_digest, file_digest
 
 MAX_ROWS = 256
 """Rows that one entry adds, or takes away."""
@@ -227,7 +227,8 @@ def release(state: Transaction, file_id: int, file: FileRecord) -> None:
         if (rebuild := state.get(schema.REBUILD)) is not None and file_id <= rebuild.file_id:
             state.put(schema.DELETED, file_id, NumberRecord(state.index))
     elif state.has(schema.REFERENCES, file_id):
-        state.put_file(file_id, evolve(file, ends_ms=KEPT, history=None, spec=None))
+        spec = FileSpec(copies=file.spec.copies) if file.spec and file.spec.copies else None
+        state.put_file(file_id, evolve(file, ends_ms=KEPT, history=None, spec=spec))
     else:
         _mark_garbage(state, file_id, file)
 

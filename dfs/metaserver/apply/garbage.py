@@ -14,6 +14,7 @@ from dfs.metaserver.apply.commands import CollectGarbage
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest
+from dfs.protocol.redundancy import is_shard
 
 
 def collect(state: Transaction, command: CollectGarbage) -> Collected:
@@ -44,5 +45,5 @@ def free(state: Transaction, file_id: int, index: int, node: int) -> None:
         return
     state.put_chunk(file_id, index, None)
     state.put_short(file_id, index, 0, 0)
-    if chunk.committed:
+    if chunk.committed and not is_shard(index):
         state.head.chunks -= 1

@@ -254,8 +254,8 @@ def forget_replicas(state: Transaction, command: ForgetReplicas) -> Changed:
     count = 0
     for place in command.places:
         chunk = state.chunk(place.file_id, place.index)
-        replication = wanted(state, place.file_id)
-        if chunk is None or not replication:
+        replication = wanted(state, place.file_id, place.index)
+        if chunk is None or replication is None:
             free(state, place.file_id, place.index, command.node)
             count += 1
             continue

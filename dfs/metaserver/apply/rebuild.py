@@ -25,7 +25,16 @@ from dfs.metaserver.tables.quoting import quoted
 from dfs.metaserver.tables.records import ChunkRecord, FileRecord, FileState, RebuildRecord, UploadRecord
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest, FileExists, FileNotFound, Forbidden
-from dfs.protocol.messages import BeginRebuild, CommittedChunk, Operation, Recipe, RecoverFile, RecoverRecipe
+from dfs.protocol.messages import (
+    BeginRebuild,
+    CommittedChunk,
+    FoundShards,
+    Operation,
+    Recipe,
+    RecoverFile,
+    RecoverRecipe,
+)
+from dfs.protocol.redundancy import is_piece_of, is_shard, piece_length
 from dfs.protocol.values import LOST, NO_DIGEST, check_name, check_properties
 
 LEAP = 1 << 32
@@ -132,6 +141,9 @@ def _put_chunks(state: Transaction, command: RecoverFile) -> tuple[UploadRecord,
         record = ChunkRecord(chunk.generation, RECOVERED, True, chunk.length, chunk.sha256, (), ())
         state.put_chunk(command.file_id, chunk.index, record)
         state.put_short(command.file_id, chunk.index, 0, command.replication)
+    for found in command.shards:
+        if any(chunk.index == found.index for chunk in fresh):
+            _put_shards(state, command.file_id, found)
     state.head.chunks += len(fresh)
     upload = evolve(
         upload,
@@ -142,6 +154,25 @@ def _put_chunks(state: Transaction, command: RecoverFile) -> tuple[UploadRecord,
     )
     state.put_upload(command.file_id, upload)
     return upload, len(fresh)
+
+
+def _put_shards(state: Transaction, file_id: int, found: FoundShards) -> None:
+    """Record the shards of a chunk at no node, as chunks are.  Those that are missing get their hash when repair has
+    made them.  Raises BadRequest."""
+    chunk, hashes = state.chunk(file_id, found.index), {shard.index: shard.sha256 for shard in found.shards}
+    assert chunk is not None
+    if not hashes or not all(is_shard(index) and is_piece_of(index, found.index) for index in hashes):
+        raise BadRequest(f"the shards that are given for chunk {found.index} are not its own")
+    needed: tuple[int, ...] = ()
+    if found.scheme is not None and found.scheme.is_coded:
+        found.scheme.check()
+        needed = found.scheme.indexes(found.index)
+        state.put_chunk(file_id, found.index, evolve(chunk, scheme=found.scheme))
+        state.put_short(file_id, found.index, 0, 0)
+    for index in sorted({*hashes, *needed}):
+        length, sha256 = piece_length(index, chunk.length), hashes.get(index, NO_DIGEST)
+        state.put_chunk(file_id, index, evolve(chunk, committed=index in hashes, length=length, sha256=sha256))
+        state.put_short(file_id, index, 0, needed.count(index))
 
 
 def _is_new(state: Transaction, file_id: int, chunk: CommittedChunk) -> bool:

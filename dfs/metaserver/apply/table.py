@@ -42,6 +42,7 @@ from dfs.metaserver.apply import (
     rebuild,
     rename,
     settings,
+    shards,
     snapshots,
     trash,
     trims,
@@ -148,6 +149,10 @@ COMMANDS: dict[int, Row] = {
     142: Row(c.ExpireVersions, 5, folders.expire_versions),
     143: Row(m.SetLocking, 5, folders.set_locking),
     144: Row(m.SetLock, 5, locks.set_lock),
+    160: Row(m.SetPolicy, 5, shards.set_policy),
+    161: Row(c.SetCopies, 5, shards.set_copies),
+    162: Row(c.BeginPieces, 5, shards.begin),
+    163: Row(c.SwitchScheme, 5, shards.switch),
     180: Row(m.SetPublic, 5, users.set_public),
     200: Row(m.ChangeNotifyTarget, 5, notify.change_target),
 }

@@ -15,6 +15,7 @@ from dfs.metaserver.apply.commands import Retirement, RetireReplicas, TrimmedRep
 from dfs.metaserver.placement.replication import Stand, retirement_refusal
 from dfs.metaserver.tables.records import ChunkRecord, DesiredState, RetiredRecord, Standing
 from dfs.metaserver.tables.transaction import Transaction
+from dfs.protocol.redundancy import chunk_of, is_shard
 
 KEEP_MS = 3_600_000
 """A report of what a node held before it gave a replica up has arrived by then, or never will."""
@@ -34,31 +35,44 @@ def retire(state: Transaction, command: RetireReplicas) -> Retired:
 
 def _retire(state: Transaction, item: Retirement) -> bool:
     chunk = state.chunk(item.file_id, item.index)
-    replication = wanted(state, item.file_id)
+    replication = wanted(state, item.file_id, item.index)
     if chunk is None or not chunk.committed or not replication or chunk.generation != item.generation:
         return False
     recorded = _recorded(state, item, chunk)
     if retirement_refusal(item.node, item.number, item.survivors, recorded, replication):
         return False
-    state.remove_replica(item.node, item.file_id, item.index)
-    nodes = tuple(node for node in chunk.nodes if node != item.node)
-    tried = tried_with(chunk.tried, item.node)
-    state.put_chunk(item.file_id, item.index, evolve(chunk, nodes=nodes, tried=tried))
+    nodes = take_off(state, item.node, item.file_id, item.index)
     state.put_short(item.file_id, item.index, len(nodes), replication)
-    state.put_retired(
-        item.node, item.file_id, item.index, RetiredRecord(item.generation, item.number, state.index)
-    )
     state.disturb(nodes)
     return True
 
 
+def take_off(state: Transaction, node: int, file_id: int, index: int) -> tuple[int, ...]:
+    """Retire a recorded replica.  Returns the nodes of those that are left."""
+    chunk, replica = state.chunk(file_id, index), state.replica(node, file_id, index)
+    assert chunk is not None and replica is not None
+    state.remove_replica(node, file_id, index)
+    nodes = tuple(each for each in chunk.nodes if each != node)
+    state.put_chunk(file_id, index, evolve(chunk, nodes=nodes, tried=tried_with(chunk.tried, node)))
+    state.put_retired(node, file_id, index, RetiredRecord(chunk.generation, replica.number, state.index))
+    return nodes
+
+
+def _nodes_of_other_shards(state: Transaction, file_id: int, index: int) -> set[int]:
+    whole = state.chunk(file_id, chunk_of(index))
+    indexes = whole.scheme.indexes(chunk_of(index)) if whole and whole.scheme else ()
+    return {node for each in indexes if each != index and (shard := state.chunk(file_id, each)) for node in shard.nodes}
+
+
 def _recorded(state: Transaction, item: Retirement, chunk: ChunkRecord) -> dict[int, Stand]:
-    """The replica that goes and those that are said to stay, as they are recorded now."""
+    """The replica that goes and those that are said to stay, as they are recorded now.  A shard does not
+    leave a disk of its own for one that holds another shard of its chunk."""
     recorded: dict[int, Stand] = {}
+    shared = _nodes_of_other_shards(state, item.file_id, item.index)
     for node in (item.node, *(survivor.node for survivor in item.survivors)):
         replica = state.replica(node, item.file_id, item.index)
         if replica is not None and node in chunk.nodes:
-            recorded[node] = Stand(replica.number, stays(state, node))
+            recorded[node] = Stand(replica.number, stays(state, node) and (node not in shared or item.node in shared))
     return recorded
 
 
@@ -72,12 +86,20 @@ def trimmed(state: Transaction, command: TrimmedReplicas) -> Changed:
         if retired.gone_ms:
             if now - retired.gone_ms >= KEEP_MS:
                 state.put_retired(item.node, item.file_id, item.index, None)
+                _drop_if_unused(state, item.file_id, item.index)
                 count += 1
             continue
         state.put_retired(item.node, item.file_id, item.index, evolve(retired, gone_ms=max(1, now)))
         count += 1
         chunk = state.chunk(item.file_id, item.index)
-        if chunk is not None and item.node in chunk.tried and wanted(state, item.file_id):
+        if chunk is not None and item.node in chunk.tried and wanted(state, item.file_id, item.index) is not None:
             tried = tuple(node for node in chunk.tried if node != item.node)
             state.put_chunk(item.file_id, item.index, evolve(chunk, tried=tried))
     return Changed(count)
+
+
+def _drop_if_unused(state: Transaction, file_id: int, index: int) -> None:
+    """The record of a shard of a former scheme goes once no node can hold it or report it."""
+    shard = state.chunk(file_id, index) if is_shard(index) else None
+    if shard is not None and not shard.nodes and not shard.tried and wanted(state, file_id, index) == 0:
+        state.put_chunk(file_id, index, None)

@@ -34,7 +34,8 @@ async def round(leader: Leader) -> bool:
         have_all_told = bool(numbers) and all(map(leader.inventories.may_delete, numbers))
         collector.receive(reply, services.seconds(), have_all_told)
     collector.forget_gone(numbers)
-    for order in collector.plan(services.seconds(), set(filter(leader.may_delete, numbers))):
+    reachable = set(filter(leader.may_delete, numbers))
+    for order in collector.plan(services.seconds(), reachable, held=leader.conversions.writing):
         _order(leader, order)
     proposals = [Deferred.fromCoroutine(_propose(leader, command)) for command in collector.commands(AT_ONCE)]
     for _, result in await DeferredList(proposals, consumeErrors=True):

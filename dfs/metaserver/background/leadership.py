@@ -18,6 +18,7 @@ from twisted.logger import Logger
 from dfs.metaserver.apply import history
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.background import (
+    coding,
     failure_detector,
     folders,
     garbage,
@@ -52,6 +53,7 @@ JOBS: dict[str, tuple[float, Round]] = {
     "repair": (0.2, repair.round),
     "garbage": (0.5, garbage.round),
     "trims": (0.5, trims.round),
+    "coding": (0.2, coding.round),
     "node admin": (0.5, node_admin.round),
     "warnings": (2.0, warnings.round),
     "events": (2.0, housekeeping.record_events),

@@ -9,11 +9,13 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from dfs.metaserver.healing.pending import JOB_SECONDS, SLOWEST, Copy
+from dfs.metaserver.healing.conversion import by_health
+from dfs.metaserver.healing.pending import Copy
 from dfs.metaserver.healing.scans import answer
 from dfs.metaserver.leader.jobs import make_job
 from dfs.metaserver.leader.leader import Leader
-from dfs.protocol.messages import JobKind
+from dfs.protocol.messages import Job, JobKind, Recode
+from dfs.protocol.redundancy import chunk_of
 from dfs.protocol.security.keys import Spread
 from dfs.protocol.values import GrantKind
 
@@ -53,6 +55,21 @@ def _order(leader: Leader, copy: Copy) -> None:
     where = chunk.file_id, chunk.index, chunk.generation
     grant = leader.grants.sign(GrantKind.COPY, *where, spread=Spread((target,), 1))
     job = make_job(copy.job, kind, *where, chunk.length, chunk.sha256, (target,), grant)
+    if copy.is_rebuild:
+        job = _rebuild(leader, copy)
     if not copy.is_restore:
         services.roster.promise((copy.target,), chunk.length)
-    leader.jobs.put(copy.source, job, now + JOB_SECONDS + chunk.length / SLOWEST)
+    leader.jobs.put(copy.source, job, now + copy.seconds)
+
+
+def _rebuild(leader: Leader, copy: Copy) -> Job:
+    """The job that makes a lost shard from the others.  It must come out with the hash that is recorded."""
+    shard, siblings = copy.chunk, copy.chunk.siblings
+    assert shard.coded is not None
+    held = [(index, node) for index, each in siblings.items() for node in each.nodes if node in leader.services.roster]
+    ordered = by_health(held, {node: leader.view(node) for _, node in held})
+    sources = leader.pieces_to_read((index, node, siblings[index].sha256) for index, node in ordered)
+    output = leader.piece_to_write(shard.file_id, shard.generation, shard.index, copy.target, shard.sha256)
+    whole, recode = shard.coded.record, Recode(sources, (output,), shard.scheme.parity)
+    where = shard.file_id, chunk_of(shard.index), shard.generation
+    return make_job(copy.job, JobKind.RECODE, *where, whole.length, whole.sha256, recode=recode)

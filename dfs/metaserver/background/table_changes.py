@@ -7,7 +7,15 @@ from dfs.metaserver.apply.uploads import RECOVERED
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.tables import queries
 from dfs.metaserver.tables.records import NodeAdminRecord, NodeRecord, Standing
-from dfs.metaserver.tables.transaction import Event, FileEnded, NodeChanged, ShortChunk, UploadBegan, UploadCommitted
+from dfs.metaserver.tables.transaction import (
+    Event,
+    FileEnded,
+    NodeChanged,
+    ShortChunk,
+    SparePiece,
+    UploadBegan,
+    UploadCommitted,
+)
 
 
 async def load(leader: Leader) -> None:
@@ -28,6 +36,7 @@ async def round(leader: Leader) -> bool:
         return False
     if overflowed or not was_current:
         await load(leader)
+        leader.conversions.is_incomplete = True  # a walk finds the new files
     for event in events:
         await _happened(leader, event)
     leader.followed, leader.is_current = applied, True
@@ -64,7 +73,10 @@ async def _happened(leader: Leader, event: Event) -> None:
             leader.copies.short(event.file_id, event.index)
         case UploadBegan():
             leader.leases.began(event.file_id, event.epoch, leader.now_ms())
+        case SparePiece():
+            leader.conversions.offer((event.file_id, event.index))
         case UploadCommitted():
+            leader.conversions.file_committed(event.file_id, leader.services.seconds())
             leader.leases.ended(event.file_id)
         case FileEnded():
             leader.leases.ended(event.file_id)

@@ -15,6 +15,7 @@ from dfs.metaserver.healing.trimmer import STEP_SECONDS, Order, Verify, retireme
 from dfs.metaserver.leader.jobs import make_job
 from dfs.metaserver.leader.leader import Leader
 from dfs.protocol.messages import JobKind, Removal, RemovalKind, Survivor
+from dfs.protocol.redundancy import chunk_of
 from dfs.protocol.values import FileId, Generation, NodeNumber
 
 
@@ -50,6 +51,9 @@ async def _read_surplus(leader: Leader) -> None:
     if leader.active:
         views = {view.number: view for view in leader.views()}
         leader.trims.receive(reply, views, leader.may_delete, now)
+        for node, (file_id, index) in reply.replaced:
+            if leader.may_delete(node):
+                leader.conversions.offer((file_id, chunk_of(index)))
 
 
 async def _read_stale(leader: Leader) -> None:

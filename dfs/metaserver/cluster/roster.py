@@ -24,7 +24,7 @@ from dfs.protocol.values import NodeNumber, NodeState, Target
 
 def _machine(record: NodeRecord) -> str:
     """The host of its address, "" for a dead node, which shares nothing any more."""
-    return "" if record.standing == Standing.DEAD else record.address.rpartition(":")[0]
+    return "" if record.standing == Standing.DEAD else record.machine
 
 
 @define

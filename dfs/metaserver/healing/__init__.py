@@ -13,6 +13,7 @@
       unplaceable.py       chunks that are lost, or have no place
     balance.py           rebalancing: which nodes are too full; drains.py: which nodes are being emptied or removed
     trimmer.py           which surplus replicas to remove; stale.py: and which outdated ones
+    conversion.py        the decisions in a change of scheme
     collector.py         which replicas of deleted files to remove
     inventory_diff.py    what a node holds, compared with the record
     verifications.py     replicas that are read again because of reported damage

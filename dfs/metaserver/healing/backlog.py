@@ -24,6 +24,12 @@ class BacklogEntry:
     live: int
     urgency: int
 
+    @property
+    def holders(self) -> tuple[int, ...]:
+        """The nodes that could be the source: for a lost shard, those of the other shards."""
+        chunk = self.chunk
+        return chunk.others if chunk.coded is not None and self.live <= chunk.coded.scheme.parity else chunk.nodes
+
 
 TOGETHER = 64  # nodes that take turns, so that a short plan need not look at all nodes
 SHARE = 4  # one node may fill only this part of the backlog with its single copies, for it may be slow
@@ -65,7 +71,7 @@ class Backlog:
             self.drop(last)
         self._entries[key] = BacklogEntry(chunk, live, urgency)
         self.tally.count(chunk, live)
-        for node, queues in self._queues(chunk):
+        for node, queues in self._queues(self._entries[key]):
             queue = queues.get(urgency)
             if queue is None:
                 queue = queues[urgency] = OrderedDict()
@@ -99,7 +105,7 @@ class Backlog:
         if entry is None:
             return False
         self.tally.count(entry.chunk, entry.live, -1)
-        for node, queues in self._queues(entry.chunk):
+        for node, queues in self._queues(entry):
             queue = queues[entry.urgency]
             del queue[key]
             if not queue:
@@ -110,18 +116,18 @@ class Backlog:
     def stuck(self, idle: Collection[int], upto: int, most: int) -> list[BacklogEntry]:
         """Of the first ``most`` chunks up to that urgency those that no idle node has."""
         keys = islice((key for urgency in sorted(self._all) if urgency <= upto for key in self._all[urgency]), most)
-        return [self._entries[key] for key in keys if not any(n in idle for n in self._entries[key].chunk.nodes)]
+        return [self._entries[key] for key in keys if not any(n in idle for n in self._entries[key].holders)]
 
     def postpone(self, key: Key) -> None:
         """It cannot be copied now: the others of its urgency are tried first."""
         entry = self._entries.get(key)
         if entry is not None:
-            for _, queues in self._queues(entry.chunk):
+            for _, queues in self._queues(entry):
                 queues[entry.urgency].move_to_end(key)
 
-    def _queues(self, chunk: ChunkCopies) -> list[tuple[int, _Queues]]:
+    def _queues(self, entry: BacklogEntry) -> list[tuple[int, _Queues]]:
         found, of_source = [(ALL, self._all)], self._of_source
-        for node in dict.fromkeys(chunk.nodes + chunk.retired):
+        for node in dict.fromkeys(entry.holders + entry.chunk.retired):
             queues = of_source.get(node)
             if queues is None:
                 queues = of_source[node] = {}

@@ -70,4 +70,5 @@ class Balance:
         source = self.source(chunk)
         if source is None or len(chunk.nodes) > chunk.wanted:
             return False
-        return any(node not in chunk.nodes and node in views for node in self.underfull)
+        taken = chunk.nodes + chunk.others
+        return any(node not in taken and node in views for node in self.underfull)

@@ -6,13 +6,23 @@ from collections.abc import Callable, Collection, Mapping
 
 from dfs.metaserver.healing.balance import Balance
 from dfs.metaserver.healing.broken_links import BrokenLinks
+from dfs.metaserver.healing.debt import live_copies
 from dfs.metaserver.healing.idle_nodes import IdleNodes
 from dfs.metaserver.healing.pending import Copy
 from dfs.metaserver.healing.streams import Streams
 from dfs.metaserver.placement import policy as placement
 from dfs.metaserver.placement.policy import NodeView
-from dfs.metaserver.placement.racks import closeness
-from dfs.metaserver.placement.replication import Need, counting, need, room_of, staying, surplus
+from dfs.metaserver.placement.racks import closeness, closeness_by, counts
+from dfs.metaserver.placement.replication import (
+    Need,
+    counting,
+    need,
+    room_of,
+    shard_crowding,
+    shard_need,
+    staying,
+    surplus,
+)
 from dfs.metaserver.tables.queries import ChunkCopies
 from dfs.metaserver.tables.records import MAX_NODES_OF_A_CHUNK
 from dfs.protocol.values import NodeState
@@ -32,7 +42,8 @@ class CopyChoice:
         self._chunk, self._urgency, self._idle = chunk, urgency, idle
         living = idle.living
         stay = staying(chunk.nodes, living)
-        self._excluded = idle.excluded(chunk.length, chunk.nodes + chunk.retired if chunk.retired else chunk.nodes)
+        self._others = chunk.others
+        self._excluded = idle.excluded(chunk.length, chunk.nodes + chunk.retired + self._others)
         self._goes: int | None = None  # the node whose replica is badly placed
         if urgency == Need.RACK:
             self._goes = max(stay, key=lambda node: (self._closeness(node, stay), node))
@@ -40,6 +51,17 @@ class CopyChoice:
             self._goes = balance.source(chunk)
             self._excluded = (living.keys() - balance.underfull).union(self._excluded)
         self._near = [living[node].rack for node in stay if node != self._goes]
+        if chunk.coded is not None:
+            self._near = [living[node].rack for node in staying(self._others, living)]
+            self._avoid_full_machines()
+
+    def _avoid_full_machines(self) -> None:
+        """A shard goes to a machine that already has as many as may be lost only if there is no other place."""
+        parity, counted = self._chunk.scheme.parity, counts(self._near)
+        full = (node for node, view in self._idle.living.items() if closeness_by(view.rack, counted)[-1] >= parity)
+        excluded = {*self._excluded, *full}
+        if self._idle.places[0].has_besides(excluded):
+            self._excluded = excluded
 
     def _closeness(self, node: int, among: Collection[int]) -> tuple[int, ...]:
         others = [self._idle.living[other].rack for other in among if other != node]
@@ -72,14 +94,19 @@ class CopyChoice:
         if self._goes is None:
             return True
         living = self._idle.living
-        then = closeness(living[target].rack, self._near)
-        now = closeness(living[self._goes].rack, self._near)
+        if self._chunk.coded is None:
+            then, now = (closeness(living[node].rack, self._near) for node in (target, self._goes))
+        else:
+            parity = self._chunk.scheme.parity
+            then, now = (shard_crowding(node, self._others, parity, living) for node in (target, self._goes))
         return then < now if self._urgency == Need.RACK else then <= now
 
     def source(self, target: int, streams: Streams, links: BrokenLinks, now: float) -> int | None:
-        """The most reliable one: no recent failures, alive, least busy."""
+        """The most reliable one: no recent failures, alive, least busy.  A lost shard is rebuilt by a node that has
+        another shard."""
         living, idle = self._idle.living, self._idle.nodes
-        live = [node for node in counting(self._chunk.nodes, living) if node in idle and node != target]
+        holders = counting(self._chunk.nodes, living) or counting(self._others, living)
+        live = [node for node in holders if node in idle and node != target]
         if len(live) < 2:
             return live[0] if live else None
         return min(
@@ -94,6 +121,16 @@ class CopyChoice:
 
 
 LOST = "no live replica"
+
+
+def urgency_of(chunk: ChunkCopies, views: Mapping[int, NodeView], racks: placement.Racks) -> int:
+    """How urgently a chunk or a shard needs another replica: a Need, or the number of its live copies."""
+    if chunk.coded is None:
+        return need(chunk.nodes, chunk.wanted, views, racks)
+    live, stay, parity = live_copies(chunk, views), staying(chunk.nodes, views), chunk.scheme.parity
+    if live <= parity or not stay:
+        return live if live <= parity else Need.LEAVING
+    return shard_need(stay[0], chunk.others, parity, views, racks) if len(stay) == 1 else Need.NOTHING
 
 
 class ChunkNeeds:
@@ -120,7 +157,7 @@ class ChunkNeeds:
         """
         if self._racks is None:
             self._racks = placement.Racks(self._nodes.values())
-        urgency = need(copies.nodes, copies.wanted, self._nodes, self._racks)
+        urgency = urgency_of(copies, self._nodes, self._racks)
         if urgency != Need.NOTHING or balance is None or self.has_surplus(copies):
             return urgency
         key = (copies.file_id, copies.index)
@@ -136,7 +173,7 @@ class ChunkNeeds:
             return ""
         if live == 0:
             return LOST
-        has_place = urgency > Need.LEAVING or self._idle.has_place(copies.length, copies.nodes)
+        has_place = urgency > Need.LEAVING or self._idle.has_place(copies.length, copies.nodes + copies.others)
         return "" if has_place else NO_ROOM
 
     def reason(self, copies: ChunkCopies) -> str:
@@ -144,12 +181,12 @@ class ChunkNeeds:
         urgency = self.urgency(copies)
         if urgency > Need.LEAVING:
             return ""
-        return self.obstacle(copies, len(counting(copies.nodes, self._nodes)), urgency)
+        return self.obstacle(copies, live_copies(copies, self._nodes), urgency)
 
     def is_whole_with(self, copy: Copy) -> bool:
         """Whether its chunk needs nothing more once the copy is made, neither a copy nor a removal."""
         nodes, wanted = (*copy.chunk.nodes, copy.target), copy.chunk.wanted
-        if copy.is_restore or len(nodes) > MAX_NODES_OF_A_CHUNK or self._racks is None:
+        if copy.is_restore or copy.chunk.coded or len(nodes) > MAX_NODES_OF_A_CHUNK or self._racks is None:
             return False
         is_whole = need(nodes, wanted, self._nodes, self._racks) == Need.NOTHING
         return is_whole and surplus(nodes, wanted, self._nodes) is None

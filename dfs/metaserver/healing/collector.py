@@ -10,7 +10,7 @@ node is back.  Orders have deadlines; what failed is ordered again by a later sw
 from __future__ import annotations
 
 from collections import OrderedDict
-from collections.abc import Collection
+from collections.abc import Collection, Container
 from itertools import islice
 
 from attrs import define, field, frozen
@@ -165,8 +165,13 @@ class Collector:
             if have_all_told:
                 work.freed = [Freed(index, NOBODY) for index, nodes in page.chunks if not nodes]
 
-    def plan(self, now: float, reachable: Collection[int], limit: int = 1024) -> list[Delete]:
-        """New orders, to nodes in ``reachable`` (those that are not dead); others keep their place on the record."""
+    def plan(
+        self, now: float, reachable: Collection[int], limit: int = 1024, held: Container[int] = ()
+    ) -> list[Delete]:
+        """New orders, to nodes in ``reachable`` (those that are not dead); others keep their place on the record.
+
+        :param held: files that wait, because shards of them are still being written.
+        """
         if self._reachable is not None and any(node not in self._reachable for node in reachable):
             self._missed = True
         self._reachable = reachable
@@ -179,7 +184,7 @@ class Collector:
             for index, node in work.to_order:
                 if node not in reachable:
                     continue
-                if len(orders) >= limit or self._busy.get(node, 0) >= ORDERS_PER_NODE:
+                if file_id in held or len(orders) >= limit or self._busy.get(node, 0) >= ORDERS_PER_NODE:
                     kept.append((index, node))
                     continue
                 order = Delete(self._next_job, node, file_id, index, work.bound, work.evidence)

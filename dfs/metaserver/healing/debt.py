@@ -8,12 +8,13 @@ copied, and not for chunks that have no place.
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 
 from attrs import define, frozen
 
 from dfs.metaserver.healing.rate_limit import RateLimit
 from dfs.metaserver.placement.policy import NodeView
+from dfs.metaserver.placement.replication import counting
 from dfs.metaserver.tables.queries import ChunkCopies
 from dfs.protocol.messages import Redundancy
 from dfs.protocol.values import NodeState
@@ -63,6 +64,16 @@ class Meter:
             self._began = None
 
 
+def live_copies(chunk: ChunkCopies, views: Mapping[int, NodeView]) -> int:
+    """How many more lost disks would make the chunk unreadable.  A shard that is there counts as whole; one that is
+    lost is as urgent as a chunk with so many copies."""
+    own = len(counting(chunk.nodes, views))
+    if chunk.coded is None:
+        return own
+    live = chunk.scheme.pieces if own else sum(bool(counting(each.nodes, views)) for each in chunk.coded.shards)
+    return max(0, chunk.scheme.tolerance(live) + 1)
+
+
 @define
 class Tally:
     """Sums of chunks that lack copies: ``single`` ones have one live copy, ``lost`` ones none.  Chunks whose replicas
@@ -75,10 +86,10 @@ class Tally:
 
     def count(self, chunk: ChunkCopies, live: int, by: int = 1) -> None:
         """A chunk with ``live`` copies more, or (``by`` = -1) less."""
-        if chunk.scheme.is_whole(live):
+        if live > chunk.scheme.parity:
             return
         self.chunks += by
-        self.bytes += by * chunk.length * (chunk.wanted - live)
+        self.bytes += by * chunk.length * (1 if chunk.coded else chunk.wanted - live)
         self.single += by * (live == 1)
         self.lost += by * (live == 0)
 

@@ -19,6 +19,7 @@ from dfs.metaserver.tables import queries, schema
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.digests import digest_of, replica_hash
 from dfs.protocol.messages import ChunkCommit, DurableReplica, HeldReplica, Inventory, RangeDigest
+from dfs.protocol.redundancy import is_shard
 from dfs.protocol.values import HISTORY_SHIFT, Generation, NodeNumber
 
 MAX_COMPARED = 1000  # records looked at by one call
@@ -112,9 +113,10 @@ def _found(
             found += [_told(node, each) for each, kind in zip(replicas, kinds, strict=True) if kind is Unused.ABANDONED]
             unknown += kinds.count(None)
             continue
-        ended = queries.upload(store, file_id) is None and queries.copies(store, file_id, index) is None
+        ended = queries.upload(store, file_id) is None and queries.in_force(store, file_id, index) is None
         for each in replicas:
             same = chunk.committed and (each.generation, each.sha256) == (chunk.generation, chunk.sha256)
+            same |= is_shard(index) and not chunk.committed and each.generation == chunk.generation  # not reported yet
             if each.generation >> HISTORY_SHIFT != issued >> HISTORY_SHIFT and not same:
                 unknown += 1
                 continue

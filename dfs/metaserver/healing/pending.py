@@ -6,9 +6,8 @@ from collections.abc import Mapping
 
 from attrs import define, frozen
 
-from dfs.metaserver.healing.debt import Tally
+from dfs.metaserver.healing.debt import Tally, live_copies
 from dfs.metaserver.placement.policy import NodeView
-from dfs.metaserver.placement.replication import counting
 from dfs.metaserver.tables.queries import ChunkCopies, Key
 
 
@@ -26,6 +25,16 @@ class Copy:
     @property
     def is_restore(self) -> bool:
         return self.source == self.target
+
+    @property
+    def is_rebuild(self) -> bool:
+        """Whether the source has to make a lost shard from the others."""
+        return not self.is_restore and self.source not in self.chunk.nodes
+
+    @property
+    def seconds(self) -> float:
+        """How long it may take."""
+        return JOB_SECONDS + self.chunk.length * self.chunk.scheme.data / SLOWEST
 
 
 JOB_SECONDS = 30.0  # a job's deadline, plus a second for each SLOWEST bytes
@@ -58,7 +67,7 @@ class PendingCopies:
 
     def begin(self, key: Key, copy: Copy, now: float) -> None:
         """The chunk is copied."""
-        pending = PendingCopy(copy, now + JOB_SECONDS + copy.chunk.length / SLOWEST)
+        pending = PendingCopy(copy, now + copy.seconds)
         self._of_job[copy.job] = self._of_key[key] = pending
 
     def end(self, job: int) -> PendingCopy | None:
@@ -94,5 +103,5 @@ class PendingCopies:
         """The sums of their chunks."""
         found = Tally()
         for pending in self._of_job.values():
-            found.count(pending.copy.chunk, len(counting(pending.copy.chunk.nodes, nodes)))
+            found.count(pending.copy.chunk, live_copies(pending.copy.chunk, nodes))
         return found

@@ -19,6 +19,8 @@ Rules, and what they are for:
   (dfs.metaserver.healing.unplaceable);
 - a chunk is read from the tables before it is planned, and again after each result: nothing is planned for a file that
   has ended, and a chunk that lacks two copies with one possible target gets one now and one when a node joins;
+- a shard is healed like a chunk that wants one replica, on a node that has no other shard of its chunk.  Only one
+  shard of a chunk is worked on at a time, so two never choose the same node;
 - each copy has a deadline, each failure a delay: a chunk is in exactly one of backlog, pending, retries, unplaceable,
   and leaves each of them by time or by an event, so nothing waits for ever for what was forgotten;
 - the copies and the bytes/s of a node are limited, as source and target together, and more so while clients use it;
@@ -39,7 +41,7 @@ from dfs.metaserver.healing.backlog import Backlog, BacklogEntry
 from dfs.metaserver.healing.balance import Balance
 from dfs.metaserver.healing.broken_links import BrokenLinks
 from dfs.metaserver.healing.choice import ChunkNeeds, CopyChoice
-from dfs.metaserver.healing.debt import Debt, Work, debt_of
+from dfs.metaserver.healing.debt import Debt, Work, debt_of, live_copies
 from dfs.metaserver.healing.drains import Drains, left_behind
 from dfs.metaserver.healing.idle_nodes import IdleNodes
 from dfs.metaserver.healing.pending import Copy, PendingCopies
@@ -208,6 +210,7 @@ class Planner:
         copy = pending.copy
         self._streams.end(copy)
         key = (copy.chunk.file_id, copy.chunk.index)
+        self._look_at_siblings(copy.chunk)
         if succeeded:
             self._retries.forgive(key)
             self.links.succeeded(copy.source, copy.target)
@@ -272,9 +275,10 @@ class Planner:
             self._retries.forgive(key)
             self._unplaceable.forgive(key)
             return
-        holders = counting(copies.nodes, self._nodes)
-        live = len(holders)
-        crowd = -holders[0] if urgency == 1 else urgency
+        holders, live = counting(copies.nodes, self._nodes), live_copies(copies, self._nodes)
+        crowd = -holders[0] if urgency == 1 and holders else urgency
+        if scan is not None and not holders:  # the other lost shards of its chunk have become more urgent
+            self._look_at_siblings(copies)
         if scan is not None and scan.again is not None and not is_known:
             self._scans.found((crowd, urgency), copies, live)
         if reason := self._needs.obstacle(copies, live, urgency):
@@ -288,6 +292,12 @@ class Planner:
             if missed is not None:
                 self._scans.missed(missed, self._nodes, missed.urgency)
 
+    def _look_at_siblings(self, shard: ChunkCopies) -> None:
+        """What is known of the waiting shards of the same chunk is out of date."""
+        for key in ((shard.file_id, index) for index in shard.siblings):
+            if self._backlog.drop(key) or key in self._unplaceable.held:
+                self._looks[key] = None
+
     def _urgency(self, key: Key, copies: ChunkCopies) -> int:
         """See dfs.metaserver.placement.replication; also reports surplus replicas."""
         urgency = self._needs.urgency(copies, self.balance)
@@ -300,7 +310,7 @@ class Planner:
         return self._backlog.drop(key) | self._unplaceable.drop(key)
 
     def _put_unplaceable(self, copies: ChunkCopies, reason: str, now: float, scan: Request | None = None) -> None:
-        key, live = (copies.file_id, copies.index), len(counting(copies.nodes, self._nodes))
+        key, live = (copies.file_id, copies.index), live_copies(copies, self._nodes)
         at = self._scans.home(copies, self._nodes)
         met_by = None if scan is None else scan.scan if scan.again is None else SWEEP
         self._unplaceable.put(key, copies, live, reason, at, met_by, now)
@@ -354,6 +364,8 @@ class Planner:
 
     def _try(self, key: Key, chunk: ChunkCopies, urgency: int, now: float) -> Copy | None:
         """A copy of the chunk, None where it must wait; unplaceable where no node could take it even if idle."""
+        if any((chunk.file_id, index) in self._pending for index in chunk.siblings):
+            return None
         choice = CopyChoice(chunk, urgency, self._idle, self.balance)
         may_restore = chunk.retired and (key not in self._retries.refused or not counting(chunk.nodes, self._nodes))
         restored = choice.restorable() if may_restore else None

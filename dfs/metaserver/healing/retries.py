@@ -7,10 +7,9 @@ from heapq import heappop, heappush
 
 from attrs import define, field
 
-from dfs.metaserver.healing.debt import Tally
+from dfs.metaserver.healing.debt import Tally, live_copies
 from dfs.metaserver.healing.pending import Copy
 from dfs.metaserver.placement.policy import NodeView
-from dfs.metaserver.placement.replication import counting
 from dfs.metaserver.tables.queries import ChunkCopies, Key
 
 BACK_OFF = (1.0, 60.0)  # seconds: the first delay, doubled by each failure, and the longest
@@ -45,7 +44,7 @@ class Retries:
         """The sums of what waits."""
         found = Tally()
         for chunk in self.chunks.values():
-            found.count(chunk, len(counting(chunk.nodes, nodes)))
+            found.count(chunk, live_copies(chunk, nodes))
         return found
 
     def forgive(self, key: Key) -> None:

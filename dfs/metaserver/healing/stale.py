@@ -60,14 +60,14 @@ def is_stale(generation: int, committed: int) -> bool:
 
 def answer(store: IKeyValueStore, asked: Iterable[Stale]) -> list[tuple[Stale, ChunkCopies | None]]:
     """What is committed of each chunk now, None for nothing; on the thread of the tables."""
-    return [(stale, queries.copies(store, stale.file_id, stale.index)) for stale in asked]
+    return [(stale, queries.in_force(store, stale.file_id, stale.index)) for stale in asked]
 
 
 def may_go(stale: Stale, copies: ChunkCopies | None, views: Mapping[int, NodeView]) -> bool:
     """Whether the record allows the order."""
     if copies is None or not is_stale(stale.generation, copies.generation):
         return False
-    return len(staying(copies.nodes, views)) >= copies.wanted
+    return copies.is_whole_on(staying(copies.nodes + copies.others, views))
 
 
 class StaleReplicas:

@@ -65,6 +65,7 @@ class Reply:
     rows: tuple[Row, ...]
     orphans: tuple[Trimmed, ...]  # retired, of chunks that are gone; and reported long ago
     after: bytes | None
+    replaced: tuple[tuple[int, Key], ...] = ()  # node and piece: retired by a change of scheme, and not reported gone
 
 
 def answer(store: IKeyValueStore, request: Request) -> Reply:
@@ -75,7 +76,9 @@ def answer(store: IKeyValueStore, request: Request) -> Reply:
         page = queries.retired_page(store, request.after, PAGE)
         keys += [key for _, key, record in page if not record.gone_ms]
     rows = tuple(_row(store, key) for key in dict.fromkeys(keys))
-    living = {row.key for row in rows if row.copies is not None}
+    others = {row.key for row in rows if row.copies is None and queries.in_force(store, *row.key) is not None}
+    living = others | {row.key for row in rows if row.copies is not None}
+    replaced = tuple((node, key) for node, key, record in page if key in others and not record.gone_ms)
     head = queries.head(store)
     now_ms = head.time_ms if head is not None else 0
     orphans = tuple(
@@ -84,7 +87,7 @@ def answer(store: IKeyValueStore, request: Request) -> Reply:
         if (now_ms - record.gone_ms >= KEEP_MS if record.gone_ms else key not in living)
     )
     after = queries.retired_place(page[-1][0], page[-1][1]) if len(page) == PAGE else None
-    return Reply(request, rows, orphans, after)
+    return Reply(request, rows, orphans, after, replaced)
 
 
 def _row(store: IKeyValueStore, key: Key) -> Row:
@@ -285,7 +288,8 @@ def _new(
     row: Row, copies: ChunkCopies, views: Mapping[int, NodeView], may_delete: Callable[[int], bool], now: float
 ) -> Trim | None:
     """A chunk with more sound replicas than wanted."""
-    found = surplus(copies.nodes, copies.wanted, views)
+    parity = copies.scheme.parity if copies.coded else 0
+    found = surplus(copies.nodes, copies.wanted, views, copies.others, parity)
     if found is None or not may_delete(found[0]) or found[0] not in row.numbers:
         return None
     goes, others = found

@@ -11,12 +11,12 @@ from collections.abc import Callable, Collection
 
 from attrs import frozen
 
-from dfs.protocol.messages import Job, JobKind, Removal
+from dfs.protocol.messages import Job, JobKind, Recode, Removal, RemovalKind
 from dfs.protocol.values import FileId, Generation, Grant, Target
 
 MAX_WAITING = 1000
 """Jobs that wait for one node; more are dropped, as if lost on the way."""
-_PRECEDENCE = {JobKind.COPY: 0, JobKind.RESTORE: 0, JobKind.VERIFY: 1, JobKind.DELETE: 2, JobKind.TRIM: 2}
+_PRECEDENCE = {JobKind.VERIFY: 1, JobKind.DELETE: 2, JobKind.TRIM: 2}  # what makes a replica comes first
 
 TERM_SHIFT = 32  # a job's number: the term, two bits for its kind, a count
 KIND_SHIFT = 30
@@ -38,9 +38,16 @@ def make_job(
     targets: tuple[Target, ...] = (),
     grant: Grant | None = None,
     removal: Removal | None = None,
+    recode: Recode | None = None,
 ) -> Job:
     """A job for the replica of a chunk; see dfs.protocol.messages for what each kind needs."""
-    return Job(number, kind, FileId(file_id), index, Generation(generation), length, sha256, targets, grant, removal)
+    chunk = FileId(file_id), index, Generation(generation)
+    return Job(number, kind, *chunk, length, sha256, targets, grant, removal, recode)
+
+
+def needs_shards(job: Job) -> bool:
+    """Whether only a chunk server that knows erasure coding can read the job."""
+    return job.kind is JobKind.RECODE or (job.removal is not None and job.removal.kind is RemovalKind.RECODED)
 
 
 @frozen
@@ -85,7 +92,7 @@ class Jobs:
             return ()
         for number in [number for number, each in waiting.items() if each.expires <= now]:
             self._expired(waiting.pop(number).job)
-        jobs = sorted((each.job for each in waiting.values()), key=lambda job: _PRECEDENCE[job.kind])
+        jobs = sorted((each.job for each in waiting.values()), key=lambda job: _PRECEDENCE.get(job.kind, 0))
         return tuple(jobs[:limit])
 
     def drop(self, node: int) -> None:

@@ -6,6 +6,8 @@ with each other and with the requests (dfs.metaserver.requests).
 
 from __future__ import annotations
 
+from collections.abc import Iterable
+
 from twisted.logger import Logger
 
 from dfs.metaserver.apply import events as eventlog
@@ -25,6 +27,7 @@ from dfs.metaserver.healing.verifications import Verifications
 from dfs.metaserver.leader.activity import Activity
 from dfs.metaserver.leader.allocation import Allocation
 from dfs.metaserver.leader.clock import ClusterClock
+from dfs.metaserver.leader.conversions import Conversions
 from dfs.metaserver.leader.grants import Grants
 from dfs.metaserver.leader.inventories import InventoryTurns
 from dfs.metaserver.leader.jobs import Jobs, first_job
@@ -34,11 +37,13 @@ from dfs.metaserver.leader.periodic import Periodic
 from dfs.metaserver.leader.reserved_ids import ReservedIds
 from dfs.metaserver.placement.policy import NodeView
 from dfs.metaserver.services import Services
-from dfs.metaserver.tables import queries
+from dfs.metaserver.tables import conversions, queries
 from dfs.metaserver.tables.records import NodeAdminRecord
-from dfs.protocol.errors import NotReady
-from dfs.protocol.messages import Job, JobKind
-from dfs.protocol.values import NodeState
+from dfs.protocol.errors import NotReady, Unavailable
+from dfs.protocol.messages import FolderPolicy, Job, JobKind, PieceOrder
+from dfs.protocol.messages.chunks import MAX_PIECES
+from dfs.protocol.security.keys import Spread
+from dfs.protocol.values import GrantKind, NodeState
 
 _log = Logger()
 
@@ -51,6 +56,7 @@ class Leader:
     :ivar followed: the log entry up to which it has heard of every change of the tables; unless ``is_current``, some
         are missing.
     :ivar copies, trims, stale, garbage: which copies to make, which surplus, outdated and deleted replicas to remove.
+    :ivar conversions: chunks that are to get another scheme.
     :ivar verifications: replicas that nodes are asked to read again.
     :ivar periodic: its periodic jobs by name.
     """
@@ -76,6 +82,7 @@ class Leader:
         self.stale = StaleReplicas(first_job(term, JobKind.TRIM) + (1 << 29))  # the upper half of these numbers
         self.garbage = Collector(first_job(term, JobKind.DELETE))
         self.verifications = Verifications(first_job(term, JobKind.VERIFY))
+        self.conversions = Conversions(first_job(term, JobKind.COPY) + (1 << 29))
         self.removals = Removals()
         self.copies.on_surplus = self.trims.offer
         self.copies.on_unplaceable = self.activity.unplaceable
@@ -159,6 +166,26 @@ class Leader:
         )
         return Balance(loads, threshold)
 
+    def pieces_to_read(self, held: Iterable[tuple[int, int, bytes]]) -> tuple[PieceOrder, ...]:
+        """The sources of a RECODE job, from (index, node, hash)."""
+        found = ((index, self.services.roster.target(node), sha256) for index, node, sha256 in held)
+        return tuple(PieceOrder(index, target, sha256) for index, target, sha256 in found if target)[:MAX_PIECES]
+
+    def piece_to_write(self, file_id: int, generation: int, index: int, node: int, sha256: bytes | None) -> PieceOrder:
+        """An output of a RECODE job, with its grant.  Raises Unavailable if the node was removed."""
+        if (target := self.services.roster.target(node)) is None:
+            raise Unavailable(f"node {node} was removed")
+        grant = self.grants.sign(GrantKind.COPY, file_id, index, generation, spread=Spread((target,), 1))
+        return PieceOrder(index, target, sha256 or bytes(32), grant)
+
+    async def policies(self, most: int) -> list[FolderPolicy]:
+        """The first of those that are set, by folder."""
+        found, after = await self.services.database.look(conversions.policies, None)
+        while after is not None and len(found) < most:
+            more, after = await self.services.database.look(conversions.policies, after)
+            found += more
+        return found[:most]
+
     def node_changed(self, number: int) -> None:
         """The node's state may have changed: the one place that tells everything that depends on it."""
         entry = self.services.roster.entry(number)
@@ -169,6 +196,8 @@ class Leader:
         self.services.roster.changed.add(number)
         for each in (number, *self.services.roster.neighbours(number)):  # whose place it may have changed
             self.copies.node(self.view(each))
+        if state is not former:
+            self.conversions.nodes_changed()
         if former is not None and state is not former:
             _log.info("{node} is now {state}", node=entry.record.name, state=state.name.lower())
         if state is NodeState.DEAD and former is not NodeState.DEAD:
@@ -200,8 +229,9 @@ class Leader:
 
     def _job_expired(self, job: Job) -> None:
         """Nobody took the job: it failed."""
+        self.conversions.ended(job.job, None)
         match job.kind:
-            case JobKind.COPY | JobKind.RESTORE:
+            case JobKind.COPY | JobKind.RESTORE | JobKind.RECODE:
                 self.copies.result(job.job, False, self.services.seconds())
             case JobKind.DELETE:
                 self.garbage.result(job.job, False)

@@ -22,7 +22,7 @@ from collections.abc import Callable, Collection, Iterable, Sequence
 from attrs import field, frozen
 
 from dfs.metaserver.placement.candidates import Candidates
-from dfs.metaserver.placement.racks import closeness
+from dfs.metaserver.placement.racks import closeness, crowding
 from dfs.protocol.values import CHUNK_SIZE, MAX_CHUNK_SIZE, NodeState
 
 RESERVE = 64 << 20  # free bytes that a node keeps for its own needs
@@ -160,6 +160,16 @@ class Racks:
             if len(self._known) >= _MOST_KNOWN:
                 self._known.clear()
             self._known[key] = any(self._better(place, key) for place in range(len(key)))
+        return self._known[key]
+
+    def has_better(self, rack: str, others: Sequence[str], parity: int) -> bool:
+        """The same for one shard in ``rack``, whose chunk has the other shards in ``others``."""
+        key = (f"\0{parity}", rack, *sorted(others))
+        if key not in self._known:
+            if len(self._known) >= _MOST_KNOWN:
+                self._known.clear()
+            now = crowding(rack, others, parity)
+            self._known[key] = any(crowding(each, others, parity) < now for each in self._racks)
         return self._known[key]
 
     def _better(self, place: int, racks: tuple[str, ...]) -> bool:

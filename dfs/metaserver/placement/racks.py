@@ -48,3 +48,10 @@ def closeness_by(rack: str, counted: Mapping[str, int]) -> tuple[int, ...]:
 def closeness(rack: str, others: Sequence[str]) -> tuple[int, ...]:
     """How many of ``others`` share the rack's path, a number for each level; the first level weighs most."""
     return closeness_by(rack, counts(others))
+
+
+def crowding(rack: str, others: Sequence[str], parity: int) -> tuple[int, ...]:
+    """:func:`closeness` for a shard.  What weighs most is by how many shards its machine would exceed ``parity``,
+    because then the loss of that one machine makes the chunk unreadable."""
+    near = closeness(rack, others)
+    return (max(0, near[-1] + 1 - parity), *near)

@@ -18,7 +18,7 @@ from attrs import frozen
 
 from dfs.metaserver.placement import policy as placement
 from dfs.metaserver.placement.policy import NodeView
-from dfs.metaserver.placement.racks import closeness
+from dfs.metaserver.placement.racks import closeness, crowding
 from dfs.protocol.messages import DurableReplica
 from dfs.protocol.values import MAX_CHUNK_SIZE, NodeState
 
@@ -57,18 +57,39 @@ def need(nodes: Sequence[int], wanted: int, views: Mapping[int, NodeView], racks
     return Need.NOTHING
 
 
-def surplus(nodes: Sequence[int], wanted: int, views: Mapping[int, NodeView]) -> tuple[int, tuple[int, ...]] | None:
+def shard_need(
+    node: int, others: Sequence[int], parity: int, views: Mapping[int, NodeView], racks: placement.Racks
+) -> int:
+    """Whether a shard that stays at ``node`` is to move, because of where the ``others`` of its chunk are."""
+    near = [views[other].rack for other in staying(others, views)]
+    return Need.RACK if node in others or racks.has_better(views[node].rack, near, parity) else Need.NOTHING
+
+
+def shard_crowding(node: int, others: Sequence[int], parity: int, views: Mapping[int, NodeView]) -> tuple[int, ...]:
+    """How bad a place ``node`` is for a shard: worst of all if it holds another shard of the chunk."""
+    return (node in others, *crowding(views[node].rack, [views[each].rack for each in staying(others, views)], parity))
+
+
+def surplus(
+    nodes: Sequence[int], wanted: int, views: Mapping[int, NodeView], others: Sequence[int] = (), parity: int = 0
+) -> tuple[int, tuple[int, ...]] | None:
     """(the node whose replica is to go, those that stay), None where nothing is surplus.
 
     Nodes that are down, leave, or came back only a moment ago neither lose their replica nor are a reason to remove
     another one: a node that comes and goes costs no second copy.  The replica closest to the others goes; among
     equals that of the fullest node, by what is recorded there: what a node removed still fills its disk from the
     quarantine, and would make it lose replicas again and again.
+
+    :param others: for a shard, the nodes of the other shards of its chunk, of which ``parity`` may be lost.
     """
     sound = [node for node in staying(nodes, views) if views[node].state is NodeState.ALIVE and views[node].settled]
     if len(sound) <= wanted or wanted < 1:
         return None
-    goes = max(sound, key=lambda node: (_closeness(node, sound, views), _fullness(views[node]), node))
+    crowded = {
+        node: shard_crowding(node, others, parity, views) if parity else _closeness(node, sound, views)
+        for node in sound
+    }
+    goes = max(sound, key=lambda node: (crowded[node], _fullness(views[node]), node))
     return goes, tuple(node for node in sound if node != goes)
 
 

@@ -23,6 +23,7 @@ from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.apply import history
 from dfs.metaserver.apply.answers import Changed, NodeRegistered
 from dfs.metaserver.apply.commands import NodeReturned, RegisterNode
+from dfs.metaserver.leader.jobs import needs_shards
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.leader.liveness import Beat
 from dfs.metaserver.requests import job_results
@@ -35,6 +36,7 @@ from dfs.protocol.interfaces import PeerInfo
 from dfs.protocol.limits import MAX_CHUNK_SERVERS
 from dfs.protocol.messages import Heartbeat, HeartbeatAnswer, Register, Registered
 from dfs.protocol.messages.keys import NOISE_LEVEL, GetProtection, Protection
+from dfs.protocol.redundancy import SHARDS_LEVEL
 from dfs.protocol.values import NodeNumber, NodeState
 
 SOON = 0.5  # seconds between heartbeats while something is to be healed
@@ -201,13 +203,16 @@ class ChunkServerRequests:
 
     def _answer(self, leader: Leader, beat: Heartbeat | None = None, register: bool = False) -> HeartbeatAnswer:
         now, most = self._services.seconds(), self._services.config.jobs_per_answer
+        jobs = () if beat is None else leader.jobs.due(beat.node, most, now)
+        if jobs and beat and (entry := self._services.roster.entry(beat.node)) and entry.level < SHARDS_LEVEL:
+            jobs = tuple(job for job in jobs if not needs_shards(job))  # they expire, and go to another node
         return HeartbeatAnswer(
             leads=True,
             term=leader.term,
             cluster_time_ms=leader.now_ms(),
             register=register,
             inventory=beat is not None and leader.inventories.ask(beat.node, now),
-            jobs=() if beat is None else leader.jobs.due(beat.node, most, now),
+            jobs=jobs,
             next_ms=int(1000 * self._interval(leader)),
         )
 
@@ -215,7 +220,8 @@ class ChunkServerRequests:
         """Seconds until the node's next heartbeat: few while a node is silent, something is to be healed or deleted, so
         that jobs reach their nodes within a second."""
         usual = self._services.config.heartbeat_interval
-        if not (leader.copies.is_busy() or leader.garbage.busy() or leader.is_anyone_silent()):
+        is_busy = leader.copies.is_busy() or leader.garbage.busy() or leader.conversions.running
+        if not (is_busy or leader.is_anyone_silent()):
             return usual
         return min(usual, max(SOON, len(self._services.roster.numbers()) / MAX_BEATS))
 

@@ -30,6 +30,7 @@ from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, FileNotFound
 from dfs.protocol.interfaces import PeerInfo
 from dfs.protocol.messages import DamageKind, Done, EventKind, JobKind, QuarantineVerdict
+from dfs.protocol.redundancy import piece_name
 from dfs.protocol.values import Generation, NodeState, may_delete
 
 _log = Logger()
@@ -61,9 +62,9 @@ class DamageRequests:
         found = await self._database.look(find, report)
         leader.check()
         _log.error(
-            "{node}: chunk {index} of {file} (file {file_id}, generation {generation}) {what} at offset {offset}",
+            "{node}: {piece} of {file} (file {file_id}, generation {generation}) {what} at offset {offset}",
             node=name,
-            index=report.index,
+            piece=piece_name(report.index),
             file=repr(found.file) if found.file else "no committed file",
             file_id=report.file_id,
             generation=report.generation,
@@ -116,12 +117,14 @@ class DamageRequests:
         return m.QuarantineJudged(verdicts)
 
 
-def verify(leader: Leader, node: int, file_id: int, index: int, generation: int, is_hint: bool) -> None:
+def verify(
+    leader: Leader, node: int, file_id: int, index: int, generation: int, is_hint: bool, sha256: bytes = bytes(32)
+) -> None:
     """Have a node read its replica again: a client (``is_hint``) or a chunk server saw bad bytes."""
     now = leader.services.seconds()
     number = leader.verifications.ask(node, (file_id, index, generation), is_hint, now)
     if number is not None:
-        leader.jobs.put(node, make_job(number, JobKind.VERIFY, file_id, index, generation), now + SECONDS)
+        leader.jobs.put(node, make_job(number, JobKind.VERIFY, file_id, index, generation, 0, sha256), now + SECONDS)
 
 
 # ---- damage
@@ -154,7 +157,7 @@ def _event(report: m.ReportDamage, found: _Found) -> NoteEvent:
     """Each damage by itself: which chunk of which file, and where in it the bad bytes begin."""
     file = repr(found.file[:MAX_NAME]) if found.file else "no committed file"
     where = "" if report.offset is None else f" at offset {report.offset}"
-    detail = f"chunk {report.index} of {file} {_WORDS[report.kind]}{where}"
+    detail = f"{piece_name(report.index)} of {file} {_WORDS[report.kind]}{where}"
     return NoteEvent(int(EventKind.REPLICA_LOST), report.node, 1, found.length, detail)
 
 
@@ -187,19 +190,19 @@ def _judge_one(
     if queries.garbage(store, aside.file_id) is not None:
         ends = aside.expired and node in proven
         return QuarantineVerdict.DELETE if ends else QuarantineVerdict.KEEP
-    copies = queries.copies(store, aside.file_id, aside.index)
+    copies = queries.in_force(store, aside.file_id, aside.index)
     if copies is None or aside.generation > copies.generation:
         return QuarantineVerdict.KEEP
     others = [other for other in copies.nodes if other != node]
     if _is_wanted(aside, copies) and node not in copies.nodes and sum(n in alive for n in others) < copies.wanted:
         return QuarantineVerdict.ADMIT
-    survivors = sum(other in proven for other in others)
-    if aside.expired and node in proven and survivors >= copies.wanted:
+    counted = [each for each in proven if each != node or copies.index != aside.index or each in copies.others]
+    if aside.expired and node in proven and copies.is_whole_on(counted):
         return QuarantineVerdict.DELETE
     return QuarantineVerdict.KEEP
 
 
 def _is_wanted(aside: m.SetAside, copies: ChunkCopies) -> bool:
     """Whether it is whole and has the committed bytes."""
-    told = (aside.generation, aside.length, aside.sha256)
-    return aside.whole and told == (copies.generation, copies.length, copies.sha256)
+    told = (aside.index, aside.generation, aside.length, aside.sha256)
+    return aside.whole and told == (copies.index, copies.generation, copies.length, copies.sha256)

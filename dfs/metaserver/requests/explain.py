@@ -9,17 +9,19 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 
+from dfs.metaserver.healing.choice import urgency_of
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.placement import policy as placement
 from dfs.metaserver.placement.policy import NodeView, room_for
 from dfs.metaserver.placement.racks import closeness, rack_of
-from dfs.metaserver.placement.replication import LEAVING, Need, counting, need, staying
+from dfs.metaserver.placement.replication import LEAVING, Need, counting, staying
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables import queries
 from dfs.metaserver.tables.queries import ChunkCopies
 from dfs.protocol.errors import FileNotFound
 from dfs.protocol.limits import MAX_VERDICTS
 from dfs.protocol.messages import Explain, Explanation, Verdict
+from dfs.protocol.redundancy import is_shard, position_of
 from dfs.protocol.values import FileId, NodeState, chunk_id
 from dfs.runtime.units import format_size
 
@@ -50,22 +52,26 @@ class ExplainRequests:
         """Raises FileNotFound."""
         leader, services = self._leading(), self._services
         info = await services.database.read(queries.get_file, None, request.file_id)
-        chunk = await services.database.read(queries.copies, request.file_id, request.index)
+        chunk = await services.database.read(queries.in_force, request.file_id, request.index)
         leader.check()
-        if chunk is None:
+        if chunk is None or is_shard(request.index):
             raise FileNotFound(f"{info.name!r} has no chunk {request.index}", hint="`dfs stat` lists its chunks")
         views, name = {view.number: view for view in leader.views()}, services.roster.name
+        whole, live = chunk.coded.record if chunk.coded else chunk, len(counting(chunk.nodes, views))
+        if chunk.coded is not None:
+            live = sum(bool(counting(shard.nodes, views)) for shard in chunk.coded.shards)
+            chunk = await self._most_urgent(chunk, views)
         state = leader.copies.state_of((chunk.file_id, chunk.index), services.seconds(), chunk)
         verdicts = judge(chunk, views, name)
         return Explanation(
             name=info.name,
             file_id=FileId(chunk.file_id),
-            index=chunk.index,
-            chunk_id=chunk_id(services.config.cluster_id, FileId(chunk.file_id), chunk.index),
+            index=request.index,
+            chunk_id=chunk_id(services.config.cluster_id, FileId(chunk.file_id), request.index),
             generation=chunk.generation,
-            length=chunk.length,
-            wanted=chunk.wanted,
-            counting=len(counting(chunk.nodes, views)),
+            length=whole.length,
+            wanted=chunk.scheme.pieces,
+            counting=live,
             need=lack(chunk, views),
             healing=state.healing,
             sentence="".join(word if isinstance(word, str) else name(word) for word in state.words),
@@ -74,10 +80,19 @@ class ExplainRequests:
             others=max(0, len(verdicts) - MAX_VERDICTS),
         )
 
+    async def _most_urgent(self, first: ChunkCopies, views: Mapping[int, NodeView]) -> ChunkCopies:
+        """The shard of a coded chunk that the planner will turn to first."""
+        racks, look = placement.Racks(views.values()), self._services.database.look
+        others = [await look(queries.copies, first.file_id, index) for index in first.siblings]
+        return min([first, *filter(None, others)], key=lambda shard: urgency_of(shard, views, racks))
+
 
 def lack(chunk: ChunkCopies, views: Mapping[int, NodeView]) -> str:
     """What the chunk lacks, by the rule of re-replication."""
-    urgency = need(chunk.nodes, chunk.wanted, views, placement.Racks(views.values()))
+    urgency = urgency_of(chunk, views, placement.Racks(views.values()))
+    if chunk.coded is not None and urgency < Need.LEAVING:
+        missing = sum(not counting(shard.nodes, views) for shard in chunk.coded.shards)
+        return f"{missing} of its {chunk.scheme} shards are missing" + ("" if urgency else ", so it cannot be read now")
     if urgency < Need.LEAVING:
         missing = chunk.wanted - urgency
         return f"{missing} of {chunk.wanted} replicas are missing" if urgency else "no replica can be read now"
@@ -89,19 +104,22 @@ def lack(chunk: ChunkCopies, views: Mapping[int, NodeView]) -> str:
 
 def judge(chunk: ChunkCopies, views: Mapping[int, NodeView], name: Callable[[int], str]) -> list[Verdict]:
     """A verdict on each node: first the holders, then those that could take a replica, then the others."""
-    near = [views[node].rack for node in staying(chunk.nodes, views)]
-    free = [view for number, view in views.items() if number not in chunk.nodes and _obstacle(view, chunk) is None]
+    near = [views[node].rack for node in staying(chunk.others or chunk.nodes, views)]
+    holders = {node: index for index, each in chunk.siblings.items() for node in each.nodes}
+    holders |= dict.fromkeys(chunk.nodes, chunk.index)
+    free = [view for number, view in views.items() if number not in holders and _obstacle(view, chunk) is None]
     alive = [view for view in free if view.state is NodeState.ALIVE] or free  # as in placement
     best = min((closeness(view.rack, near) for view in alive), default=())
     ranked: list[tuple[int, str, Verdict]] = []
     for number, view in views.items():
-        if number in chunk.nodes:
-            rank, sentence = 0, HOLDS[view.state]
+        if number in holders:
+            which = f"shard {position_of(holders[number])}: " if chunk.coded else ""
+            rank, sentence = 0, which + HOLDS[view.state]
         elif number in chunk.former:
             rank, sentence = 0, FORMER
         else:
             rank, sentence = _candidate(view, chunk, near, best)
-        held = number in chunk.nodes
+        held = number in holders
         ranked.append((rank, name(number), Verdict(name(number), view.state, rack_of(view.rack), held, sentence)))
     return [verdict for _, _, verdict in sorted(ranked, key=lambda each: each[:2])]
 

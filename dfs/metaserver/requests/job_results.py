@@ -40,6 +40,29 @@ async def record(leader: Leader, beat: Heartbeat) -> None:
                 leader.check()
             case JobKind.TRIM:
                 _trimmed(leader, beat.node, result)
+    if recoded := [result for result in beat.results if result.kind is JobKind.RECODE]:
+        await _recoded(leader, recoded)
+    for result in beat.results:
+        leader.conversions.ended(result.job, result)
+
+
+async def _recoded(leader: Leader, results: Sequence[JobResult]) -> None:
+    """Record the pieces that were written, with the hashes that the job reports, and have bad sources read again."""
+    database = leader.services.database
+    written = tuple(commit for result in results if result.recoded for commit in result.recoded.written)
+    for first in range(0, len(written), MAX_COMMITS):
+        await database.propose(AddReplicas(written[first : first + MAX_COMMITS]), Changed)
+    for result in results:
+        for failed in result.recoded.failed if result.recoded else ():
+            piece = await database.look(queries.chunk, result.file_id, failed.index)
+            if failed.code in _DAMAGED and piece is not None and failed.node in piece.nodes:
+                verify(leader, failed.node, result.file_id, failed.index, result.generation, False, piece.sha256)
+        leader.check()
+        now = leader.services.seconds()
+        copy = leader.copies.result(result.job, result.code == 0, now)
+        if copy is not None and result.code == 0:
+            leader.activity.copied(copy, now)
+    leader.wake("repair")
 
 
 async def _copied(leader: Leader, node: int, results: Sequence[JobResult]) -> None:

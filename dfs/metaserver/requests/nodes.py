@@ -164,7 +164,7 @@ class NodeRequests:
         record, places = entry.record, len(staying(list(views), views))
         free = sum(view.free for view in views.values() if view.state is NodeState.ALIVE)
         if places < wanted:
-            lacking = f"some chunks need {wanted} copies, but there are only {places} other chunk servers"
+            lacking = f"some chunks need {wanted} disks, but there are only {places} other chunk servers"
             return (f"the drain cannot finish: {lacking}; add one, or run `dfs node undrain {record.name}`",)
         sentences = [f"{record.chunks} chunks ({record.bytes} bytes) will be copied; {record.name} keeps its replicas"]
         if free < record.bytes:

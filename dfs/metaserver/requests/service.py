@@ -36,6 +36,7 @@ from dfs.metaserver.requests.metrics import MetricsRequests
 from dfs.metaserver.requests.multipart import MultipartRequests
 from dfs.metaserver.requests.nodes import NodeRequests
 from dfs.metaserver.requests.notify import NotifyRequests
+from dfs.metaserver.requests.policies import PolicyRequests, without_shards
 from dfs.metaserver.requests.status import StatusRequests
 from dfs.metaserver.requests.uploads import UploadRequests
 from dfs.metaserver.requests.users import UserRequests
@@ -45,6 +46,7 @@ from dfs.protocol.errors import BadRequest, NotReady, UnknownRequest
 from dfs.protocol.interfaces import LEVEL, IBlockSink, IConnection, IIncomingStream, IOutgoingStream, IService, PeerInfo
 from dfs.protocol.messages import CommitOutcomes, Done
 from dfs.protocol.messages.users import ADMIN
+from dfs.protocol.redundancy import SHARDS_LEVEL
 from dfs.protocol.security.ring_store import RingStore
 from dfs.raft.errors import RaftError
 from dfs.raft.node import RaftNode
@@ -83,6 +85,7 @@ class MetaService:
             MultipartRequests(services, self.leading),
             NodeRequests(services, self.leading),
             NotifyRequests(services, self.leading),
+            PolicyRequests(services, self.leading),
             UploadRequests(services, self.leading),
             UserRequests(services, self.leading, self.guard.guests),
         )
@@ -152,7 +155,10 @@ class MetaService:
 
     async def _answer(self, peer: PeerInfo, request: object, user: m.User) -> object:
         try:
-            return await self._grants.add(peer, user, request, await self._dispatch(peer, request, user))
+            answer = await self._dispatch(peer, request, user)
+            if peer.level < SHARDS_LEVEL:
+                answer = without_shards(answer)
+            return await self._grants.add(peer, user, request, answer)
         except RaftError as error:
             raise translate(error, self.services.members) from error
 

@@ -44,6 +44,7 @@ from dfs.protocol.messages import (
     UploadsFinished,
     UploadsGranted,
 )
+from dfs.protocol.redundancy import FIRST_SHARD
 from dfs.protocol.values import (
     MAX_CHUNK_SIZE,
     MAX_REPLICATION,
@@ -114,6 +115,8 @@ class UploadRequests:
         upload = await self._existing(request.file_id)
         leader.check()
         count = _wanted(request.count, None, upload.chunk_size)
+        if request.first_index + count > FIRST_SHARD:
+            raise BadRequest(f"a file has at most {FIRST_SHARD} chunks")
         reservation = leader.allocation.reserve()
         placements = reservation.chunks(
             request.first_index, count, upload.replication, upload.chunk_size, upload.size

@@ -5,6 +5,7 @@ for status.  Each call reads one bounded page.
 from __future__ import annotations
 
 from bisect import bisect_right
+from collections.abc import Container
 from typing import Protocol
 
 from attrs import frozen
@@ -35,10 +36,12 @@ from dfs.protocol.messages import (
     FileInfo,
     FilePage,
     Replica,
+    Shard,
+    Stripe,
     TrashedFile,
     TrashPage,
 )
-from dfs.protocol.redundancy import Scheme
+from dfs.protocol.redundancy import FIRST_SHARD, Scheme, chunk_of, is_shard
 from dfs.protocol.values import FileId, Generation, NodeState, check_name, chunk_id, length_of
 
 MAX_PAGE = 1000
@@ -61,10 +64,21 @@ class States(Protocol):
 
 
 @frozen
+class CodedChunk:
+    """The record of a coded chunk, and those of its shards by position."""
+
+    scheme: Scheme
+    record: ChunkRecord
+    shards: tuple[ChunkRecord, ...]
+
+
+@frozen
 class ChunkCopies:
     """A committed chunk of a living file as the planner needs it; ``nodes`` are those recorded, dead ones among
     them, ``retired`` those that were struck off as surplus and may still have it; ``former``, told where none is
-    recorded, others that may have damaged bytes of it."""
+    recorded, others that may have damaged bytes of it.
+
+    A shard is healed like a chunk that wants one replica.  ``coded`` is then the chunk that it belongs to."""
 
     file_id: int
     index: int
@@ -75,10 +89,29 @@ class ChunkCopies:
     wanted: int
     retired: tuple[int, ...] = ()
     former: tuple[int, ...] = ()
+    coded: CodedChunk | None = None
 
     @property
     def scheme(self) -> Scheme:
-        return Scheme.copies(self.wanted)
+        return Scheme.copies(self.wanted) if self.coded is None else self.coded.scheme
+
+    @property
+    def siblings(self) -> dict[int, ChunkRecord]:
+        """The other shards of its chunk, by index."""
+        if self.coded is None:
+            return {}
+        shards = zip(self.coded.scheme.indexes(chunk_of(self.index)), self.coded.shards, strict=True)
+        return {index: shard for index, shard in shards if index != self.index}
+
+    @property
+    def others(self) -> tuple[int, ...]:
+        """The nodes of the other shards."""
+        return () if self.coded is None else tuple(node for each in self.siblings.values() for node in each.nodes)
+
+    def is_whole_on(self, nodes: Container[int]) -> bool:
+        """Whether these nodes hold all its replicas, and every other shard of its chunk."""
+        has_siblings = all(any(node in nodes for node in each.nodes) for each in self.siblings.values())
+        return has_siblings and sum(node in nodes for node in self.nodes) >= self.wanted
 
 
 def head(store: IKeyValueStore) -> Head | None:
@@ -301,7 +334,7 @@ def list_chunks(
     if schema.FILES.get(store, file_id) is None and upload(store, file_id) is None:
         raise FileNotFound(f"there is no file with id {file_id}")
     start = schema.CHUNKS.key(file_id, first_index)
-    pairs = store.scan(start, prefix_end(schema.CHUNKS.prefix(file_id)), limit + 1)
+    pairs = store.scan(start, max(start, schema.CHUNKS.key(file_id, FIRST_SHARD)), limit + 1)
     known: dict[int, Replica] = {}
     chunks: list[ChunkInfo] = []
     taken = size = 0
@@ -313,7 +346,7 @@ def list_chunks(
         if record.committed:
             info = _chunk_info(store, cluster_id, file_id, schema.place_of(key)[1], record, states, known)
             chunks.append(info)
-            size += ROW_BYTES + sum(_size(replica) for replica in info.replicas)
+            size += ROW_BYTES + sum(map(_size, info.holders)) + (40 * len(info.stripe.shards) if info.stripe else 0)
     return ChunkPage(tuple(chunks), schema.place_of(pairs[taken][0])[1] if len(pairs) > taken else None)
 
 
@@ -339,7 +372,13 @@ def _chunk_info(
 ) -> ChunkInfo:
     replicas = tuple([_replica(store, number, states, known) for number in record.nodes])
     identity = chunk_id(cluster_id, FileId(file_id), index)
-    return ChunkInfo(index, identity, Generation(record.generation), record.length, record.sha256, replicas)
+    stripe = None
+    if record.scheme is not None:
+        each = shards(store, file_id, index, record.scheme)
+        held = [Shard(one.sha256, tuple(_replica(store, node, states, known) for node in one.nodes)) for one in each]
+        stripe = Stripe(record.scheme, tuple(held))
+    generation = Generation(record.generation)
+    return ChunkInfo(index, identity, generation, record.length, record.sha256, replicas, None, stripe)
 
 
 def _size(replica: Replica) -> int:
@@ -419,13 +458,18 @@ def replicas_page(
 
 
 def copies(store: IKeyValueStore, file_id: int, index: int) -> ChunkCopies | None:
-    """None where there is nothing to heal: not committed, or the file has ended."""
-    record = chunk(store, file_id, index)
-    if record is None or not record.committed:
+    """None where there is nothing to heal: the chunk is not committed, the file has ended, or the piece does not belong
+    to the scheme in force."""
+    record = whole = chunk(store, file_id, index)
+    if is_shard(index):
+        whole = chunk(store, file_id, chunk_of(index))
+    if record is None or whole is None or not whole.committed:
         return None
     owner: FileRecord | UploadRecord | None = schema.FILES.get(store, file_id) or upload(store, file_id)
-    if owner is None:
+    if owner is None or not (wanted := whole.wants(chunk_of(index), index, owner.replication)):
         return None
+    scheme = whole.scheme
+    coded = None if scheme is None else CodedChunk(scheme, whole, shards(store, file_id, chunk_of(index), scheme))
     retired = tuple(node for node in record.tried if store.get(schema.RETIRED.key(node, file_id, index)) is not None)
     return ChunkCopies(
         file_id=file_id,
@@ -434,13 +478,29 @@ def copies(store: IKeyValueStore, file_id: int, index: int) -> ChunkCopies | Non
         length=record.length,
         sha256=record.sha256,
         nodes=record.nodes,
-        wanted=owner.replication,
+        wanted=wanted,
         retired=retired,
         former=() if record.nodes else tuple(node for node in record.tried if node not in retired),
+        coded=coded,
     )
 
 
+def shards(store: IKeyValueStore, file_id: int, index: int, scheme: Scheme) -> tuple[ChunkRecord, ...]:
+    """The records of a coded chunk's shards, by position.  Each has one while the scheme is in force."""
+    first = scheme.indexes(index)[0]
+    pairs = store.scan(schema.CHUNKS.key(file_id, first), schema.CHUNKS.key(file_id, first + 15) + b"\0", scheme.pieces)
+    return tuple(schema.CHUNKS.codec.decode(value) for _, value in pairs)
+
+
+def in_force(store: IKeyValueStore, file_id: int, index: int) -> ChunkCopies | None:
+    """As :func:`copies`.  But for a piece of another scheme it gives the first piece of the scheme in force, which
+    must be whole before the other may go."""
+    whole = chunk(store, file_id, chunk_of(index))
+    first = whole.scheme.indexes(chunk_of(index))[0] if whole and whole.scheme else chunk_of(index)
+    return copies(store, file_id, index) or copies(store, file_id, first)
+
+
 def most_wanted(store: IKeyValueStore, number: int, limit: int = 256) -> int:
-    """The highest replication among the first chunks that a node is recorded to hold; 0 where it holds none."""
+    """The most disks that one of the first chunks of a node needs; 0 where it holds none."""
     held = [copies(store, file_id, index) for file_id, index, _ in replicas_page(store, number, limit=limit)]
-    return max((chunk.wanted for chunk in held if chunk is not None), default=0)
+    return max((chunk.scheme.pieces for chunk in held if chunk is not None), default=0)

@@ -20,6 +20,7 @@ from dfs.protocol.messages.folders import PastUsage
 from dfs.protocol.messages.history import MAX_SNAPSHOTS, Snapshot
 from dfs.protocol.messages.notify import MAX_TARGETS, NotifyTarget
 from dfs.protocol.messages.users import MAX_CHOSEN, MAX_KEYS, KeyInfo, User
+from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import NOTHING, Name, PartKey, Properties, Replaces, Spec
 
 MAX_NODES_OF_A_CHUNK = 64  # replicas and tried targets together
@@ -297,7 +298,9 @@ class RangeRecord:
 @record
 class ChunkRecord:
     """A chunk that was allocated.  ``nodes`` are its targets until it is committed, its recorded replicas from then on;
-    ``tried`` are other nodes that may hold bytes of it, of any generation: they are told when the file is garbage."""
+    ``tried`` are other nodes that may hold bytes of it, of any generation: they are told when the file is garbage.
+
+    A coded chunk has a ``scheme`` and needs no replicas.  Each of its shards has a record like this one."""
 
     generation: U64
     epoch: U32  # of the writer to whom the generation was issued
@@ -306,6 +309,14 @@ class ChunkRecord:
     sha256: Bytes32
     nodes: Annotated[tuple[U32, ...], AtMost(MAX_NODES_OF_A_CHUNK)]
     tried: Annotated[tuple[U32, ...], AtMost(MAX_NODES_OF_A_CHUNK)]
+    scheme: Annotated[Scheme | None, Since(5)] = None
+
+    def wants(self, chunk: int, index: int, replication: int) -> int:
+        """How many replicas the piece ``index`` needs, if this is the record of ``chunk``.  It is 0 for a piece that
+        does not belong to the scheme in force."""
+        if self.scheme is None:
+            return replication if index == chunk else 0
+        return self.scheme.indexes(chunk).count(index)
 
 
 @record
@@ -340,6 +351,11 @@ class NodeRecord:
     bytes: U64
     since: U64  # log index of the last change of standing
     highest: U64
+
+    @property
+    def machine(self) -> str:
+        """The host of its address."""
+        return self.address.rpartition(":")[0]
 
     def counted(self, chunks: int, length: int, number: int) -> NodeRecord:
         """With so many replicas and bytes more, one of them under ``number``.  Once for each replica, so by the

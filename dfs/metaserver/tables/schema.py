@@ -7,6 +7,7 @@ import struct
 from dfs.metaserver.tables import records as r
 from dfs.metaserver.tables.table import Table
 from dfs.protocol.messages.history import Change
+from dfs.protocol.redundancy import FIRST_SHARD
 
 HEAD = Table(b"M", "", r.Head)
 
@@ -88,6 +89,11 @@ def pin_of(level: int) -> str:
 def place(file_id: int, index: int) -> bytes:
     """(file id, index) in 12 bytes: the order of inventories."""
     return _PLACE.pack(file_id, index)
+
+
+def shards_of(file_id: int, chunk: int) -> bytes:
+    """What the keys of a chunk's shards in CHUNKS begin with; b"" if it can have none."""
+    return CHUNKS.key(file_id, FIRST_SHARD | chunk << 8)[:-1] if chunk << 8 < FIRST_SHARD else b""
 
 
 def place_of(key: bytes) -> tuple[int, int]:

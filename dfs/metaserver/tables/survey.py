@@ -12,7 +12,7 @@ from dfs.metaserver.tables import queries, schema
 from dfs.metaserver.tables.queries import describe
 from dfs.metaserver.tables.records import ChunkRecord, FileState, Standing
 from dfs.protocol.errors import BadRequest
-from dfs.protocol.messages import SurveyedChunk, SurveyedFile, SurveyedNode, SurveyPage
+from dfs.protocol.messages import SurveyedChunk, SurveyedFile, SurveyedNode, SurveyedShard, SurveyedStripe, SurveyPage
 from dfs.protocol.values import FileId, Generation, NodeState
 
 PLACE_LENGTH = 12  # file id u64, index u32
@@ -53,7 +53,7 @@ class _Page:
         for key, value in pairs:
             if chunks and self.full:
                 break
-            chunks.append(self._chunk(schema.place_of(key)[1], schema.CHUNKS.codec.decode(value)))
+            chunks.append(self._chunk(*schema.place_of(key), schema.CHUNKS.codec.decode(value)))
         if not pairs:
             self._left -= 1  # an empty file is a row too
         self._files.append(SurveyedFile(info, tuple(chunks)))
@@ -61,13 +61,17 @@ class _Page:
         self.at = schema.place(file_id, LAST_INDEX if complete else chunks[-1].index)
         return complete
 
-    def _chunk(self, index: int, record: ChunkRecord) -> SurveyedChunk:
+    def _chunk(self, file_id: int, index: int, record: ChunkRecord) -> SurveyedChunk:
         nodes = record.nodes if record.committed else ()
-        for number in nodes:
-            self._name(number)
-        self._bytes -= ROW_BYTES + 4 * len(nodes)
-        self._left -= 1
-        return SurveyedChunk(index, Generation(record.generation), record.length, record.sha256, nodes)
+        shards = queries.shards(self._store, file_id, index, record.scheme) if record.scheme else ()
+        for holders in (nodes, *(shard.nodes for shard in shards)):
+            for number in holders:
+                self._name(number)
+            self._bytes -= ROW_BYTES + 4 * len(holders)
+            self._left -= 1
+        surveyed = tuple(SurveyedShard(shard.sha256, shard.nodes) for shard in shards)
+        stripe = SurveyedStripe(record.scheme, surveyed) if record.scheme else None
+        return SurveyedChunk(index, Generation(record.generation), record.length, record.sha256, nodes, None, stripe)
 
     def _name(self, number: int) -> None:
         if number in self._nodes:

@@ -76,7 +76,15 @@ class FileEnded:
     file_id: int
 
 
-Event = ShortChunk | NodeChanged | UploadBegan | UploadCommitted | FileEnded
+@frozen
+class SparePiece:
+    """A piece of this chunk was recorded that does not belong to the scheme in force."""
+
+    file_id: int
+    index: int
+
+
+Event = ShortChunk | SparePiece | NodeChanged | UploadBegan | UploadCommitted | FileEnded
 
 
 class _Get(Protocol[Found]):
@@ -223,6 +231,11 @@ class Transaction:
                 self.put(schema.MULTIPART_USE, each.active_ms, upload_id, mark)
                 self.put(schema.OPEN_MULTIPARTS, each.name, upload_id, mark if each.is_open else None)
         self.put(schema.MULTIPARTS, upload_id, record)
+
+    def shards(self, file_id: int, chunk: int) -> list[int]:
+        """The indexes of the shards of a chunk that have a record, of any scheme."""
+        prefix = schema.shards_of(file_id, chunk)
+        return [schema.place_of(key)[1] for key in self._overlay.keys(prefix, prefix, 256)] if prefix else []
 
     def replica(self, node: int, file_id: int, index: int) -> ReplicaRecord | None:
         return self.get(schema.REPLICAS, node, file_id, index)

@@ -5,6 +5,7 @@
     files     uploads, files, names; reads that any member answers
     folders   removing and renaming folders; usage, quota, expiry
     history   moments, windows, snapshots, versions, locks, the feed
+    policies  the redundancy of folders: copies or an erasure code
     multipart uploads whose parts come in any order
     batches   many small files in one request
     chunks    chunk servers: registration, heartbeats and jobs, inventories; streams of chunks
@@ -44,6 +45,7 @@ from dfs.protocol.messages.metrics import *
 from dfs.protocol.messages.multipart import *
 from dfs.protocol.messages.nodes import *
 from dfs.protocol.messages.notify import *
+from dfs.protocol.messages.policies import *
 from dfs.protocol.messages.public import *
 from dfs.protocol.messages.rebuild import *
 from dfs.protocol.messages.recipes import *

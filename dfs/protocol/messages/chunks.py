@@ -22,6 +22,7 @@ from dfs.protocol.values import (
     Position,
     Readable,
     Sha256,
+    Target,
     Targets,
 )
 
@@ -58,6 +59,30 @@ class JobKind(enum.IntEnum):
     VERIFY = 3
     TRIM = 4
     RESTORE = 5
+    RECODE = 6
+
+
+MAX_PIECES = 2 * MAX_REPLICATION  # sources or outputs of one job
+
+
+@record
+class PieceOrder:
+    """A copy or a shard that a job reads from ``target``, or writes there under ``grant``.  ``sha256`` is what it must
+    have; it is zeros for a shard that is written for the first time."""
+
+    index: U32
+    target: Target
+    sha256: Sha256
+    grant: Grant | None = None
+
+
+@record
+class Recode:
+    """The sources are copies, or shards of one scheme, and so are the outputs.  ``parity`` goes into their labels."""
+
+    sources: Annotated[tuple[PieceOrder, ...], AtMost(MAX_PIECES)]
+    outputs: Annotated[tuple[PieceOrder, ...], AtMost(MAX_PIECES)] = ()
+    parity: U8 = 0
 
 
 @record
@@ -66,7 +91,9 @@ class Job:
     garbage named by the grant, generations of its history up to and including its own.  VERIFY: re-read your replica
     and report; with a ``sha256`` other than zeros, other bytes are corrupt.  TRIM: set the replica that ``removal``
     names aside, and delete it when its time in quarantine is over.  RESTORE: serve the replica that was trimmed again,
-    from the quarantine or from where it still is, under a new number, if its bytes are those of ``sha256``."""
+    from the quarantine or from where it still is, under a new number, if its bytes are those of ``sha256``.
+    RECODE: get the chunk from the sources, compare it with ``sha256``, and write the outputs; without outputs, prove
+    that all sources are sound (dfs.chunkserver.jobs.recode)."""
 
     job: U64
     kind: JobKind
@@ -78,6 +105,45 @@ class Job:
     targets: Targets
     grant: Grant | None
     removal: Removal | None = None
+    recode: Annotated[Recode | None, Since(5)] = None
+
+
+@record
+class DurableReplica:
+    node: NodeNumber
+    number: U64
+
+
+DurableReplicas = Annotated[tuple[DurableReplica, ...], AtMost(4 * MAX_REPLICATION)]
+
+
+@record
+class ChunkCommit:
+    """The primary's word that these replicas are durable with this length and SHA-256."""
+
+    file_id: FileId
+    index: U32
+    generation: Generation
+    length: U32
+    sha256: Sha256
+    replicas: DurableReplicas
+
+
+@record
+class FailedPiece:
+    """A piece that could not be read from a node, or written there; ``code`` is one of dfs.protocol.errors."""
+
+    index: U32
+    node: NodeNumber
+    code: U16
+
+
+@record
+class Recoded:
+    """What a RECODE job did, also if it failed in the end."""
+
+    written: Annotated[tuple[ChunkCommit, ...], AtMost(MAX_PIECES)] = ()
+    failed: Annotated[tuple[FailedPiece, ...], AtMost(2 * MAX_PIECES)] = ()
 
 
 @record
@@ -96,6 +162,7 @@ class JobResult:
     number: U64
     code: U16
     message: Sentence
+    recoded: Annotated[Recoded | None, Since(5)] = None
 
 
 @record
@@ -169,27 +236,6 @@ class InventoryTaken:
     unknown: U32
     missing: U32
     added: U32
-
-
-@record
-class DurableReplica:
-    node: NodeNumber
-    number: U64
-
-
-DurableReplicas = Annotated[tuple[DurableReplica, ...], AtMost(4 * MAX_REPLICATION)]
-
-
-@record
-class ChunkCommit:
-    """The primary's word that these replicas are durable with this length and SHA-256."""
-
-    file_id: FileId
-    index: U32
-    generation: Generation
-    length: U32
-    sha256: Sha256
-    replicas: DurableReplicas
 
 
 @record

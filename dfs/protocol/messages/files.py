@@ -12,6 +12,7 @@ from typing import Annotated
 from dfs.codec.fields import U8, U16, U32, U64, AtMost, Bytes16, Bytes32, Since, Text
 from dfs.codec.record import record
 from dfs.protocol.limits import MAX_CHUNK_SERVERS, MAX_DELIMITER, MAX_NODES, MAX_PAGE, MAX_PLACEMENTS, Token
+from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import (
     MAX_REPLICATION,
     NOTHING,
@@ -241,7 +242,25 @@ class Replica:
 
 
 @record
+class Shard:
+    """One shard of a coded chunk.  It has several replicas only while it is being moved."""
+
+    sha256: Sha256
+    replicas: Annotated[tuple[Replica, ...], AtMost(4 * MAX_REPLICATION)]
+
+
+@record
+class Stripe:
+    """The shards of a coded chunk, by position."""
+
+    scheme: Scheme
+    shards: Annotated[tuple[Shard, ...], AtMost(MAX_REPLICATION)]
+
+
+@record
 class ChunkInfo:
+    """A chunk and where it is stored: as ``replicas``, which are whole copies, or as a ``stripe`` of shards."""
+
     index: U32
     chunk_id: Bytes32
     generation: Generation
@@ -249,6 +268,12 @@ class ChunkInfo:
     sha256: Sha256
     replicas: Annotated[tuple[Replica, ...], AtMost(4 * MAX_REPLICATION)]
     grant: Readable = None
+    stripe: Annotated[Stripe | None, Since(5)] = None
+
+    @property
+    def holders(self) -> tuple[Replica, ...]:
+        """The servers that hold its copies or its shards."""
+        return tuple(each for shard in self.stripe.shards for each in shard.replicas) if self.stripe else self.replicas
 
 
 @record
@@ -435,6 +460,20 @@ class Survey:
 
 
 @record
+class SurveyedShard:
+    sha256: Sha256
+    nodes: Annotated[tuple[U32, ...], AtMost(MAX_NODES)]
+
+
+@record
+class SurveyedStripe:
+    """The shards of a coded chunk, by position."""
+
+    scheme: Scheme
+    shards: Annotated[tuple[SurveyedShard, ...], AtMost(MAX_REPLICATION)]
+
+
+@record
 class SurveyedChunk:
     """A chunk of a committed file; ``nodes`` are the numbers of its recorded replicas, dead nodes among them."""
 
@@ -444,6 +483,7 @@ class SurveyedChunk:
     sha256: Sha256
     nodes: Annotated[tuple[U32, ...], AtMost(MAX_NODES)]
     grant: Readable = None
+    stripe: Annotated[SurveyedStripe | None, Since(5)] = None
 
 
 @record

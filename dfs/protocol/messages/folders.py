@@ -13,6 +13,7 @@ from dfs.codec.record import record
 from dfs.protocol.limits import MAX_PAGE, Token
 from dfs.protocol.messages.files import Operation
 from dfs.protocol.messages.public import Public
+from dfs.protocol.redundancy import Policy
 from dfs.protocol.values import LockMode, Name, Properties
 
 MAX_RULES = 100  # of one top folder
@@ -75,13 +76,14 @@ class PastUsage:
 class FolderSettings:
     """What is set for a top folder, besides its quota and its rules of expiry.
 
-    ``properties`` hold the CORS rules, tags and region of a bucket."""
+    ``properties`` hold the CORS rules, tags and region of a bucket.  ``policy`` is its redundancy."""
 
     properties: Properties | None = None
     public: Public = Public()
     history: HistorySettings = HistorySettings()
     versioning: Versioning = Versioning.OFF
     locking: Locking | None = None
+    policy: Policy | None = None
 
 
 @record

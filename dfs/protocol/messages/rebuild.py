@@ -12,6 +12,7 @@ from dfs.codec.record import record
 from dfs.protocol.limits import MAX_RECOVERED, MAX_REPLICA_PAGE
 from dfs.protocol.messages.chunks import HeldReplica
 from dfs.protocol.messages.files import CommittedChunk
+from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import Description, FileId, Generation, Name, NodeName, Position, Properties, Sha256
 
 
@@ -63,6 +64,21 @@ class BeginRebuild:
 
 
 @record
+class FoundShard:
+    index: U32
+    sha256: Sha256
+
+
+@record
+class FoundShards:
+    """The shards that chunk servers hold of one chunk.  ``scheme`` is None if they hold a whole copy too."""
+
+    index: U32
+    scheme: Scheme | None
+    shards: Annotated[tuple[FoundShard, ...], AtMost(256)]
+
+
+@record
 class RecoverFile:
     """A part of a file that chunk servers hold whole: the chunks from ``first_index`` on, at most ``MAX_RECOVERED``.
     With the last part the name appears; parts come in order and may come again.  ``digest`` is
@@ -79,6 +95,7 @@ class RecoverFile:
     first_index: U32
     chunks: Annotated[tuple[CommittedChunk, ...], AtMost(MAX_RECOVERED)]
     properties: Annotated[Properties | None, Since(5)] = None
+    shards: Annotated[tuple[FoundShards, ...], AtMost(MAX_RECOVERED), Since(5)] = ()
 
 
 @record

@@ -1,7 +1,10 @@
 """Leave to take one healthy replica away, and what a chunk server asks of it before it obeys.
 
-There are three kinds of order that make a replica go, and no fourth: *garbage* (a Grant that names what ended the
-file), *surplus* and *stale generation*, which a :class:`Removal` names.  Surplus names the replicas that stay: metadata
+Four kinds of order make a replica go: *garbage* (a Grant that names what ended the file), and *surplus*, *recoded* and
+*stale generation*, which a :class:`Removal` names.  Recoded is like surplus, but what stays are the pieces of another
+scheme, and the replica is deleted at once instead of going to the quarantine.
+
+Surplus names the replicas that stay.  Metadata
 had each of them read and compared with the committed SHA-256 first, and struck this one off its record before it gave
 the order.  Stale generation names the committed one.  Either way one replica goes, that of one number: what was made
 anew since then stays, and so does everything that a former leader ordered.
@@ -20,6 +23,7 @@ from dfs.protocol.values import HISTORY_SHIFT, MAX_REPLICATION, FileId, Generati
 class RemovalKind(enum.IntEnum):
     SURPLUS = 1
     STALE = 2
+    RECODED = 3
 
 
 @record
@@ -63,7 +67,7 @@ def refusal(removal: Removal, me: NodeNumber, held: int, highest_term: int) -> s
         return f"the order comes from a former leader: its term is {removal.term}, the current one is {highest_term}"
     if removal.number != held:
         return f"the order is for replica number {removal.number}, but this is the newer number {held}"
-    if removal.kind is RemovalKind.SURPLUS:
+    if removal.kind is not RemovalKind.STALE:
         return _surplus(removal)
     return _stale(removal)
 
@@ -73,7 +77,8 @@ def _surplus(removal: Removal) -> str:
         return "a surplus replica must be of the committed generation"
     if removal.evidence == 0:
         return "the order does not name the log entry that removed the replica from the metadata"
-    if not any(survivor.node != removal.node for survivor in removal.survivors):
+    is_recoded = removal.kind is RemovalKind.RECODED  # then this node may hold a new piece, and even the only one
+    if not any(is_recoded or survivor.node != removal.node for survivor in removal.survivors):
         return "the order names no surviving replica"
     return ""
 

@@ -152,6 +152,9 @@ REQUESTS: dict[int, Entry] = {
     ),
     # folders
     0x50: _client(m.RemoveFolder, m.Done, changes(lambda r: [(DELETE, r.folder)])),
+    0x44: _client(m.GetPolicy, m.FolderPolicy, ANY_USER),
+    0x45: _client(m.SetPolicy, m.Done, ADMIN_CHANGE),
+    0x46: _client(m.GetCoding, m.Coding, ADMIN_READ),
     0x70: _client(m.GetFolder, m.FolderInfo, needs(lambda r: [(ANY, Below(r.folder))])),
     0x71: _client(m.SetFolderProperties, m.Done, changes(lambda r: [(WRITE, r.folder)])),
     0x51: _client(m.RenameFolder, m.FolderRename, changes(lambda r: to_move(r.folder, r.target, r.replace))),
@@ -254,6 +257,8 @@ ANSWERS: dict[int, type[Any]] = {
     0x115: m.Version,
     0x116: m.VersionPage,
     0x117: m.ChangePage,
+    0x130: m.FolderPolicy,
+    0x131: m.Coding,
     0x81: m.UploadGranted,
     0x82: m.Placements,
     0x83: m.Lease,

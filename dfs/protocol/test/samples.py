@@ -11,6 +11,7 @@ from dfs.codec.fields import Absent, Blob, Choice, Flag, Items, Layout, Maybe, N
 from dfs.protocol.messages.table import TABLE
 
 GOLDEN = Path(__file__).parent / "golden" / "messages.hex"
+FIRST_MEMBERS = {"JobKind": 5, "RemovalKind": 2}  # members that came later must not change the samples
 
 
 def sample(kind: Any, full: bool, numbers: Iterator[int]) -> Any:
@@ -36,7 +37,7 @@ def sample(kind: Any, full: bool, numbers: Iterator[int]) -> Any:
     if isinstance(kind, Flag):
         return full
     assert isinstance(kind, Choice)
-    members = list(kind.members)
+    members = list(kind.members)[: FIRST_MEMBERS.get(kind.members.__name__)]
     return members[number % len(members)] if full else members[0]
 
 

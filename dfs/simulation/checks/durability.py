@@ -11,6 +11,8 @@ chunk recorded on as many nodes as wanted, and each recorded replica on that nod
 garbage gone, and uploads, orders and temporary files too; every member at the same applied index with the same hash.
 
 At any time when every disk is there: each committed chunk lies whole on as many disks as its write quorum.
+
+Coded chunks have invariants of their own: :mod:`dfs.simulation.checks.shards`.
 """
 
 from __future__ import annotations
@@ -25,9 +27,10 @@ from dfs.raft.core import RaftCore
 from dfs.raft.core.types import Role
 from dfs.simulation.checks.history import history_problem
 from dfs.simulation.checks.raft import RaftCheck
+from dfs.simulation.checks.shards import ShardCheck, unconverted
 from dfs.simulation.checks.sharing import sharing_problem
 from dfs.simulation.cluster.cluster import DATA, SimulatedCluster
-from dfs.simulation.cluster.disk_view import paths, sum_of
+from dfs.simulation.cluster.disk_view import paths, peek_part, sum_of
 from dfs.simulation.cluster.inspection import (
     Chunk,
     committed_chunks,
@@ -44,6 +47,7 @@ from dfs.simulation.cluster.replica_view import PackedReplicas, ReplicaView
 
 LOOKS_A_TICK = 5
 """How often the cluster is looked at in a tick of Raft: every 10 ms with the usual 50."""
+SHARDS_EVERY = 0.3  # seconds between two looks at coded chunks, at least
 CLOSE = 8
 """Entries that members may be apart while all is well: the leader proposes now and then."""
 TEMPORARY = (".tmp", ".new", ".part")
@@ -55,6 +59,7 @@ class DurabilityCheck:
     """Checks a cluster, again and again while it runs.
 
     :ivar violations: one sentence each, in the order in which they were found.
+    :ivar damaged: chunk servers whose disks may have lost what is recorded.
     """
 
     def __init__(self, cluster: SimulatedCluster) -> None:
@@ -67,6 +72,9 @@ class DurabilityCheck:
         self._applied: dict[str, tuple[RaftCore, int]] = {}
         self._hashes: dict[int, tuple[str, bytes]] = {}
         self._watching = False
+        self.damaged: set[str] = set()
+        self._shards = ShardCheck(lambda: list(cluster.chunks), self.holds, self._content)
+        self._newest, self._shards_due = 0, 0.0
 
     # All the time.
 
@@ -111,6 +119,16 @@ class DurabilityCheck:
                 self.violated(f"R39: {name} had applied entry {former[1]}, now {head.index}")
             self._applied[name] = (core, head.index)
             self._compare_state(name, head.index, head.hash)
+            is_newest, self._newest = head.index > self._newest, max(self._newest, head.index)
+            if is_newest and (now := self.cluster.world.clock.now) >= self._shards_due:
+                self._look_at_shards(server, now)
+
+    def _look_at_shards(self, server: MetaServer, now: float) -> None:
+        leader = leader_of(server)
+        if leader is not None and leader.conversions.has_policies:
+            self._shards_due = now + SHARDS_EVERY
+            if problem := self._shards.problem(store_of(server), self.damaged):
+                self.violated(problem)
 
     def _compare_state(self, name: str, index: int, digest: bytes) -> None:
         other, known = self._hashes.setdefault(index, (name, digest))
@@ -152,7 +170,10 @@ class DurabilityCheck:
             return f"{head.waiting + head.stand_ins} deleted files wait"
         if head.garbage or head.uploads:
             return f"{head.garbage} files of garbage and {head.uploads} uploads are left"
-        return self.replica_problem(full=True) or self.left_over()
+        store = store_of(leader.program)
+        if problem := self._shards.problem(store, self.damaged):
+            self.violated(problem)
+        return self.replica_problem(full=True) or unconverted(store) or self.left_over()
 
     def left_over(self) -> str:
         """What finished work has left behind (temporary files, jobs, bytes of deleted files), or ""."""
@@ -212,6 +233,11 @@ class DurabilityCheck:
             len(content) == record.length and hashlib.sha256(content).digest() == record.sha256
             for content in self._packed.contents(disk, chunk.ref)
         )
+
+    def _content(self, node: str, chunk: Chunk) -> bytes | None:
+        disk, record = self.cluster.chunks[node].host.disk, chunk.record
+        found = peek_part(disk, self.path(chunk), 0, record.length), *self._packed.contents(disk, chunk.ref)
+        return next((content for content in found if hashlib.sha256(content).digest() == record.sha256), None)
 
     async def settled(self, timeout: float) -> None:
         """Wait until the cluster is whole; a violation if it is not within ``timeout`` virtual seconds."""

@@ -17,6 +17,7 @@ from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.server import MetaServer
 from dfs.metaserver.tables import queries, schema
 from dfs.metaserver.tables.records import ChunkRecord, Head
+from dfs.protocol.redundancy import piece_name
 from dfs.protocol.values import ChunkRef, FileId, Generation, NodeState
 from dfs.raft.core import RaftCore
 from dfs.raft.core.types import Role
@@ -111,20 +112,21 @@ PAGE = 1000
 
 @frozen
 class Chunk:
-    """A committed chunk of a file or upload, as the tables have it."""
+    """A committed chunk of a file or upload, as the tables have it; or a shard of the chunk ``coded``."""
 
     file_id: int
     index: int
     record: ChunkRecord
     wanted: int
     quorum: int
+    coded: queries.CodedChunk | None = None
 
     @property
     def ref(self) -> ChunkRef:
         return ChunkRef(FileId(self.file_id), self.index, Generation(self.record.generation))
 
     def __str__(self) -> str:
-        return f"chunk {self.index} of file {self.file_id:x} (generation {self.record.generation})"
+        return f"{piece_name(self.index)} of file {self.file_id:x} (generation {self.record.generation})"
 
 
 def committed_chunks(store: IKeyValueStore) -> Iterator[Chunk]:
@@ -136,5 +138,6 @@ def committed_chunks(store: IKeyValueStore) -> Iterator[Chunk]:
             record = schema.CHUNKS.codec.decode(value)
             found = queries.copies(store, file_id, index)
             if found is not None:
-                yield Chunk(file_id, index, record, found.wanted, found.wanted // 2 + 1)
+                quorum = 0 if found.coded else found.wanted // 2 + 1
+                yield Chunk(file_id, index, record, found.wanted, quorum, found.coded)
         start = pairs[-1][0] + b"\x00"

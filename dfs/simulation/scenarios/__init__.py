@@ -18,6 +18,7 @@
     rebuilding.py    all metadata is lost for good (S16, S28)
     small_files.py   small files under reserved ids (S15, S16, S26)
     keys.py          tickets and grants expire, keys are revoked and rotated (S43)
+    coding.py        erasure coding (S60 to S64)
     clients.py       clients, and strangers who pretend to be some (S40 to S48)
 """
 
@@ -25,6 +26,7 @@ from __future__ import annotations
 
 from dfs.simulation.scenarios import (
     clients,
+    coding,
     collection,
     consensus,
     damage,
@@ -60,6 +62,7 @@ ALL: tuple[Scenario, ...] = (
     *clients.SCENARIOS,
     *keys.SCENARIOS,
     *small_files.SCENARIOS,
+    *coding.SCENARIOS,
 )
 
 SCENARIOS: dict[str, tuple[Scenario, ...]] = {

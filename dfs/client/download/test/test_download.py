@@ -13,6 +13,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from dfs.client.download import download
 from dfs.client.download.download import partial_path
 from dfs.client.download.fetch import Fetch
+from dfs.client.download.read import read_into
 from dfs.client.download.replicas import ChunkRange
 from dfs.client.errors import ChunkUnreachable, ChunkUnreadable, LocalFileError, OutputExists
 from dfs.client.test.fakes import CHUNK, FakeCluster, sample
@@ -314,7 +315,7 @@ class ReplicaTests(DownloadCase):
         for chunk in self.cluster.run(collect(self.cluster.client.chunks(self.info()))):
             destination = Recorder()
             wanted = ChunkRange("name", self.info().file_id, chunk, 0, chunk.length)
-            self.cluster.run(Fetch(self.cluster.context, wanted, destination).run())
+            self.cluster.run(read_into(self.cluster.context, wanted, destination))
             self.assertLessEqual(destination.end, chunk.length)
 
     def test_wrong_head(self) -> None:

@@ -27,6 +27,7 @@ from dfs.protocol.errors import (
     FileExists,
     Forbidden,
     InternalError,
+    MalformedMessage,
     NoSpace,
     QuorumFailed,
     SessionExpired,
@@ -283,7 +284,7 @@ class RetryTests(UploadCase):
     def test_older_leader(self) -> None:
         """A leader that cannot read a preference is asked without one from then on."""
         self.cluster.servers["chunk-1"].down = Disconnected("refused")
-        self.metadata.faults[m.ReplaceChunk] = [BadRequest("malformed ReplaceChunk")]
+        self.metadata.faults[m.ReplaceChunk] = [MalformedMessage("malformed ReplaceChunk")]
         self.upload(sample(3 * CHUNK))
         self.assertEqual({request.preference for request in self.metadata.of(m.ReplaceChunk)[1:]}, {None})
         self.assertEqual(self.stored(), sample(3 * CHUNK))

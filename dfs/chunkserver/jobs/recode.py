@@ -1,0 +1,234 @@
+"""RECODE, the one job of erasure coding: it codes a chunk, rebuilds a lost shard, changes the scheme, and proves.
+
+The job gets the whole chunk into memory, from one copy or from k shards, and compares it with the committed SHA-256.
+Only then does it write anything.  So wrong bytes never spread, whatever was wrong with the sources or the decoder.
+
+Without outputs the job is a proof, which metadata needs before it removes the former pieces of a chunk.  Every source
+is read and compared with its recorded hash.  The chunk is decoded from the last k shards, which include all parity, and
+the remaining shards are compared with what was decoded.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
+from typing import Any, TypeVar
+
+from twisted.internet.defer import Deferred, DeferredList
+from twisted.python.failure import Failure
+from zope.interface import implementer
+
+from dfs.chunkserver.files.reader import READ
+from dfs.chunkserver.store.store import ChunkStore
+from dfs.chunkserver.transfer.forward import Pool, connected
+from dfs.chunkserver.transfer.get import BatchContent
+from dfs.chunkserver.transfer.send import copy_request, send_copy
+from dfs.codec import erasure
+from dfs.codec.erasure import Bytes
+from dfs.protocol.errors import BadRequest, DFSError, ReplicaCorrupt, Unavailable
+from dfs.protocol.interfaces import Block, IBlockSink, IConnection
+from dfs.protocol.messages import (
+    ChunkCommit,
+    FailedPiece,
+    GetChunk,
+    Job,
+    JobResult,
+    PieceOrder,
+    Recode,
+    Recoded,
+)
+from dfs.protocol.redundancy import ShardLabel, data_of, is_shard, piece_length, piece_name, position_of
+from dfs.protocol.values import ChunkRef, Description, NodeNumber
+from dfs.runtime.interfaces import Runtime
+
+T = TypeVar("T")
+
+WRONG = "the shards do not give the committed SHA-256 of their chunk"
+READ_TIMEOUT = 10.0  # seconds without progress after which another source is tried
+
+
+class Recoding:
+    """One job.
+
+    :param node: our own number.
+    """
+
+    def __init__(self, runtime: Runtime, store: ChunkStore, pool: Pool, node: NodeNumber, job: Job) -> None:
+        self._runtime, self._store, self._pool, self._node, self._job = runtime, store, pool, node, job
+        self._written: list[ChunkCommit] = []
+        self._failed: list[FailedPiece] = []
+        self._error: DFSError | None = None
+
+    async def run(self) -> JobResult:
+        """The result names what was written and which pieces failed, whether the job succeeded or not."""
+        job, code, message = self._job, 0, ""
+        if job.recode is None or not job.recode.sources:
+            raise BadRequest("an order to recode needs sources")
+        try:
+            await (self._write(job.recode) if job.recode.outputs else self._prove(job.recode.sources))
+        except DFSError as error:
+            code, message = error.code, error.message
+        told = Recoded(tuple(self._written), tuple(self._failed))
+        return JobResult(job.job, job.kind, job.file_id, job.index, job.generation, self._node, 0, code, message, told)
+
+    async def _prove(self, sources: Sequence[PieceOrder]) -> None:
+        if not is_shard(sources[0].index):
+            for source in sources:  # one at a time, because each is as large as the chunk
+                await self._all([source], self._read)
+        elif len(found := await self._all(sources, self._read)) == len(sources):
+            shards, k = [found[index] for index in sorted(found)], data_of(sources[0].index)
+            if not await self._runtime.threads.run(erasure.is_proven, shards, k, self._job.length, self._job.sha256):
+                raise ReplicaCorrupt(WRONG)
+        if self._error is not None:
+            raise self._error
+
+    async def _write(self, order: Recode) -> None:
+        job = self._job
+        description = await self._description(order.sources)
+        found = await self._enough(order.sources)
+        indexes = [output.index for output in order.outputs]
+        made = await self._runtime.threads.run(make_pieces, found, job.length, job.sha256, indexes)
+        for output in order.outputs:
+            if any(output.sha256) and made[output.index][1] != output.sha256:
+                raise ReplicaCorrupt(f"{piece_name(output.index)} came out with another SHA-256 than is recorded")
+        if is_shard(indexes[0]):
+            description = ShardLabel(order.parity, job.length, job.sha256, description).encode()
+
+        async def put(output: PieceOrder) -> None:
+            (content, sha256), target = made[output.index], output.target
+            if output.grant is None:
+                raise BadRequest("an order to write a piece needs a grant")
+            request = copy_request(self._ref(output), len(content), (target,), output.grant, description)
+            reactor, source = self._runtime.reactor, BatchContent(content)
+            answer = await connected(self._pool, target, lambda to: send_copy(reactor, to, request, source, sha256))
+            place = job.file_id, output.index, job.generation
+            self._written.append(ChunkCommit(*place, len(content), sha256, answer.replicas))
+
+        self._error = None  # sources that failed were made up for
+        await self._all(order.outputs, put)
+        if self._error is not None:
+            raise self._error
+
+    async def _description(self, sources: Sequence[PieceOrder]) -> Description | None:
+        """What the chunk says of its file, from the piece that this server holds."""
+
+        async def describe(source: PieceOrder) -> Description | None:
+            reading = await self._store.open_reader(self._ref(source))
+            reading.close()
+            label = ShardLabel.decode(reading.footer.description) if is_shard(source.index) else None
+            return reading.footer.description if label is None else label.description
+
+        for said in (await self._all([each for each in sources if each.target.node == self._node], describe)).values():
+            return said
+        raise self._error or BadRequest("an order to recode must name a source on the server that gets it")
+
+    async def _enough(self, sources: Sequence[PieceOrder]) -> dict[int, bytearray]:
+        """As many different pieces as give the chunk.  Ours comes first, then the others in the leader's order."""
+        left = sorted(sources, key=lambda each: each.target.node != self._node)
+        found: dict[int, bytearray] = {}
+        while (lacking := data_of(sources[0].index) - len(found)) > 0:
+            useful: dict[int, PieceOrder] = {}
+            for each in left:
+                if each.index not in found and len(useful) < lacking:
+                    useful.setdefault(each.index, each)
+            if len(useful) < lacking:
+                raise self._error or Unavailable("too few pieces of the chunk can be read")
+            left = [each for each in left if each not in useful.values()]
+            found |= await self._all(useful.values(), self._read)
+        return found
+
+    async def _all(
+        self, pieces: Iterable[PieceOrder], work: Callable[[PieceOrder], Coroutine[Any, Any, T]]
+    ) -> dict[int, T]:
+        """Work on all at once.  Returns the results by index, and notes the pieces that failed."""
+        found: dict[int, T] = {}
+
+        async def attempt(piece: PieceOrder) -> None:
+            try:
+                found[piece.index] = await work(piece)
+            except DFSError as error:
+                self._failed.append(FailedPiece(piece.index, piece.target.node, error.code))
+                self._error = error
+
+        running: list[Deferred[Any]] = [Deferred.fromCoroutine(attempt(piece)) for piece in pieces]
+        for _, outcome in await DeferredList(running, consumeErrors=True):
+            if isinstance(outcome, Failure):
+                outcome.raiseException()
+        return found
+
+    async def _read(self, source: PieceOrder) -> bytearray:
+        """One piece, compared with its recorded hash."""
+        ref, length, name = self._ref(source), piece_length(source.index, self._job.length), source.target.name
+        if source.target.node == self._node:
+            blocks = await self._read_here(ref)
+        else:
+            blocks = await connected(self._pool, source.target, lambda connection: _get(connection, ref, length))
+        content: bytearray
+        content, sha256 = await self._runtime.threads.run(_joined, blocks)
+        if (len(content), sha256) != (length, source.sha256):
+            raise ReplicaCorrupt(f"{name} holds other bytes than are recorded", nodes=(name,))
+        return content
+
+    async def _read_here(self, ref: ChunkRef) -> list[Block]:
+        reading = await self._store.open_reader(ref)
+        try:
+            return [block for at in range(0, reading.footer.length, READ) for block in await reading.read(at, READ)]
+        finally:
+            reading.close()
+
+    def _ref(self, piece: PieceOrder) -> ChunkRef:
+        return ChunkRef(self._job.file_id, piece.index, self._job.generation)
+
+
+@implementer(IBlockSink)
+class _Blocks:
+    """Keeps a stream of at most ``length`` bytes in memory."""
+
+    def __init__(self, length: int) -> None:
+        self._room = length
+        self._blocks: list[Block] = []
+        self.done: Deferred[list[Block] | DFSError] = Deferred()
+
+    def block_received(self, block: Block) -> None:
+        self._room -= block.length
+        if self._room >= 0:
+            self._blocks.append(block)
+
+    def end_received(self, length: int, sha256: bytes) -> None:
+        self.done.callback(self._blocks)
+
+    def stream_failed(self, error: DFSError) -> None:
+        self.done.callback(error)
+
+
+async def _get(connection: IConnection, ref: ChunkRef, length: int) -> list[Block]:
+    sink = _Blocks(length)
+    await connection.open_get(GetChunk(ref.file_id, ref.index, ref.generation, 0, length), sink, READ_TIMEOUT)
+    outcome = await sink.done
+    if isinstance(outcome, DFSError):
+        raise outcome
+    return outcome
+
+
+# ---- on a thread
+
+
+def _joined(blocks: Sequence[Block]) -> tuple[bytearray, bytes]:
+    content = bytearray().join(piece for block in blocks for piece in block.pieces)
+    return content, hashlib.sha256(content).digest()
+
+
+def make_pieces(
+    found: Mapping[int, Bytes], length: int, sha256: bytes, indexes: Sequence[int]
+) -> dict[int, tuple[Bytes, bytes]]:
+    """The bytes and the hash of each wanted piece, from a copy or from k shards, all by index.
+    Raises ReplicaCorrupt."""
+    chunk = next(iter(found.values()))
+    if is_shard(next(iter(found))):  # a copy was compared with the committed hash when it was read
+        chunk = erasure.joined(erasure.decode({position_of(index): found[index] for index in found}), length)
+        if hashlib.sha256(chunk).digest() != sha256:
+            raise ReplicaCorrupt(WRONG)
+    if not is_shard(indexes[0]):
+        return {indexes[0]: (chunk, sha256)}
+    shards = erasure.encode(chunk, data_of(indexes[0]), [position_of(index) for index in indexes])
+    return {index: (shard, hashlib.sha256(shard).digest()) for index, shard in zip(indexes, shards, strict=True)}

@@ -1,0 +1,188 @@
+"""`dfs redundancy`: show or set how the files of a folder are protected against lost disks."""
+
+from __future__ import annotations
+
+import argparse
+import sys
+from collections.abc import Sequence
+from typing import Any
+
+from twisted.internet.interfaces import IReactorTime
+
+from dfs.cli import flags
+from dfs.cli.command import Command, Parser
+from dfs.cli.errors import UsageError
+from dfs.cli.files.folders import folder_named
+from dfs.cli.output import count, print_json, printable, table
+from dfs.client.api import Client
+from dfs.client.concurrency import pause
+from dfs.protocol.errors import BadRequest
+from dfs.protocol.messages import Coding, FolderPolicy
+from dfs.protocol.messages.folders import top_folder
+from dfs.protocol.redundancy import (
+    DEFAULT_COPIES,
+    Policy,
+    Scheme,
+    best_scheme,
+    is_weaker,
+    machines_survived,
+    policy_for,
+)
+from dfs.runtime.interfaces import IThreads
+from dfs.runtime.units import format_size
+
+USUAL = Scheme.copies(DEFAULT_COPIES)
+POLL = 0.5  # seconds between two looks while it waits
+STUCK = 60.0  # seconds with an obstacle and without progress after which it stops waiting
+
+
+async def redundancy(client: Client, options: argparse.Namespace, reactor: IReactorTime, threads: IThreads) -> int:
+    """Without a scheme it only shows what is set."""
+    folder = None if options.folder is None else folder_named(options.folder)
+    if folder is not None and folder != top_folder(folder):
+        raise UsageError("redundancy is set for top folders only", f"use {top_folder(folder.lstrip('/'))!r}, or /")
+    coding = await client.folders.coding()
+    if folder is not None and options.scheme is not None:
+        await _change(client, folder, coding.machines, options, threads)
+    elif options.yes or options.dry_run:
+        raise UsageError("--yes and --dry-run need a folder and a scheme", "as in `dfs redundancy / 4+2 --dry-run`")
+    if options.wait and not options.dry_run:
+        coding = await _wait(client, reactor)
+    if options.scheme is None:
+        found = _all(coding) if folder is None else [(folder, await client.folders.redundancy(folder))]
+        _show(found, coding, options)
+    elif options.wait and not options.dry_run and not options.json:
+        print(_progress(coding))
+    return 5 if options.wait and not options.dry_run and coding.waiting_bytes else 0
+
+
+async def _change(
+    client: Client, folder: str, machines: Sequence[int], options: argparse.Namespace, threads: IThreads
+) -> None:
+    former = _scheme((await client.folders.redundancy(folder)).policy)
+    if options.scheme == "unset":
+        default = (await client.folders.redundancy("")).policy if folder else None
+        chosen, scheme = None, default.scheme if default else None
+    else:
+        chosen = scheme = best_scheme(machines) if options.scheme == "auto" else Scheme.parse(options.scheme)
+        policy_for(scheme, machines)
+    name, is_lower = printable(folder or "/"), scheme is not None and is_weaker(scheme, former, machines)
+    if scheme is not None and is_lower and not (options.yes or options.dry_run):
+        change = f"{name} survives {_survives(former, machines)} now, and {_survives(scheme, machines)} with {scheme}"
+        if options.json or not sys.stdin.isatty():
+            raise UsageError(f"{change}; nothing was changed", "add --yes to lower its redundancy")
+        if (await threads.run(input, f"{change}. Lower its redundancy? [y/N] ")).strip().lower() not in ("y", "yes"):
+            raise UsageError("nothing was changed")
+    if not options.dry_run:
+        await client.folders.set_redundancy(folder, chosen)
+    if options.json:
+        print_json({**_document(folder, scheme, machines), "lower": is_lower, "changed": not options.dry_run})
+    elif scheme is None:
+        print(f"{name} {'would have' if options.dry_run else 'has'} no setting.")
+        print(f"Stored files stay as they are, and new files get {USUAL}.")
+    else:
+        print(*_sentences(name, scheme, machines, options.dry_run), sep="\n")
+
+
+def _sentences(name: str, scheme: Scheme, machines: Sequence[int], is_dry: bool) -> list[str]:
+    said = [
+        f"{name} {'would be' if is_dry else 'is now'} stored as {scheme}: each byte takes {scheme.overhead:.2f} bytes "
+        f"of disk, and the data survives {_survives(scheme, machines)}."
+    ]
+    if scheme.parity and sum(machines) == scheme.pieces:
+        said.append("No disk is spare, so a lost disk is only repaired once you add another.")
+    if len(machines) > 1 and not machines_survived(scheme, machines):
+        said.append("While one machine is down, some files cannot be read.")
+    if not is_dry:
+        said.append("Stored files are converted in the background; `dfs redundancy` shows how far that is.")
+    return said
+
+
+def _scheme(policy: Policy | None) -> Scheme:
+    return USUAL if policy is None else policy.scheme
+
+
+def _survives(scheme: Scheme, machines: Sequence[int]) -> str:
+    if not scheme.parity:
+        return "no lost disk"
+    lost = machines_survived(scheme, machines)
+    return f"the loss of any {count(scheme.parity, 'disk')}" + (f" or {count(lost, 'machine')}" if lost else "")
+
+
+def _document(folder: str, scheme: Scheme | None, machines: Sequence[int]) -> dict[str, Any]:
+    applied = scheme or USUAL
+    return {
+        "folder": folder or "/",
+        "scheme": None if scheme is None else str(scheme) if scheme.is_coded else str(scheme.pieces),
+        "overhead": round(applied.overhead, 3),
+        "disks_survived": applied.parity,
+        "machines_survived": machines_survived(applied, machines),
+    }
+
+
+def _all(coding: Coding) -> list[tuple[str, FolderPolicy]]:
+    found = {each.folder: each for each in (FolderPolicy("", None), *coding.policies)}
+    return list(found.items())
+
+
+def _show(found: Sequence[tuple[str, FolderPolicy]], coding: Coding, options: argparse.Namespace) -> None:
+    machines = coding.machines
+    if options.json:
+        folders = [_document(name, each.policy.scheme if each.policy else None, machines) for name, each in found]
+        progress = {"waiting_bytes": coding.waiting_bytes, "counting": coding.is_counting, "obstacle": coding.obstacle}
+        print_json({"folders": folders, "auto": _document("", best_scheme(machines), machines)["scheme"], **progress})
+        return
+    rows: list[tuple[str, ...]] = [("folder", "scheme", "space", "survives")]
+    for name, each in found:
+        scheme = _scheme(each.policy)
+        source = " (not set)" if each.policy is None else " (from /)" if each.folder != name else ""
+        cost = f"{scheme.overhead:.2f}x"
+        rows.append((printable(name or "/"), f"{scheme}{source}", cost, _survives(scheme, machines)))
+    print(table(rows))
+    best = best_scheme(machines)
+    print(f"On {count(sum(machines), 'disk')} in {count(len(machines), 'machine')}, `auto` would choose {best}.")
+    print(_progress(coding))
+
+
+def _progress(coding: Coding) -> str:
+    if not coding.waiting_bytes:
+        return "Stored files are being looked at." if coding.is_counting else "No file waits for a conversion."
+    said = f"{'At least ' if coding.is_counting else ''}{format_size(coding.waiting_bytes)} wait for their conversion"
+    return f"{said}: {printable(coding.obstacle)}." if coding.obstacle else f"{said}."
+
+
+async def _wait(client: Client, reactor: IReactorTime) -> Coding:
+    """Until nothing waits, or until an obstacle has kept everything still for STUCK seconds."""
+    waiting, since = -1, 0.0
+    while True:
+        coding = await client.folders.coding()
+        if coding.waiting_bytes != waiting:
+            waiting, since = coding.waiting_bytes, reactor.seconds()
+        if not (waiting or coding.is_counting) or (coding.obstacle and reactor.seconds() - since > STUCK):
+            return coding
+        await pause(reactor, POLL)
+
+
+def _scheme_word(text: str) -> str:
+    try:
+        if text not in ("auto", "unset"):
+            Scheme.parse(text)
+    except BadRequest as error:
+        raise argparse.ArgumentTypeError("; ".join(filter(None, (error.message, error.hint)))) from None
+    return text
+
+
+def _flags(parser: Parser) -> None:
+    parser.add_argument("folder", nargs="?", type=flags.prefix, help="a top folder, or / for the default of all")
+    parser.add_argument(
+        "scheme",
+        nargs="?",
+        type=_scheme_word,
+        help="K+M for K data and M parity shards, N for N copies, auto for the best that fits, or unset",
+    )
+    parser.add_argument("--yes", action="store_true", help="do not ask, even if fewer lost disks are survived")
+    parser.add_argument("--dry-run", action="store_true", help="only say what it would cost and survive")
+    parser.add_argument("--wait", action="store_true", help="return when all stored files are converted")
+
+
+REDUNDANCY = Command(redundancy, _flags)

@@ -1,0 +1,58 @@
+"""How many copies a new file gets: what its writer asks for, or else what the policy of its folder says."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+
+from twisted.internet.defer import DeferredLock
+
+from dfs.client.concurrency import locked
+from dfs.protocol.errors import UnknownRequest
+from dfs.protocol.messages import FolderPolicy, GetPolicy
+from dfs.protocol.messages.folders import top_folder
+from dfs.protocol.redundancy import DEFAULT_COPIES, Policy, follows_policy
+from dfs.protocol.values import CopiesChosenBy, FileSpec
+
+FRESH = 10.0  # seconds for which a policy is trusted; the cluster converts what was written under a former one
+MOST = 1024  # folders that are remembered
+
+
+class Policies:
+    """The policies of the folders that a client writes to."""
+
+    def __init__(
+        self, seconds: Callable[[], float], ask: Callable[[object, type[FolderPolicy]], Awaitable[FolderPolicy]]
+    ) -> None:
+        self._seconds, self._ask = seconds, ask
+        self._known: dict[str, tuple[float, Policy | None]] = {}
+        self._asking = DeferredLock()
+
+    async def copies(self, name: str, asked: int | None) -> tuple[int, FileSpec | None]:
+        """The copies of a new file, and a spec that says who chose them where the cluster would guess it wrongly."""
+        if asked is not None and not follows_policy(asked, None):
+            return asked, None
+        folder = top_folder(name)
+        until, policy = self._known.get(folder, (-1.0, None))
+        if until < self._seconds():
+            policy = await locked(self._asking, lambda: self._look_up(folder))
+        if policy is None:
+            return asked or DEFAULT_COPIES, None
+        if asked is not None:
+            return asked, FileSpec(copies=CopiesChosenBy.WRITER)
+        copies = policy.scheme.written_copies
+        return copies, None if follows_policy(copies, None) else FileSpec(copies=CopiesChosenBy.FOLDER)
+
+    def forget(self) -> None:
+        self._known.clear()
+
+    async def _look_up(self, folder: str) -> Policy | None:
+        until, policy = self._known.get(folder, (-1.0, None))
+        if until < self._seconds():
+            try:
+                policy = (await self._ask(GetPolicy(folder), FolderPolicy)).policy
+            except UnknownRequest:  # older servers have no policies
+                policy = None
+            if len(self._known) >= MOST:
+                self.forget()
+            self._known[folder] = self._seconds() + FRESH, policy
+        return policy

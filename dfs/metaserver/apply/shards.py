@@ -1,0 +1,115 @@
+"""The rules by which a chunk changes its scheme: from copies to shards, to other shards, or back to copies.
+
+1. BeginPieces records where the new pieces will be written, so that garbage collection reaches whatever gets there.
+2. AddReplicas records each piece as it becomes durable.  The first report of a shard also gives its hash.  Pieces that
+   do not belong to the scheme in force count for nothing yet, and the healer does not look at them.
+3. SwitchScheme names the new pieces that a server has read and decoded to the committed SHA-256.  If they are still
+   recorded under the numbers that were read, the new scheme comes into force and every other piece is retired.
+
+Any step may be the last.  SwitchScheme is the only way in which pieces of another scheme are retired.  It is also used,
+with the scheme that is in force already, for a piece that turns up later.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+
+from attrs import evolve
+
+from dfs.metaserver.apply import settings
+from dfs.metaserver.apply.answers import Changed
+from dfs.metaserver.apply.chunks import tried_with, wanted
+from dfs.metaserver.apply.commands import BeginPieces, SetCopies, SwitchScheme
+from dfs.metaserver.apply.trims import stays, take_off
+from dfs.metaserver.apply.uploads import NO_HASH
+from dfs.metaserver.tables.records import ChunkRecord
+from dfs.metaserver.tables.transaction import Transaction
+from dfs.protocol.messages import Done, SetPolicy
+from dfs.protocol.redundancy import Scheme, is_piece_of, is_shard, piece_length
+from dfs.protocol.values import CopiesChosenBy, FileSpec
+
+
+def set_policy(state: Transaction, command: SetPolicy) -> Done:
+    if command.policy is not None:
+        command.policy.scheme.check()
+    settings.change(state, command.folder, policy=command.policy)
+    return Done()
+
+
+def set_copies(state: Transaction, command: SetCopies) -> Changed:
+    """Files get another number of copies.  The healer is told of each chunk, and copies or trims it as usual."""
+    Scheme.copies(command.copies).check()
+    for place in command.places:
+        file, chunk = state.file(place.file_id), state.chunk(place.file_id, place.index)
+        if file is None:
+            continue
+        if file.replication != command.copies:
+            spec = evolve(file.spec or FileSpec(), copies=CopiesChosenBy.FOLDER)
+            state.put_file(place.file_id, evolve(file, replication=command.copies, spec=spec))
+        if chunk is not None and chunk.committed and chunk.scheme is None:
+            state.put_short(place.file_id, place.index, len(chunk.nodes), command.copies, may_be_dead=True)
+    return Changed(len(command.places))
+
+
+def begin(state: Transaction, command: BeginPieces) -> Changed:
+    """A shard that nobody holds or needs forgets its hash, which may be that of a shard that failed its proof."""
+    file_id = command.file_id
+    chunk = _living(state, file_id, command.index)
+    if chunk is None or not all(is_piece_of(each.index, command.index) for each in command.pieces):
+        return Changed(0)
+    for piece in command.pieces:
+        length = piece_length(piece.index, chunk.length)
+        blank = ChunkRecord(chunk.generation, chunk.epoch, False, length, NO_HASH, (), ())
+        record = state.chunk(file_id, piece.index) or blank
+        is_held = record.committed and record.nodes
+        if is_shard(piece.index) and not is_held and not wanted(state, file_id, piece.index):
+            record = evolve(blank, tried=record.tried)
+        if piece.node not in record.nodes:
+            record = evolve(record, tried=tried_with(record.tried, piece.node))
+        state.put_chunk(file_id, piece.index, record)
+    return Changed(1)
+
+
+def switch(state: Transaction, command: SwitchScheme) -> Changed:
+    """Changed(0) if the proof does not hold any more."""
+    file_id, scheme = command.file_id, command.scheme
+    scheme.check()
+    chunk, file = _living(state, file_id, command.index), state.file(file_id)
+    if chunk is None or file is None or not _is_proven(state, command):
+        return Changed(0)
+    if not scheme.is_coded and scheme.pieces != file.replication:
+        return Changed(0)
+    state.put_chunk(file_id, command.index, evolve(chunk, scheme=scheme if scheme.is_coded else None))
+    kept = scheme.indexes(command.index)
+    for index in (command.index, *state.shards(file_id, command.index)):
+        record = state.chunk(file_id, index)
+        assert record is not None
+        if index in kept:
+            count = kept.count(index)
+            state.put_short(file_id, index, len(record.nodes), count, may_be_dead=len(record.nodes) > count)
+        else:
+            state.put_short(file_id, index, 0, 0)
+            for node in record.nodes if record.committed else ():
+                take_off(state, node, file_id, index)
+    return Changed(1)
+
+
+def _living(state: Transaction, file_id: int, index: int) -> ChunkRecord | None:
+    """A committed chunk of a committed file."""
+    chunk = None if is_shard(index) or state.file(file_id) is None else state.chunk(file_id, index)
+    return chunk if chunk is not None and chunk.committed else None
+
+
+def _is_proven(state: Transaction, command: SwitchScheme) -> bool:
+    """Whether every piece is recorded as it was read, on different nodes that stay, and no machine has too many."""
+    pieces, machines = command.pieces, Counter[str]()
+    if tuple(piece.index for piece in pieces) != command.scheme.indexes(command.index):
+        return False
+    for piece in pieces:
+        replica, node = state.replica(piece.node, command.file_id, piece.index), state.node(piece.node)
+        if replica is None or replica.number != piece.number:
+            return False
+        if node is None or not stays(state, piece.node):
+            return False
+        machines[node.machine] += 1
+    return len({piece.node for piece in pieces}) == len(pieces) and max(machines.values()) <= command.per_machine

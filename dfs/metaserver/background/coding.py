@@ -1,0 +1,317 @@
+"""Stored files follow the policy of their folder: they are coded, recoded, or get another number of copies.
+
+A walk over all files finds the chunks that differ, and new files are looked at soon after their commit.  Each chunk
+then goes through these steps, of which any may be the last (dfs.metaserver.apply.shards):
+
+1. The targets of the new pieces are recorded.
+2. A node that holds a piece writes the new ones (a RECODE job), and they are recorded.
+3. Another node reads all new pieces and decodes them to the committed SHA-256 (a RECODE job without outputs).
+4. The new scheme comes into force, and the former pieces are retired.
+5. Their nodes are ordered to delete them, by number.
+
+A leader that finds retired pieces which it did not retire itself begins with step 3.  Repair comes first: no chunk is
+begun while another one lacks a piece that it could get.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Sequence
+from typing import Any
+
+from attrs import evolve
+from twisted.internet.defer import Deferred, DeferredList
+from twisted.logger import Logger
+
+from dfs.metaserver.apply.answers import Changed
+from dfs.metaserver.apply.commands import (
+    MAX_MOVES,
+    BeginPieces,
+    Place,
+    PlacedPiece,
+    SetCopies,
+    SwitchScheme,
+    Trimmed,
+    TrimmedReplicas,
+)
+from dfs.metaserver.healing import conversion
+from dfs.metaserver.healing.conversion import Nodes
+from dfs.metaserver.leader.jobs import make_job
+from dfs.metaserver.leader.leader import Leader
+from dfs.metaserver.tables import conversions
+from dfs.metaserver.tables.conversions import Pieces, Walked
+from dfs.metaserver.tables.queries import Key
+from dfs.protocol.errors import DFSError, ReplicaCorrupt
+from dfs.protocol.messages import (
+    EventKind,
+    Job,
+    JobKind,
+    JobResult,
+    PieceOrder,
+    Recode,
+    Recoded,
+    Removal,
+    RemovalKind,
+    Survivor,
+)
+from dfs.protocol.redundancy import Policy, Scheme, piece_length
+from dfs.protocol.values import FileId, Generation, NodeNumber
+from dfs.raft.errors import RaftError
+
+_log = Logger()
+
+CHUNKS_A_NODE = 32  # under way at once; most of them wait for a heartbeat
+BYTES_A_NODE = 128 << 20  # of these chunks; a repair may have to wait behind them
+MOST_CHUNKS = 512
+YIELD = 4  # by so much less is under way while clients are at work, unless space is short
+SHORT_OF_SPACE = 0.1
+JOB_SECONDS = 180.0
+TRIES = 3  # to write the pieces of a chunk, before it is left to a later walk
+NEW_FILES = 64  # looked at in one round
+
+
+class Blocked(Exception):
+    """A chunk cannot be converted now.  The sentence says why."""
+
+
+async def round(leader: Leader) -> bool:
+    """See dfs.metaserver.background.leadership."""
+    state, services = leader.conversions, leader.services
+    if state.has_policies is None:
+        state.has_policies = bool(await leader.policies(1)) or bool(state.has_policies)
+    if state.running:
+        state.round(services.seconds(), set(filter(leader.is_alive, services.roster.numbers())))
+    state.begin_walk_if_due(now := services.seconds())
+    alive = filter(leader.is_alive, services.roster.numbers())
+    if not (state.walk or state.waiting or state.new_files) or not leader.inventories.is_settled(alive, now):
+        return False
+    has_more = await _find(leader)
+    if state.waiting and leader.active and not leader.copies.is_short():
+        _begin(leader)
+    return has_more
+
+
+async def _find(leader: Leader) -> bool:
+    """Read what is due of new files, and a page of the walk.  Returns whether to go on at once."""
+    state, services = leader.conversions, leader.services
+    for _ in range(NEW_FILES):
+        if not state.new_files or state.new_files[0][0] > services.seconds():
+            break
+        found = await services.database.look(conversions.walk, state.new_files[0][1], True)
+        await _take(leader, found)
+        state.new_files.popleft()
+        if found.next is not None:
+            state.new_files.appendleft((0.0, found.next))
+    else:
+        return True
+    if (walk := state.walk) is None:
+        return False
+    began = services.seconds()
+    found = await services.database.look(conversions.walk, walk.at, False)
+    walk.seconds += services.seconds() - began
+    await _take(leader, found)
+    if found.next is not None:
+        walk.at = found.next
+    elif state.walk is walk:
+        state.end_walk(services.seconds())
+    return bool(found.due or found.recounted)
+
+
+async def _take(leader: Leader, found: Walked) -> None:
+    """Queue the chunks, and give the files their number of copies."""
+    state = leader.conversions
+    for copies in sorted({copies for _, _, copies in found.recounted}):
+        places: list[Place] = []
+        for file_id, count, _ in (each for each in found.recounted if each[2] == copies):
+            for index in range(max(1, count)):
+                if len(places) == MAX_MOVES:
+                    await leader.services.database.propose(SetCopies(copies, tuple(places)), Changed)
+                    places = []
+                places.append(Place(file_id, index))
+        await leader.services.database.propose(SetCopies(copies, tuple(places)), Changed)
+    nodes = _nodes(leader) if found.due else Nodes({}, {})
+    blocked = {goal for goal in {due.goal for due in found.due} if not nodes.can_hold(goal)}
+    for due in found.due:
+        if due.length and due.goal in blocked:
+            state.failed(due.key, due.length, _too_few(due.goal))
+        elif not state.offer(due.key, due.length):
+            state.failed(due.key, due.length, "")
+
+
+def _begin(leader: Leader) -> None:
+    state, views = leader.conversions, leader.views()
+    is_short = sum(view.free for view in views) < SHORT_OF_SPACE * sum(view.total for view in views)
+    share = len(views) / (YIELD if any(view.clients for view in views) and not is_short else 1)
+    room = share * BYTES_A_NODE - sum(state.running.values())
+    for _ in range(min(len(state.waiting), min(MOST_CHUNKS, int(share * CHUNKS_A_NODE)) - len(state.running))):
+        key, length = state.waiting.popitem(last=False)
+        state.running[key] = length
+        Deferred.fromCoroutine(_convert(leader, key))  # type: ignore[unused-awaitable]  # it raises nothing
+        if (room := room - length) <= 0:
+            break
+
+
+async def _convert(leader: Leader, key: Key) -> None:
+    state = leader.conversions
+    try:
+        await Conversion(leader, key).run()
+        state.done(key)
+    except (Blocked, DFSError, RaftError) as error:
+        _log.debug("chunk {key} is converted later: {error}", key=key, error=error)
+        state.failed(key, state.running[key], str(error))
+    except Exception:  # noqa: BLE001 - a defect in one conversion must not end the others
+        _log.failure("the conversion of chunk {key} failed", key=key)
+        state.failed(key, state.running[key], "a conversion failed; the leader's log says how")
+    del state.running[key]
+
+
+def _nodes(leader: Leader) -> Nodes:
+    roster = leader.services.roster
+    entries = ((number, roster.entry(number)) for number in roster.numbers())
+    machines = {number: entry.record.machine for number, entry in entries if entry is not None}
+    return Nodes({number: leader.view(number) for number in machines}, machines)
+
+
+def _too_few(goal: Policy) -> str:
+    limit = f", at most {goal.per_machine} on a machine" if goal.per_machine < goal.scheme.pieces else ""
+    return f"{goal.scheme} needs {goal.scheme.pieces} working disks with free space{limit}"
+
+
+class Conversion:
+    """Takes one chunk to its goal.  Raises Blocked, DFSError, RaftError."""
+
+    def __init__(self, leader: Leader, key: Key) -> None:
+        self._leader, self._key, self._database = leader, key, leader.services.database
+        self._state = leader.conversions
+        self._avoid: set[int] = set()  # nodes at which a write failed
+        self._writer = 0
+
+    async def run(self) -> None:
+        for tries_left in reversed(range(TRIES + 1)):
+            if (chunk := await self._read()) is None:
+                return
+            if chunk.goal.scheme == chunk.scheme:
+                if conversion.has_leftovers(chunk, self._leader.may_delete):
+                    await self._switch(chunk, Policy(chunk.scheme, chunk.scheme.pieces))
+                return
+            if not conversion.present(chunk, chunk.goal, _nodes(self._leader))[1]:
+                await self._switch(chunk, chunk.goal)
+                return
+            failure = await self._write(chunk) if tries_left else ""
+            if tries_left == 1 and failure:
+                raise Blocked(failure)
+        raise Blocked("the new pieces were written, but could not be recorded")
+
+    async def _read(self) -> Pieces | None:
+        chunk = await self._database.look(conversions.pieces, *self._key)
+        self._leader.check()
+        return chunk
+
+    async def _write(self, chunk: Pieces) -> str:
+        """Have the missing pieces written.  Returns why that failed, or ""."""
+        leader, nodes = self._leader, _nodes(self._leader)
+        targets = conversion.targets(chunk, chunk.goal, nodes, self._avoid, leader.services.runtime.random.random)
+        if targets is None:
+            if conversion.has_leftovers(chunk, leader.may_delete):  # they may be what takes the places
+                await self._switch(chunk, Policy(chunk.scheme, chunk.scheme.pieces))
+            raise Blocked(_too_few(chunk.goal))
+        sources = conversion.sources(chunk, nodes.views)
+        if len({index for index, _ in sources}) < chunk.scheme.data:
+            raise Blocked("a chunk cannot be read; `dfs fsck` names it")
+        writer = self._writer = self._least_busy([node for _, node in sources], lambda node: node in self._avoid)
+        length = piece_length(targets[0].index, chunk.chunk.length)
+        leader.services.roster.promise(tuple(each.node for each in targets), length)
+        await self._wait_for_rate(writer, targets, length)
+        self._state.writing[chunk.file_id] += 1
+        try:
+            if not (await self._database.propose(BeginPieces(*self._key, tuple(targets)), Changed)).count:
+                return "the file was deleted"
+            known = {index: piece.record.sha256 for index, piece in chunk.by_index.items() if piece.numbers}
+            place = chunk.file_id, chunk.chunk.generation
+            outputs = tuple(leader.piece_to_write(*place, to.index, to.node, known.get(to.index)) for to in targets)
+            recode = Recode(self._to_read(chunk, sources), outputs, chunk.goal.scheme.parity)
+            result = await self._recode(writer, chunk, recode)
+        finally:
+            self._state.writing -= Counter([chunk.file_id])
+        failed = result.recoded.failed if result and result.recoded else ()
+        self._avoid.update(each.node for each in failed if each.index in {target.index for target in targets})
+        return self._failure(writer, result)
+
+    async def _switch(self, chunk: Pieces, goal: Policy) -> None:
+        """Prove the pieces of a scheme, put it into force, and remove all others."""
+        leader = self._leader
+        pieces, missing = conversion.present(chunk, goal, _nodes(leader))
+        if missing:
+            raise Blocked("former pieces of a chunk are kept until all its disks work again")
+        old = {node for _, node in conversion.sources(chunk, _nodes(leader).views)}
+        candidates = {piece.node for piece in pieces} - {self._writer} or old - {self._writer} or {self._writer}
+        prover = self._least_busy(sorted(candidates), old.__contains__)
+        result = await self._recode(prover, chunk, Recode(self._to_read(chunk, [(p.index, p.node) for p in pieces])))
+        if failure := self._failure(prover, result):
+            if result and result.code == ReplicaCorrupt.code and result.recoded == Recoded():
+                await self._discard(chunk, goal.scheme, failure)
+            raise Blocked(failure)
+        command = SwitchScheme(*self._key, goal.scheme, goal.per_machine, tuple(pieces))
+        if not (await self._database.propose(command, Changed)).count:
+            raise Blocked("a new piece was lost or moved before it came into force")
+        if goal.scheme != chunk.scheme:
+            leader.activity.add(EventKind.COPIED, 0, chunk.chunk.length, f"converted to {goal.scheme}")
+        await self._remove_retired(goal.scheme, pieces)
+
+    async def _discard(self, chunk: Pieces, scheme: Scheme, why: str) -> None:
+        """Each shard is as it was written, but together they are wrong.  New ones are removed, and made again later."""
+        _log.error("the shards of chunk {key} failed their proof: {why}", key=self._key, why=why)
+        if scheme != chunk.scheme:
+            await self._switch(chunk, Policy(chunk.scheme, chunk.scheme.pieces))
+
+    async def _remove_retired(self, scheme: Scheme, proven: Sequence[PlacedPiece]) -> None:
+        leader, chunk = self._leader, await self._read()
+        if chunk is None or chunk.scheme != scheme:
+            return
+        file_id, generation = FileId(chunk.file_id), Generation(chunk.chunk.generation)
+        survivors = tuple(Survivor(NodeNumber(piece.node), piece.number) for piece in proven)
+        going, orders = [each for each in conversion.retired(chunk) if leader.may_delete(each[1])], []
+        for index, node, record in going:
+            replica = file_id, index, generation, NodeNumber(node), record.number
+            proof = generation, survivors, leader.term, record.evidence
+            removal = leader.grants.removal(Removal(RemovalKind.RECODED, *replica, *proof, 0, bytes(32)))
+            orders.append(self._order(node, make_job(0, JobKind.TRIM, file_id, index, generation, removal=removal)))
+        results: list[Any] = await DeferredList(orders)
+        gone = [each for each, (_, result) in zip(going, results, strict=True) if result and not result.code]
+        if gone:
+            trimmed = tuple(Trimmed(node, file_id, index, record.number) for index, node, record in gone)
+            await self._database.propose(TrimmedReplicas(trimmed), Changed)
+
+    # ---- jobs
+
+    def _least_busy(self, nodes: Sequence[int], is_last: Callable[[int], bool]) -> int:
+        is_sound = _nodes(self._leader).is_sound
+        return min(nodes, key=lambda node: (not is_sound(node), is_last(node), self._state.busy[node]))
+
+    async def _wait_for_rate(self, writer: int, targets: Sequence[PlacedPiece], length: int) -> None:
+        """Conversions share DFS_MOVE_RATE and DFS_NODE_MOVE_RATE with repair."""
+        leader, limit, seconds = self._leader, self._leader.rate_limit, self._leader.services.seconds
+        while not limit.is_open(seconds()) or limit.wait(writer, 0, seconds()):
+            await self._state.next_round()
+        leader.check()
+        for target in targets:
+            limit.began(writer, target.node, length, seconds())
+
+    def _to_read(self, chunk: Pieces, held: Sequence[tuple[int, int]]) -> tuple[PieceOrder, ...]:
+        return self._leader.pieces_to_read((index, node, chunk.by_index[index].record.sha256) for index, node in held)
+
+    def _recode(self, node: int, chunk: Pieces, recode: Recode) -> Deferred[JobResult | None]:
+        record = chunk.chunk
+        fields = JobKind.RECODE, chunk.file_id, chunk.index, record.generation, record.length, record.sha256
+        return self._order(node, make_job(0, *fields, recode=recode))
+
+    def _order(self, node: int, job: Job) -> Deferred[JobResult | None]:
+        self._leader.check()
+        deadline = self._leader.services.seconds() + JOB_SECONDS
+        number, result = self._state.expect(node, deadline)
+        self._leader.jobs.put(node, evolve(job, job=number), deadline)
+        return result
+
+    def _failure(self, node: int, result: JobResult | None) -> str:
+        name = self._leader.services.roster.name(node)
+        return f"{name} did not finish a job" if result is None else f"{name}: {result.message}" if result.code else ""

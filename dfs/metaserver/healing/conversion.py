@@ -1,0 +1,109 @@
+"""The decisions in the conversion of one chunk to another scheme.  Pure; dfs.metaserver.background.coding acts on them.
+
+The rules that make a conversion safe are checked again when its commands are applied (dfs.metaserver.apply.shards).
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Callable, Collection, Iterable, Mapping
+
+from attrs import frozen
+
+from dfs.metaserver.apply.commands import PlacedPiece
+from dfs.metaserver.placement.policy import NodePool, NodeView, has_room, size_for
+from dfs.metaserver.tables.conversions import Pieces
+from dfs.metaserver.tables.records import RetiredRecord
+from dfs.protocol.redundancy import Policy, piece_length
+from dfs.protocol.values import NodeState
+
+
+@frozen
+class Nodes:
+    """The chunk servers as they are now, and the machine of each."""
+
+    views: Mapping[int, NodeView]
+    machines: Mapping[int, str]
+
+    def is_sound(self, node: int) -> bool:
+        """Whether a new scheme may rely on it."""
+        return node in self.views and self.views[node].state is NodeState.ALIVE
+
+    def has_room(self, node: int, length: int) -> bool:
+        return self.is_sound(node) and has_room(self.views[node], size_for(length))
+
+    def can_hold(self, goal: Policy) -> bool:
+        """Whether enough sound nodes have room for the pieces of a chunk."""
+        disks = Counter(self.machines[node] for node in self.views if self.has_room(node, 1))
+        return sum(min(goal.per_machine, count) for count in disks.values()) >= goal.scheme.pieces
+
+    def fits(self, node: int, taken: Collection[int], goal: Policy) -> bool:
+        """Whether the node may have a piece beside those at ``taken``."""
+        beside = sum(self.machines[other] == self.machines[node] for other in taken)
+        return node not in taken and beside < goal.per_machine
+
+
+def present(chunk: Pieces, goal: Policy, nodes: Nodes) -> tuple[list[PlacedPiece], list[int]]:
+    """The recorded pieces of a scheme that can be relied on together, and the indexes of the others."""
+    found: list[PlacedPiece] = []
+    missing = []
+    for index in goal.scheme.indexes(chunk.index):
+        numbers = chunk.by_index[index].numbers if index in chunk.by_index else {}
+        taken = [piece.node for piece in found]
+        node = next((each for each in numbers if nodes.is_sound(each) and nodes.fits(each, taken, goal)), None)
+        if node is None:
+            missing.append(index)
+        else:
+            found.append(PlacedPiece(index, node, numbers[node]))
+    return found, missing
+
+
+def targets(
+    chunk: Pieces, goal: Policy, nodes: Nodes, avoid: Collection[int], draw: Callable[[], float]
+) -> list[PlacedPiece] | None:
+    """Nodes for the pieces that are missing, as far apart as possible.  None if there are too few.
+
+    A node that was tried for a piece before comes first, since it may hold the piece already.  One that is about to
+    delete it is passed over.
+    """
+    found, missing = present(chunk, goal, nodes)
+    taken, chosen = [piece.node for piece in found], []
+    length = piece_length(missing[0], chunk.chunk.length)
+    roomy = [node for node in nodes.views if node not in avoid and nodes.has_room(node, length)]
+    pool = NodePool(nodes.views[node] for node in roomy)
+    for index in missing:
+        piece = chunk.by_index.get(index)
+        barred = {node for node in roomy if not nodes.fits(node, taken, goal) or (piece and node in piece.retired)}
+        tried = [node for node in piece.record.tried if node in roomy and node not in barred] if piece else []
+        drawn = tried[-1:] or pool.draw(1, barred, draw, [nodes.views[node].rack for node in taken])
+        if not drawn:
+            return None
+        taken.append(drawn[0])
+        chosen.append(PlacedPiece(index, drawn[0], 0))
+    return chosen
+
+
+def by_health(held: Iterable[tuple[int, int]], views: Mapping[int, NodeView]) -> list[tuple[int, int]]:
+    """Of (index, node) those that may be readable, in the order in which to try them."""
+    living = [(index, node) for index, node in held if node in views and views[node].state is not NodeState.DEAD]
+    return sorted(living, key=lambda each: views[each[1]].state in (NodeState.SUSPECT, NodeState.MAINTENANCE))
+
+
+def sources(chunk: Pieces, views: Mapping[int, NodeView]) -> list[tuple[int, int]]:
+    """(index, node) of the pieces of the scheme in force."""
+    indexes = dict.fromkeys(chunk.scheme.indexes(chunk.index))
+    return by_health(((index, node) for index in indexes for node in chunk.by_index[index].numbers), views)
+
+
+def retired(chunk: Pieces) -> list[tuple[int, int, RetiredRecord]]:
+    """(index, node, record) of the pieces of other schemes that wait for the order to delete them."""
+    kept = chunk.scheme.indexes(chunk.index)
+    others = ((index, piece) for index, piece in chunk.by_index.items() if index not in kept)
+    return [(index, node, record) for index, piece in others for node, record in piece.retired.items()]
+
+
+def has_leftovers(chunk: Pieces, may_delete: Callable[[int], bool]) -> bool:
+    """Whether pieces of another scheme are recorded, or could be deleted now."""
+    kept = chunk.scheme.indexes(chunk.index)
+    is_recorded = any(piece.numbers for index, piece in chunk.by_index.items() if index not in kept)
+    return is_recorded or any(may_delete(node) for _, node, _ in retired(chunk))

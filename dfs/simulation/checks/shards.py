@@ -1,0 +1,94 @@
+"""What must hold of coded chunks.
+
+At any time:
+
+- the disks can give each coded chunk, and hold each shard that is recorded at a node whose disk was not damaged;
+- every shard of a scheme in force is exactly what the formula gives, computed here without ISA-L.
+
+Once all is well again, each chunk has the scheme that its folder asks for, one shard on a disk, and no other pieces.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Callable, Container, Iterator
+
+from dfs.codec import erasure
+from dfs.kv.interfaces import IKeyValueStore
+from dfs.metaserver.tables import conversions, queries
+from dfs.protocol.redundancy import chunk_of, is_shard, position_of
+from dfs.simulation.cluster.inspection import Chunk, committed_chunks
+
+Read = Callable[[str, Chunk], bytes | None]
+"""The bytes of a piece on a node's disk, if they are the recorded ones."""
+
+
+def stripes(store: IKeyValueStore) -> Iterator[list[Chunk]]:
+    """The shards of each coded chunk, by position."""
+    shards: list[Chunk] = []
+    for each in committed_chunks(store):
+        if each.coded is not None:
+            shards.append(each)
+            if len(shards) == each.coded.scheme.pieces:
+                yield shards
+                shards = []
+
+
+class ShardCheck:
+    """:param nodes: the names of all chunk servers."""
+
+    def __init__(self, nodes: Callable[[], list[str]], holds: Callable[[str, Chunk], bool], read: Read) -> None:
+        self._nodes, self._holds, self._read = nodes, holds, read
+        self._computed: set[tuple[bytes, ...]] = set()
+
+    def problem(self, store: IKeyValueStore, damaged: Container[str]) -> str:
+        """What is wrong now, or "".  ``store`` must be the newest state."""
+        names, nodes = {number: record.name for number, record in queries.nodes_page(store)}, self._nodes()
+        for shards in stripes(store):
+            coded, holders = shards[0].coded, {}
+            assert coded is not None
+            for shard in shards:
+                for name in (names[number] for number in shard.record.nodes):
+                    if name in nodes and name not in damaged and not self._holds(name, shard):
+                        return f"{shard} is recorded on {name}, whose disk does not hold it"
+                if holder := next((name for name in nodes if self._holds(name, shard)), None):
+                    holders[position_of(shard.index)] = holder
+            if len(holders) < coded.scheme.data:
+                return f"only the shards {sorted(holders)} are left beside {shards[0]}"
+            hashes = tuple(shard.record.sha256 for shard in shards if shard.record.committed)
+            if hashes not in self._computed:
+                self._computed.add(hashes)
+                found = {at: self._read(holders[at], shards[at]) or b"" for at in list(holders)[: coded.scheme.data]}
+                if wrong := _wrong(shards, found, coded):
+                    return wrong
+        return ""
+
+
+def _wrong(shards: list[Chunk], found: dict[int, bytes], coded: queries.CodedChunk) -> str:
+    chunk = erasure.joined(erasure.decode(found, erasure.portable), coded.record.length)
+    if hashlib.sha256(chunk).digest() != coded.record.sha256:
+        return f"the shards {sorted(found)} beside {shards[0]} do not give their chunk"
+    right = erasure.encode(chunk, coded.scheme.data, range(len(shards)), erasure.portable)
+    for shard, content in zip(shards, right, strict=True):
+        if shard.record.committed and hashlib.sha256(content).digest() != shard.record.sha256:
+            return f"{shard} is not what the formula gives"
+    return ""
+
+
+def unconverted(store: IKeyValueStore) -> str:
+    """What the conversions have left to do, or ""."""
+    at: tuple[int, int] | None = (0, 0)
+    while at is not None:
+        found = conversions.walk(store, at, False)
+        if found.due or found.recounted:
+            return f"conversions are left: {found.due[:1] or found.recounted[:1]}"
+        at = found.next
+    for shards in stripes(store):
+        nodes = [node for shard in shards for node in shard.record.nodes]
+        if len(set(nodes)) < len(nodes) or len(nodes) > len(shards):
+            return f"the shards beside {shards[0]} lie on the nodes {nodes}"
+    for node, (file_id, index), record in queries.retired_page(store):
+        whole = queries.chunk(store, file_id, chunk_of(index))
+        if not record.gone_ms and whole is not None and (is_shard(index) or whole.scheme):
+            return f"node {node} still has to delete piece {index} of file {file_id:x}"
+    return ""

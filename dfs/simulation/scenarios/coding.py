@@ -1,0 +1,250 @@
+"""Erasure coding: conversions, reads, repair and rebuilds (S60 to S64)."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from functools import partial
+
+from attrs import evolve
+
+from dfs.client.admin.check import Finding
+from dfs.client.admin.recovery import Finding as RebuildFinding
+from dfs.client.admin.recovery import Verdict
+from dfs.client.errors import BadRequest, ChunkUnreadable
+from dfs.protocol.messages import NodeChange, RebalanceAction
+from dfs.protocol.values import NodeState
+from dfs.simulation.checks.shards import stripes, unconverted
+from dfs.simulation.cluster.cluster import DATA, ClusterSettings
+from dfs.simulation.cluster.inspection import Chunk, chunk_server_states, leader_of, store_of
+from dfs.simulation.scenarios import rebuilding
+from dfs.simulation.scenarios.moves import change, chunks, nodes
+from dfs.simulation.scenarios.scenario import Environment, Scenario, check, refused
+
+CHUNK = 128 << 10
+SIX = ClusterSettings(meta_nodes=1, chunk_servers=6, chunk_size=CHUNK, tick=0.2, patience=8.0)
+SEVEN = evolve(SIX, chunk_servers=7)
+
+
+async def fill(env: Environment) -> None:
+    """Whole chunks, one whose shards need padding, and chunks that are too small to be coded."""
+    await env.put("d/whole", 2 * CHUNK)
+    await env.put("d/odd", CHUNK + 70_001)
+    await env.put("d/tail", CHUNK + 10)
+    await env.put("d/small", 1000)
+
+
+async def converted(env: Environment, scheme: str | None = None, timeout: float = 60.0) -> None:
+    """Set the scheme, if one is given, and wait until nothing is left to do."""
+    if scheme is not None:
+        await (await env.client.enter()).folders.set_redundancy("d", scheme)
+
+    def is_done() -> bool:
+        leader = env.cluster.leader()
+        return leader is not None and not unconverted(store_of(leader.program))
+
+    await env.until(lambda: is_done() and not env.durability.replica_problem(full=True), timeout, "it is converted")
+
+
+def schemes(env: Environment) -> set[str]:
+    return {str(chunk.coded.scheme) for chunk in chunks(env) if chunk.coded}
+
+
+def stored_bytes(env: Environment) -> int:
+    """By the disks, without footers."""
+    servers = env.cluster.chunk_servers()
+    return sum(held.length for _, server in servers if server.store for held in server.store.index.page(b"", 999)[0])
+
+
+def is_in(env: Environment, name: str, state: NodeState) -> bool:
+    leader = env.cluster.leader()
+    return leader is not None and chunk_server_states(leader.program).get(name) is state
+
+
+async def check_ranges(env: Environment, name: str) -> None:
+    """Ranges within a shard, across shards and across chunks."""
+    file, content = await (await env.cluster.client().enter()).open(name), env.stored[name]
+    for offset, length in ((5, 10), (CHUNK // 4 - 3, 7), (CHUNK - 9, 40_000), (len(content) - 1, 9), (1, len(content))):
+        check(await file.read_range(offset, length) == content[offset : offset + length], f"{offset}+{length} differs")
+
+
+async def findings(env: Environment) -> list[Finding]:
+    found: list[Finding] = []
+    await (await env.client.enter()).check("", found.append, deep=True)
+    return found
+
+
+async def two_disks_away(env: Environment) -> None:
+    """At 4+2 the chunks take 1.5 times their size, and are read with any two disks away but not with three."""
+    await fill(env)
+    await env.put("d/own", 2 * CHUNK, replication=1)
+    await refused((await env.client.enter()).folders.set_redundancy("d", "5+2"), BadRequest)
+    await converted(env, "4+2")
+    expected = 6 * (4 * CHUNK // 4 + -(-70_001 // 4)) + 3 * 1010 + 2 * CHUNK
+    check(stored_bytes(env) == expected, f"the disks hold {stored_bytes(env)} bytes, not {expected}")
+    check(not await findings(env), "fsck finds fault with a healthy cluster")
+    await env.client.files.delete("d/own")
+    del env.stored["d/own"]
+    servers = list(env.cluster.chunks.values())
+    for away in (servers[:2], servers[2:4], servers[4:]):
+        for node in away:
+            node.kill()
+        await env.check_readable()
+        await check_ranges(env, "d/odd")
+        env.cluster.start()
+        await env.cluster.wait_ready()
+    for node in servers[:3]:
+        node.kill()
+    await refused(env.client.download("d/whole"), ChunkUnreadable)
+    env.cluster.start()
+    await env.cluster.wait_ready()
+    for name in list(env.stored):
+        await env.client.files.delete(name)
+        del env.stored[name]
+    await env.until(lambda: not stored_bytes(env), 90.0, "the deleted files leave no shard")
+
+
+async def there_and_back(env: Environment) -> None:
+    """A folder goes through several schemes.  Files that were opened before a change are read after it."""
+    await fill(env)
+    client = await env.client.enter()
+    for scheme in ("2+1", "4+2", "4+1", "4+2", "2", "3"):
+        file = await client.open("d/odd", offset=0, length=2 * CHUNK)
+        await converted(env, scheme)
+        check(schemes(env) == ({scheme} if "+" in scheme else set()), f"{schemes(env)} are in force, not {scheme}")
+        check(await file.read() == env.stored["d/odd"], f"a reader did not follow the change to {scheme}")
+    check(stored_bytes(env) == 3 * sum(map(len, env.stored.values())), "pieces of former schemes are left")
+    await client.folders.set_redundancy("d", "2+2")
+    await env.put("d/later", CHUNK)
+    await env.put("elsewhere", CHUNK)
+    await converted(env)
+    for name, is_coded in (("d/later", True), ("elsewhere", False)):
+        async for chunk in client.chunks(await client.stat(name)):
+            check((chunk.stripe is not None) == is_coded, f"{name} is stored as {chunk}")
+
+
+async def repaired(env: Environment) -> None:
+    """Lost and rotten shards are rebuilt on disks that have none of their chunk; drains and rebalancing move shards."""
+    await fill(env)
+    await env.put("d/more", 6 * CHUNK)
+    await converted(env, "3+2")
+    lost = [env.cluster.chunks[name] for name in ("chunk-1", "chunk-2")]
+    for node in lost:
+        node.kill()
+    others = [name for name in env.cluster.chunks if name not in ("chunk-1", "chunk-2")]
+
+    def is_whole_on(names: list[str]) -> bool:
+        held = [[sum(env.durability.holds(name, each) for each in shards) for name in names] for shards in coded(env)]
+        return bool(held) and all(sorted(counts)[-5:] == [1] * 5 for counts in held)
+
+    await env.until(partial(is_whole_on, others), 60.0, "each chunk has five shards on five disks")
+    env.cluster.start()
+    await converted(env)
+    shard = coded(env)[0][0]
+    name = nodes(env)[shard.record.nodes[0]].name
+    env.durability.damaged.add(name)
+    file_name = env.durability.path(shard).rpartition("/")[2].removesuffix(".chunk")
+    (replica,) = [each for each in env.replicas.stored(name) if each.name == file_name]
+    replica.rot(env.cluster.chunks[name].host.disk, 7)
+    await env.check_readable()
+    await converted(env)
+    await change(env, "chunk-3", NodeChange.DRAIN)
+    await env.until(partial(is_in, env, "chunk-3", NodeState.DRAINED), 60.0, "chunk-3 is drained")
+    await change(env, "chunk-3", NodeChange.REMOVE)
+    await env.until(lambda: len(nodes(env)) == 6, 60.0, "chunk-3 is removed")
+    env.cluster.chunks.pop("chunk-3").kill()
+    for node in env.cluster.chunks.values():
+        node.host.disk.capacity = 80 << 20
+    env.cluster.add_chunk_server("chunk-9").start()
+    await env.until(partial(is_in, env, "chunk-9", NodeState.ALIVE), 10.0, "chunk-9 is known")
+    await env.client.files.operator.rebalance(RebalanceAction.START, 1)
+    holds = partial(env.durability.holds, "chunk-9")
+    await env.until(lambda: any(any(map(holds, shards)) for shards in coded(env)), 90.0, "chunk-9 gets shards")
+    await env.client.files.operator.rebalance(RebalanceAction.STOP)
+
+
+def coded(env: Environment) -> list[list[Chunk]]:
+    leader = env.cluster.leader()
+    return [] if leader is None else list(stripes(store_of(leader.program)))
+
+
+async def through_crashes(env: Environment) -> None:
+    """The leader, a chunk server or everything is killed or loses power in the middle of conversions and repairs."""
+    await fill(env)
+
+    def is_at_work() -> bool:
+        leader = env.cluster.leader()
+        state = leader and leader_of(leader.program)
+        return bool(state and (state.conversions.running or state.copies.is_busy()))
+
+    for scheme in ("2+2", "3+2", "3", "2+2"):
+        await (await env.client.enter()).folders.set_redundancy("d", scheme)
+        for _ in range(2):
+            await wait_for(env, is_at_work)
+            await env.sleep(env.dice.between(0.0, 1.5))
+            everyone = list(env.cluster.nodes.values())
+            for node in env.dice.pick([everyone, [await env.leader()], [env.dice.pick(everyone)]]):
+                env.dice.pick([node.kill, node.crash])()
+            await env.sleep(env.dice.pick([0.1, 4.0]))
+            env.cluster.start()
+            await env.cluster.wait_ready()
+        await env.check_readable()
+
+
+async def wait_for(env: Environment, predicate: Callable[[], bool]) -> None:
+    """For a few seconds at most."""
+    for _ in range(100):
+        if predicate():
+            return
+        await env.sleep(0.05)
+
+
+async def disk_fills(env: Environment) -> None:
+    """A disk is full while chunks are coded: they keep their copies, and the cluster says why, until there is room."""
+    await fill(env)
+    client, disk = await env.client.enter(), env.cluster.chunks["chunk-4"].host.disk
+    capacity, disk.capacity = disk.capacity, disk.used + 1000
+    await client.folders.set_redundancy("d", "4+2")
+    await env.sleep(12.0)
+    coding = await client.folders.coding()
+    check(not schemes(env), "chunks were switched though a shard had no place")
+    check(coding.waiting_bytes == 4 * CHUNK + 70_001 and "6 working disks" in coding.obstacle, f"it reports {coding}")
+    await env.check_readable()
+    disk.capacity = capacity
+    await converted(env, timeout=120.0)
+
+
+async def rebuilt_from_shards(env: Environment) -> None:
+    """All metadata and two disks are lost.  A multipart object and plain files come back from their shards."""
+    env.durability.stop()  # it watches one history of the metadata
+    await env.put("d/odd", CHUNK + 70_001)
+    client, parts = await env.client.enter(), [env.content(CHUNK + 1), env.content(90_000)]
+    upload = await client.multipart.begin("d/parts")
+    sent = [await client.multipart.upload_part(upload, at, part, chunk_size=CHUNK) for at, part in enumerate(parts, 1)]
+    await client.multipart.complete(upload, sent)
+    env.stored["d/parts"] = b"".join(parts)
+    await env.sleep(2.0)
+    await converted(env, "4+2")
+    for name in ("chunk-2", "chunk-5"):
+        env.cluster.chunks[name].kill()
+        env.cluster.chunks[name].host.disk.remove_tree(DATA)
+    rebuilding.lose_metadata(env, moved=False)
+    await env.sleep(rebuilding.LOST_FOR)
+    found: list[RebuildFinding] = []
+    await rebuilding.rebuilt(env, found, allow_missing=True)
+    check({each.verdict for each in found} == {Verdict.RECOVERED}, f"the rebuild found {found}")
+    await env.sleep(1.0)
+    env.cluster.start()
+    env.client = env.cluster.client()
+    await env.cluster.wait_ready()
+    await converted(env, timeout=120.0)
+    check(schemes(env) == {"4+2"} and not await findings(env), "the files are not whole as 4+2 again")
+
+
+SCENARIOS = (
+    Scenario("S60", "two disks of six are away", two_disks_away, SIX),
+    Scenario("S61", "a folder changes its scheme", there_and_back, SIX),
+    Scenario("S62", "shards are repaired and moved", repaired, SEVEN),
+    Scenario("S63", "conversions through crashes", through_crashes, evolve(SIX, meta_nodes=3)),
+    Scenario("S63", "a disk fills during coding", disk_fills, SIX),
+    Scenario("S64", "a rebuild from shards", rebuilt_from_shards, SIX),
+)

@@ -1,0 +1,29 @@
+"""Erasure coding in a simulated cluster."""
+
+from dfs.simulation.scenarios.test.case import ScenarioCase
+
+
+class CodingScenarios(ScenarioCase):
+    def test_two_disks_away(self):
+        """At 4+2 files take 1.5 times their size, are read with any two disks away, and leave no shard (S60)."""
+        self.play("S60", "two disks of six are away")
+
+    def test_changes_of_scheme(self):
+        """A folder goes from copies through several codes and back, and no read fails (S61)."""
+        self.play("S61", "a folder changes its scheme")
+
+    def test_repair(self):
+        """Lost and rotten shards are rebuilt on different disks, and drains and rebalancing move shards (S62)."""
+        self.play("S62", "shards are repaired and moved")
+
+    def test_crashes(self):
+        """Servers die at any step of a conversion, and nothing is lost or left over (S63)."""
+        self.play("S63", "conversions through crashes")
+
+    def test_full_disk(self):
+        """Chunks keep their copies while a shard has no place, and the cluster says why (S63)."""
+        self.play("S63", "a disk fills during coding")
+
+    def test_rebuild(self):
+        """A multipart object comes back after all metadata and two disks are lost (S64)."""
+        self.play("S64", "a rebuild from shards")
