@@ -8,4 +8,5 @@
     __main__.py        `python -m bench.lab`: the table of figures
     test_accidents.py  `make lab`: the accidents as tests
     test_disks.py      `make lab`: disks that are shut down, unmounted, read-only, frozen or full
+    test_stolen_disk.py  `make lab`: a search of the raw image of a plain and an encrypted disk
 """

@@ -192,10 +192,11 @@ class EncryptedFile:
         self._file.begin_writeback(length, START + offset)
 
     def forget(self, length: int, offset: int) -> None:
-        """The header is read again too, so that a scrub finds damage to it."""
-        self._file.forget(START, 0)
+        """With the start of the file its header is read again too, so that a scrub finds damage to it."""
+        if not offset:
+            self._file.forget(START, 0)
+            self._key = None
         self._file.forget(length + BLOCK, START + offset)
-        self._key = None
 
     def close(self) -> None:
         self._file.close()
