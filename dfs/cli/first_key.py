@@ -5,7 +5,7 @@ The environment is applied at every start.  What it does not name is left alone.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from datetime import UTC, datetime
 from pathlib import Path
@@ -13,12 +13,16 @@ from pathlib import Path
 from attrs import field, frozen
 
 from dfs.cli.errors import UsageError
-from dfs.client.api import Client
-from dfs.client.errors import BadRequest, FileExists
+from dfs.client.api import Client, connect
+from dfs.client.errors import BadRequest, DFSError, FileExists
 from dfs.client.names import BUCKET_NAMES, is_bucket_name
+from dfs.protocol.errors import Advice, Unavailable
 from dfs.protocol.messages import ChosenKey, Right
 from dfs.protocol.messages.users import ADMIN
-from dfs.protocol.security.logins import check_chosen, signing_key
+from dfs.protocol.security.logins import Login, check_chosen, signing_key
+from dfs.runtime.interfaces import Runtime
+
+PATIENCE = 10.0
 
 
 @frozen
@@ -31,8 +35,18 @@ class FirstKey:
     def __bool__(self) -> bool:
         return bool(self.keys or self.buckets)
 
-    async def provide(self, client: Client, wall_time: float) -> None:
-        """Give the keys to admin, and create the buckets."""
+    async def provide(self, admin: Login, runtime: Runtime, complain: Callable[[str], None]) -> bool:
+        """Give the keys to admin, and create the buckets.  Returns False if it should be tried again."""
+        try:
+            if self:
+                async with connect(admin.meta, runtime=runtime, patience=PATIENCE, login=admin) as client:
+                    await self._apply(client, runtime.wall_time())
+        except DFSError as error:
+            complain(f"cannot apply DFS_ACCESS_KEY and DFS_BUCKETS: {error.message}")
+            return error.advice is Advice.FAIL and not isinstance(error, Unavailable)
+        return True
+
+    async def _apply(self, client: Client, wall_time: float) -> None:
         if self.keys is not None:
             await _provide_keys(client, *self.keys, f"{datetime.fromtimestamp(wall_time, UTC):%Y%m%d}")
         for name, is_public in self.buckets.items():
@@ -51,7 +65,7 @@ async def _provide_keys(client: Client, access_key: str, secret: str, day: str) 
             if key.access_key != access_key:
                 continue
             if account.user != ADMIN:
-                raise UsageError(f"DFS_ACCESS_KEY names a key of the user {account.user.name}", "choose another one")
+                raise BadRequest(f"the user {account.user.name} has that access key already")
             if await client.users.signing_key(access_key, day, "") == signing_key(secret, day, "", "s3"):
                 return
             await client.users.revoke(ADMIN.name, key.number)

@@ -36,7 +36,10 @@ KEPT_ENVIRONMENT = "DFS_"
 FIRST_PORT = 20_000
 LAST_PORT = 32_000
 MAX_PROBES = 10_000
-NOT_KEPT = ("DFS_META", "DFS_STATE", "DFS_DEBUG", "DFS_PATIENCE", "DFS_LOGIN")  # the client's own
+NOT_KEPT = (
+    *("DFS_META", "DFS_STATE", "DFS_DEBUG", "DFS_PATIENCE", "DFS_LOGIN"),  # the client's own
+    *("DFS_ACCESS_KEY", "DFS_SECRET_KEY", "DFS_SECRET_KEY_FILE", "DFS_BUCKETS"),  # see dfs.cli.first_key
+)
 
 
 @frozen

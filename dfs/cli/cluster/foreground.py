@@ -7,14 +7,15 @@ import os
 import sys
 import time
 
-from attrs import frozen
+from attrs import evolve, frozen
 
 from dfs.cli.cluster import config as layouts
 from dfs.cli.cluster.lifecycle import STOP_TIMEOUT, Say, alone, down, start_all, start_nodes
 from dfs.cli.cluster.processes import last_words, running_pid, stop
 from dfs.cli.cluster.supervisor import Ending, Supervisor, stop_signals
-from dfs.cli.connect import cluster_folder, is_starting
+from dfs.cli.connect import cluster_folder, is_starting, key_login
 from dfs.cli.errors import CommandFailed
+from dfs.cli.first_key import FirstKey, from_environment
 from dfs.client.concurrency import pause
 from dfs.runtime.interfaces import Runtime
 
@@ -23,7 +24,7 @@ INTERVAL = 1.0  # seconds between two looks at the processes
 
 async def run(options: argparse.Namespace, runtime: Runtime, say: Say) -> int:
     """As `up`; then start again what crashes, and on SIGTERM or Ctrl-C do as `down`."""
-    folder = cluster_folder(options)
+    folder, first = cluster_folder(options), from_environment(os.environ)
     found = layouts.read(folder)
     ran_before = found is not None and any(running_pid(node) for node in found.processes)
     signals = stop_signals()
@@ -34,9 +35,18 @@ async def run(options: argparse.Namespace, runtime: Runtime, say: Say) -> int:
             await runtime.threads.run(stop, list(layout.processes), STOP_TIMEOUT)  # nobody would supervise them
         raise
     supervisor = Supervisor(time.monotonic, _complain)
+    is_provided = not first
     while not signals and await runtime.threads.run(_supervise, folder, supervisor):
+        is_provided = is_provided or await _provide(first, folder, runtime)
         await pause(runtime.reactor, INTERVAL)
     return await down(options, runtime, say)
+
+
+async def _provide(first: FirstKey, folder: str, runtime: Runtime) -> bool:
+    layout = await runtime.threads.run(layouts.must_read, folder)
+    admin = await runtime.threads.run(key_login, layout.key_file)
+    meta = tuple(node.address for node in layout.of_kind("meta"))
+    return await first.provide(evolve(admin, meta=meta), runtime, _complain)
 
 
 def _complain(sentence: str) -> None:

@@ -21,7 +21,7 @@ async def public(client: Client, options: argparse.Namespace) -> int:
     if options.allow is not None or options.off:
         if "/" not in prefix or prefix.startswith("/"):
             raise UsageError("name a bucket or a folder in it", "as in `dfs public media/images --allow read`")
-        rights = 0 if options.off else parse_rule(f":{options.allow}").rights
+        rights = 0 if options.off else options.allow
         await client.users.set_public(prefix, rights)
         if rights & (Right.WRITE | Right.DELETE):
             warning = f"anyone who reaches a gateway can now change files in {printable(prefix)}"
@@ -40,6 +40,13 @@ async def public(client: Client, options: argparse.Namespace) -> int:
     return 0
 
 
+def _rights(text: str) -> int:
+    words = [word.strip().upper() for word in text.split(",")]
+    if not set(words) <= {"READ", "LIST", "WRITE", "DELETE", "ALL"}:
+        raise argparse.ArgumentTypeError(f"{text!r} is not a list of read, list, write and delete")
+    return parse_rule(f":{text}").rights
+
+
 def _flags(parser: Parser) -> None:
     parser.add_argument(
         "prefix",
@@ -50,7 +57,10 @@ def _flags(parser: Parser) -> None:
     )
     change = parser.add_mutually_exclusive_group()
     change.add_argument(
-        "--allow", metavar="RIGHTS", help="what anyone may do there: read, list, write or delete, separated by commas"
+        "--allow",
+        type=_rights,
+        metavar="RIGHTS",
+        help="what anyone may do there: read, list, write or delete, separated by commas",
     )
     change.add_argument("--off", action="store_true", help="make it private again, with everything below it")
 

@@ -16,6 +16,7 @@ from dfs.cli.cluster.supervisor import stop_signals
 from dfs.cli.command import Command, Parser
 from dfs.cli.connect import KEY_FILE, disk_keys, settings_of
 from dfs.cli.errors import CommandFailed, UsageError
+from dfs.cli.first_key import from_environment
 from dfs.cli.serve import install, invite, network, recover
 from dfs.cli.serve.launcher import Launcher, LauncherGone
 from dfs.cli.serve.machine import MAX_NAME, Machine, Wishes
@@ -165,7 +166,10 @@ async def serve(options: argparse.Namespace, settings: Settings, runtime: Runtim
     address, name = options.address or "", options.name or ""
     wishes = Wishes(tuple(options.names), address, name, options.any_folder, hints, options.disk_keys)
     machine = Machine(wishes, runtime, tell)
+    first = from_environment(os.environ)
     if options.install:
+        if first:
+            raise UsageError("--install does not take DFS_ACCESS_KEY or DFS_BUCKETS", "use `dfs user add --access-key`")
         return await install.install(options, machine, given_settings(settings), runtime)
     is_there = await machine.find_disks()
     if options.existing and not is_there and not options.join:
@@ -189,7 +193,7 @@ async def serve(options: argparse.Namespace, settings: Settings, runtime: Runtim
     servers = Servers(machine, doors, options.launcher, options.key_file, runtime, tell)
     service = Service(machine, servers, runtime, settings[DEAD_AFTER], options.json, tell)
     try:
-        return await service.run(stop_signals(), is_new=not is_there, must_recover=options.recover)
+        return await service.run(stop_signals(), is_new=not is_there, must_recover=options.recover, first=first)
     except LauncherGone:
         raise CommandFailed("the process that starts the servers was killed", "start `dfs serve` again") from None
 

@@ -11,6 +11,7 @@ from twisted.python.failure import Failure
 
 from dfs.cli.connect import save_admin
 from dfs.cli.errors import CommandFailed
+from dfs.cli.first_key import FirstKey
 from dfs.cli.output import print_json
 from dfs.cli.serve import mounts, recover, welcome
 from dfs.cli.serve.machine import Machine
@@ -68,13 +69,14 @@ class Service:
         self._trouble = ""
         self._worked_at = self._begun = self._settled_at = runtime.reactor.seconds()
 
-    async def run(self, signals: Sequence[int], is_new: bool, must_recover: bool) -> int:
+    async def run(self, signals: Sequence[int], is_new: bool, must_recover: bool, first: FirstKey) -> int:
         """Serve until a signal comes. Raises CommandFailed, LauncherGone."""
         if is_new:
             self._steward.has_joined()
         self._servers.has_members = not must_recover
         failures: list[Failure] = []
-        stewarding = Deferred.fromCoroutine(self._keep_stewarding(is_new, must_recover)).addErrback(failures.append)
+        stewarding = Deferred.fromCoroutine(self._keep_stewarding(is_new, must_recover, first))
+        stewarding = stewarding.addErrback(failures.append)
         try:
             while not signals and not failures and not self._is_retired():
                 self._machine.tend()
@@ -101,7 +103,7 @@ class Service:
             return CALM
         return QUICK if now - self._settled_at < SETTLE_TIMEOUT else CALM
 
-    async def _keep_stewarding(self, is_new: bool, must_recover: bool) -> None:
+    async def _keep_stewarding(self, is_new: bool, must_recover: bool, first: FirstKey) -> None:
         machine, servers, steward = self._machine, self._servers, self._steward
         if must_recover:
             self._tell(await recover.go_on(machine, servers, self._runtime))
@@ -117,7 +119,8 @@ class Service:
             is_ready = view is not None and (view.is_settled or self._age() > SETTLE_TIMEOUT)
             servers.has_gateway |= is_ready or not is_new
             if view is not None and is_ready and not self._is_announced and self._gateway_reports():
-                self._announce(view)
+                if await first.provide(machine.login, self._runtime, self._tell):
+                    self._announce(view)
             await pause(self._runtime.reactor, self._interval())
 
     def _age(self) -> float:

@@ -33,7 +33,7 @@ async function load() {
       buckets.length ? table(["Name", "Stored", "Quota"], buckets.map(bucketRow))
         : h("p.soft", {}, "There are none yet."),
       more && h("p.soft", {}, "There are more: dfs du shows all."),
-      h("h2", {}, "Public"),
+      h("h2", {}, "Without a key"),
       exposed.length ? exposed : h("p.soft", {}, "Nothing. Share a folder with dfs public.")),
     user && userDetails(user)),
     h("datalist", { id: "buckets" }, buckets.map((each) => h("option", { value: each.folder }))));

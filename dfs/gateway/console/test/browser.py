@@ -81,6 +81,37 @@ class BrowserTests(RealClusterCase):
             data = {"items": [], "files": paths, "dragOperationsMask": 1}
             session.send("Input.dispatchDragEvent", {"type": kind, "x": 300, "y": 300, "data": data})
 
+    def test_form_and_public_link(self):
+        """A form that boto3 makes by default uploads from the browser, and the console shows what is public."""
+        self.open_console(3)
+        login = self.document("login", "--s3")
+        s3 = boto_client(self.url, (login["access_key_id"], login["secret_access_key"]), signature=None)
+        s3.create_bucket(Bucket="media")
+        self.dfs("public", "media/up", "--allow", "read")
+        form = s3.generate_presigned_post("media", "up/${filename}")
+        fields = "".join(f'<input name="{name}" value="{value}">' for name, value in form["fields"].items())
+        page = self.page.context.browser.new_page()
+        page.set_content(
+            f'<meta charset="utf-8"><form method="post" enctype="multipart/form-data" action="{form["url"]}">{fields}'
+            '<input type="file" name="file"><input type="submit" name="submit"></form>'
+        )
+        content = FILES["contract.pdf"]
+        page.set_input_files("[type=file]", {"name": "é a.pdf", "mimeType": "application/pdf", "buffer": content})
+        with page.expect_response(form["url"]) as posted:
+            page.click("[type=submit]", no_wait_after=True)
+        self.assertEqual(posted.value.status, 204)
+        with build_opener(ProxyHandler({})).open(f"{self.url}/media/up/%C3%A9%20a.pdf") as response:
+            self.assertTrue(response.read() == content)
+        self.dfs("mkdir", "Pictures")
+        self.press("Access", "link")
+        self.sees("main", "Public: anyone may read in media/up/")
+        self.sees("main", "S3 does not list this name")
+        self.look("public")
+        self.press("media/", "link")
+        self.sees("h1", "Files / media")
+        self.sees("main", "Public: anyone may read in media/up/")
+        self.look("public-folder")
+
     def test_first_visit(self):
         """A new user makes a bucket and a key, uploads by drag and shares a link; names are text everywhere."""
         self.open_console(3, DFS_TRASH="7d")

@@ -1,5 +1,7 @@
 export MC_UPDATE=off MINIO_UPDATE=off
 export MC_HOST_dfs="${AWS_ENDPOINT_URL/:\/\//://$AWS_ACCESS_KEY_ID:$AWS_SECRET_ACCESS_KEY@}"
+mkdir -p ~/.mc/certs/CAs
+cp "$SSL_CERT_FILE" ~/.mc/certs/CAs/
 guest() { curl -s --cacert "$SSL_CERT_FILE" -o body -w '%{http_code}' "$AWS_ENDPOINT_URL/$BUCKET/$1" "${@:2}"; }
 mc mb "dfs/$BUCKET"
 mc mirror tree "dfs/$BUCKET"
