@@ -71,10 +71,11 @@ async def upload_small(
     began = context.runtime.reactor.seconds()
     upload = NewUpload(options.name, size, options.replaces, options.properties, options.spec)
     file = SmallUpload(upload, options.chunk_size_for(size), options.replication)
-    sha256 = _sha256(content) if size <= MAX_SMALL else await context.runtime.threads.run(_sha256, content)
+    hashing = context.runtime.threads.run(_sha256, content) if size > MAX_SMALL else None  # while the leader is asked
+    begun = reserved = await requests.reserve(file) if content else None
+    sha256 = _sha256(content) if hashing is None else await hashing
     meter = Meter(context.runtime.reactor.seconds, size, progress)
     writer = SmallWriter(requests, options.name, content, sha256, meter)
-    begun = reserved = await requests.reserve(file) if content else None
     if begun is None or not await writer.write_reserved(begun):
         if size > MAX_SMALL:
             return await upload_stream(context, HeldSource(content), options, progress)
