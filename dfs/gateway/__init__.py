@@ -8,6 +8,7 @@ notify/      notifications of problems, by webhook or command
 probes       /health
 services     what both are given: the configuration and a client of the cluster
 http         HTTP/1.1 that streams both ways
+wire         its bytes: parses requests, frames responses
 memory       one bound on the memory of all connections
 certificate  the certificate for HTTPS
 """

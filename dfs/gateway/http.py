@@ -1,4 +1,4 @@
-"""HTTP/1.1 that streams both ways: h11 parses, ``ssl`` encrypts, and one coroutine serves each connection.
+"""HTTP/1.1 that streams both ways: one coroutine serves each connection, and ``ssl`` encrypts.
 
 A request is passed on as soon as its headers are there.  Its body is read only as fast as the application takes it,
 and ``100 Continue`` is sent only when the application asks for the body.  A failure after the first byte of a response
@@ -16,12 +16,9 @@ import sys
 import termios
 from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable
-from email.utils import formatdate
-from http import HTTPStatus
-from typing import Any
+from typing import Any, TypeVar
 from urllib.parse import unquote, unquote_plus
 
-import h11
 from attrs import Factory, define, frozen
 from twisted.internet import protocol
 from twisted.internet.defer import Deferred
@@ -29,12 +26,13 @@ from twisted.logger import Logger
 
 from dfs.client.concurrency import pause
 from dfs.gateway.memory import ALLOWANCE, DEFAULT_MEMORY, Memory, Share, busy
+from dfs.gateway.wire import CONTINUE, Head, RequestParser, ResponseFramer
+from dfs.gateway.wire import HttpError as HttpError
 from dfs.protocol.connection.bulk_transport import PIECES
 from dfs.protocol.connection.transport import rest_of
 from dfs.protocol.errors import DFSError
 from dfs.runtime.interfaces import Runtime
 
-MAX_HEAD = 64 << 10
 PIECE = 256 << 10  # bytes of one read from a socket, and of one write to TLS
 TLS_RECORD = 16 << 10
 HIGH_WATER = 1 << 20  # bytes received and not yet taken at which the sender of a large body is paused
@@ -45,15 +43,8 @@ LOOK = 2.0  # seconds between two looks at a client that the gateway waits for
 LINGER = 10.0  # seconds that a refused client may go on sending: closing at once would hide the answer from it
 
 Write = Callable[..., Awaitable[None]]  # of some pieces of bytes
+T = TypeVar("T")
 _log = Logger()
-
-
-class HttpError(Exception):
-    """A refusal, answered as plain text."""
-
-    def __init__(self, status: int, sentence: str) -> None:
-        super().__init__(sentence)
-        self.status = status
 
 
 class ClientGone(Exception):
@@ -127,7 +118,11 @@ class Request:
 def parse_query(query: str) -> dict[str, str]:
     """Parameters without ``=`` are kept, and ``;`` separates nothing.  Raises UnicodeDecodeError."""
     pairs = (pair.partition("=") for pair in query.split("&") if pair)
-    return {unquote_plus(name, errors="strict"): unquote_plus(value, errors="strict") for name, _, value in pairs}
+    return {_unquoted(name): _unquoted(value) for name, _, value in pairs}
+
+
+def _unquoted(text: str) -> str:
+    return unquote_plus(text, errors="strict") if "%" in text or "+" in text else text
 
 
 def _refusal(status: int, sentence: object) -> Response:
@@ -204,7 +199,7 @@ class HttpConnection(protocol.Protocol):
         self._tls = tls.wrap_bio(self._incoming, self._outgoing, server_side=True) if tls else None
         self._server = server
         self._reactor = server.runtime.reactor
-        self._parser = h11.Connection(h11.SERVER, MAX_HEAD)
+        self._parser = RequestParser()
         self._received: deque[bytes] = deque()
         self._unread = 0
         self._paused = False
@@ -264,11 +259,11 @@ class HttpConnection(protocol.Protocol):
     async def _serve(self) -> None:
         try:
             while await self._exchange():
-                self._parser.start_next_cycle()
-                if self._parser.trailing_data[0]:  # pipelined requests must not keep the reactor from others
+                self._parser = RequestParser(self._parser.rest)
+                if self._parser.rest:  # pipelined requests must not keep the reactor from others
                     await pause(self._reactor, 0.0)
             end = self._reactor.seconds() + LINGER
-            while self._parser.their_state is h11.SEND_BODY:
+            while self._parser.in_body:
                 await self._receive(end)
             self.transport.unregisterProducer()
             self.transport.loseConnection()
@@ -290,9 +285,10 @@ class HttpConnection(protocol.Protocol):
         self.share = Share(server.memory)
         head = None
         try:
-            request = self._request(head := await self._event())
+            request = self._request(head := await self._parsed(self._parser.head))
         except HttpError as error:
-            head_only = head is not None and head.method == b"HEAD"
+            self._parser.keeps_alive = False
+            head_only = head is not None and head.method == "HEAD"
             await self._send(_refusal(error.status, error), Exchange(), self.idle_since, head_only)
             return False
         self.idle_since = None
@@ -300,12 +296,11 @@ class HttpConnection(protocol.Protocol):
         server.in_flight += 1
         try:
             response = await self._respond(request)
-            await self._send(response, exchange, began, head_only=request.method == "HEAD")
+            return await self._send(response, exchange, began, head_only=request.method == "HEAD")
         finally:
             server.end(request)
             exchange.seconds = self._reactor.seconds() - began
             server.finished(exchange)
-        return self._parser.our_state is h11.DONE and self._parser.their_state is h11.DONE
 
     async def _respond(self, request: Request) -> Response:
         try:
@@ -318,29 +313,25 @@ class HttpConnection(protocol.Protocol):
             _log.failure("{method} {path} failed", method=request.method, path=request.raw_path)
             response = _refusal(500, "the gateway failed; its log tells why")
         self._allow(LOW_WATER)
-        length, waits = request.length, self._parser.they_are_waiting_for_100_continue
+        length, waits = request.length, self._parser.waits
         if length == 0 or (length is not None and length <= HIGH_WATER and not waits):
             await self._continue()  # without it, botocore before 1.45 misreads the next answer on this connection
-            while self._parser.their_state is h11.SEND_BODY:  # a short body that nobody read: keep the connection
-                await self._event()
+            while self._parser.in_body:  # a short body that nobody read: keep the connection
+                await self._parsed(self._parser.piece)
         if request.method == "GET" and isinstance(response.body, bytes):
             return response if self.share.for_answer(len(response.body)) else response.refusal(busy())
         return response
 
     async def _continue(self) -> None:
-        if self._parser.they_are_waiting_for_100_continue:
-            proceed = h11.InformationalResponse(status_code=100, headers=[], reason="Continue")
-            await self._write(self._parser.send(proceed))
+        if self._parser.waits:
+            self._parser.waits = False
+            await self._write(CONTINUE)
 
     # ---- receiving
 
-    def _request(self, head: h11.Request) -> Request:
-        headers: dict[str, str] = {}
-        for raw_name, raw_value in head.headers:
-            name, value = raw_name.decode("latin-1"), raw_value.decode("latin-1")
-            headers[name] = f"{headers[name]},{value}" if name in headers else value
+    def _request(self, head: Head) -> Request:
         try:
-            raw_path, _, raw_query = head.target.decode().partition("?")
+            raw_path, _, raw_query = head.target.partition("?")
             path, query = unquote(raw_path, errors="strict"), parse_query(raw_query)
         except UnicodeDecodeError:
             raise HttpError(400, "the address is not percent-encoded UTF-8") from None
@@ -348,23 +339,21 @@ class HttpConnection(protocol.Protocol):
 
         async def body() -> AsyncIterator[bytes]:
             await self._continue()
-            while self._parser.their_state is h11.SEND_BODY:
+            while self._parser.in_body:
                 self._allow(HIGH_WATER if self.share.held else LOW_WATER)
-                if isinstance(event := await self._event(), h11.Data):
-                    exchange.received += len(event.data)
-                    yield event.data
+                if piece := await self._parsed(self._parser.piece):
+                    exchange.received += len(piece)
+                    yield piece
 
-        method, secure, share = head.method.decode(), self._tls is not None, self.share
+        method, headers, secure, share = head.method, head.headers, self._tls is not None, self.share
         return Request(method, raw_path, raw_query, path, query, headers, secure, self._peer, body, share, exchange)
 
-    async def _event(self) -> Any:
+    async def _parsed(self, step: Callable[[], T | None]) -> T:
+        """Receive until this step of the parser gives something."""
         end = self._reactor.seconds() + IDLE
-        try:
-            while (event := self._parser.next_event()) is h11.NEED_DATA:
-                self._parser.receive_data(await self._read(end))
-        except h11.RemoteProtocolError as error:
-            raise HttpError(error.error_status_hint, f"this is not HTTP/1.1: {str(error)[:200]}") from None
-        return event
+        while (found := step()) is None:
+            self._parser.receive(await self._read(end))
+        return found
 
     async def _read(self, end: float) -> bytes:
         """Some plain bytes."""
@@ -391,40 +380,34 @@ class HttpConnection(protocol.Protocol):
 
     # ---- sending
 
-    async def _send(self, response: Response, exchange: Exchange, began: float, head_only: bool) -> None:
-        parser, body = self._parser, response.body
+    async def _send(self, response: Response, exchange: Exchange, began: float, head_only: bool) -> bool:
+        """Whether another response may follow."""
+        parser, server, body = self._parser, self._server, response.body
+        length = len(body) if response.length is None and isinstance(body, bytes) else response.length
+        framer = ResponseFramer(response.status, response.headers, length, head_only)
 
         def unsent_head() -> bytes:
-            if parser.our_state is h11.SEND_BODY:
+            if framer.has_begun:
                 return b""
             exchange.status, exchange.first_byte = response.status, self._reactor.seconds() - began
-            return parser.send(self._head(response))
+            keeps_alive = parser.keeps_alive and not server.stopping
+            return framer.head(server.runtime.wall_time(), keeps_alive, parser.takes_chunks)
 
-        async def write(*data: Any) -> None:
-            pieces = [unsent_head()]
-            for piece in filter(None, data):
-                pieces += parser.send_with_data_passthrough(h11.Data(piece)) or ()
-            await self._write(*pieces)
-            exchange.sent += sum(map(len, data))
+        async def write(*pieces: Any) -> None:
+            count = sum(map(len, pieces))
+            await self._write(unsent_head(), *framer.body(pieces, count))
+            exchange.sent += count
 
         try:
-            if not head_only:
+            if body and not head_only:
                 await (write(body) if isinstance(body, bytes) else body(write))
         except DFSError as error:
-            if parser.our_state is h11.SEND_BODY:
+            if framer.has_begun:
                 raise
             return await self._send(response.refusal(error), exchange, began, head_only)
-        await self._write(unsent_head() + parser.send(h11.EndOfMessage()))
-
-    def _head(self, response: Response) -> h11.Response:
-        headers = {"Date": formatdate(self._server.runtime.wall_time(), usegmt=True), **response.headers}
-        length = len(response.body) if response.length is None and isinstance(response.body, bytes) else response.length
-        if length is not None and response.status not in (204, 304):
-            headers["Content-Length"] = str(length)
-        if self._parser.their_state is not h11.DONE or self._server.stopping:
-            headers["Connection"] = "close"
-        fields = [(name.encode(), value.encode("latin-1")) for name, value in headers.items()]
-        return h11.Response(status_code=response.status, headers=fields, reason=HTTPStatus(response.status).phrase)
+        if last := unsent_head() + framer.end():
+            await self._write(last)
+        return framer.keeps_alive
 
     async def _write(self, *pieces: bytes) -> None:
         if self._tls is None:

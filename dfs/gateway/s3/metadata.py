@@ -9,11 +9,11 @@ import mimetypes
 import re
 from base64 import b64encode
 from collections.abc import Sequence
-from email.utils import formatdate
 from posixpath import splitext
 from urllib.parse import parse_qsl
 
 from dfs.gateway.s3.errors import S3Error
+from dfs.gateway.wire import http_date
 from dfs.protocol.messages import FileInfo
 from dfs.protocol.values import ETAG, MAX_OWN, MAX_PROPERTIES, TAG, Properties, length_of
 
@@ -55,7 +55,7 @@ def to_headers(info: FileInfo) -> dict[str, str]:
     guessed = None if properties.get(ETAG) else mimetypes.types_map.get(splitext(info.name)[1].lower())
     headers = {
         "ETag": f'"{etag_of(info)}"',
-        "Last-Modified": formatdate(info.last_change_ms // 1000, usegmt=True),
+        "Last-Modified": http_date(info.last_change_ms // 1000),
         "Content-Type": properties.content_type or guessed or DEFAULT_TYPE,
     }
     own = {each.key: each.value for each in properties.own}
@@ -75,6 +75,8 @@ def _text(value: str) -> str:
 
 def header_value(text: str) -> str:
     """UTF-8, or RFC 2047 where the text has control characters."""
+    if text.isascii() and text.isprintable():
+        return text.strip(" ")
     if re.search("[\x00-\x08\x0a-\x1f\x7f]", text):
         return f"=?UTF-8?B?{b64encode(text.encode()).decode()}?="
     return text.strip(" \t").encode().decode("latin-1")

@@ -26,6 +26,7 @@ EMPTY = sha256().hexdigest()
 MAX_SKEW = 900
 MAX_EXPIRES = 7 * 86400
 
+_UNRESERVED = re.compile(r"[\w.~-]*", re.ASCII)
 _CREDENTIAL = re.compile(r"([!-~]{1,128})/(\d{8})/([\w.-]{0,64})/s3/aws4_request", re.ASCII)
 
 
@@ -58,11 +59,15 @@ class Signature:
 
 
 def _trimmed(value: str) -> str:
-    return re.sub("[ \t]+", " ", value)
+    return re.sub("[ \t]+", " ", value) if "  " in value or "\t" in value else value
+
+
+def _quoted(text: str) -> str:
+    return text if _UNRESERVED.fullmatch(text) else quote(text, "")
 
 
 def _canonical_query(query: Mapping[str, str]) -> str:
-    pairs = sorted((quote(name, ""), quote(value, "")) for name, value in query.items() if name != "X-Amz-Signature")
+    pairs = sorted((_quoted(name), _quoted(value)) for name, value in query.items() if name != "X-Amz-Signature")
     return "&".join(map("=".join, pairs))
 
 
