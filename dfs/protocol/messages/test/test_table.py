@@ -126,7 +126,7 @@ class TableTests(SynchronousTestCase):
 
     def test_unknown_code(self) -> None:
         """A code of a newer version is refused as unknown, not as malformed (S39)."""
-        self.assertRaises(UnknownRequest, wire.decode, 0x7F, b"")
+        self.assertRaises(UnknownRequest, wire.decode, 0xFFFF, b"")
 
 
 class LimitTests(SynchronousTestCase):

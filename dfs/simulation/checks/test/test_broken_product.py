@@ -54,7 +54,8 @@ class ChecksTests(SynchronousTestCase):
             return number
 
         self.patch(ChunkStore, "delete", keep)
-        self.assertIn("replicas of files that are gone", self.violations(4))
+        runs = map(self.violations, range(4, 12))  # not every run deletes a file
+        self.assertTrue(any("replicas of files that are gone" in found for found in runs))
 
     def changes(self) -> str:
         """The violations of a short run in which clients only change shared files."""
