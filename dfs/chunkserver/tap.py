@@ -37,18 +37,13 @@ from dfs.runtime.daemon import (
 )
 from dfs.runtime.errors import SettingError
 from dfs.runtime.listening import check_port_free, everywhere
-from dfs.runtime.logging import choose_log
 from dfs.runtime.options import (
     DISK_KEY_FILE,
-    LOG_FORMAT,
     META,
-    SHARED,
 )
 from dfs.runtime.owners import warn_of_key_on_disk, warn_of_open_key
 from dfs.runtime.real import serving_runtime
-from dfs.runtime.settings import resolve, text_of, values_for
-
-MAX_FILE = 1 << 20
+from dfs.runtime.settings import Settings, values_for
 
 
 class Options(DaemonOptions):
@@ -68,16 +63,13 @@ class Options(DaemonOptions):
         *setting_flags(TABLE),
     ]
 
-    def postOptions(self) -> None:
-        """Refuse what is missing, and choose the log's format while twistd still listens."""
+    def check(self, settings: Settings) -> None:
         self.required("data", "advertise", "node-id")
         try:
-            self.config, log_format = config_of(self, dict(os.environ), RealDisk())
+            self.config = config_of(self, settings, os.environ.get("DFS_KEY_FILE"), RealDisk())
             self.check_user(self.config.data, "identity")
         except (RefusedStart, WrongKey, DFSError, DiskError) as error:
             refuse(str(error))
-        if self.parent is not None:
-            choose_log(self.parent, log_format == "json")
 
 
 def refuse(sentence: str) -> NoReturn:
@@ -85,21 +77,16 @@ def refuse(sentence: str) -> NoReturn:
     raise SystemExit(f"dfs-chunk: {sentence}")
 
 
-def config_of(options: Any, environment: dict[str, str], disk: IDisk) -> tuple[ChunkServerConfig, str]:
-    """The configuration and the log's format, from flags, environment, file, defaults.
-    Raises SettingError, RefusedStart, WrongKey, DFSError, DiskError."""
+def config_of(options: Any, settings: Settings, key_file: str | None, disk: IDisk) -> ChunkServerConfig:
+    """``key_file`` is DFS_KEY_FILE.  Raises SettingError, RefusedStart, WrongKey, DFSError, DiskError."""
     name = check_node_name(options["node-id"])
     data = os.path.abspath(options["data"])
-    file_name = options["config"] or ""
-    file_text = read_text(disk, os.path.abspath(file_name)) if file_name else ""
-    flags = {setting.key: options[setting.flag.removeprefix("--")] for setting in TABLE}
-    settings = resolve(TABLE, flags, environment, file_text, file_name, known=SHARED)
     meta = tuple(str(address) for address in settings[META])
     if not meta:
         raise SettingError("no metadata servers are named: give --meta host:port,... or set DFS_META")
     advertise = str(parse_address(options["advertise"]))
     beside = os.path.join(os.path.dirname(data), "cluster.key")
-    key_file = os.path.abspath(options["key-file"] or environment.get("DFS_KEY_FILE") or beside)
+    key_file = os.path.abspath(options["key-file"] or key_file or beside)
     key = read_key_file(disk, key_file)
     warn_of_open_key(key_file)
     disk_keys = None
@@ -108,7 +95,7 @@ def config_of(options: Any, environment: dict[str, str], disk: IDisk) -> tuple[C
         warn_of_open_key(disk_keys.path, "the disk key")
         warn_of_key_on_disk(disk_keys.path, data)
         warn_of_key_on_disk(key_file, data)
-    config = ChunkServerConfig(
+    return ChunkServerConfig(
         node=name,
         data=data,
         listen=options["listen"] or everywhere(parse_address(advertise)),
@@ -119,18 +106,6 @@ def config_of(options: Any, environment: dict[str, str], disk: IDisk) -> tuple[C
         rack=check_rack(options["rack"] or ""),
         **values_for(ChunkServerConfig, settings),
     )
-    return config, settings[LOG_FORMAT]
-
-
-def read_text(disk: IDisk, path: str) -> str:
-    """A settings file's text.  Raises DiskError, SettingError."""
-    file = disk.open(path, writable=False)
-    try:
-        return text_of(file.pread(MAX_FILE, 0))
-    except UnicodeDecodeError as error:
-        raise SettingError(f"{path} is not a text file; save it as UTF-8: {error}") from error
-    finally:
-        file.close()
 
 
 def check_start(config: ChunkServerConfig, disk: IDisk) -> bool:

@@ -75,7 +75,6 @@ class Options(DaemonOptions):
     ]  # fmt: skip
 
     def check(self, settings: Settings) -> None:
-        """See DaemonOptions."""
         config = self.meta_config(settings, RealDisk())
         self.check_user(config.folder, "raft/identity")
         warn_of_open_key(self["key-file"])

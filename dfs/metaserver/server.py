@@ -245,7 +245,6 @@ class MetaServer(Service):
     # ---- what Raft tells
 
     def leadership_changed(self, leads: bool, term: int) -> None:
-        """See RaftNode.watch_leadership."""
         self._end_leadership()
         if leads and self._service is not None and not self.stopped:
             self._leadership = Leadership(self._service.services, term)

@@ -18,7 +18,6 @@ from dfs.runtime.real import serving_runtime
 
 
 def makeService(options: Options) -> IService:
-    """See twisted.application.service.IServiceMaker."""
     from twisted.internet import reactor
 
     install_monotonic(reactor)

@@ -89,7 +89,6 @@ class _LookedUp:
     def resolveHostName(
         self, receiver: Any, name: str, portNumber: int = 0, addressTypes: Any = None, transportSemantics: str = "TCP"
     ) -> Any:
-        """See IHostnameResolver."""
         receiver.resolutionBegan(self)
         for host in self._hosts:
             kind = IPv4Address if isIPAddress(host) else IPv6Address

@@ -59,7 +59,6 @@ class _Probe:
     """Stands for a reactor: takes the port and gives it back."""
 
     def listenTCP(self, port: int, factory: object, backlog: int, interface: str) -> None:
-        """See IReactorTCP."""
         family, place = socket.AF_INET, (interface, port)  # type: tuple[int, Any]
         if isIPv6Address(interface):
             family, _, _, _, place = socket.getaddrinfo(interface, port, type=socket.SOCK_STREAM)[0]

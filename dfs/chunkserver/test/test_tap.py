@@ -22,6 +22,7 @@ from dfs.protocol.errors import Forbidden
 from dfs.protocol.security.keys import write_key_file
 from dfs.protocol.values import cluster_id_of
 from dfs.runtime.errors import SettingError
+from dfs.runtime.options import LOG_FORMAT
 
 KEY = b"k" * 32
 
@@ -43,7 +44,10 @@ class OptionsTests(SynchronousTestCase):
 
     def config(self, environment: dict[str, str] | None = None, **flags: str) -> tuple[Any, str]:
         given = {name.replace("_", "-"): value for name, value in flags.items()}
-        return config_of(self.flags | given, environment or {}, self.disk)
+        options = Options()
+        options.update(self.flags | given)
+        settings = options.read_settings(environment or {})
+        return config_of(options, settings, None, self.disk), settings[LOG_FORMAT]
 
     def test_order_of_places(self) -> None:
         """A flag wins over the environment, that over the file, that over the default; the key lies beside the data;
@@ -65,7 +69,7 @@ class OptionsTests(SynchronousTestCase):
         for rack in ("r\n", "r\x1b", "r\udcff", "r" * 256):
             self.assertRaises(SettingError, self.config, meta="h:1", rack=rack)
         self.assertRaises(NotFound, self.config, meta="h:1", key_file=f"{self.folder}/none")
-        self.assertRaises(NotFound, self.config, meta="h:1", config=f"{self.folder}/none")
+        self.assertRaises(SettingError, self.config, meta="h:1", config=f"{self.folder}/none")
         file = self.disk.open(f"{self.folder}/bad.key", create=True)
         file.pwrite([b"short"], 0)
         file.close()

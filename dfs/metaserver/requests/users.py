@@ -33,18 +33,15 @@ class UserRequests:
         self._keys, self._guests = UserKeys(services), guests
 
     async def access(self, request: m.GetAccess, user: m.User) -> m.Access:
-        """See GetAccess."""
         accounts = self._services.machine.accounts
         return m.Access(user, accounts.protected, accounts.at_rest)
 
     async def list_users(self, request: m.ListUsers) -> m.AccountPage:
-        """See ListUsers."""
         by_name = (await self._accounts()).by_name
         page = [by_name[name] for name in sorted(by_name) if name > request.after][:MAX_ACCOUNTS]
         return m.AccountPage(tuple(m.Account(each.user, tuple(key.info for key in each.keys)) for each in page))
 
     async def add_key(self, request: m.AddKey) -> m.NewKey:
-        """See AddKey."""
         await self._check_rights_known(request.user)
         if request.chosen is not None:
             check_chosen(request.chosen)
@@ -74,7 +71,6 @@ class UserRequests:
         return await self._database.read(within, user, public.page, request.start)
 
     async def guests(self, request: m.ListGuests) -> m.Guests:
-        """See ListGuests."""
         others = await self._services.peers.ask_all(m.ListGuests(False), m.Guests) if request.everywhere else {}
         theirs = [guest for answer in others.values() for guest in answer.guests]
         return m.Guests(self._guests.merged(theirs, self._services.seconds()))

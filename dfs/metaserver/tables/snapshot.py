@@ -36,7 +36,7 @@ from dfs.raft.interfaces import ISnapshotSink, ISnapshotSource, SnapshotMark
 
 
 class IStoreFolder(Protocol):
-    """Where the tables live: dfs.kv.folder.StoreFolder on a disk, MemoryFolder in RAM.  A typing protocol, for dfs.kv
+    """Where the tables live: dfs.kv.folder.StoreFolder on a disk.  A typing protocol, for dfs.kv
     cannot name an interface of this room."""
 
     def open(self) -> IKeyValueStore:
@@ -53,46 +53,6 @@ class IStoreFolder(Protocol):
 
     def close(self) -> None:
         """Close what is open; idempotent."""
-
-
-class MemoryFolder:
-    """Stores that live as long as the process: for tests and simulations of single nodes.
-
-    :param make: gives an empty store.
-    """
-
-    def __init__(self, make: Callable[[], IKeyValueStore]) -> None:
-        self._make = make
-        self._current: IKeyValueStore | None = None
-        self._next: IKeyValueStore | None = None
-
-    def open(self) -> IKeyValueStore:
-        if self._current is None:
-            self._current = self._make()
-        return self._current
-
-    def begin(self) -> IKeyValueStore:
-        self.abandon()
-        self._next = self._make()
-        return self._next
-
-    def switch(self) -> IKeyValueStore:
-        if self._next is None:
-            raise RuntimeError("no replacement was begun")
-        former, self._current, self._next = self._current, self._next, None
-        if former is not None:
-            former.close()
-        return self._current
-
-    def abandon(self) -> None:
-        if self._next is not None:
-            self._next.close()
-            self._next = None
-
-    def close(self) -> None:
-        self.abandon()
-        if self._current is not None:
-            self._current.close()
 
 
 @frozen

@@ -12,7 +12,7 @@ from dfs.metaserver.apply.answers import NodeRegistered, decode_answer
 from dfs.metaserver.apply.machine import MetadataMachine
 from dfs.metaserver.apply.sessions import MAX_SESSIONS
 from dfs.metaserver.tables.schema import pin_of
-from dfs.metaserver.tables.snapshot import MemoryFolder
+from dfs.metaserver.test.memory_folder import MemoryFolder
 from dfs.protocol.interfaces import LEVEL
 from dfs.protocol.messages import (
     ChunkCommit,

@@ -54,7 +54,6 @@ class NodeAdmin:
         self._balanced = False
 
     def begin(self, kind: str, what: str, change: Change) -> None:
-        """See MetadataAdmin.begin."""
         self._operator.begin(kind, what, change)
 
     async def _asked(self) -> NodeOperator:

@@ -425,7 +425,6 @@ class RecordedReads:
         return getattr(self._reads, name)
 
     async def ask(self, request: object, patience: float) -> object:
-        """See AnyMember.ask."""
         asked = self._history.begin(self._client, request, self._time())
         answer: object = None
         try:
@@ -449,7 +448,6 @@ class RecordedCaller:
         return getattr(self._caller, name)
 
     def call(self, request: object, *arguments: Any, **options: Any) -> Deferred[object]:
-        """See LeaderCaller.call."""
         calling = self._caller.call(request, *arguments, **options)
         if isinstance(request, ReserveUploads):
             return calling.addCallback(self._reserved, request)

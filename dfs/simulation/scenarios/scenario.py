@@ -110,7 +110,6 @@ class Environment:
         await self.cluster.sleep(seconds)
 
     async def until(self, predicate: Callable[[], Any], timeout: float, what: str) -> None:
-        """See SimulatedCluster.until."""
         await self.cluster.until(predicate, timeout, what)
 
     def heal(self) -> None:

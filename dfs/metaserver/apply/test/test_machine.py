@@ -12,10 +12,10 @@ from dfs.metaserver.apply import commands, table
 from dfs.metaserver.apply.answers import decode_answer
 from dfs.metaserver.apply.machine import MAX_STEP_MS, MetadataMachine, new_head
 from dfs.metaserver.tables import schema
-from dfs.metaserver.tables.snapshot import MemoryFolder
 from dfs.metaserver.tables.state_hash import EMPTY, updated
 from dfs.metaserver.tables.transaction import FileEnded, NodeChanged, ShortChunk, UploadBegan
 from dfs.metaserver.test.bench import CHUNK, CLUSTER, Bench
+from dfs.metaserver.test.memory_folder import MemoryFolder
 from dfs.protocol.errors import BadRequest
 from dfs.protocol.messages.files import DeleteFile
 from dfs.raft.errors import WrongCluster
