@@ -15,6 +15,7 @@ from attrs import frozen
 from bench.local import LocalCluster
 from bench.peers.processes import Processes, free_ports, listens, wait
 from dfs.cli.cluster.processes import TWISTD
+from dfs.gateway.certificate import self_signed
 from dfs.gateway.test.clients import client_environment
 from dfs.gateway.test.clients.installed import programs as programs
 
@@ -54,6 +55,7 @@ def served(encrypted: bool = False) -> Iterator[Served]:
             cluster.dfs("protect", "--at-rest")
         http, https = free_ports(2)
         pid_file = Path(run.folder, "pid")
+        certificate, _ = self_signed(run.folder, ["127.0.0.1"])
         run.start(
             "gateway",
             [sys.executable, "-c", TWISTD, "-n", f"--pidfile={pid_file}", "dfs-s3", f"--meta={cluster.meta()}",
@@ -67,7 +69,7 @@ def served(encrypted: bool = False) -> Iterator[Served]:
             int(pid_file.read_text()),
             f"http://127.0.0.1:{http}",
             f"https://127.0.0.1:{https}",
-            os.path.join(run.folder, "certificate.pem"),
+            certificate,
             (keys["access_key_id"], keys["secret_access_key"]),
         )
         if "Traceback" in (log := Path(run.folder, "gateway.out").read_text()):
