@@ -172,10 +172,10 @@ class Users:
         kept = [rule for rule in former if rule.prefix != prefix and (rights or not rule.prefix.startswith(prefix))]
         if not rights and (wider := [rule.prefix for rule in kept if prefix.startswith(rule.prefix)]):
             raise BadRequest(f"{prefix!r} lies within the public prefix {wider[0]!r}", "make that one private")
-        policy = m.Policy(merged([*kept, Rule(prefix, int(rights))]))
+        policy = m.PublicPolicy(merged([*kept, Rule(prefix, int(rights))]))
         await self._context.mutate(lambda operation: m.SetPublic(operation, folder, policy, 0, former), m.Done, False)
 
-    async def set_policy(self, folder: str, policy: m.Policy | None, acl: int | None = None) -> None:
+    async def set_public_policy(self, folder: str, policy: m.PublicPolicy | None, acl: int | None = None) -> None:
         """For gateways: replace the S3 policy of a top folder, or the rights that its ACL gives.  None keeps one."""
         await self._context.mutate(lambda operation: m.SetPublic(operation, folder, policy, acl, None), m.Done, False)
 

@@ -56,7 +56,7 @@ async def create_bucket(call: Call) -> Response:
             raise S3Error("AccessDenied", "a public bucket needs the right manage; ask for no ACL, or for private")
         await call.buckets.mark(call.bucket, call.fs, properties)
         if acl:
-            await call.fs.users.set_policy(call.folder, None, acl)
+            await call.fs.users.set_public_policy(call.folder, None, acl)
     elif not (await call.visible())(call.folder):
         raise S3Error("BucketAlreadyExists", f"the bucket exists, and this key has no right in {call.folder}")
     elif tags or acl not in (None, bucket.settings.public.acl):

@@ -11,7 +11,7 @@ from dfs.gateway.s3.documents import OWNER, Markup, answer, element
 from dfs.gateway.s3.errors import S3Error
 from dfs.gateway.s3.headers import NO_ACLS
 from dfs.protocol.messages import Right
-from dfs.protocol.messages.public import MAX_POLICY, Policy
+from dfs.protocol.messages.public import MAX_POLICY, PublicPolicy
 
 ALL_USERS = "http://acs.amazonaws.com/groups/global/AllUsers"
 PERMISSIONS = {"READ": Right.LIST.value, "WRITE": (Right.WRITE | Right.DELETE).value}
@@ -28,7 +28,7 @@ _GRANTEE = 'Grantee xmlns:xsi="http://www.w3.org/2001/XMLSchema-instance" xsi:ty
 async def get_policy(call: Call) -> Response:
     """The text that was put, or one for the rules that `dfs public` has set."""
     policy = (await call.own_bucket()).settings.public.policy
-    if policy == Policy():
+    if policy == PublicPolicy():
         raise S3Error("NoSuchBucketPolicy", "the bucket has no policy")
     text = policy.text or render_policy(policy.rules, call.bucket)
     return Response(200, {"Content-Type": "application/json"}, text.encode())
@@ -38,13 +38,13 @@ async def put_policy(call: Call) -> Response:
     await call.own_bucket()
     too_large = S3Error("PolicyTooLarge", f"a policy may have at most {MAX_POLICY} bytes")
     text = await call.payload().read(MAX_POLICY, too_large)
-    await _change(call, policy=Policy(parse_policy(text, call.bucket), text.decode()))
+    await _change(call, policy=PublicPolicy(parse_policy(text, call.bucket), text.decode()))
     return Response(204)
 
 
 async def delete_policy(call: Call) -> Response:
     await call.own_bucket()
-    await _change(call, policy=Policy())
+    await _change(call, policy=PublicPolicy())
     return Response(204)
 
 
@@ -52,8 +52,8 @@ async def get_policy_status(call: Call) -> Response:
     return answer("PolicyStatus", {"IsPublic": bool((await call.own_bucket()).settings.public.rules(call.folder))})
 
 
-async def _change(call: Call, policy: Policy | None = None, acl: int | None = None) -> None:
-    await call.fs.users.set_policy(call.folder, policy, acl)
+async def _change(call: Call, policy: PublicPolicy | None = None, acl: int | None = None) -> None:
+    await call.fs.users.set_public_policy(call.folder, policy, acl)
     call.buckets.forget(call.bucket)
 
 

@@ -12,6 +12,7 @@ from dfs.gateway.test.test_parsers import statement
 from dfs.protocol.errors import BadRequest, FileNotFound, PermissionDenied
 from dfs.protocol.messages import Right, Rule
 from dfs.protocol.security.logins import ANONYMOUS, access_key_id
+from dfs.protocol.values import Lock
 
 ARN = "arn:aws:s3:::box"
 LARGE = Random(1).randbytes(200_000)
@@ -73,6 +74,9 @@ class PublicTests(GatewayCase):
         guest.complete_multipart_upload(**name, MultipartUpload={"Parts": parts})
         form = self.ask("POST", "/box", form_body({"key": "in/form"}, b"form"), {"Content-Type": FORM_TYPE})
         self.assertEqual((form.status, self.get("in/form"), self.get("in/parts")), (204, b"form", b"part"))
+        self.wait(self.fs.folders.set_redundancy("box/", "2"))
+        self.cluster.world.clock.advance(11)  # the gateway's client remembers the former one
+        guest.put_object(**BOX, Key="in/two-copies", Body=b"text")
         self.assertEqual(self.status("HEAD /box/in/large", "GET /box/in/large", "PUT /box/secret"), [403] * 3)
         self.assertEqual(outcome(guest.copy_object, Key="in/copy", CopySource="box/secret"), "AccessDenied")
 
@@ -120,9 +124,10 @@ class PublicTests(GatewayCase):
             guest.stat("other/k"),
             guest.delete("box/"),
             guest.upload(b"x", "box/", replace=True),
+            guest.upload(b"x", "box/locked", lock=Lock(legal_hold=True)),
             guest.rename("box/pub/small", "box/moved"),
             guest.folders.set_expiry("box/", ()),
-            guest.users.set_policy("box/", None, 0),
+            guest.users.set_public_policy("box/", None, 0),
             guest.status(),
         ):
             self.assertRaises(PermissionDenied, self.wait, attempt)

@@ -24,6 +24,7 @@ REQUESTS = frozenset((
     m.CreateUpload, m.CreateUploads, m.ReserveUploads, m.AbortReserved, m.AllocateChunks, m.ReplaceChunk, m.RenewLease,
     m.CommitFile, m.CommitFiles, m.AbortUpload, m.ComposeFile, m.GetRecipe, m.DeleteFile, m.DeleteFiles,
     m.BeginMultipart, m.CopyPart, m.CompleteMultipart, m.AbortMultipart, m.ListParts,
+    m.GetPolicy,  # how many copies an upload is to have
 ))  # fmt: skip
 
 _NARROWED: dict[int, Right] = {Right.ALL: Right.READ, Right.WRITE | Right.LIST: Right.WRITE}
@@ -34,7 +35,8 @@ def applies(request: object) -> bool:
     """Whether public rules count for the request.  They never do for the past, for versions or for locks."""
     parts = [request, getattr(request, "source", None)]
     parts += [part for name in ("files", "sources", "uploads") for part in getattr(request, name, ())]
-    beyond = (getattr(part, name, None) for part in parts for name in ("when", "version_id", "spec"))
+    parts += [getattr(part, "spec", None) for part in parts]
+    beyond = (getattr(part, name, None) for part in parts for name in ("when", "version_id", "lock"))
     return type(request) in REQUESTS and all(value is None for value in beyond)
 
 

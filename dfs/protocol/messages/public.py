@@ -27,7 +27,7 @@ def merged(rules: Iterable[Rule]) -> tuple[Rule, ...]:
 
 
 @record
-class Policy:
+class PublicPolicy:
     """Rules whose prefixes are whole names.  ``text`` is the S3 policy that they were made from, if any."""
 
     rules: PublicRules = ()
@@ -38,7 +38,7 @@ class Policy:
 class Public:
     """S3 sets two things apart: a policy, and the rights to the whole bucket that its ``acl`` gives."""
 
-    policy: Policy = Policy()
+    policy: PublicPolicy = PublicPolicy()
     acl: U8 = 0
 
     def rules(self, folder: str) -> tuple[Rule, ...]:
@@ -53,7 +53,7 @@ class SetPublic:
 
     operation: Operation
     folder: Name
-    policy: Policy | None
+    policy: PublicPolicy | None
     acl: U8 | None
     former: PublicRules | None
 

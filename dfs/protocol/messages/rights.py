@@ -70,7 +70,7 @@ def to_move(source: Subject, target: str, replace: bool) -> list[Need]:
 
 def to_publish(request: m.SetPublic) -> list[Need]:
     """Beside MANAGE it needs each right that it gives, so nobody gains a right by making it public."""
-    rules = m.Public(request.policy or m.Policy(), request.acl or 0).rules(request.folder)
+    rules = m.Public(request.policy or m.PublicPolicy(), request.acl or 0).rules(request.folder)
     given = [(right, rule.prefix) for rule in rules for right in m.Right if right & rule.rights]
     return [(m.Right.MANAGE, request.folder), *given]
 
