@@ -31,9 +31,10 @@ Only one open file at a time may change a file's length.
 from __future__ import annotations
 
 import hmac
+import mmap
 import threading
 from collections.abc import Callable, Container, Iterable, Iterator, Sequence
-from itertools import chain, islice
+from itertools import chain
 
 from attrs import evolve
 from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
@@ -50,10 +51,20 @@ COPIES = (0, 4096)
 START = 8192
 BLOCK = 16
 UNIT = 64 << 10
-UNITS_A_WRITE = 32
+BATCH = 1 << 20
 ZEROS = memoryview(bytes(UNIT))
 
 Piece = bytes | memoryview | bytearray
+
+
+class _Scratch(threading.local):
+    """Each thread's buffer for results.  New memory for each result would cost more than the cipher, in page faults."""
+
+    def __init__(self) -> None:
+        self.buffer = memoryview(mmap.mmap(-1, BATCH + UNIT + BLOCK, mmap.MAP_PRIVATE))  # untouched pages cost nothing
+
+
+_scratch = _Scratch()
 
 
 def _length(stored: int) -> int:
@@ -82,14 +93,22 @@ def _units(pieces: Iterable[Piece], offset: int) -> Iterator[tuple[int, Piece]]:
         yield start, b"".join(parts)
 
 
-def _transform(key: algorithms.AES, pieces: Iterable[Piece], offset: int, encrypt: bool) -> Iterator[bytes]:
-    """Encrypt or decrypt whole blocks.  The library always begins at the start of a unit, so a range that begins later
-    gets zeros in front, whose result is dropped."""
+def _transform(key: algorithms.AES, pieces: Iterable[Piece], offset: int, encrypt: bool) -> Iterator[memoryview]:
+    """Encrypt or decrypt whole blocks.  The result comes in batches, and each is overwritten by the next.
+
+    The library always begins at the start of a unit, so a range that begins later gets zeros in front, whose result is
+    dropped."""
+    buffer, first, used = _scratch.buffer, offset % UNIT, 0
     for start, content in _units(pieces, offset):
         number, skip = divmod(start, UNIT)
         cipher = Cipher(key, modes.XTS(number.to_bytes(16, "little")))
         context = cipher.encryptor() if encrypt else cipher.decryptor()
-        yield context.update(b"".join((ZEROS[:skip], content)))[skip:] if skip else context.update(content)
+        used += context.update_into(b"".join((ZEROS[:skip], content)) if skip else content, buffer[used:])
+        if used >= BATCH:
+            yield buffer[first:used]
+            first = used = 0
+    if used:
+        yield buffer[first:used]
 
 
 @implementer(IDiskFile)
@@ -141,7 +160,7 @@ class EncryptedFile:
         if key is None:
             return bytes(end - skip)
         blocks = memoryview(stored)[: end + -end % BLOCK]
-        return b"".join(_transform(key, [blocks], offset - skip, encrypt=False))[skip:end]
+        return b"".join(map(bytes, _transform(key, [blocks], offset - skip, encrypt=False)))[skip:end]
 
     def pwrite(self, pieces: Sequence[Piece], offset: int) -> int:
         length = sum(memoryview(piece).nbytes for piece in pieces)
@@ -165,12 +184,11 @@ class EncryptedFile:
             if at > START:
                 self._file.pwrite(first, 0)
                 first = []
-        stored = chain(first, _transform(key, plain, at - START, encrypt=True))
-        if end > size:
-            stored = chain(stored, [bytes(BLOCK - -end % BLOCK)])
-        at -= START * len(first)
-        while batch := list(islice(stored, UNITS_A_WRITE)):
-            at += self._file.pwrite(batch, at)
+        for batch in _transform(key, plain, at - START, encrypt=True):
+            is_new_end = at + len(batch) >= START + end > START + size
+            filler = [bytes(BLOCK - -end % BLOCK)] if is_new_end else []
+            self._file.pwrite([*first, batch, *filler], 0 if first else at)
+            at, first = at + len(batch), []
         self._key = key
 
     def allocate(self, length: int) -> None:

@@ -193,6 +193,7 @@ class StoreDisk:
             self._space = await self.run(self.files.space, self.layout.quarantine)
             self.is_space_known = True
         except DFSError as error:
-            _log.warn("the free space is not known: {error}", error=error)
+            if self.is_space_known:
+                _log.warn("the free space is not known: {error}", error=error)
             self._space = Space(0 if self._space is None else self._space.total, 0)
             self.is_space_known = False

@@ -9,7 +9,7 @@ from random import Random
 from Crypto.Cipher import AES
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.disk.encrypted import BLOCK, COPIES, START, UNIT, EncryptedDisk
+from dfs.disk.encrypted import BATCH, BLOCK, COPIES, START, UNIT, EncryptedDisk
 from dfs.disk.errors import DiskError
 from dfs.disk.interfaces import IFilePassing
 from dfs.disk.keys import DiskKeys, WrongKey
@@ -59,6 +59,13 @@ class EncryptedFileTests(SynchronousTestCase):
             self.assertEqual(self.disk.stat("/f").length, plain.size())
             self.assertEqual(self.disk.open("/f").pread(length, offset), plain.pread(length, offset))
             self.assertEqual(self.content(), plain.pread(1 << 20, 0))
+
+    def test_several_batches(self):
+        """A write and a read that are longer than the buffer, and begin and end anywhere, are exact."""
+        for offset, length in ((0, 2 * BATCH), (UNIT + 7, 2 * BATCH + 5), (3 * BATCH + 1, 1)):
+            content = self.random.randbytes(length)
+            self.file.pwrite([content], offset)
+            self.assertEqual((self.file.size(), self.file.pread(4 * BATCH, offset) == content), (offset + length, True))
 
     def test_power_cut(self):
         """A torn write leaves every synced byte outside its range, also in the blocks that it shares with them."""

@@ -20,10 +20,8 @@ from dfs.metaserver.services import Services
 from dfs.metaserver.tables import queries
 from dfs.metaserver.tables.records import Balancing, DesiredState, EventsAndBalance, Head, Standing
 from dfs.protocol.errors import BadRequest, FileNotFound
-from dfs.protocol.interfaces import PeerInfo
 from dfs.protocol.limits import MAX_CHUNK_SERVERS, MAX_PAGE, MAX_PAUSED
 from dfs.protocol.messages import (
-    DISK_LEVEL,
     ChangeNode,
     EventPage,
     GetRedundancy,
@@ -53,16 +51,16 @@ class NodeRequests:
 
     # ---- nodes
 
-    async def list_nodes(self, peer: PeerInfo, request: ListNodes) -> NodePage:
+    async def list_nodes(self, request: ListNodes) -> NodePage:
         leader = self._leading()
         _check_limit(request.limit)
         numbers = sorted(number for number in self._services.roster.numbers() if number > request.after)
         page = numbers[: request.limit]
         after = page[-1] if len(numbers) > len(page) else None
-        infos = (self._info(leader, number, peer.level >= DISK_LEVEL) for number in page)
+        infos = (self._info(leader, number) for number in page)
         return NodePage(tuple(info for info in infos if info is not None), after, leader.now_ms())
 
-    def _info(self, leader: Leader, number: int, with_disk: bool = False) -> NodeInfo | None:
+    def _info(self, leader: Leader, number: int) -> NodeInfo | None:
         entry = self._services.roster.entry(number)
         if entry is None:
             return None
@@ -87,7 +85,7 @@ class NodeRequests:
             left_chunks=left.chunks,
             left_bytes=left.bytes,
             rate=leader.copies.drains.rate(number, self._services.seconds()),
-            disk=entry.disk if with_disk else None,
+            disk=entry.disk,
         )
 
     async def change_node(self, request: ChangeNode) -> NodeAnswer:

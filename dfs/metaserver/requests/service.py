@@ -133,9 +133,8 @@ class MetaService:
     async def understood(self, request: m.GetUnderstood) -> m.Understood:
         return m.Understood(LEVEL)
 
-    async def room(self, peer: PeerInfo, request: m.GetRoom) -> m.RoomFound:
-        disk = self.services.own_disk.info if peer.level >= m.DISK_LEVEL else None
-        return m.RoomFound(self.services.disk_space.is_short, disk)
+    async def room(self, request: m.GetRoom) -> m.RoomFound:
+        return m.RoomFound(self.services.disk_space.is_short, self.services.own_disk.info)
 
     # ---- IService
 

@@ -43,7 +43,7 @@ class NodeInfo:
     left_chunks: U64
     left_bytes: U64
     rate: U64
-    disk: Annotated[DiskInfo | None, Since(5)] = None  # in a NodePage only
+    disk: Annotated[DiskInfo | None, Since(5)] = None
 
 
 @record
