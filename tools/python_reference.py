@@ -10,16 +10,19 @@ from typing import Any
 
 import attrs
 
-from dfs.client import aio, api, blocking, errors, many, results
+from dfs.client import aio, api, blocking, errors, history, many, results
 from dfs.client.output_file import OutputFile
 from dfs.client.progress import Progress
 from dfs.client.reactor_thread import Calls
 from dfs.client.remote_file import RemoteFile
+from dfs.protocol import messages as m
 from dfs.protocol.messages import FileInfo, Source
-from dfs.protocol.values import Properties
+from dfs.protocol.values import Lock, Properties
 
 PAGE = Path(__file__).resolve().parent.parent / "doc" / "python.md"
-VALUES = (FileInfo, Properties, Source, results.UploadResult, results.DownloadResult, Progress, many.Pair, many.Ended)
+VALUES: tuple[type, ...] = (FileInfo, Properties, Source)
+VALUES += (results.UploadResult, results.DownloadResult, Progress, many.Pair, many.Ended)
+VALUES += (m.Moment, history.Difference, history.UndoResult, m.Snapshot, m.Schedule, m.Version, Lock, m.Locking)
 HEAD = """# Python reference
 
 This page is generated from the code by `make docs`. To change it, change the docstrings in `dfs/client`.

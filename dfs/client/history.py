@@ -32,7 +32,7 @@ from dfs.protocol.errors import (
 from dfs.protocol.messages.files import FileInfo
 from dfs.protocol.messages.folders import HistorySettings, Schedule, top_folder
 from dfs.protocol.messages.history import Moment, Retention, Snapshot
-from dfs.protocol.values import NOTHING, Lock, Properties, When
+from dfs.protocol.values import NOTHING, Lock, Properties, When, with_checksums
 
 Answer = TypeVar("Answer")
 
@@ -171,7 +171,7 @@ class History:
         while left or right:
             name = min((info.name for info in (left, right) if info), key=str.encode)
             found = Difference(name, *(info if info and info.name == name else None for info in (left, right)))
-            if found.kind is not DifferenceKind.PROPERTIES or _properties(left) != _properties(right):
+            if found.kind is not DifferenceKind.PROPERTIES or _comparable(left) != _comparable(right):
                 yield found
             left = await anext(old, None) if found.before else left
             right = await anext(new, None) if found.after else right
@@ -345,3 +345,8 @@ class History:
 
 def _properties(info: FileInfo | None) -> Properties:
     return (info and info.properties) or Properties()
+
+
+def _comparable(info: FileInfo | None) -> Properties | None:
+    """Checksums follow the bytes, so they are no difference between files that have the same."""
+    return with_checksums(_properties(info), None)

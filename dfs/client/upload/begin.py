@@ -234,8 +234,8 @@ async def _forget(folder: ManifestFolder, key: str) -> None:
 
 
 async def _resume(context: Context, manifest: Manifest, options: UploadOptions) -> StartedUpload | None:
-    """None where the former upload is gone, was to replace something else, or its file was renamed: a new one
-    begins."""
+    """None where the former upload is gone, was to replace something else, or its file has lost its name: a new
+    one begins."""
     has_same_aim = manifest.replaces == options.replaces
     finished = await committed_file(context, manifest.file_id)
     if finished is None and manifest.state == "open" and has_same_aim:
@@ -248,11 +248,19 @@ async def _resume(context: Context, manifest: Manifest, options: UploadOptions) 
             finished = await committed_file(context, file_id)  # another process finished it just now
         else:
             return StartedUpload(None, granted, await durable_chunks(context, file_id), manifest, True)
-    if finished is None or finished.name != manifest.name:
+    if finished is None or not await _has_name(context, manifest.name, finished):
         return None
     if not has_same_aim and options.replaces not in (NOTHING, ANYTHING):
         return None  # the file is there, but it did not replace the version that is named now
     return StartedUpload(finished, None, {}, manifest, True)
+
+
+async def _has_name(context: Context, name: str, info: FileInfo) -> bool:
+    """Its own record does not tell: content that only copies or the past still show keeps the name that it had."""
+    try:
+        return (await context.ask(GetFile(name, None), FileInfo)).file_id == info.file_id
+    except FileNotFound:
+        return False
 
 
 async def is_stored(context: Context, source: PathSource, info: FileInfo, options: UploadOptions) -> bool:

@@ -17,6 +17,7 @@ from bisect import bisect_left
 from attrs import evolve
 
 from dfs.metaserver.apply import extents, quota
+from dfs.metaserver.apply.commands import EndExtents
 from dfs.metaserver.apply.uploads import new_id
 from dfs.metaserver.tables.records import (
     HELD,
@@ -136,6 +137,8 @@ def _place(state: Transaction, file_id: int, file: FileRecord) -> None:
     if file.state is FileState.LIVE:
         _forget(state, file)
         extents.release(state, file_id, file)
+        if file.past.origin and state.extent_list(file.extents).rows == 1:  # spares each rename a later log entry
+            extents.end(state, EndExtents(file.extents))
         return
     state.put_file(file_id, file)
     if file.past.until:

@@ -23,7 +23,7 @@ def check_top(folder: str) -> None:
 
 
 def usage(state: Transaction, folder: str) -> UsageRecord:
-    return state.get(USAGE, folder) or UsageRecord(floor=state.head.floor)
+    return state.get(USAGE, folder) or UsageRecord(floor=state.floors.get(folder, state.head.floor))
 
 
 def put_usage(state: Transaction, folder: str, record: UsageRecord) -> None:
@@ -31,6 +31,7 @@ def put_usage(state: Transaction, folder: str, record: UsageRecord) -> None:
         state.put(USAGE, folder, record)
     else:
         state.put(USAGE, folder, None)
+        state.floors[folder] = record.floor
         state.head.floor = max(state.head.floor, record.floor)
 
 

@@ -112,6 +112,7 @@ class Transaction:
         self.head = head
         self.index = 0
         self.events: deque[Event] = deque()
+        self.floors: dict[str, int] = {}  # of folders that this command has emptied, and may fill again
         self._stamp = 0
         self._level = 0  # the highest that was found pinned
         self._saved = head
@@ -127,6 +128,7 @@ class Transaction:
     def begin(self, index: int) -> None:
         """A command begins: what follows can be undone up to here."""
         self.index, self._stamp = index, 0
+        self.floors.clear()
         self._overlay.mark()
         self._saved = self.head.copied()
         self._saved_events = len(self.events)
@@ -135,6 +137,7 @@ class Transaction:
         """Undo the command."""
         self._overlay.roll_back()
         self.head, self._stamp = self._saved, 0
+        self.floors.clear()
         while len(self.events) > self._saved_events:
             self.events.pop()
 

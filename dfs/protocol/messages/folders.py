@@ -61,8 +61,8 @@ class HistorySettings:
 class PastUsage:
     """What the past of a top folder holds, in files and bytes.  Bytes that several files share count for each.
 
-    ``versions`` are older S3 versions and delete markers, and count for the quota.  ``trashed`` files are in the trash.
-    ``held`` files have left it, and are kept by the window or a snapshot."""
+    ``versions`` are older S3 versions and delete markers, and count for the quota.  ``trashed`` files are in the trash;
+    former names of renamed files count there with 0 bytes.  ``held`` files are kept by the window or a snapshot."""
 
     versions: U64 = 0
     version_bytes: U64 = 0

@@ -17,6 +17,7 @@
     upgrades.py      two releases beside each other (S39)
     rebuilding.py    all metadata is lost for good (S16, S28)
     small_files.py   small files under reserved ids (S15, S16, S26)
+    history.py       undo, snapshots, versions and locks (S52 to S55)
     keys.py          tickets and grants expire, keys are revoked and rotated (S43)
     coding.py        erasure coding (S60 to S64)
     clients.py       clients, and strangers who pretend to be some (S40 to S48)
@@ -31,6 +32,7 @@ from dfs.simulation.scenarios import (
     consensus,
     damage,
     failing_disks,
+    history,
     keys,
     membership,
     metadata,
@@ -62,6 +64,7 @@ ALL: tuple[Scenario, ...] = (
     *clients.SCENARIOS,
     *keys.SCENARIOS,
     *small_files.SCENARIOS,
+    *history.SCENARIOS,
     *coding.SCENARIOS,
 )
 

@@ -170,6 +170,15 @@ class MomentTests(PastCase):
         self.tend()
         self.assertRaises(errors.HistoryGone, self.listing, stamp)
 
+    def test_floor_is_its_own(self):
+        """What ends in another folder makes no moment of this one inexact, even while this one is empty."""
+        self.configure(window_ms=DAY)
+        self.store("a/1", "b/1")
+        stamp, then = self.now(), self.listing()
+        self.do(m.DeleteFile, "b/1", None)
+        self.do(m.DeleteFile, "a/1", None)
+        self.assertEqual(self.listing(stamp), then)
+
     def test_window_binds_users(self):
         """Neither a delete by id, nor a short disk, nor the removal of the folder ends what a window holds."""
         self.bench.do(c.SetTrashTime(DAY))

@@ -1,0 +1,25 @@
+"""Undo, snapshots, versions and locks, in a simulated cluster."""
+
+from dfs.simulation.scenarios.test.case import ScenarioCase
+
+
+class HistoryScenarios(ScenarioCase):
+    def test_slip_of_the_hand(self):
+        """Undo works from the trash alone (S52)."""
+        self.play("S52", "a slip of the hand")
+
+    def test_stored_again(self):
+        """An upload does not take content that has no name for its own finished file (S52)."""
+        self.play("S52", "stored again")
+
+    def test_stolen_key(self):
+        """Windows and snapshots outlive a user with all rights (S53)."""
+        self.play("S53", "a stolen key")
+
+    def test_locked_backup(self):
+        """A lock in compliance mode binds everybody (S54)."""
+        self.play("S54", "a locked backup")
+
+    def test_kept_by_rules(self):
+        """Schedules and the expiry of older versions run by themselves (S55)."""
+        self.play("S55", "kept by rules")
