@@ -20,11 +20,6 @@ IN_HEADERS = {"bucket_put_bad_canned_acl": "s3tests/functional/test_headers.py"}
 PACKAGES = "boto3 pytest PyYAML munch gevent isodate requests pytz httplib2 lxml"  # what the suite imports
 USERS = ("s3 main", "s3 alt", "s3 tenant", "iam", "iam root", "iam alt root")
 KNOWN = {
-    "put_current_object_if_match": "needs versioning",
-    "put_current_object_if_none_match": "needs versioning",
-    "put_object_current_if_match": "needs versioning",
-    "multipart_put_current_object_if_match": "needs versioning",
-    "multipart_put_current_object_if_none_match": "needs versioning",
     "list_multipart_upload_owner": "needs ACLs and owners",
     "object_delete_key_bucket_gone": "wants an unsigned request told whether a bucket exists",
     "bucket_head_extended": "wants the x-rgw- headers of Ceph",

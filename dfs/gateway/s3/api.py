@@ -13,18 +13,21 @@ from dfs.gateway.s3 import (
     buckets,
     checksums,
     cors,
+    deletes,
     encryption,
     forms,
     lifecycle,
     listing,
+    locks,
     multipart,
     objects,
     public,
     signature_v2,
     tags,
+    versions,
 )
 from dfs.gateway.s3.authentication import sender_of
-from dfs.gateway.s3.buckets import absent, fixed
+from dfs.gateway.s3.buckets import fixed
 from dfs.gateway.s3.call import Buckets, Call
 from dfs.gateway.s3.documents import answer
 from dfs.gateway.s3.errors import S3Error, translate
@@ -46,7 +49,7 @@ OPERATIONS: dict[str, tuple[str, Operation | None]] = {
     "GET /bucket?list-type": ("ListObjectsV2", listing.list_objects_v2),
     "GET /bucket?versions": ("ListObjectVersions", listing.list_versions),
     "GET /bucket?uploads": ("ListMultipartUploads", multipart.list_uploads),
-    "POST /bucket?delete": ("DeleteObjects", objects.delete_objects),
+    "POST /bucket?delete": ("DeleteObjects", deletes.delete_objects),
     "GET /bucket?lifecycle": ("GetBucketLifecycleConfiguration", lifecycle.get),
     "PUT /bucket?lifecycle": ("PutBucketLifecycleConfiguration", lifecycle.put),
     "DELETE /bucket?lifecycle": ("DeleteBucketLifecycle", lifecycle.delete),
@@ -59,7 +62,8 @@ OPERATIONS: dict[str, tuple[str, Operation | None]] = {
     "GET /bucket?acl": ("GetBucketAcl", public.get_acl),
     "PUT /bucket?acl": ("PutBucketAcl", public.put_acl),
     "GET /bucket?location": ("GetBucketLocation", buckets.get_location),
-    "GET /bucket?versioning": ("GetBucketVersioning", fixed("VersioningConfiguration")),
+    "GET /bucket?versioning": ("GetBucketVersioning", versions.get),
+    "PUT /bucket?versioning": ("PutBucketVersioning", versions.put),
     "GET /bucket?requestPayment": (
         "GetBucketRequestPayment",
         fixed("RequestPaymentConfiguration", Payer="BucketOwner"),
@@ -71,19 +75,24 @@ OPERATIONS: dict[str, tuple[str, Operation | None]] = {
     "GET /bucket?encryption": ("GetBucketEncryption", encryption.get),
     "PUT /bucket?encryption": ("PutBucketEncryption", encryption.put),
     "DELETE /bucket?encryption": ("DeleteBucketEncryption", encryption.delete),
-    "GET /bucket?object-lock": ("GetObjectLockConfiguration", absent("ObjectLockConfigurationNotFoundError")),
+    "GET /bucket?object-lock": ("GetObjectLockConfiguration", locks.get_configuration),
+    "PUT /bucket?object-lock": ("PutObjectLockConfiguration", locks.put_configuration),
     "POST /bucket": (FORM, None),
     "PUT /bucket/key": ("PutObject", objects.put_object),
     "PUT /bucket/key copy": ("CopyObject", objects.copy_object),
     "GET /bucket/key": ("GetObject", objects.get_object),
     "HEAD /bucket/key": ("HeadObject", objects.get_object),
-    "DELETE /bucket/key": ("DeleteObject", objects.delete_object),
+    "DELETE /bucket/key": ("DeleteObject", deletes.delete_object),
     "GET /bucket/key?attributes": ("GetObjectAttributes", objects.get_attributes),
     "GET /bucket/key?tagging": ("GetObjectTagging", tags.get),
     "PUT /bucket/key?tagging": ("PutObjectTagging", tags.put),
     "DELETE /bucket/key?tagging": ("DeleteObjectTagging", tags.delete),
     "GET /bucket/key?acl": ("GetObjectAcl", public.get_acl),
     "PUT /bucket/key?acl": ("PutObjectAcl", public.put_acl),
+    "GET /bucket/key?retention": ("GetObjectRetention", locks.get_retention),
+    "PUT /bucket/key?retention": ("PutObjectRetention", locks.put_retention),
+    "GET /bucket/key?legal-hold": ("GetObjectLegalHold", locks.get_legal_hold),
+    "PUT /bucket/key?legal-hold": ("PutObjectLegalHold", locks.put_legal_hold),
     "POST /bucket/key?uploads": ("CreateMultipartUpload", multipart.create),
     "PUT /bucket/key?uploadId": ("UploadPart", multipart.upload_part),
     "PUT /bucket/key?uploadId copy": ("UploadPartCopy", multipart.copy_part),
@@ -98,6 +107,13 @@ FOR_GUESTS = {
     "UploadPartCopy", "CompleteMultipartUpload", "AbortMultipartUpload", "ListParts",
 }  # fmt: skip
 """All that an unsigned request may ask for, if the bucket's rules allow it."""
+
+OF_VERSIONS = {
+    "GetObject", "HeadObject", "DeleteObject", "GetObjectAttributes", "GetObjectTagging", "PutObjectTagging",
+    "DeleteObjectTagging", "GetObjectAcl", "PutObjectAcl", "GetObjectRetention", "PutObjectRetention",
+    "GetObjectLegalHold", "PutObjectLegalHold",
+}  # fmt: skip
+"""The operations that take a versionId."""
 
 SUBRESOURCES = {route.partition("?")[2].removesuffix(" copy") for route in OPERATIONS}
 MAY_BE_EMPTY = (
@@ -189,19 +205,20 @@ class S3:
             raise S3Error("NotImplemented", f"dfs does not support {route}")
         encryption.check_consistent(request.headers, name)
         check_headers(request, "PutObject" if name == FORM else name)
-        objects.check_version(request.query.get("versionId"))
+        version_id = await versions.wanted_id(self._buckets, bucket, request.query.get("versionId"))
+        if version_id is not None and name not in OF_VERSIONS:
+            raise S3Error("InvalidArgument", f"{name} does not take a versionId")
         fs = (await services.client()).acting_as(sender.access_key)
-        call = Call(services, self._buckets, request, sender, fs, bucket, key)
+        call = Call(services, self._buckets, request, sender, fs, bucket, key, version_id)
         encrypted = await self._encryption.headers_for(request.headers, name)
         try:
             response = await operation(call)
-        except FileNotFound:
-            await self._buckets.get(bucket, cached=bool(key))
-            raise _no_such_key(key) from None
+        except FileNotFound as error:
+            raise await versions.not_found(call, error) from None
         except PermissionDenied:
             if not sender.is_guest:
                 raise
-            raise _no_such_key(key) if await objects.is_listed_as_missing(call) else _not_public() from None
+            raise versions.no_such_key(key) if await objects.is_listed_as_missing(call) else _not_public() from None
         response.headers |= encrypted
         return response
 
@@ -220,10 +237,6 @@ def _check_name(bucket: str, key: str) -> None:
         raise S3Error("InvalidURI", "the path must be /BUCKET/KEY, without NUL")
     if len(f"{bucket}/{key}".encode()) > MAX_NAME:
         raise S3Error("KeyTooLongError", f"bucket and key have at most {MAX_NAME} bytes together")
-
-
-def _no_such_key(key: str) -> S3Error:
-    return S3Error("NoSuchKey", "The specified key does not exist.", Key=key)
 
 
 def _not_public() -> S3Error:

@@ -1,4 +1,4 @@
-"""Buckets: list, make and remove them; and the fixed answers about what they do not have."""
+"""Buckets: list, make and remove them; and the settings that are the same for all."""
 
 from __future__ import annotations
 
@@ -7,6 +7,7 @@ from contextlib import suppress
 
 from dfs.client.names import BUCKET_NAMES, is_bucket_name
 from dfs.gateway.http import Response
+from dfs.gateway.s3 import locks
 from dfs.gateway.s3.call import Call
 from dfs.gateway.s3.documents import OWNER, answer, timestamp
 from dfs.gateway.s3.errors import S3Error, number
@@ -48,19 +49,25 @@ async def create_bucket(call: Call) -> Response:
     location = document.findtext("LocationConstraint")
     tags = [(tag.findtext("Key", ""), tag.findtext("Value", "")) for tag in document.iter("Tag")]
     properties = with_tags(Properties().changed({LOCATION: location or None}), tags, MAX_BUCKET_TAGS)
-    acl = canned_acl(call)
+    acl, is_locking = canned_acl(call), locks.is_wanted_for_bucket(call)
     if (bucket := await call.buckets.find(call.bucket)) is None:
         if not is_bucket_name(call.bucket):
             raise S3Error("InvalidBucketName", BUCKET_NAMES)
-        if acl and not (await call.fs.users.whoami()).user.may(Right.MANAGE, call.folder):
-            raise S3Error("AccessDenied", "a public bucket needs the right manage; ask for no ACL, or for private")
+        if (acl or is_locking) and not (await call.fs.users.whoami()).user.may(Right.MANAGE, call.folder):
+            raise S3Error("AccessDenied", "a public bucket, or one with object lock, needs the right manage")
         await call.buckets.mark(call.bucket, call.fs, properties)
         if acl:
             await call.fs.users.set_public_policy(call.folder, None, acl)
+        if is_locking:
+            await call.fs.versions.enable(call.folder)
+            await call.fs.versions.set_locking(call.folder)
+            call.buckets.forget(call.bucket)
     elif not (await call.visible())(call.folder):
         raise S3Error("BucketAlreadyExists", f"the bucket exists, and this key has no right in {call.folder}")
     elif tags or acl not in (None, bucket.settings.public.acl):
         raise S3Error("BucketAlreadyOwnedByYou", "the bucket exists; change it with PutBucketTagging or PutBucketAcl")
+    elif is_locking and bucket.settings.locking is None:
+        raise S3Error("BucketAlreadyOwnedByYou", "the bucket exists; enable versioning and then object lock for it")
     return Response()
 
 
@@ -91,15 +98,5 @@ def fixed(root: str, **elements: str) -> Callable[[Call], Awaitable[Response]]:
     async def get(call: Call) -> Response:
         await call.own_bucket()
         return answer(root, elements)
-
-    return get
-
-
-def absent(code: str) -> Callable[[Call], Awaitable[Response]]:
-    """The operation that gets a setting which no bucket has."""
-
-    async def get(call: Call) -> Response:
-        await call.own_bucket()
-        raise S3Error(code, "buckets of dfs have no such setting")
 
     return get

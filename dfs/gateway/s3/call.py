@@ -97,6 +97,12 @@ class Call:
     fs: Client
     bucket: str
     key: str
+    version_id: int | None = None
+
+    @property
+    def reader(self) -> Client:
+        """Reads the version that the request names, or else the present object."""
+        return self.fs if self.version_id is None else self.fs.at_version(self.version_id)
 
     @property
     def folder(self) -> str:
@@ -153,16 +159,19 @@ class Call:
             raise S3Error("AccessDenied", f"this key has no right in {self.folder}")
         return await self.buckets.get(self.bucket)
 
-    async def change_properties(self, change: Callable[[Properties], Properties]) -> None:
-        """Of the object or the bucket, without losing what another changes at the same time."""
+    async def change_properties(self, change: Callable[[Properties], Properties]) -> int:
+        """Of the object or the bucket, without losing what another changes at the same time.  The version id."""
         for _ in range(TRIES):
             with suppress(PreconditionFailed):
-                if self.key:
-                    former = properties_of(info := await self.fs.stat(self.name))
-                    await self.fs.set_properties(self.name, change(former), if_version=info.file_id, former=former)
-                else:
+                if not self.key:
                     former = (await self.own_bucket()).properties
                     await self.fs.folders.set_properties(self.folder, change(former), former)
                     self.buckets.forget(self.bucket)
-                return
+                    return 0
+                former = properties_of(info := await self.reader.stat(self.name))
+                if self.version_id is None:
+                    await self.fs.set_properties(self.name, change(former), if_version=info.file_id, former=former)
+                else:
+                    await self.fs.versions.set_tags(self.name, self.version_id, change(former), former)
+                return info.version_id
         raise S3Error("OperationAborted", "others are changing it at the same time; try again")

@@ -57,6 +57,11 @@ def timestamp(wall_ms: int) -> str:
     return time.strftime("%Y-%m-%dT%H:%M:%S.000Z", time.gmtime(wall_ms // 1000))
 
 
+def exact_timestamp(wall_ms: int) -> str:
+    """With its milliseconds."""
+    return f"{timestamp(wall_ms)[:-4]}{wall_ms % 1000:03d}Z"
+
+
 class _Builder(TreeBuilder):
     """Drops namespaces, and refuses a DOCTYPE, by which a small document could grow without bound."""
 

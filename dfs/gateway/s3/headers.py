@@ -15,8 +15,8 @@ OWN_KEYS = "only AES256 with the cluster's own keys is supported; or encrypt in 
 UNSUPPORTED = {
     "x-amz-server-side-encryption-": OWN_KEYS,
     "x-amz-copy-source-server-side-encryption": OWN_KEYS,
-    "x-amz-object-lock-": "objects cannot be locked",
-    "x-amz-bucket-object-lock-enabled": "objects cannot be locked",
+    "x-amz-object-lock-event-hold": "use a retention with a date, or a legal hold",
+    "x-amz-bucket-object-lock-token": "object lock is enabled without a token",
     "x-amz-if-match-": "use If-Match with the ETag",
     "x-amz-write-offset-bytes": "append with `dfs put --append`",
     "x-amz-grant-": NO_ACLS,
@@ -27,12 +27,16 @@ UNSUPPORTED = {
 
 READS = ("GetObject", "HeadObject", "GetObjectAttributes")
 WRITES = ("PutObject", "CopyObject", "CreateMultipartUpload", "CompleteMultipartUpload")
+LOCKING = ("PutObject", "CopyObject", "CreateMultipartUpload")
 ONLY_FOR = {
     "if-match": (*READS, *WRITES, "DeleteObject"),
     "if-none-match": (*READS, *WRITES),
     "if-unmodified-since": READS,
     "content-range": (),
     "x-amz-copy-source-range": ("UploadPartCopy",),
+    "x-amz-object-lock-mode": LOCKING,
+    "x-amz-object-lock-retain-until-date": LOCKING,
+    "x-amz-object-lock-legal-hold": LOCKING,
 }
 """Headers that only these operations obey.  Any other operation that changes something refuses them."""
 

@@ -17,13 +17,17 @@ from dfs.protocol.messages.folders import MAX_RULES
 
 DAY_MS = 86_400_000
 MAX_DAYS = 1_000_000
+MAX_KEPT = 100  # older versions that a rule spares
 ABORT = "AbortIncompleteMultipartUpload"
-KNOWN = {"Rule", "ID", "Status", "Prefix", "Filter", "And", "Expiration", "Days", ABORT, "DaysAfterInitiation"}
-ABOUT_VERSIONS = {"ExpiredObjectDeleteMarker", "NoncurrentVersionExpiration", "NoncurrentDays"}  # nothing to do
+OLDER, KEPT, MARKERS = "NoncurrentVersionExpiration", "NewerNoncurrentVersions", "ExpiredObjectDeleteMarker"
+KNOWN = {
+    "Rule", "ID", "Status", "Prefix", "Filter", "And", "Expiration", "Days", ABORT, "DaysAfterInitiation", OLDER,
+    "NoncurrentDays", KEPT, MARKERS,
+}  # fmt: skip
 
 
 def _parse(rule: Element, folder: str) -> ExpiryRule:
-    if unknown := {each.tag for each in rule.iter()} - KNOWN - ABOUT_VERSIONS:
+    if unknown := {each.tag for each in rule.iter()} - KNOWN:
         raise S3Error("NotImplemented", f"rules go by prefix and age in days, not by {', '.join(sorted(unknown))}")
     name, status = rule.findtext("ID", ""), rule.findtext("Status")
     prefixes = {each.text for each in rule.iter("Prefix") if each.text}
@@ -31,21 +35,29 @@ def _parse(rule: Element, folder: str) -> ExpiryRule:
         raise S3Error("MalformedXML", "a rule has the Status Enabled or Disabled, and at most one Prefix")
     if len(name.encode()) > 255:
         raise S3Error("InvalidArgument", "the ID of a rule has at most 255 bytes")
-    files, uploads = (
+    files, uploads, older = (
         0 if (days := rule.findtext(path)) is None else DAY_MS * number(days, path, 1, MAX_DAYS)
-        for path in ("Expiration/Days", f"{ABORT}/DaysAfterInitiation")
+        for path in ("Expiration/Days", f"{ABORT}/DaysAfterInitiation", f"{OLDER}/NoncurrentDays")
     )
-    return ExpiryRule(folder + "".join(prefixes), files, uploads, name, status == "Enabled")
+    kept = number(rule.findtext(f"{OLDER}/{KEPT}", "0"), KEPT, 0, MAX_KEPT)
+    markers = rule.findtext(f"Expiration/{MARKERS}", "false").strip()
+    if (kept and not older) or markers not in ("true", "false"):
+        raise S3Error("MalformedXML", f"{KEPT} needs NoncurrentDays, and {MARKERS} is true or false")
+    prefix = folder + "".join(prefixes)
+    return ExpiryRule(prefix, files, uploads, name, status == "Enabled", older, kept, markers == "true")
 
 
 def _describe(rule: ExpiryRule, folder: str) -> dict[str, Any]:
     """Ages are rounded up, so a rule that is read and put again never deletes earlier."""
+    files, uploads, older = (-(-ms // DAY_MS) for ms in (rule.after_ms, rule.uploads_after_ms, rule.older_after_ms))
+    expiration = {"Days": files or None, MARKERS: rule.lone_markers or None}
     return {
         "ID": rule.name or None,
         "Filter": {"Prefix": rule.prefix.removeprefix(folder)},
         "Status": "Enabled" if rule.enabled else "Disabled",
-        "Expiration": {"Days": -(-rule.after_ms // DAY_MS)} if rule.after_ms else None,
-        ABORT: {"DaysAfterInitiation": -(-rule.uploads_after_ms // DAY_MS)} if rule.uploads_after_ms else None,
+        "Expiration": expiration if files or rule.lone_markers else None,
+        OLDER: {"NoncurrentDays": older, KEPT: rule.keep_older or None} if older else None,
+        ABORT: {"DaysAfterInitiation": uploads} if uploads else None,
     }
 
 

@@ -10,13 +10,14 @@ from urllib.parse import quote
 
 from dfs.gateway.http import Response
 from dfs.gateway.s3.call import Call
-from dfs.gateway.s3.documents import OWNER, Markup, answer, element, escape, timestamp
+from dfs.gateway.s3.documents import OWNER, Markup, answer, element, escape, exact_timestamp, timestamp
 from dfs.gateway.s3.errors import S3Error
 from dfs.gateway.s3.metadata import etag_of
-from dfs.protocol.messages import FilePage
+from dfs.gateway.s3.versions import parse_id, show_id
+from dfs.protocol.messages import FileInfo, FilePage
+from dfs.protocol.messages.history import VersionPage
 
 OWNED = element("Owner", OWNER)
-LATEST = element("VersionId", "null") + element("IsLatest", True)
 
 
 def encoder(call: Call) -> Callable[[str], str]:
@@ -26,8 +27,31 @@ def encoder(call: Call) -> Callable[[str], str]:
     return quote if call.query.get("encoding-type") else str
 
 
+def _object(key: str, modified: str, info: FileInfo | None, more: str) -> Markup:
+    """Without ``info`` it is a delete marker."""
+    stored = info and (
+        f"<ETag>&quot;{escape(etag_of(info))}&quot;</ETag><Size>{info.size}</Size><StorageClass>STANDARD</StorageClass>"
+    )
+    return Markup(f"<Key>{escape(key)}</Key><LastModified>{modified}</LastModified>{stored or ''}{more}")
+
+
+def _common(call: Call, folders: tuple[str, ...], is_truncated: bool) -> dict[str, Any]:
+    """The elements that all listings have."""
+    encode = encoder(call)
+    return {
+        "Name": call.bucket,
+        "Prefix": encode(call.query.get("prefix", "")),
+        "Delimiter": encode(call.query.get("delimiter", "")) or None,
+        "MaxKeys": call.limit("max-keys"),
+        "EncodingType": call.query.get("encoding-type"),
+        "IsTruncated": is_truncated,
+        "Contents": None,  # this keeps its place in the order
+        "CommonPrefixes": [{"Prefix": encode(folder.removeprefix(call.folder))} for folder in folders],
+    }
+
+
 async def _page(call: Call, after: str, more: str) -> tuple[dict[str, Any], str | None]:
-    """The elements that all listings have, each object with the markup ``more``; and where the next page begins."""
+    """The elements of a listing, each object with the markup ``more``; and where the next page begins."""
     prefix, delimiter = call.query.get("prefix", ""), call.query.get("delimiter", "")
     limit, encode, cut = call.limit("max-keys"), encoder(call), len(call.folder)
     after = call.folder + after  # at least the bucket's marker, which is so left out
@@ -36,24 +60,8 @@ async def _page(call: Call, after: str, more: str) -> tuple[dict[str, Any], str 
         await call.buckets.get(call.bucket)
     if not limit:
         page = FilePage((), b"")
-    objects = [
-        Markup(
-            f"<Key>{escape(encode(info.name[cut:]))}</Key><LastModified>{timestamp(info.last_change_ms)}</LastModified>"
-            f"<ETag>&quot;{escape(etag_of(info))}&quot;</ETag><Size>{info.size}</Size>"
-            f"<StorageClass>STANDARD</StorageClass>{more}"
-        )
-        for info in page.files
-    ]
-    elements = {
-        "Name": call.bucket,
-        "Prefix": encode(prefix),
-        "Delimiter": encode(delimiter) or None,
-        "MaxKeys": limit,
-        "EncodingType": call.query.get("encoding-type"),
-        "IsTruncated": bool(page.token),
-        "Contents": objects,
-        "CommonPrefixes": [{"Prefix": encode(folder[cut:])} for folder in page.folders],
-    }
+    objects = [_object(encode(info.name[cut:]), timestamp(info.last_change_ms), info, more) for info in page.files]
+    elements = _common(call, page.folders, bool(page.token)) | {"Contents": objects}
     return elements, max([*page.folders[-1:], *(info.name for info in page.files[-1:])])[cut:] if page.token else None
 
 
@@ -82,11 +90,40 @@ async def list_objects_v2(call: Call) -> Response:
 
 
 async def list_versions(call: Call) -> Response:
-    """Each object is its only version, as in a bucket that never had versioning."""
-    marker, encode = call.query.get("key-marker", ""), encoder(call)
-    elements, last = await _page(call, marker, LATEST + OWNED)
-    elements["Version"] = elements.pop("Contents")
-    position = {"KeyMarker": encode(marker), "VersionIdMarker": ""}
+    """Without versioning each object is its only version, which servers that know no versions can list too."""
+    marker, id_marker = call.query.get("key-marker", ""), call.query.get("version-id-marker", "")
+    if id_marker and not marker:
+        raise S3Error("InvalidArgument", "a version-id-marker needs a key-marker")
+    bucket, encode = await call.buckets.find(call.bucket), encoder(call)
+    if bucket and bucket.settings.versioning:
+        elements, last, last_id = await _versions(call, marker, parse_id(id_marker) if id_marker else None)
+    else:
+        (elements, last), last_id = await _page(call, marker, _version(0, True)), 0
+        elements["Contents"] = element("Version", elements["Contents"])
+    elements |= {"KeyMarker": encode(marker), "VersionIdMarker": id_marker}
     if last:
-        position |= {"NextKeyMarker": encode(last), "NextVersionIdMarker": "null"}
-    return answer("ListVersionsResult", position | elements)
+        elements |= {"NextKeyMarker": encode(last), "NextVersionIdMarker": show_id(last_id)}
+    entries = elements.pop("Contents")
+    return answer("ListVersionsResult", Markup("".join(element(*each) for each in elements.items()) + entries))
+
+
+def _version(version_id: int, is_latest: bool) -> str:
+    return element("VersionId", show_id(version_id)) + element("IsLatest", is_latest) + OWNED
+
+
+async def _versions(call: Call, after: str, after_id: int | None) -> tuple[dict[str, Any], str | None, int]:
+    """As :func:`_page`.  Versions and markers stay in one order, and have milliseconds, since clients sort by time."""
+    prefix, delimiter = call.folder + call.query.get("prefix", ""), call.query.get("delimiter", "")
+    limit, encode, cut = call.limit("max-keys"), encoder(call), len(call.folder)
+    page = await call.fs.versions.page(
+        prefix, delimiter=delimiter, after=call.folder + after, after_id=after_id, limit=limit or 1
+    )
+    if not limit:
+        page = VersionPage((), (), False, "", None)
+    entries = []
+    for each in page.versions:
+        more = _version(each.version_id, each.is_latest)
+        entry = _object(encode(each.name[cut:]), exact_timestamp(each.changed_ms), each.info, more)
+        entries.append(element("Version" if each.info else "DeleteMarker", entry))
+    elements = _common(call, page.folders, page.more) | {"Contents": "".join(entries)}
+    return elements, page.after[cut:] if page.more else None, page.after_id or 0

@@ -10,17 +10,19 @@ from itertools import pairwise
 from typing import Any
 from xml.etree.ElementTree import Element
 
+from attrs import evolve
+
 from dfs.gateway.http import Response
 from dfs.gateway.memory import PART_CHUNK
-from dfs.gateway.s3 import checksums, conditions, metadata
+from dfs.gateway.s3 import checksums, conditions, locks, metadata, versions
 from dfs.gateway.s3.call import Call
 from dfs.gateway.s3.checksums import COMPOSITE, FULL_OBJECT
 from dfs.gateway.s3.documents import OWNER, answer, timestamp
 from dfs.gateway.s3.errors import S3Error, number
 from dfs.gateway.s3.listing import encoder
-from dfs.gateway.s3.objects import copy_source
+from dfs.gateway.s3.objects import copy_source, source_header
 from dfs.protocol.errors import FileNotFound, UploadGone
-from dfs.protocol.messages import FileInfo, MultipartUpload, Part, Source
+from dfs.protocol.messages import FileInfo, MultipartUpload, Part
 from dfs.protocol.messages.multipart import MAX_PARTS
 from dfs.protocol.values import CHECKSUM, CHUNK_SIZE, ETAG, NOTHING, Properties
 
@@ -65,7 +67,7 @@ def _describe(part: Part) -> dict[str, Any]:
 
 
 async def create(call: Call) -> Response:
-    properties, headers = metadata.from_headers(call.headers), {}
+    properties, lock, headers = metadata.from_headers(call.headers), locks.from_headers(call), {}
     if algorithm := checksums.known(call.headers.get("x-amz-checksum-algorithm", "")):
         kind = call.headers.get("x-amz-checksum-type", FULL_OBJECT if algorithm == "CRC64NVME" else COMPOSITE).upper()
         if kind != COMPOSITE and (kind != FULL_OBJECT or algorithm not in checksums.CRCS):
@@ -77,7 +79,7 @@ async def create(call: Call) -> Response:
         with suppress(FileNotFound):
             await call.fs.stat(call.name)
             raise conditions.failed()
-    upload = await call.fs.multipart.begin(call.name, properties, call.services.config.replication)
+    upload = await call.fs.multipart.begin(call.name, properties, call.services.config.replication, lock=lock)
     result = {"Bucket": call.bucket, "Key": call.key, "UploadId": _show_id(upload)}
     return answer("InitiateMultipartUploadResult", result, headers)
 
@@ -94,7 +96,7 @@ async def upload_part(call: Call) -> Response:
 
 async def copy_part(call: Call) -> Response:
     place, upload = number(call.query.get("partNumber"), "partNumber", 1, MAX_PARTS), await _upload(call)
-    info = await copy_source(call)
+    info, whole = await copy_source(call)
     offset, length = 0, info.size
     if (header := call.headers.get("x-amz-copy-source-range")) is not None:
         first, last = conditions.parse_range(header)
@@ -103,8 +105,8 @@ async def copy_part(call: Call) -> Response:
         if last >= info.size:
             raise S3Error("InvalidRange", f"the source has {info.size} bytes")
         offset, length = first, last + 1 - first
-    source = Source(info.name, info.file_id, offset, length)
-    return answer("CopyPartResult", _describe(await call.fs.multipart.copy_part(upload, place, source, Properties())))
+    part = await call.fs.multipart.copy_part(upload, place, evolve(whole, offset=offset, length=length), Properties())
+    return answer("CopyPartResult", _describe(part), source_header(info, whole))
 
 
 async def complete(call: Call) -> Response:
@@ -126,7 +128,8 @@ async def complete(call: Call) -> Response:
     if info is None or metadata.etag_of(info) != etag:
         raise S3Error("NoSuchUpload", "the upload was completed with other parts")
     result = {"Location": call.location, "Bucket": call.bucket, "Key": call.key, "ETag": f'"{etag}"'}
-    return answer("CompleteMultipartUploadResult", result | checksums.as_elements(checksums.stored(info.properties)))
+    result |= checksums.as_elements(checksums.stored(info.properties))
+    return answer("CompleteMultipartUploadResult", result, versions.id_header(info.version_id))
 
 
 def _named_etag(entry: Element) -> str:

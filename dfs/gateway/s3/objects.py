@@ -1,4 +1,4 @@
-"""Objects: put, get, copy, delete."""
+"""Objects: put, get and copy."""
 
 from __future__ import annotations
 
@@ -6,7 +6,6 @@ from contextlib import suppress
 from functools import partial
 from typing import Any
 from urllib.parse import unquote
-from xml.etree.ElementTree import Element
 
 from attrs import evolve
 
@@ -14,51 +13,47 @@ from dfs.client.concurrency import gather
 from dfs.client.upload.begin import LateProperties
 from dfs.gateway.http import Response
 from dfs.gateway.memory import MOST_AHEAD, stream
-from dfs.gateway.s3 import checksums, conditions, metadata
+from dfs.gateway.s3 import checksums, conditions, locks, metadata, versions
 from dfs.gateway.s3.call import MAX_PAGE, Call
 from dfs.gateway.s3.documents import answer, timestamp
-from dfs.gateway.s3.errors import S3Error, number, translate
+from dfs.gateway.s3.errors import S3Error, number
 from dfs.gateway.s3.metadata import etag_of, properties_of
-from dfs.protocol.errors import BadRequest, FileNotFound, Forbidden, PreconditionFailed
+from dfs.protocol.errors import DeleteMarker, FileNotFound, Forbidden, PreconditionFailed
 from dfs.protocol.messages import FileInfo, Source
 from dfs.protocol.messages.multipart import MAX_PARTS
 from dfs.protocol.values import ANYTHING
 
 CHUNKS_AHEAD = 16  # that all downloads together fetch ahead, but one each
-DELETES_AT_ONCE = 128
 PARTS_AT_ONCE = 32
 ATTRIBUTES = ("ETag", "Checksum", "ObjectParts", "StorageClass", "ObjectSize")
-NOT_MODIFIED = ("ETag", "Last-Modified", "Cache-Control", "Expires")
-
-
-def check_version(version: str | None) -> None:
-    if version not in (None, "", "null"):
-        raise S3Error("NoSuchVersion", "buckets of dfs have no versions")
+NOT_MODIFIED = ("ETag", "Last-Modified", "Cache-Control", "Expires", versions.VERSION_ID)
 
 
 async def put_object(call: Call) -> Response:
     payload, properties = call.payload(), metadata.from_headers(call.headers)
-    await call.buckets.get(call.bucket, cached=True)
+    lock, bucket = locks.from_headers(call), await call.buckets.get(call.bucket, cached=True)
     version = await conditions.replaceable(call.fs, call.name, call.headers)
-    await call.fs.upload(
+    stored = await call.fs.upload(
         await payload.source(),
         call.name,
         replication=call.services.config.replication,
         if_version=version,
         properties=LateProperties(properties, payload.describe),
+        lock=lock,
     )
-    return Response(headers={"ETag": f'"{payload.etag}"', **checksums.as_headers(payload.checksum)})
+    headers = versions.id_header(await versions.id_of_upload(call, bucket, stored.file_id))
+    return Response(headers=headers | {"ETag": f'"{payload.etag}"', **checksums.as_headers(payload.checksum)})
 
 
 async def get_object(call: Call) -> Response:
     """And HEAD.  The bytes are those of the file that was opened, whatever takes its name meanwhile."""
     first, last = conditions.parse_range(call.headers.get("range", ""))
     if call.request.method == "HEAD":
-        file, info = None, await call.fs.stat(call.name)
+        file, info = None, await call.reader.stat(call.name)
     else:
         hint = None if first is None or last is None else last + 1 - first
         ahead = max(1, min(MOST_AHEAD, CHUNKS_AHEAD // call.services.in_flight))
-        file = await call.fs.open(call.name, parallel=ahead, offset=first or 0, length=hint)
+        file = await call.reader.open(call.name, parallel=ahead, offset=first or 0, length=hint)
         info = file.info
     headers = _headers(call, info)
     if not conditions.is_wanted(call.headers, info):
@@ -89,6 +84,9 @@ async def get_object(call: Call) -> Response:
 
 def _headers(call: Call, info: FileInfo) -> dict[str, str]:
     headers = {**metadata.to_headers(info), "Accept-Ranges": "bytes", "X-Content-Type-Options": "nosniff"}
+    headers |= versions.id_header(info.version_id, call.version_id)
+    if info.lock and not call.sender.is_guest:
+        headers |= locks.to_headers(info.lock)
     for name in ("Content-Type", *metadata.KEPT):
         if override := call.query.get(f"response-{name.lower()}"):
             headers[name] = metadata.header_value(override)
@@ -111,8 +109,9 @@ async def get_attributes(call: Call) -> Response:
     wanted = call.headers.get("x-amz-object-attributes", "").replace(" ", "").split(",")
     if not set(wanted) <= set(ATTRIBUTES):
         raise S3Error("InvalidArgument", f"x-amz-object-attributes must name some of {', '.join(ATTRIBUTES)}")
-    info = await call.fs.stat(call.name)
+    info = await call.reader.stat(call.name)
     headers = {"Last-Modified": metadata.to_headers(info)["Last-Modified"]}
+    headers |= versions.id_header(info.version_id, call.version_id)
     if not conditions.is_wanted(call.headers, info):
         return Response(304, headers)
     attributes = {
@@ -150,22 +149,31 @@ async def _parts(call: Call, info: FileInfo) -> dict[str, Any] | None:
     }
 
 
-async def copy_source(call: Call) -> FileInfo:
-    """The file that x-amz-copy-source names, if it meets the request's conditions."""
+async def copy_source(call: Call) -> tuple[FileInfo, Source]:
+    """The file that x-amz-copy-source names, if it meets the request's conditions; and all of it as a source."""
     path, _, version = call.headers["x-amz-copy-source"].partition("?versionId=")
-    check_version(version)
     name = unquote(path.replace("+", " ").encode("latin-1"))  # s5cmd writes a space so; a plus comes as %2B
     bucket, _, key = name.removeprefix("/").partition("/")
     if not bucket or not key:
         raise S3Error("InvalidArgument", "x-amz-copy-source must be BUCKET/KEY")
+    version_id = await versions.wanted_id(call.buckets, bucket, version)
     try:
-        info = await call.fs.stat(f"{bucket}/{key}")
+        info = await evolve(call, version_id=version_id).reader.stat(f"{bucket}/{key}")
+    except DeleteMarker:
+        raise S3Error("InvalidRequest", "the source of a copy cannot be a delete marker") from None
     except FileNotFound:
         await call.buckets.get(bucket)
-        raise
+        if version_id is not None:
+            raise S3Error("NoSuchVersion", "the source has no such version", Key=key, VersionId=version) from None
+        raise versions.no_such_key(key) from None
     if not conditions.is_wanted(call.headers, info, "x-amz-copy-source-"):
         raise conditions.failed()
-    return info
+    return info, Source(info.name, info.file_id, version_id=version_id)
+
+
+def source_header(info: FileInfo, source: Source) -> dict[str, str]:
+    """Says which version was copied."""
+    return versions.id_header(info.version_id, source.version_id, "x-amz-copy-source-version-id")
 
 
 def _is_replaced(call: Call, what: str) -> bool:
@@ -178,9 +186,10 @@ def _is_replaced(call: Call, what: str) -> bool:
 async def copy_object(call: Call) -> Response:
     """No byte is read or stored again."""
     await call.buckets.get(call.bucket, cached=True)
-    source = await copy_source(call)
+    lock, (source, whole) = locks.from_headers(call), await copy_source(call)
     old, new = properties_of(source), metadata.from_headers(call.headers)
-    if source.name == call.name and not _is_replaced(call, "metadata") and "x-amz-storage-class" not in call.headers:
+    is_itself = source.name == call.name and whole.version_id is None
+    if is_itself and not _is_replaced(call, "metadata") and "x-amz-storage-class" not in call.headers:
         raise S3Error("InvalidRequest", "a copy of an object to itself needs x-amz-metadata-directive: REPLACE")
     algorithm, kept = checksums.known(call.headers.get("x-amz-checksum-algorithm", "")), checksums.stored(old)
     if algorithm and (kept is None or kept.algorithm != algorithm):
@@ -190,64 +199,12 @@ async def copy_object(call: Call) -> Response:
     properties = metadata.with_tags(new if _is_replaced(call, "metadata") else old, tags)
     version = await conditions.replaceable(call.fs, call.name, call.headers)
     try:
-        whole = Source(source.name, source.file_id, 0, None)
-        info = await call.fs.copy(whole, call.name, if_version=version, properties=properties)
+        info = await call.fs.copy(whole, call.name, if_version=version, properties=properties, lock=lock)
     except PreconditionFailed:
         if version == ANYTHING:
             raise S3Error("SlowDown", "the source was replaced during the copy; try again") from None
         raise
     info = evolve(info, properties=source.properties)  # the answer has none, and a copy keeps the checksums
     result = {"ETag": f'"{etag_of(info)}"', "LastModified": timestamp(info.last_change_ms)}
-    return answer("CopyObjectResult", result | checksums.as_elements(checksums.stored(info.properties)))
-
-
-async def _delete(call: Call, key: str, etags: str | None) -> bool:
-    """Whether it was there."""
-    name = call.folder + key
-    try:
-        version = None if etags is None else await conditions.replaceable(call.fs, name, {"if-match": etags})
-        await call.fs.delete(name, if_version=version)
-    except FileNotFound:
-        return False
-    return True
-
-
-async def _keep_bucket(call: Call) -> None:
-    """A bucket without a marker would go with its last object."""
-    with suppress(Forbidden):  # for a user who may not make it
-        await call.buckets.mark(call.bucket, call.fs)
-
-
-async def delete_object(call: Call) -> Response:
-    bucket = await call.buckets.get(call.bucket, cached=True)
-    if await _delete(call, call.key, call.headers.get("if-match")) and not bucket.has_marker:
-        await _keep_bucket(call)
-    return Response(204)
-
-
-async def delete_objects(call: Call) -> Response:
-    bucket = await call.buckets.get(call.bucket, cached=True)
-    document = await call.document()
-    objects = document.findall("Object")
-    if not 1 <= len(objects) <= MAX_PAGE or not all(each.findtext("Key") for each in objects):
-        raise S3Error("MalformedXML", f"name 1 to {MAX_PAGE} objects, each with its Key")
-
-    async def delete(entry: Element) -> dict[str, Any]:
-        key, version = entry.findtext("Key", ""), entry.findtext("VersionId")
-        try:
-            check_version(version)
-            if unknown := {each.tag for each in entry} - {"Key", "VersionId", "ETag"}:
-                raise S3Error("NotImplemented", f"a delete may have the ETag as its condition, not {min(unknown)}")
-            await _delete(call, key, entry.findtext("ETag"))
-        except (S3Error, Forbidden, BadRequest, PreconditionFailed) as error:
-            return {"Key": key, "Code": translate(error).code, "Message": str(error)}
-        return {"Key": key, "VersionId": version}
-
-    outcomes = []
-    for first in range(0, len(objects), DELETES_AT_ONCE):
-        outcomes += await gather(call.services.runtime.reactor, map(delete, objects[first : first + DELETES_AT_ONCE]))
-    deleted, errors = [each for each in outcomes if "Code" not in each], [each for each in outcomes if "Code" in each]
-    if deleted and not bucket.has_marker:
-        await _keep_bucket(call)
-    is_quiet = document.findtext("Quiet", "").strip().lower() == "true"
-    return answer("DeleteResult", {"Deleted": None if is_quiet else deleted, "Error": errors})
+    headers = versions.id_header(info.version_id) | source_header(source, whole)
+    return answer("CopyObjectResult", result | checksums.as_elements(checksums.stored(info.properties)), headers)

@@ -9,16 +9,19 @@ from dfs.gateway.s3.call import Call
 from dfs.gateway.s3.documents import answer
 from dfs.gateway.s3.errors import S3Error
 from dfs.gateway.s3.metadata import MAX_TAGS, properties_of, tags_of, with_tags
+from dfs.gateway.s3.versions import id_header
 
 MAX_BUCKET_TAGS = 50
 
 
 async def get(call: Call) -> Response:
+    headers = {}
     if call.key:
-        tags = tags_of(properties_of(await call.fs.stat(call.name)))
+        info = await call.reader.stat(call.name)
+        tags, headers = tags_of(properties_of(info)), id_header(info.version_id, call.version_id)
     elif not (tags := tags_of((await call.own_bucket()).properties)):
         raise S3Error("NoSuchTagSet", "the bucket has no tags")
-    return answer("Tagging", {"TagSet": {"Tag": [{"Key": key, "Value": value} for key, value in tags]}})
+    return answer("Tagging", {"TagSet": {"Tag": [{"Key": key, "Value": value} for key, value in tags]}}, headers)
 
 
 def tags_in(document: Element) -> list[tuple[str, str]]:
@@ -29,11 +32,11 @@ def tags_in(document: Element) -> list[tuple[str, str]]:
 
 
 async def put(call: Call) -> Response:
-    tags = tags_in(await call.document())
-    await call.change_properties(lambda former: with_tags(former, tags, MAX_TAGS if call.key else MAX_BUCKET_TAGS))
-    return Response(200 if call.key else 204)
+    tags, most = tags_in(await call.document()), MAX_TAGS if call.key else MAX_BUCKET_TAGS
+    version_id = await call.change_properties(lambda former: with_tags(former, tags, most))
+    return Response(200 if call.key else 204, id_header(version_id, call.version_id))
 
 
 async def delete(call: Call) -> Response:
-    await call.change_properties(lambda former: with_tags(former, ()))
-    return Response(204)
+    version_id = await call.change_properties(lambda former: with_tags(former, ()))
+    return Response(204, id_header(version_id, call.version_id))

@@ -15,7 +15,6 @@ WITHOUT_EFFECT = {
     "x-amz-confirm-remove-self-bucket-access": "a policy takes no right from anyone",
     "x-amz-request-payer": "nobody pays",
     "x-amz-object-ownership": "objects have no owner",
-    "x-amz-bypass-governance-retention": "nothing is locked",
     "x-amz-object-annotation-directive": "objects have no annotations",
     "x-amz-optional-object-attributes": "no object is archived",
     "x-amz-transition-default-minimum-object-size": "rules with transitions are refused",
