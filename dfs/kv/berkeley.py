@@ -39,17 +39,19 @@ from itertools import islice
 from struct import Struct
 from typing import Any
 
-from berkeleydb import db as bdb
 from crc32c import crc32c
 from zope.interface import implementer
 
 from dfs.disk.errors import DiskError, SyncFailed
 from dfs.disk.interfaces import IDisk
+from dfs.kv import binding
 from dfs.kv.errors import StoreCorrupt
 from dfs.kv.guard import Guard, check_batch
 from dfs.kv.interfaces import Batch, IKeyValueStore
 from dfs.kv.snapshot import Pair, SnapshotSlot, StoreSnapshot
 from dfs.kv.sync_witness import SyncWitness
+
+bdb = binding.load()
 
 TABLES = "tables.db"
 PAGE = 4096

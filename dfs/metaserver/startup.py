@@ -18,6 +18,7 @@ from dfs.disk.interfaces import IDisk, IDiskLock
 from dfs.kv.errors import MarkerLost, StoreCorrupt, StoreError, StoreFailed
 from dfs.metaserver.apply.machine import MetadataMachine
 from dfs.metaserver.apply.table import NotUnderstood
+from dfs.metaserver.cluster.store_limit import convert_if_possible
 from dfs.metaserver.config import MetaConfig
 from dfs.raft.errors import RaftError, StorageCorrupt, StorageFailed, WrongCluster
 from dfs.raft.storage.identity import Identity, check_identity, check_members
@@ -90,6 +91,8 @@ def check_folder(config: MetaConfig, disk: IDisk) -> None:
             if disk.exists(f"{config.folder}/raft/identity"):
                 _check_log(config, disk)
             if disk.exists(f"{config.folder}/tables"):
+                if not disk.exists(f"{config.folder}/tables/{DAMAGED}"):
+                    convert_if_possible(disk, f"{config.folder}/tables", config.store)
                 open_machine(config, disk).close()
         finally:
             lock.release()

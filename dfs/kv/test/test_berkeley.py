@@ -148,7 +148,7 @@ class BerkeleyStoreTests(StoreContract, SynchronousTestCase):
 
     def test_first_error_is_final(self) -> None:
         """After the engine's first error every call is refused."""
-        from berkeleydb import db as bdb
+        from dfs.kv.berkeley import bdb
 
         store = self.opened()
         store.apply(Batch({b"a": b"1"}))

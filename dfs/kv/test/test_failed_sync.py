@@ -90,7 +90,7 @@ class SuspicionTests(SynchronousTestCase):
         """Berkeley DB's own error of a sync is such a failure, its number for a full disk is not (S21, S31, R27)."""
         if not is_installed(BERKELEYDB):
             raise SkipTest("berkeleydb is not installed")
-        from berkeleydb import db as bdb
+        from dfs.kv.berkeley import bdb
 
         for error, marked in (
             (bdb.DBError(errno.EIO, "fsync: Input/output error"), True),

@@ -13,6 +13,7 @@ from twisted.internet.defer import Deferred
 
 from dfs.kv.errors import StoreError
 from dfs.kv.interfaces import IKeyValueStore
+from dfs.metaserver.cluster import store_limit
 from dfs.metaserver.cluster.bad_paths import review_paths
 from dfs.metaserver.cluster.identity import members
 from dfs.metaserver.healing.debt import Debt
@@ -59,6 +60,7 @@ class View:
     nodes: tuple[tuple[int, NodeRecord], ...]
     pins: dict[str, bytes]
     free: int | None  # bytes of the disk
+    outgrown: str  # the alarm of a store near its limit
 
 
 class StatusRequests:
@@ -153,6 +155,7 @@ class StatusRequests:
         self._read_at = self._services.seconds()
         self._services.identities.read(self._view.pins)
         self._services.disk_space.found(self._view.free)
+        self._services.alarms.replace("store", {"store": self._view.outgrown} if self._view.outgrown else {})
         for number, record in self._view.nodes:
             self._services.roster.recorded(number, record)
         if self._leader() is None:  # a leader follows its tables by itself
@@ -162,7 +165,8 @@ class StatusRequests:
         """On the thread of the tables."""
         machine, free = self._services.machine, self._services.disk_space.measure()
         nodes = queries.nodes_page(store, 0, MAX_CHUNK_SERVERS)
-        return View(machine.head, machine.state_hash(), tuple(nodes), members(store), free)
+        outgrown = store_limit.warning(self._services.config.node, store)
+        return View(machine.head, machine.state_hash(), tuple(nodes), members(store), free, outgrown)
 
     async def status(self, _: GetStatus) -> Status:
         if self._view is None or self._services.seconds() - self._read_at > FRESH:
