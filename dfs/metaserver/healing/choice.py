@@ -148,7 +148,10 @@ class ChunkNeeds:
         if former is not None and view is not None and room_of(former) == room_of(view):
             return False
         racks, self._racks = self._racks, None
-        return racks is not None and view is not None and not racks.has(view.rack) and view.state is NodeState.ALIVE
+        if view is None or view.state is not NodeState.ALIVE:
+            return False
+        is_new = former is None or not former.total  # it may be on a new machine, which is a place of its own
+        return is_new or (racks is not None and not racks.has(view.rack))
 
     def urgency(self, copies: ChunkCopies, balance: Balance | None = None) -> int:
         """See dfs.metaserver.placement.replication.

@@ -92,7 +92,8 @@ class Sweep:
 
     def hurry(self) -> None:
         """Something changed for all chunks, such as a new rack: begin anew, and soon."""
-        self.after, self.is_hurried = b"", True
+        if self.when is not None:  # before that, the nodes are only being loaded
+            self.after, self.is_hurried = b"", True
 
     def due(self, now: float, is_quiet: bool) -> bytes | None:
         """Where the next page begins, None while it is not due."""

@@ -205,6 +205,15 @@ class NeedTests(MoveCase):
         assert request is not None
         self.assertEqual(request.scan, scanning.SWEEP)
 
+    def test_new_machine(self) -> None:
+        """A node that joins an idle cluster starts a sweep, so that stored chunks spread to its machine."""
+        self.plan(0.0)
+        self.assertIsNone(self.planner.request())
+        self.planner.node(view(7))
+        self.plan(1.0)
+        request = self.planner.request()
+        self.assertEqual(request and request.scan, scanning.SWEEP)
+
 
 class DrainTests(SynchronousTestCase):
     def setUp(self) -> None:
