@@ -14,7 +14,7 @@ from typing import TYPE_CHECKING, Any
 from dfs.cli.errors import CommandFailed
 from dfs.runtime import local_cluster
 from dfs.runtime.errors import SettingError
-from dfs.runtime.options import DISK_KEY_FILE, SHARED
+from dfs.runtime.options import DISK_KEY_FILE, META, SHARED
 from dfs.runtime.settings import Setting, Settings, resolve, text_of
 
 if TYPE_CHECKING:
@@ -46,6 +46,13 @@ def settings_of(options: argparse.Namespace) -> Settings:
             raise CommandFailed(f"cannot read {options.config}: it is not UTF-8", exit_code=2) from error
     flags = {setting.name: flag(options, setting) for setting in SHARED}
     return resolve(SHARED, flags, os.environ, text, options.config or "")
+
+
+def given_settings(settings: Settings) -> dict[str, str]:
+    """The settings that the user chose, as environment variables."""
+    origins = {setting.name: settings.origin(setting) for setting in SHARED if setting is not META}
+    given = {name: origin.text for name, origin in origins.items() if not origin.place.endswith("(default)")}
+    return given | ({DISK_KEY_FILE.name: os.path.abspath(settings[DISK_KEY_FILE])} if settings[DISK_KEY_FILE] else {})
 
 
 def open_client(addresses: list[str], settings: Settings, runtime: Runtime, login: Login | None = None) -> Client:

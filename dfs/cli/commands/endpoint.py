@@ -10,7 +10,6 @@ from contextlib import suppress
 from ipaddress import ip_address
 from shlex import quote
 from typing import Any
-from urllib.parse import urlsplit
 
 from attrs import frozen
 
@@ -38,9 +37,10 @@ class Endpoint:
         return [*lines, f"export AWS_CA_BUNDLE={quote(self.bundle)}"] if self.bundle else lines
 
 
-def _is_here(url: str) -> bool:
+def _is_here(gateway: dict[str, Any]) -> bool:
+    """A gateway of `dfs serve` is named after its machine's address."""
     with suppress(ValueError, OSError):
-        host = ip_address(urlsplit(url).hostname or "")
+        host = ip_address(gateway["name"].rpartition(":")[0])
         with socket.socket(socket.AF_INET6 if host.version == 6 else socket.AF_INET) as probe:
             probe.bind((str(host), 0))
         return True
@@ -50,8 +50,8 @@ def _is_here(url: str) -> bool:
 def best_url(status: dict[str, Any]) -> str:
     """A gateway on this machine, by HTTP if it serves that; else any gateway, by HTTPS if it serves that."""
     alive = [each for each in status["gateways"] if each["state"] == "alive"]
-    here = [each["plain_url"] for each in alive if each["plain_url"] and _is_here(each["plain_url"])]
-    urls = here or sorted((each["url"] for each in alive), key=lambda url: ("//127." in url, not _is_here(url)))
+    here = [each["local_url"] for each in alive if each["local_url"] and _is_here(each)]
+    urls = here or sorted((each["url"] for each in alive), key=lambda url: "//127." in url)
     return str(urls[0]) if urls else ""
 
 

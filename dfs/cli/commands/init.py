@@ -13,7 +13,7 @@ from attrs import evolve
 from dfs.cli import flags
 from dfs.cli.command import Command, Parser
 from dfs.cli.commands.install import META_PORT, address, check_hosts, member_count, write_folders
-from dfs.cli.connect import save_admin
+from dfs.cli.connect import given_settings, save_admin, settings_of
 from dfs.cli.errors import CommandFailed, UsageError
 from dfs.cli.output import print_json
 from dfs.disk.errors import DiskError, Exists, NotFound
@@ -84,14 +84,14 @@ async def init(options: argparse.Namespace, runtime: Runtime, say: Callable[[str
 
 def prepare(options: argparse.Namespace, say: Callable[[str], None]) -> int:
     """`dfs init --hosts`: the key and, for each machine, what it needs.  Blocks."""
-    hosts = check_hosts(options.hosts)
+    hosts, settings = check_hosts(options.hosts), given_settings(settings_of(options))
     meta = tuple(address(host, META_PORT) for host in hosts[: member_count(len(hosts))])
     folder = options.out or "dfs-setup"
     path = os.path.abspath(options.key_file or os.path.join(folder, "cluster.key"))
     try:
         os.makedirs(folder, mode=0o700)
         cluster_id = make_key(path, meta).hex()
-        write_folders(folder, hosts, path)
+        write_folders(folder, hosts, path, settings)
     except FileExistsError as error:
         raise CommandFailed(f"{folder} exists already", "name another folder with --out", 4) from error
     except OSError as error:
@@ -107,7 +107,9 @@ def prepare(options: argparse.Namespace, say: Callable[[str], None]) -> int:
         for host in hosts
     )
     say(INSTALL.format(folder=folder, program=sys.prefix, copies=copies, meta=",".join(meta), key=path))
-    if len(hosts) < 3:
+    if settings:
+        say(f"The units have these settings: {', '.join(settings)}.")
+    if len(hosts) < 3 and "DFS_REPLICATION" not in settings:
         say(f"{FEW_COPIES[len(hosts)]} The gateways are set so; commands need DFS_REPLICATION={len(hosts)}.")
     return 0
 

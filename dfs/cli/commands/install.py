@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import shutil
 import sys
+from collections.abc import Mapping
 
 from dfs.cli.errors import CommandFailed
 
@@ -26,7 +27,7 @@ RequiresMountsFor=/var/lib/dfs
 User=dfs
 StateDirectory=dfs
 WorkingDirectory=/var/lib/dfs
-ExecStart={twistd} -n --pidfile= dfs-{kind} --key-file /etc/dfs/cluster.key \\
+{environment}ExecStart={twistd} -n --pidfile= dfs-{kind} --key-file /etc/dfs/cluster.key \\
     --data /var/lib/dfs/{kind} {place} \\
     {others}
 Restart=on-failure
@@ -55,6 +56,17 @@ systemctl enable --now {units}
 """
 
 
+def quoted(word: str, is_argument: bool = True) -> str:
+    """A word for a unit file; see systemd.syntax(7). Only ExecStart expands variables."""
+    text = word.replace("\\", "\\\\").replace('"', '\\"').replace("%", "%%").replace("\n", "\\n")
+    text = text.replace("$", "$$") if is_argument else text
+    return text if all(each.isalnum() or each in "/._-=:," for each in text) else f'"{text}"'
+
+
+def environment_lines(settings: Mapping[str, str]) -> str:
+    return "".join(f"Environment={quoted(f'{name}={value}', False)}\n" for name, value in settings.items())
+
+
 def member_count(hosts: int) -> int:
     """How many of the machines run a metadata server: with three of them one may fail."""
     return 3 if hosts >= 3 else 1
@@ -64,26 +76,27 @@ def address(host: str, port: int) -> str:
     return f"[{host}]:{port}" if ":" in host else f"{host}:{port}"
 
 
-def units_of(hosts: list[str], twistd: str) -> dict[str, dict[str, str]]:
+def units_of(hosts: list[str], twistd: str, settings: Mapping[str, str]) -> dict[str, dict[str, str]]:
     """Machine -> name of a unit file -> its text."""
     members = hosts[: member_count(len(hosts))]
     addresses = ",".join(address(host, META_PORT) for host in members)
     peers = ",".join(f"meta-{number}={address(host, META_PORT)}" for number, host in enumerate(members, 1))
-    copies = f" --replication {len(hosts)}" if len(hosts) < 3 else ""  # each machine has one chunk server
+    copies = f" --replication {len(hosts)}" if len(hosts) < 3 and "DFS_REPLICATION" not in settings else ""
     files: dict[str, dict[str, str]] = {}
     for number, host in enumerate(hosts, 1):
-        files[host] = {"dfs-chunk.service": _unit(twistd, "chunk", number, host, f"--meta {addresses}")}
-        files[host]["dfs-s3.service"] = _unit(twistd, "s3", number, host, f"--meta {addresses}{copies}")
+        files[host] = {"dfs-chunk.service": _unit(twistd, settings, "chunk", number, host, f"--meta {addresses}")}
+        files[host]["dfs-s3.service"] = _unit(twistd, settings, "s3", number, host, f"--meta {addresses}{copies}")
         if host in members:
-            files[host]["dfs-meta.service"] = _unit(twistd, "meta", number, host, f"--peers {peers}")
+            files[host]["dfs-meta.service"] = _unit(twistd, settings, "meta", number, host, f"--peers {peers}")
     return files
 
 
-def _unit(twistd: str, kind: str, number: int, host: str, others: str) -> str:
+def _unit(twistd: str, settings: Mapping[str, str], kind: str, number: int, host: str, others: str) -> str:
     what, port, flags = KINDS[kind]
     listen = f"{'tcp6' if ':' in host else 'tcp'}:{port}"
     place = flags.format(number=number, listen=listen, address=address(host, port))
-    return UNIT.format(what=what, kind=kind, twistd=twistd, place=place, others=others)
+    environment = environment_lines(settings)
+    return UNIT.format(what=what, kind=kind, twistd=twistd, place=place, others=others, environment=environment)
 
 
 def check_hosts(text: str) -> list[str]:
@@ -103,10 +116,10 @@ def check_hosts(text: str) -> list[str]:
     return hosts
 
 
-def write_folders(folder: str, hosts: list[str], key_file: str) -> None:
+def write_folders(folder: str, hosts: list[str], key_file: str, settings: Mapping[str, str]) -> None:
     """One folder a machine below ``folder``, readable by its owner only.  Blocks.  Raises OSError."""
     twistd = os.path.join(os.path.dirname(sys.executable), "twistd")
-    for host, units in units_of(hosts, twistd).items():
+    for host, units in units_of(hosts, twistd, settings).items():
         place = os.path.join(folder, host)
         os.makedirs(place, mode=0o700)
         shutil.copy(key_file, os.path.join(place, "cluster.key"))  # with its mode

@@ -12,6 +12,7 @@
 - :mod:`~dfs.cli.serve.servers`: which servers run, with which flags;
 - :mod:`~dfs.cli.serve.steward`: keeps the cluster in step with the disks;
 - :mod:`~dfs.cli.serve.members`: where metadata members belong (pure);
+- :mod:`~dfs.cli.serve.copies`: which redundancy the cluster gets (pure);
 - :mod:`~dfs.cli.serve.welcome`: what a start prints;
 - :mod:`~dfs.cli.serve.invite`, :mod:`~dfs.cli.serve.retire`, :mod:`~dfs.cli.serve.recover`,
   :mod:`~dfs.cli.serve.install`: the commands and flags of these names.

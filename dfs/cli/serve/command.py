@@ -14,7 +14,7 @@ from ipaddress import ip_address
 
 from dfs.cli.cluster.supervisor import stop_signals
 from dfs.cli.command import Command, Parser
-from dfs.cli.connect import KEY_FILE, disk_keys, settings_of
+from dfs.cli.connect import KEY_FILE, disk_keys, given_settings, settings_of
 from dfs.cli.errors import CommandFailed, UsageError
 from dfs.cli.first_key import from_environment
 from dfs.cli.serve import install, invite, network, recover
@@ -25,7 +25,7 @@ from dfs.cli.serve.service import Service
 from dfs.runtime.address import Address, parse_address, parse_addresses
 from dfs.runtime.errors import SettingError
 from dfs.runtime.interfaces import Runtime
-from dfs.runtime.options import DEAD_AFTER, DISK_KEY_FILE, LOG_FORMAT, META, PROTECT, SHARED, TRASH
+from dfs.runtime.options import DEAD_AFTER, DISK_KEY_FILE, LOG_FORMAT, PROTECT, TRASH
 from dfs.runtime.owners import check_owner
 from dfs.runtime.settings import Settings
 
@@ -108,13 +108,6 @@ def _check(options: argparse.Namespace) -> None:
         raise UsageError("a certificate needs a port for HTTPS", "leave out --https off")
     options.cert, options.cert_key = (path and os.path.abspath(path) for path in (options.cert, options.cert_key))
     options.names = list(dict.fromkeys(map(os.path.abspath, options.names)))
-
-
-def given_settings(settings: Settings) -> dict[str, str]:
-    """The settings that the user chose, as environment variables."""
-    origins = {setting.name: settings.origin(setting) for setting in SHARED if setting is not META}
-    given = {name: origin.text for name, origin in origins.items() if not origin.place.endswith("(default)")}
-    return given | ({DISK_KEY_FILE.name: os.path.abspath(settings[DISK_KEY_FILE])} if settings[DISK_KEY_FILE] else {})
 
 
 def _before(options: argparse.Namespace) -> None:

@@ -15,6 +15,7 @@ import subprocess
 import sys
 from collections.abc import Iterable, Mapping, Sequence
 
+from dfs.cli.commands.install import environment_lines, quoted
 from dfs.cli.connect import KEY_FILE
 from dfs.cli.errors import CommandFailed
 from dfs.cli.output import print_json
@@ -51,17 +52,6 @@ WantedBy=multi-user.target
 DONE = """{unit} runs as {user}, now and after each boot.
   journalctl -u dfs -f          shows the S3 endpoint, what the cluster survives, and all warnings
   sudo {dfs} login --s3    prints the keys for S3 clients"""
-
-
-def quoted(word: str, is_argument: bool = True) -> str:
-    """A word for a unit file; see systemd.syntax(7). Only ExecStart expands variables."""
-    text = word.replace("\\", "\\\\").replace('"', '\\"').replace("%", "%%").replace("\n", "\\n")
-    text = text.replace("$", "$$") if is_argument else text
-    return text if all(each.isalnum() or each in "/._-=:," for each in text) else f'"{text}"'
-
-
-def environment_lines(settings: Mapping[str, str]) -> str:
-    return "".join(f"Environment={quoted(f'{name}={value}', False)}\n" for name, value in settings.items())
 
 
 def unit_text(options: argparse.Namespace, settings: Mapping[str, str], user: str) -> str:

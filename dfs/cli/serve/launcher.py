@@ -14,6 +14,7 @@ import select
 import signal
 import socket
 import sys
+import time
 import traceback
 from collections.abc import Sequence
 from contextlib import suppress
@@ -36,6 +37,7 @@ SHARED_MODULES = (
 )
 MAX_DATAGRAM = 64 << 10
 MAX_WORDS = 2000
+REPEAT_AFTER = 60.0
 PR_SET_PDEATHSIG, PR_SET_NAME = 1, 15
 
 
@@ -194,9 +196,18 @@ class _Log:
     is_json: bool
     name: str = ""
     number: int = 0
+    last: tuple[str, float] = ("", 0.0)
 
     def report(self, words: str) -> None:
         self.reports.send(json.dumps({"process": self.number, "words": words[:MAX_WORDS]}).encode())
+
+    def _repeats(self, text: str) -> bool:
+        """A failed disk gives the same warning every few seconds. It is printed once a minute."""
+        now = time.monotonic()
+        if not self.is_verbose and text == self.last[0] and now - self.last[1] < REPEAT_AFTER:
+            return True
+        self.last = text, now
+        return False
 
     def __call__(self, event: LogEvent) -> None:
         level, text = event.get("log_level", LogLevel.info), formatEvent(event)
@@ -204,7 +215,7 @@ class _Log:
             self.report(text.partition(": ")[2])
         elif event.get("log_format") == WARNING:
             pass  # `dfs serve` has said it once for all disks
-        elif level >= (LogLevel.info if self.is_verbose else LogLevel.warn):
+        elif level >= (LogLevel.info if self.is_verbose else LogLevel.warn) and not self._repeats(text):
             if self.is_json:
                 line = format_json({**event, "log_namespace": f"{self.name}/{event.get('log_namespace', '')}"}) or ""
             else:

@@ -18,6 +18,7 @@ from dfs.cli.serve.record import CHUNKS
 from dfs.client.api import Client
 from dfs.client.concurrency import pause
 from dfs.protocol.messages import NodeChange, NodeInfo
+from dfs.protocol.redundancy import DEFAULT_COPIES
 from dfs.protocol.values import NodeState
 from dfs.runtime.address import parse_address
 from dfs.runtime.local_cluster import disk_of, machine_of
@@ -38,7 +39,7 @@ def meant(word: str, servers: Collection[Mapping[str, Any]]) -> set[str]:
         return {word}
     machine, colon, path = word.rpartition(":/")
     machine, path = (machine, f"/{path}") if colon else ("", word) if "/" in word else (word, "")
-    found = {name for name, host in hosts.items() if machine in ("", host, machine_of(name))}
+    found = {name for name, host in hosts.items() if machine in (host, machine_of(name)) or (path and not machine)}
     if path:
         folders = {os.path.join(each, CHUNKS) for each in (os.path.abspath(path), os.path.realpath(path))}
         found &= {each["name"] for each in servers if each["disk"] and each["disk"]["folder"] in folders}
@@ -82,9 +83,12 @@ async def retire(client: Client, options: argparse.Namespace, reactor: Any) -> i
 
 async def _check_rest(client: Client, leaving: list[NodeInfo], staying: list[NodeInfo]) -> None:
     """Raises CommandFailed if the other disks cannot hold the files."""
-    copies = 1
+    policies = (await client.folders.coding()).policies
+    copies = max((each.policy.scheme.pieces for each in policies if each.policy), default=DEFAULT_COPIES)
     if len(staying) < copies:
-        hint = f"add a disk first, or keep fewer copies: `dfs redundancy / {len(staying)}`" if staying else "add a disk"
+        hint = (
+            "add a disk first, or choose a scheme for fewer disks with `dfs redundancy`" if staying else "add a disk"
+        )
         raise CommandFailed(f"{count(len(staying), 'disk')} would be left, but files need {copies}", hint, 2)
     size, free = sum(node.bytes for node in leaving), sum(node.free for node in staying)
     if size > free:

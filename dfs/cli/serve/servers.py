@@ -223,7 +223,6 @@ class Servers:
             f"--listen={network.endpoint(doors.http)}",
             *([f"--https={network.endpoint(doors.https)}"] if doors.https else []),
             f"--advertise={machine.host}",
-            f"--replication={min(3, len(machine.notes.disks))}",
             *doors.flags,
         )
         return Wanted(GATEWAY, "dfs-s3", arguments, (machine.host, machine.notes.epoch))

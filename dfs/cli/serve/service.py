@@ -26,7 +26,7 @@ from dfs.protocol.values import NodeState
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.local_cluster import disk_of
 
-QUICK, CALM = 0.1, 1.0  # seconds between rounds while something is under way, and otherwise
+QUICK, CALM = 0.1, 2.0  # seconds between rounds while something is under way, and otherwise
 SETTLE_TIMEOUT = 30.0
 """Seconds after which a start is announced although disks or members are still being added."""
 
@@ -105,6 +105,7 @@ class Service:
 
     async def _keep_stewarding(self, is_new: bool, must_recover: bool, first: FirstKey) -> None:
         machine, servers, steward = self._machine, self._servers, self._steward
+        is_growing = bool(machine.new_disks())  # S3 then waits a moment, so that it stores with the new redundancy
         if must_recover:
             self._tell(await recover.go_on(machine, servers, self._runtime))
         while True:
@@ -117,7 +118,8 @@ class Service:
             await self._save_login()
             view = steward.view
             is_ready = view is not None and (view.is_settled or self._age() > SETTLE_TIMEOUT)
-            servers.has_gateway |= is_ready or not is_new
+            may_store = not is_growing or (view is not None and not view.is_adding) or self._age() > SETTLE_TIMEOUT
+            servers.has_gateway |= is_ready or (may_store and not is_new)
             if view is not None and is_ready and not self._is_announced and self._gateway_reports():
                 if await first.provide(machine.login, self._runtime, self._tell):
                     self._announce(view)
@@ -130,8 +132,9 @@ class Service:
         """Raises CommandFailed if the gateway refuses its flags."""
         if words := self._servers.last_words(GATEWAY):
             raise CommandFailed(f"the gateway cannot start: {words}")
-        status, own = self._steward.status, self._servers.doors.url(self._machine.host)
-        return status is not None and any(each["plain_url"] == own for each in status["gateways"])
+        status, doors = self._steward.status, self._servers.doors
+        own = f"{self._machine.host}:{(doors.https or doors.http).port}"
+        return status is not None and any(each["name"] == own for each in status["gateways"])
 
     def _note_trouble(self, sentence: str) -> None:
         now = self._runtime.reactor.seconds()
@@ -185,11 +188,11 @@ class Service:
                 drives.append(welcome.Drive(host_of(node.address), device, node.free, name in seats))
         urls = [doors.url(machine.host), *([doors.url(machine.host, is_secure=True)] if doors.https else [])]
         if self._is_json:
-            sentence = welcome.survives(drives, view.copies, len(voters))
+            sentence = welcome.survives(drives, view.scheme, len(voters))
             disks = {record.name: disk.path for disk, record in machine.in_use()}
-            room = welcome.room(drives, view.copies)
-            print_json({"urls": urls, "disks": disks, "copies": view.copies, "room": room, "survives": sentence})
+            room = welcome.room(drives, view.scheme)
+            print_json({"urls": urls, "disks": disks, "scheme": str(view.scheme), "room": room, "survives": sentence})
         else:
             where = "" if self._is_default else f"--dir {shlex.quote(machine.in_use()[0][0].path)} "
-            print("\n".join(welcome.lines(urls, where, drives, view.copies, len(voters))))
+            print("\n".join(welcome.lines(urls, where, drives, view.scheme, len(voters))))
         sys.stdout.flush()

@@ -14,6 +14,7 @@ from typing import Any
 from attrs import frozen
 
 from dfs.cli.serve import members as plan
+from dfs.cli.serve.copies import next_scheme
 from dfs.cli.serve.disk import Disk
 from dfs.cli.serve.machine import Machine
 from dfs.cli.serve.servers import Servers
@@ -22,6 +23,7 @@ from dfs.client.admin.status import ask
 from dfs.client.api import Client, connect
 from dfs.client.errors import BadRequest, DFSError
 from dfs.protocol.messages import GetStatus, Members, NodeChange, NodeInfo, RebalanceAction, Status
+from dfs.protocol.redundancy import DEFAULT_COPIES, Scheme
 from dfs.protocol.values import NodeState
 from dfs.raft.survivor import epoch_of
 from dfs.runtime.address import Address, parse_address
@@ -29,7 +31,6 @@ from dfs.runtime.interfaces import Runtime
 from dfs.runtime.local_cluster import disk_of
 
 PATIENCE = 3.0
-COPIES = 3
 BALANCE = 50
 """Per mille by which a disk may be fuller than the mean before its data spreads to a new one."""
 
@@ -38,11 +39,16 @@ LEAVING = (NodeState.DRAINING, NodeState.DRAINED)
 
 @frozen
 class View:
-    """What the leader said in one round. ``is_settled``: this machine had nothing left to do."""
+    """What the leader said in one round.
+
+    :ivar is_adding: new disks of this machine have not registered yet, so the scheme may still change.
+    :ivar is_settled: this machine had nothing left to do.
+    """
 
     nodes: Mapping[str, NodeInfo]
     members: Members
-    copies: int
+    scheme: Scheme
+    is_adding: bool
     is_settled: bool
 
 
@@ -155,7 +161,8 @@ class Steward:
         machine = self._machine
         listed, members = await client.operator.nodes(), await client.membership.members()
         nodes = {node.name: node for node in sorted(listed, key=lambda node: node.state is not NodeState.DEAD)}
-        is_busy = bool(machine.new_disks())
+        is_adding = bool(machine.new_disks())
+        is_busy = is_adding
         while new := machine.new_disks():
             machine.adopt(new[0], nodes)
             self._has_grown = True
@@ -163,14 +170,15 @@ class Steward:
             node = nodes.get(record.name)
             is_serving = node is not None and node.state is not NodeState.DEAD
             is_here = node is not None and node.address == str(Address(machine.host, record.port))
+            is_adding |= node is None and not disk.problem and not self._servers.last_words(record.name)
             is_busy |= not (is_serving and is_here) and not disk.problem and not self._servers.last_words(record.name)
         await self._forget_disks(client, listed, nodes)
-        copies = await self._raise_copies(client, nodes)
-        if members.leader == members.node:
+        scheme = await self._choose_scheme(client, nodes, may_change=not is_adding)
+        if members.leader == members.node and not is_adding:
             is_busy |= await self._move_members(client, nodes, members)
         if self._has_grown and not is_busy:
             await self._spread(client, nodes)
-        return View(nodes, members, copies, not is_busy)
+        return View(nodes, members, scheme, is_adding, not is_busy)
 
     def has_joined(self) -> None:
         self._has_grown = True
@@ -197,10 +205,19 @@ class Steward:
             if not self._machine.is_local(name)
         }
 
-    async def _raise_copies(self, client: Client, nodes: Mapping[str, NodeInfo]) -> int:
-        """Returns the number of copies that new files get."""
-        disks = sum(node.state is NodeState.ALIVE for node in nodes.values())
-        return min(COPIES, disks)
+    async def _choose_scheme(self, client: Client, nodes: Mapping[str, NodeInfo], may_change: bool) -> Scheme:
+        """Returns the cluster's default."""
+        coding = await client.folders.coding()
+        policy = next((each.policy for each in coding.policies if not each.folder), None)
+        is_empty = not any(node.chunks for node in nodes.values())
+        is_whole = all(node.state is NodeState.ALIVE for node in nodes.values())
+        scheme = next_scheme(policy, coding.machines, is_empty, is_whole) if may_change else None
+        if scheme is None:
+            return policy.scheme if policy else Scheme.copies(DEFAULT_COPIES)
+        await client.folders.set_redundancy("", scheme, automatic=True)
+        if policy is not None and scheme != policy.scheme:
+            self._tell(f"files now get {scheme} instead of {policy.scheme}, those that are stored too")
+        return scheme
 
     async def _spread(self, client: Client, nodes: Mapping[str, NodeInfo]) -> None:
         """Let stored data move to a new disk. Rebalancing yields to clients and to healing."""
@@ -221,7 +238,7 @@ class Steward:
             for each in members.members
         ]
         places = {name: _place(node) for name, node in nodes.items()}
-        for _, record in machine.in_use():  # a disk that has not registered yet is not one that was forgotten
+        for _, record in machine.in_use():  # a disk that could not register is not one that was forgotten
             places.setdefault(record.name, plan.Place(machine.host, is_alive=False))
         step = plan.next_step(places, seats, self._dead_after)
         names = {member.name for member in members.members}

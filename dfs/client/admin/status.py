@@ -187,7 +187,7 @@ def merge(views: list[Status], problems: Mapping[str, str] = MappingProxyType({}
             {
                 "name": each.name,
                 "url": each.url,
-                "plain_url": each.plain_url or None,
+                "local_url": each.local_url or None,
                 "state": "silent" if each.is_silent else "alive",
             }
             for each in best.gateways

@@ -34,7 +34,7 @@ class Reporter:
         self._counters = RequestCounters(services.runtime.reactor.seconds)
         self._first_byte = Durations()
         self._received = self._sent = 0
-        self.name = self._url = self._plain_url = ""
+        self.name = self._url = self._local_url = ""
         self._reporting: Deferred[None] | None = None
         self._loop = LoopingCall(self._tick)
         self._loop.clock = services.runtime.reactor
@@ -48,7 +48,8 @@ class Reporter:
         self.name = f"{machine[:58]}:{places[-1].port}"
         self._url = config.external_url or f"{'https' if config.https else 'http'}://{places[-1]}"
         if config.advertise and config.listen:  # only then, because an older leader refuses the field
-            self._plain_url = f"http://{places[0]}"
+            host = {"0.0.0.0": "127.0.0.1", "::": "::1"}.get(addresses[0].host, addresses[0].host)
+            self._local_url = f"http://{Address(host, addresses[0].port)}"
         running = self._loop.start(INTERVAL, now=False)
         _ = running.addErrback(lambda failure: _log.failure("the gateway has stopped reporting metrics", failure))
 
@@ -84,4 +85,4 @@ class Reporter:
                 in_flight=self._services.in_flight,
                 first_byte=self._first_byte.histogram("GetObject"),
             )
-            await monitor.report(ReportGateway(self.name, self._url, metrics, stopping, self._plain_url))
+            await monitor.report(ReportGateway(self.name, self._url, metrics, stopping, self._local_url))

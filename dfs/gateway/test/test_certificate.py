@@ -1,9 +1,9 @@
 """Certificates, judged by real handshakes in memory."""
 
+import contextlib
 import os
 import ssl
 import time
-from contextlib import suppress
 from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
@@ -23,7 +23,7 @@ def handshake(certificate, trusted, host="10.1.2.3"):
     client = context.wrap_bio(down, up, server_hostname=host)
     server = certificate.context.wrap_bio(up, down, server_side=True)
     for side in (client, server, client, server):
-        with suppress(ssl.SSLWantReadError):
+        with contextlib.suppress(ssl.SSLWantReadError):
             side.do_handshake()
     return client.getpeercert()
 

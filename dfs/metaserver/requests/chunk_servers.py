@@ -101,6 +101,9 @@ class ChunkServerRequests:
             f"{request.address}"
         )
         entry = services.roster.entry(number)
+        was_heard = entry is not None and entry.heard is not None
+        if not was_heard and services.seconds() - since >= services.config.heartbeat_interval:
+            return  # this member has never heard the old process: all were started again, at a new address
         if entry is None or entry.heard is None or entry.heard <= since:
             raise Unavailable(sentence, hint="a node that moved is accepted once its old process has stopped")
         services.alarms.set(f"clone {number}", sentence, server=number)

@@ -54,7 +54,7 @@ class MetricsRequests:
             self._heard_by, self._gateways = leader, {}
         self._gateways = {name: entry for name, entry in self._gateways.items() if now - entry[0] < GATEWAY_MEMORY}
         found = tuple(
-            GatewayInfo(name, report.url, now - heard >= GATEWAY_SILENCE, report.plain_url)
+            GatewayInfo(name, report.url, now - heard >= GATEWAY_SILENCE, report.local_url)
             for name, (heard, report) in sorted(self._gateways.items())
         )
         alarms = {

@@ -57,14 +57,14 @@ class ReportGateway:
     """A gateway tells the leader where it serves and what it counted.  The leader keeps that in memory.
 
     :ivar stopping: the gateway is being stopped, so its silence is no alarm.
-    :ivar plain_url: where it serves HTTP, if ``url`` is another place.
+    :ivar local_url: where clients on its own machine reach it by HTTP.
     """
 
     name: NodeName
     url: Annotated[str, Text(1024)]
     metrics: Metrics
     stopping: Annotated[bool, Since(5)] = False
-    plain_url: Annotated[str, Text(1024), Since(5)] = ""
+    local_url: Annotated[str, Text(1024), Since(5)] = ""
 
 
 @record
@@ -74,7 +74,7 @@ class GatewayInfo:
     name: NodeName
     url: Annotated[str, Text(1024)]
     is_silent: bool
-    plain_url: Annotated[str, Text(1024)] = ""
+    local_url: Annotated[str, Text(1024)] = ""
 
 
 @record

@@ -35,7 +35,7 @@ class UnitTests(SynchronousTestCase):
             self.patch(module, "check_port_free", lambda *arguments: None)  # whoever has it here does not matter
 
     def units(self, hosts):
-        return units_of(hosts, "/opt/dfs/bin/twistd")
+        return units_of(hosts, "/opt/dfs/bin/twistd", {})
 
     def test_metadata_servers(self):
         """The first three machines have one; all name the same founders."""
@@ -84,6 +84,14 @@ class FolderTests(SynchronousTestCase):
         subprocess.run(["sh", "-n", os.path.join(place, "install.sh")], check=True)
         self.assertIn("DFS_META=10.0.0.1:7001\n", self.said[0])
         self.assertIn("DFS_REPLICATION=2", self.said[1])
+
+    def test_settings(self):
+        """Settings of the environment reach every unit."""
+        self.patch(os, "environ", {**os.environ, "DFS_TRASH": "7d", "DFS_CHUNK_SIZE": "8 MiB"})
+        self.prepare("10.0.0.1")
+        for kind in ("meta", "chunk", "s3"):
+            with open(os.path.join(self.folder, "10.0.0.1", f"dfs-{kind}.service")) as unit:
+                self.assertIn('Environment="DFS_CHUNK_SIZE=8 MiB"\nEnvironment=DFS_TRASH=7d\n', unit.read())
 
     def test_commands(self) -> None:
         """There is one to type for each machine.  On the machine where `init` ran it copies no file onto itself."""

@@ -6,10 +6,10 @@ from threading import Thread
 
 
 class Receiver(HTTPServer):
-    def __init__(self, case):
-        super().__init__(("127.0.0.1", 0), _Handler)
+    def __init__(self, case, host="127.0.0.1"):
+        super().__init__((host, 0), _Handler)
         self.status, self.calls = 200, []
-        self.address = f"127.0.0.1:{self.server_port}"
+        self.address = f"{host}:{self.server_port}"
         Thread(target=self.serve_forever, args=(0.02,), daemon=True).start()
         case.addCleanup(self.server_close)
         case.addCleanup(self.shutdown)

@@ -1,0 +1,31 @@
+"""The cluster's default redundancy, as long as no person has chosen one. Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from dfs.protocol.redundancy import DEFAULT_COPIES, Policy, Scheme, crowding, is_weaker, policy_for, safe_scheme
+
+
+def next_scheme(policy: Policy | None, machines: Sequence[int], is_empty: bool, is_whole: bool) -> Scheme | None:
+    """What to set now, or None. It never survives less than the present one.
+
+    A new cluster gets an erasure code if that survives as much as copies. A cluster with copies keeps copies.
+
+    :param machines: the number of disks in service on each.
+    :param is_empty: nothing is stored yet.
+    :param is_whole: no disk is missing.
+    """
+    if not machines:
+        return None
+    copies = Scheme.copies(min(DEFAULT_COPIES, sum(machines)))
+    if policy is None:
+        return safe_scheme(machines) if is_empty else copies if is_whole else None
+    scheme = policy.scheme
+    if not policy.automatic or (scheme.is_coded and not is_whole):
+        return None
+    if is_weaker(scheme, copies, machines):
+        better = safe_scheme(machines) if scheme.is_coded else copies
+        return None if is_weaker(better, scheme, machines) else better
+    fits = crowding(scheme, machines) is not None
+    return scheme if fits and policy_for(scheme, machines).per_machine < policy.per_machine else None

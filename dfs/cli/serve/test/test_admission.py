@@ -1,0 +1,73 @@
+"""Which empty folders become disks."""
+
+from pathlib import Path
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from dfs.cli.serve.admission import Surroundings, objection, replaced_by
+from dfs.cli.serve.mounts import FileSystem, find, listed_in_fstab
+from dfs.cli.serve.record import KnownDisk
+
+ROOT = FileSystem("/", "system")
+MOUNTINFO = r"""20 1 0:901 / / rw - ext4 /dev/root rw
+21 20 0:902 / /srv/my\040disk rw shared:1 - xfs /dev/x rw
+22 20 0:903 / /pool/a rw - zfs tank/a rw
+23 20 0:904 / /pool/b rw - zfs tank/b rw
+24 20 0:905 / /hidden/below rw - ext4 /dev/y rw
+25 20 0:906 / /hidden rw - ext4 /dev/z rw
+"""
+
+
+def own(path):
+    return FileSystem(path, path)
+
+
+class AdmissionTests(SynchronousTestCase):
+    def test_new_disks(self):
+        """A plain folder, a mounted disk and a folder in one are taken, also in the place of a disk that died."""
+        dead = Surroundings({"/srv/a": own("/srv/a")}, [KnownDisk("/srv/b", "/srv/b")], ["/srv/b"], ["/srv/a"])
+        self.assertEqual(objection("/var/data", False, ROOT, Surroundings({})), "")
+        self.assertEqual(objection("/srv/b", True, own("/srv/b"), dead), "")
+        self.assertEqual(objection("/srv/c/dfs", False, own("/srv/c"), dead), "")
+
+    def test_empty_mount_points(self):
+        """Each sign that a disk belongs there keeps a folder from being used, unless the user insists."""
+        for path, around in (
+            ("/mnt/disk1", Surroundings({})),
+            ("/srv/a", Surroundings({}, mount_points=["/srv/a"])),
+            ("/srv/a/dfs", Surroundings({}, mount_points=["/srv/a"])),
+            ("/srv/a", Surroundings({}, named_mounts=["/srv/b"])),
+            ("/srv/a", Surroundings({}, [KnownDisk("/srv/a", "/srv/a")])),
+            ("/elsewhere/x", Surroundings({}, [KnownDisk("/srv/a", "/srv/a")])),
+        ):
+            self.assertIn("should be mounted", objection(path, True, ROOT, around), (path, around))
+            self.assertEqual(objection(path, True, ROOT, around, any_folder=True), "")
+
+    def test_missing_folder(self):
+        """The folder of a known disk is never made again."""
+        around = Surroundings({}, [KnownDisk("/var/a", "/")])
+        self.assertIn("is missing", objection("/var/a", False, ROOT, around, any_folder=True))
+
+    def test_one_file_system(self):
+        """Two folders of one file system are one disk."""
+        self.assertIn("same disk as /var/a", objection("/var/b", True, ROOT, Surroundings({"/var/a": ROOT})))
+
+    def test_replacing(self):
+        """A new disk replaces the one of its path, or one that is no longer named, but none that is still expected."""
+        absent = {"m-1": KnownDisk("/a", "/a"), "m-2": KnownDisk("/b", "/b")}
+        self.assertEqual(replaced_by("/b", absent, ["/b"]), "m-2")
+        self.assertEqual(replaced_by("/c", absent, ["/a", "/c"]), "m-2")
+        self.assertEqual(replaced_by("/c", absent, ["/a", "/b", "/c"]), "")
+
+    def test_mount_table(self):
+        """The mount that is seen counts, names are unescaped, and the data sets of a pool are one disk."""
+        for path, mount in (("/srv/my disk/x", "/srv/my disk"), ("/srv/my disk2", "/"), ("/hidden/below", "/hidden")):
+            self.assertEqual(find(MOUNTINFO, path).mount, mount)
+        self.assertEqual(find(MOUNTINFO, "/pool/a").device, find(MOUNTINFO, "/pool/b").device)
+        self.assertNotEqual(find(MOUNTINFO, "/hidden").device, find(MOUNTINFO, "/").device)
+
+    def test_fstab(self):
+        """Comments, swap and the root are no places for disks."""
+        path = Path(self.mktemp())
+        path.write_text("# x /old\nUUID=1 / ext4\nUUID=2 none swap\n\nLABEL=d /srv/my\\040disk/ xfs nofail 0 2\n")
+        self.assertEqual(listed_in_fstab(str(path)), {"/srv/my disk"})

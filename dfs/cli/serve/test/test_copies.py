@@ -1,0 +1,36 @@
+"""Which redundancy a cluster gets by itself."""
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from dfs.cli.serve.copies import next_scheme
+from dfs.protocol.redundancy import Scheme, policy_for
+
+
+def after(scheme, before, now, automatic=True, is_whole=True):
+    found = next_scheme(policy_for(Scheme.parse(scheme), before, automatic), now, False, is_whole)
+    return found and str(found)
+
+
+class CopiesTests(SynchronousTestCase):
+    def test_new_cluster(self):
+        """It gets a code only where that survives as much as copies."""
+        found = [str(next_scheme(None, [disks], True, True)) for disks in (1, 2, 3, 4, 8)]
+        self.assertEqual(found, ["1 copy", "2 copies", "3 copies", "2+2", "4+2"])
+
+    def test_growth(self):
+        """Copies rise up to three, and a code gives way where copies would survive a machine and it would not."""
+        self.assertEqual([after("1", [1], now) for now in ([1], [1, 1], [4])], [None, "2 copies", "3 copies"])
+        self.assertIsNone(after("3", [3], [8]))
+        self.assertEqual(after("4+2", [6], [6, 1, 1]), "3 copies")
+
+    def test_spreading(self):
+        """A code that stays is set again for more machines, so that fewer of its pieces share one."""
+        self.assertEqual(after("2+2", [4], [4, 2]), "2+2")
+        self.assertIsNone(after("2+2", [4, 2], [4, 2]))
+
+    def test_never_lowered(self):
+        """Missing disks change nothing, and a person's choice is left alone."""
+        for scheme, before in (("3", [3]), ("2+2", [4]), ("4+2", [2, 2, 2])):
+            for is_whole in (False, True):
+                self.assertIsNone(after(scheme, before, [2], is_whole=is_whole))
+        self.assertIsNone(after("1", [1], [4], automatic=False))

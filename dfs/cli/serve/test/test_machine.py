@@ -1,0 +1,203 @@
+"""A machine and its disks, on real folders and without servers."""
+
+import os
+import shutil
+import sys
+from pathlib import Path
+from subprocess import run
+
+from attrs import evolve
+from twisted.internet.defer import Deferred, maybeDeferred
+from twisted.internet.task import Clock
+from twisted.trial.unittest import SkipTest, SynchronousTestCase
+
+from dfs.chunkserver.test.fakes import fake_runtime
+from dfs.cli.errors import CommandFailed, UsageError
+from dfs.cli.parse import parse
+from dfs.cli.serve import install, record
+from dfs.cli.serve.invite import parse_invitation
+from dfs.cli.serve.machine import RELEASE_AFTER, Machine, Wishes
+from dfs.cli.serve.retire import meant
+
+FIRST_FORMAT = b"""{"version": 1, "cluster": "00ff", "name": "nas-2", "port": 7102, "member_number": 3,
+"member_port": 7002, "is_retired": false, "notes": {"epoch": 0, "revision": 9, "is_founding": false,
+"disks": {"nas-2": {"path": "/a", "mount": "/", "is_replaced": false}}, "members": {"nas-2.m3": "10.0.0.1:7002"}}}"""
+
+
+class Lanes:
+    """Calls run at once, but those for the paths in ``hanging`` never end."""
+
+    def __init__(self, hanging, name=""):
+        self._hanging, self._name = hanging, name
+
+    def lane(self, name):
+        return Lanes(self._hanging, name)
+
+    def run(self, function, *arguments):
+        hangs = any(self._name.endswith(path) for path in self._hanging)
+        return Deferred() if hangs else maybeDeferred(function, *arguments)
+
+
+class MachineTests(SynchronousTestCase):
+    def setUp(self):
+        self.folder = os.path.realpath(self.mktemp())
+        self.a, self.b, self.c = (os.path.join(self.folder, name) for name in "abc")
+        self.clock, self.hanging, self.told, self.machine = Clock(), set(), [], None
+        self.runtime = evolve(fake_runtime(), reactor=self.clock, threads=Lanes(self.hanging))
+        self.patch(os, "environ", {**os.environ, "XDG_CONFIG_HOME": self.folder})
+        self.addCleanup(self.stop)
+
+    def wait(self, coroutine):
+        done = Deferred.fromCoroutine(coroutine)
+        outcome = []
+        done.addBoth(outcome.append)
+        while not outcome:
+            self.clock.advance(0.5)
+        return outcome[0].raiseException() if hasattr(outcome[0], "raiseException") else outcome[0]
+
+    def start(self, *paths, address="127.0.0.1", any_folder=True):
+        """As the command and the steward do it."""
+        self.machine = machine = Machine(Wishes(paths, address, "nas", any_folder), self.runtime, self.told.append)
+        if not self.wait(machine.find_disks()):
+            machine.found()
+        self.wait(machine.saved())
+        self.run_for(1)
+        return machine
+
+    def run_for(self, seconds):
+        for _ in range(int(seconds) + 2):
+            self.machine.tend()
+            while new := self.machine.new_disks():
+                self.machine.adopt(new[0], ())
+            self.clock.advance(1)
+
+    def stop(self):
+        self.hanging.clear()
+        for disk in self.machine.disks if self.machine else ():
+            disk.release()
+
+    def names(self):
+        return {disk.path: disk.saved.name for disk in self.machine.disks if disk.is_present}
+
+    def test_state_is_on_the_disks(self):
+        """Any disk alone, under another path and address, has the key, its name and what is missing."""
+        key = self.start(self.a, self.b).key
+        self.assertEqual({path.stat().st_mode & 0o777 for path in Path(self.b).iterdir()}, {0o600})
+        self.stop()
+        os.rename(self.b, self.c)
+        machine = self.start(self.c, address="127.0.0.2")
+        self.assertEqual((machine.key, self.names(), list(machine.absent())), (key, {self.c: "nas-2"}, ["nas-1"]))
+        self.assertRegex(machine.addresses[0], "^127.0.0.2:")
+
+    def test_refusals(self):
+        """Other files, two clusters and a disk in use are refused, and nothing is written."""
+        Path(self.c).mkdir(parents=True)
+        Path(self.c, "photo").touch()
+        self.assertIn("is not empty", self.assertRaises(CommandFailed, self.start, self.a, self.c).message)
+        self.assertFalse(os.path.exists(self.a))
+        for path in (self.a, self.b):
+            self.stop()
+            running = self.start(path)
+        self.addCleanup(running.disks[0].release)
+        self.assertIn("different clusters", self.assertRaises(CommandFailed, self.start, self.a, self.b).message)
+        self.assertEqual(self.assertRaises(CommandFailed, self.start, self.b).exit_code, 4)
+
+    def test_one_file_system(self):
+        """A second folder on the same file system is not used, and that is said once."""
+        self.start(self.a, self.b, any_folder=False)
+        self.assertEqual((list(self.names()), len(self.told), os.path.exists(self.b)), ([self.a], 1, False))
+
+    def test_copy_of_a_disk(self):
+        """A disk that is named twice, as a copy or by a link, is used once."""
+        self.start(self.a)
+        self.stop()
+        shutil.copytree(self.a, self.b)
+        os.symlink(self.a, self.c)
+        self.start(self.a, self.b, self.c)
+        self.assertEqual(list(self.names()), [self.a])
+
+    def test_leaves_and_returns(self):
+        """A disk that is gone is let go and never made anew; when it returns it is the same disk."""
+        self.start(self.a, self.b)
+        os.rename(self.b, self.c)
+        self.run_for(RELEASE_AFTER + 2)
+        self.assertEqual((list(self.machine.absent()), os.path.exists(self.b)), (["nas-2"], False))
+        os.rename(self.c, self.b)
+        self.run_for(2)
+        self.assertEqual((self.names()[self.b], self.told[-1]), ("nas-2", f"{self.b} is in use"))
+
+    def test_hanging_disk(self):
+        """A disk that hangs keeps no other from starting or from being written, and is named."""
+        self.start(self.a, self.b)
+        self.stop()
+        self.hanging.add(self.a)
+        self.start(self.a, self.b, self.c)
+        self.run_for(12)
+        self.assertEqual(self.names(), {self.b: "nas-2", self.c: "nas-3"})
+        self.assertIn(f"{self.a} does not answer", self.told[-1])
+
+    def test_cut_short(self):
+        """A first start that ended before disk.json had its name is begun again; a damaged one is not overwritten."""
+        self.start(self.a)
+        self.stop()
+        os.rename(f"{self.a}/disk.json", f"{self.a}/disk.json.new")
+        self.start(self.a)
+        self.stop()
+        Path(self.a, "disk.json").write_text("{")
+        self.assertIn("is damaged", self.assertRaises(CommandFailed, self.start, self.a).message)
+
+    def test_format(self):
+        """The first format stays readable, and a later one asks for an upgrade."""
+        found = record.decode(FIRST_FORMAT)
+        self.assertEqual((found.member, record.decode(record.encode(found))), ("nas-2.m3", found))
+        error = self.assertRaises(ValueError, record.decode, FIRST_FORMAT.replace(b'"version": 1', b'"version": 2'))
+        self.assertIn("upgrade", str(error))
+
+
+class CommandTests(SynchronousTestCase):
+    def test_mistakes(self):
+        """What cannot be meant is refused before anything happens."""
+        for words in (
+            "",
+            "/mnt/disk{1...4}",
+            "http://nas/data",
+            "nas:/data",
+            "--address 0.0.0.0 a",
+            "--address nas a",
+            "--gateway 70000 a",
+            "--name Big_Box a",
+            "--recover --install a",
+            "--https off --cert c.pem a",
+        ):
+            self.assertRaises(UsageError, parse, ["serve", *words.split()])
+        for line in ("", "invite1:abc", "login1:anna:" + "a" * 96):
+            self.assertEqual(self.assertRaises(CommandFailed, parse_invitation, line).exit_code, 2)
+
+    def test_retire_names(self):
+        """A word means a disk, a machine or a path; a path that two machines have is refused."""
+        servers = [
+            {"name": name, "address": f"{host}:7101", "disk": path and {"folder": f"{path}/chunks"}}
+            for name, host, path in (("a-1", "10.0.0.1", "/x"), ("a-2", "10.0.0.1", None), ("b-1", "10.0.0.2", "/x"))
+        ]
+        for word, names in (("a-2", "a-2"), ("a", "a-1 a-2"), ("10.0.0.2", "b-1"), ("b:/x/", "b-1")):
+            self.assertEqual(meant(word, servers), set(names.split()))
+        for word, code in (("/x", 2), ("/", 3), ("c", 3), ("", 3)):
+            self.assertEqual(self.assertRaises(CommandFailed, meant, word, servers).exit_code, code, word)
+
+    def unit(self):
+        options = parse(["serve", "--install", "--join", "secret", "--gateway", "8000", "/mnt/a", "/mnt/50% $x"])
+        return install.unit_text(options, {"DFS_TRASH": "30d"}, "dfs")
+
+    def test_unit(self):
+        """The unit has the flags, disks and settings, but no invitation, and never makes a cluster."""
+        command = f'{sys.executable} -P -m dfs.cli.entry serve --existing --gateway=8000 /mnt/a "/mnt/50%% $$x"'
+        self.assertIn(f"Environment=DFS_TRASH=30d\nExecStart={command}\n", self.unit())
+
+    def test_systemd_takes_it(self):
+        """systemd finds no fault in the unit."""
+        if shutil.which("systemd-analyze") is None:
+            raise SkipTest("systemd-analyze is not installed")
+        path = Path(f"{self.mktemp()}.service").absolute()
+        path.write_text(self.unit())
+        done = run(["systemd-analyze", "verify", path], capture_output=True, text=True, check=False)
+        self.assertEqual((done.returncode, path.name in done.stderr), (0, False), done.stderr)

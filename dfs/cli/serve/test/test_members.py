@@ -1,0 +1,98 @@
+"""Where metadata members go."""
+
+from attrs import evolve
+from hypothesis import given, settings
+from hypothesis import strategies as st
+from twisted.trial.unittest import SynchronousTestCase
+
+from dfs.cli.serve.members import MACHINE_WAIT, Add, Place, Promote, Remove, Seat, Wait, next_step
+from dfs.runtime.local_cluster import disk_of
+
+PATIENCE = 30.0
+
+
+def disks(**counts):
+    return {f"{machine}-{n}": Place(machine) for machine, count in counts.items() for n in range(1, count + 1)}
+
+
+def seats(*names, **silent):
+    return [Seat(f"{name}.m1", silent_for=silent.get(name.replace("-", ""))) for name in names]
+
+
+def settle(places, members):
+    """Carry out all steps as a cluster would; the disks of the members then, and the fewest voters on the way."""
+    members, fewest = list(members), sum(seat.is_voter for seat in members)
+    for number in range(2, 40):
+        match next_step(places, members, PATIENCE):
+            case None:
+                return sorted(disk_of(seat.name) for seat in members), fewest
+            case Add(disk):
+                members.append(Seat(f"{disk}.m{number}", is_voter=False))
+            case Promote(name):
+                members = [evolve(seat, is_voter=True) if seat.name == name else seat for seat in members]
+            case Remove(name):
+                members = [seat for seat in members if seat.name != name]
+        fewest = min(fewest, sum(seat.is_voter for seat in members))
+    raise AssertionError(f"the members never come to rest: {members}")
+
+
+class PlanTests(SynchronousTestCase):
+    def test_growth(self):
+        """There are as many members as disks, up to three."""
+        for count, expected in ((1, ["a-1"]), (2, ["a-1", "a-2"]), (5, ["a-1", "a-2", "a-3"])):
+            self.assertEqual(settle(disks(a=count), seats("a-1"))[0], expected)
+
+    def test_machines(self):
+        """Members move to machines as those come, without ever being fewer."""
+        three = seats("a-1", "a-2", "a-3")
+        self.assertEqual(settle(disks(a=4, b=2), three), (["a-1", "a-2", "b-1"], 3))
+        self.assertEqual(settle(disks(a=4, b=2, c=1), three), (["a-1", "b-1", "c-1"], 3))
+
+    def test_dead_disk(self):
+        """Its member is replaced after the usual time, and is kept while there is no other disk for it."""
+        dead = {"a-2": Place("a", is_alive=False)}
+        self.assertIsNone(next_step(disks(a=4) | dead, seats("a-1", "a-2", "a-3", a2=5.0), PATIENCE))
+        lost = seats("a-1", "a-2", "a-3", a2=31.0)
+        self.assertEqual(settle(disks(a=4) | dead, lost)[0], ["a-1", "a-3", "a-4"])
+        self.assertIsNone(next_step(disks(a=3) | dead, lost, PATIENCE))
+
+    def test_reboot(self):
+        """The member of a machine that is away does not move onto another member's machine for an hour."""
+        places = disks(a=2, b=2) | {"c-1": Place("c", is_alive=False)}
+        self.assertIsNone(next_step(places, seats("a-1", "b-1", "c-1", c1=600.0), PATIENCE))
+        self.assertEqual(next_step(places, seats("a-1", "b-1", "c-1", c1=MACHINE_WAIT + 1), PATIENCE), Add("a-2"))
+        places["c-1"] = Place("c", is_alive=False, is_excused=True)
+        self.assertIsNone(next_step(places, seats("a-1", "b-1", "c-1", c1=MACHINE_WAIT + 1), PATIENCE))
+
+    def test_broken_member(self):
+        """A member that stays silent on a sound disk is made anew there if there is no other place."""
+        self.assertEqual(next_step(disks(a=3), seats("a-1", "a-2", "a-3", a2=31.0), PATIENCE), Remove("a-2.m1"))
+        self.assertEqual(settle(disks(a=3), seats("a-1", "a-2", "a-3", a2=31.0))[0], ["a-1", "a-2", "a-3"])
+
+    def test_leaving(self):
+        """A disk that is retired gives its member away, unless that is the last one."""
+        leaving = {"a-1": Place("a", is_leaving=True)}
+        self.assertEqual(settle(disks(a=4) | leaving, seats("a-1", "a-2", "a-3")), (["a-2", "a-3", "a-4"], 3))
+        self.assertEqual(settle(disks(a=2) | leaving, seats("a-1", "a-2"))[0], ["a-2"])
+        self.assertIsNone(next_step(leaving, seats("a-1"), PATIENCE))
+
+    def test_learner(self):
+        """It votes only once it has caught up; one that cannot be reached is not made again and again."""
+        behind = Seat("a-2.m1", is_voter=False, is_caught_up=False)
+        self.assertEqual(next_step(disks(a=2), [*seats("a-1"), behind], PATIENCE), Wait())
+        self.assertIsNone(next_step(disks(a=2), [*seats("a-1"), evolve(behind, silent_for=99.0)], PATIENCE))
+
+    def test_hands_off(self):
+        """Nothing moves to a full disk, or while somebody's own member is among them."""
+        self.assertIsNone(next_step(disks(a=1) | {"a-2": Place("a", free=1 << 20)}, seats("a-1"), PATIENCE))
+        self.assertIsNone(next_step(disks(a=3), [*seats("a-1"), Seat("meta-9")], PATIENCE))
+
+    @settings(max_examples=150, deadline=None, derandomize=True, database=None)
+    @given(st.lists(st.integers(1, 3), min_size=1, max_size=4), st.data())
+    def test_any_cluster(self, counts, data):
+        """From anywhere, members come to rest on as many disks and machines as there are, up to three."""
+        places = disks(**dict(zip("abcd", counts, strict=False)))
+        first = data.draw(st.lists(st.sampled_from(sorted(places)), min_size=1, max_size=4, unique=True))
+        found, _ = settle(places, seats(*first))
+        self.assertEqual(len(set(found)), min(3, len(places)))
+        self.assertEqual(len({places[name].machine for name in found}), min(3, len(counts)))
