@@ -1,4 +1,4 @@
-# A whole cluster in one container, with S3 and the web console on port 9000. See doc/install.md.
+# `dfs serve` in a container, with S3 and the web console on port 9000. See doc/install.md.
 FROM python:3.11-slim-bookworm AS build
 RUN apt-get update && apt-get install -y --no-install-recommends gcc libc6-dev libdb5.3-dev
 COPY . /src
@@ -14,6 +14,7 @@ RUN twistd --help > /dev/null
 USER dfs
 WORKDIR /var/lib/dfs
 VOLUME /var/lib/dfs
-EXPOSE 9000
+EXPOSE 9000 9443
 ENTRYPOINT ["tini", "--"]
-CMD ["dfs", "cluster", "run", "-m", "1", "-s", "3", "--gateway", "0.0.0.0:9000"]
+# A volume of an earlier version holds a local cluster, which goes on as that.
+CMD ["sh", "-c", "test -e dfs-cluster/cluster.toml && exec dfs cluster run --gateway ${DFS_GATEWAY:-0.0.0.0:9000}; exec dfs serve data"]

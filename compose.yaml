@@ -1,9 +1,12 @@
 # docker compose up -d
-# docker compose exec dfs dfs login --s3    prints the keys for S3 clients
+# docker compose exec dfs dfs login --s3    prints the endpoint and the keys for S3 clients
 # docker compose exec dfs dfs console       prints a link that opens the web console
 services:
   dfs:
     build: .
+    hostname: dfs
+    # For disks of your own, mount each below, give them to user 900, and name them:
+    # command: dfs serve /disk1 /disk2 /disk3
     ports:
       - "127.0.0.1:9000:9000"  # plain HTTP; "9000:9000" serves other machines too
     volumes:

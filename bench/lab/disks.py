@@ -28,11 +28,11 @@ def run(*words: str | Path) -> str:
 class LoopDisk:
     """A new file system, mounted at ``path`` until ``cleanup`` ends.  Raises NotPermitted."""
 
-    def __init__(self, folder: Path, name: str, cleanup: ExitStack) -> None:
+    def __init__(self, folder: Path, name: str, cleanup: ExitStack, size: int = SIZE) -> None:
         self.path, self.image = folder / name, folder / f"{name}.img"
         self.path.mkdir()
         self.image.touch()
-        os.truncate(self.image, SIZE)
+        os.truncate(self.image, size)
         try:
             run("mkfs.ext4", "-q", "-m", "0", self.image)
             self.device = run("losetup", "--find", "--show", self.image)

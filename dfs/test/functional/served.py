@@ -9,7 +9,6 @@ import subprocess
 import threading
 from collections.abc import Sequence
 from contextlib import suppress
-from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 from typing import Any
 
@@ -190,28 +189,3 @@ class Traffic:
     def stop(self) -> None:
         self._stopping.set()
         self._thread.join()
-
-
-class Webhook(HTTPServer):
-    """Keeps the bodies that are posted to it."""
-
-    def __init__(self, host: str) -> None:
-        self.bodies: list[str] = []
-        bodies = self.bodies
-
-        class Handler(BaseHTTPRequestHandler):
-            def do_POST(self) -> None:
-                bodies.append(self.rfile.read(int(self.headers["Content-Length"])).decode())
-                self.send_response(204)
-                self.end_headers()
-
-            def log_message(self, *_: object) -> None:
-                """It is quiet."""
-
-        super().__init__((host, 0), Handler)
-        self.url = f"http://{host}:{self.server_port}/hook"
-        threading.Thread(target=self.serve_forever, daemon=True).start()
-
-    def stop(self) -> None:
-        self.shutdown()
-        self.server_close()

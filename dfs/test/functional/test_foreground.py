@@ -1,8 +1,7 @@
-"""The command of the container, on real processes."""
+"""`dfs cluster run`, on real processes."""
 
 from __future__ import annotations
 
-import json
 import random
 from pathlib import Path
 
@@ -13,7 +12,7 @@ from dfs.test.functional.cluster import RealClusterCase
 class ForegroundTests(RealClusterCase):
     def test_run(self) -> None:
         """It serves at the given address, starts a killed server again, and stops all on SIGTERM."""
-        _, *words, _ = json.loads((Path(__file__).parents[3] / "Dockerfile").read_text().partition("\nCMD ")[2])
+        words = ("cluster", "run", "-m", "1", "-s", "3", "--gateway")
         address = f"127.0.0.1:{free_ports(1, random.Random())[0]}"
         process = self.begin(*words, address)
         self.assertIn(b"3 chunk servers run", process.stdout.readline())

@@ -1,0 +1,167 @@
+"""The life of a cluster of `dfs serve`, with default settings, on ext4 and in network namespaces.
+
+An S3 client on a host of its own writes and verifies all the time.
+"""
+
+from __future__ import annotations
+
+import ctypes
+import os
+import shutil
+import time
+from collections.abc import Sequence
+from contextlib import ExitStack
+from pathlib import Path
+
+from twisted.trial.unittest import SkipTest
+
+from bench.chaos.places import NotPermitted
+from bench.lab.disks import LoopDisk
+from bench.lab.network import Network, address
+from dfs.gateway.notify.test.receiver import Receiver
+from dfs.test.functional.served import ServeCase, Served, Traffic
+
+CLIENT = 5
+CLONE_NEWNET = 0x40000000
+SIZE = 1500 << 20
+
+
+class StoryTests(ServeCase):
+    timeout = 1800
+
+    def setUp(self) -> None:
+        super().setUp()
+        self.environment = {name: value for name, value in self.environment.items() if not name.startswith("DFS_")}
+        self.cleanup = ExitStack()
+        self.addCleanup(self.cleanup.close)
+        try:
+            self.lab = Network(Path(self.folder), self.cleanup)
+        except NotPermitted as error:
+            raise SkipTest(str(error)) from None
+        own = os.open("/proc/thread-self/ns/net", os.O_RDONLY)
+        self.cleanup.callback(self.enter, own)
+        self.enter(os.open(f"/run/netns/{self.lab.on(CLIENT)[-1]}", os.O_RDONLY))
+
+    def enter(self, namespace: int) -> None:
+        """This thread, and the threads and commands that it starts, use that network."""
+        self.assertEqual(ctypes.CDLL(None).setns(namespace, CLONE_NEWNET), 0)
+        os.close(namespace)
+
+    def disk(self, name: str) -> LoopDisk:
+        return LoopDisk(Path(self.folder), name, self.cleanup, SIZE)
+
+    def boot(self, host: int, disks: Sequence[LoopDisk], *flags: str) -> Served:
+        home = os.path.join(self.folder, f"home-{len(self.served)}")
+        words = [*flags, *(str(disk.path) for disk in disks)]
+        return self.start(words, self.lab.on(host), HOME=home, XDG_CONFIG_HOME=home)
+
+    def is_whole(self) -> bool:
+        status = self.status()
+        return (
+            len(self.seats()) == 3 and not status["alarms"] and self.run_dfs("fsck", "--dir", self.dir).returncode == 0
+        )
+
+    def verify(self, traffic: Traffic, host: int) -> None:
+        traffic.client = self.s3(f"http://{address(host)}:9000")
+        count = len(traffic.stored)
+        self.until(lambda: len(traffic.stored) > count, "a further object")
+        for name in list(traffic.stored):
+            traffic.verify(name)
+        self.assertEqual(traffic.wrong, [])
+
+    def test_story(self) -> None:
+        """One disk becomes four, a disk is replaced, everything moves, two machines join and the first goes off."""
+        disks = [self.disk(f"disk{number}") for number in range(1, 5)]
+        self.dir = str(disks[0].path)
+        served = self.serving(self.boot(1, disks[:1]))
+        self.assertIn("Files have one copy", served.out)
+        traffic, hook = Traffic(self.s3(f"http://{address(1)}:9000"), pause=0.5), Receiver(self, address(CLIENT))
+        self.addCleanup(traffic.stop)
+        self.dfs("notify", "add", f"http://{hook.address}/hook")
+        self.until(lambda: len(traffic.stored) > 10, "some objects")
+        served.stop()
+        served = self.serving(self.boot(1, disks))
+        self.assertIn("any one disk (nothing stops)", served.out)
+        self.until(lambda: self.live_copies(f"traffic/{traffic.stored[0]}") == [3], "three copies", 120)
+        self.until(self.is_whole, "three copies of everything", 120)
+
+        dying, seats = disks[1], self.seats()
+        self.assertTrue((dying.path / "metadata").is_dir())
+        dying.shut_down()
+        self.until(lambda: any(str(dying.path) in str(call[2]) for call in hook.calls), "the webhook", 120)
+        self.until(lambda: len(self.seats()) == 3 and self.seats() != seats, "another member", 120)
+        self.until(lambda: self.run_dfs("fsck", "--dir", self.dir).returncode == 0, "healing", 120)
+        dying.unmount()
+        self.until(lambda: "should be mounted" in served.errors, "the word of the empty mount point", 120)
+        self.assertEqual(os.listdir(dying.path), [])
+        names = self.disk_names()
+        disks[1] = self.disk("spare")
+        self.remount(disks[1], dying.path)
+        self.until(lambda: len(self.disk_names()) == 4 and self.disk_names() != names, "the replacement", 120)
+        self.until(self.is_whole, "the end of all alarms", 120)
+
+        self.power_off(served)
+        disks.reverse()
+        for number, disk in enumerate(disks):
+            self.remount(disk, Path(self.folder, f"elsewhere{number}"))
+        shutil.rmtree(self.environment["XDG_CONFIG_HOME"])
+        self.dir, begun = str(disks[0].path), time.monotonic()
+        served = self.serving(self.boot(2, disks))
+        print(f"\nserves again after {time.monotonic() - begun:.1f} s")
+        self.verify(traffic, 2)
+
+        for host in (3, 4):
+            theirs = [self.disk(f"host{host}-{number}") for number in (1, 2)]
+            self.serving(self.boot(host, theirs, "--join", self.dfs("invite").strip()))
+        self.until(lambda: len({seat.rpartition("-")[0] for seat in self.seats()}) == 3, "spread members", 120)
+        self.until(lambda: not self.document("whatif", "--lose", address(2))["files_lost"], "spread copies", 300)
+        self.lab.path([2], [1, 3, 4, 5], loss=1.0)
+        self.power_off(served)
+        self.dir = str(theirs[0].path)
+        self.verify(traffic, 3)
+        print(f"{len(traffic.stored)} objects verified; {traffic.refused} requests failed while nothing served")
+
+    def remount(self, disk: LoopDisk, path: Path) -> None:
+        disk.unmount()
+        path.mkdir(exist_ok=True)
+        disk.path = path
+        disk.mount()
+
+    def test_two_members_lost(self) -> None:
+        """Of four disks, two with members die. One command, and users, keys and properties are there."""
+        disks = [self.disk(f"disk{number}") for number in range(1, 5)]
+        self.dir, url = str(disks[3].path), f"http://{address(1)}:9000"
+        self.serving(self.boot(1, disks))
+        traffic = Traffic(self.s3(url), pause=0.5)
+        self.addCleanup(traffic.stop)
+        anna = self.s3(url, self.document("user", "add", "anna", "--allow", "traffic/:all"))
+        anna.put_object(Bucket="traffic", Key="hers", Body=b"text", Metadata={"colour": "red"})
+        self.until(lambda: len(traffic.stored) > 10, "some objects")
+        for disk in [disk for disk in disks if (disk.path / "metadata").is_dir()][:2]:
+            disk.shut_down()
+        self.until(lambda: self.status()["leader"] is None, "the end of the majority")
+        done = self.run_dfs("serve", "--recover", *(str(disk.path) for disk in disks))
+        self.assertEqual(done.returncode, 0, done.stderr)
+        self.assertIn(b"may be missing", done.stderr)
+        self.verify(traffic, 1)
+        self.assertEqual(anna.get_object(Bucket="traffic", Key="hers")["Metadata"], {"colour": "red"})
+
+    def test_empty_mount_points(self) -> None:
+        """With no disk mounted, no new cluster is made, and a frozen disk keeps nothing from serving."""
+        disks = [self.disk(f"disk{number}") for number in range(1, 5)]
+        self.dir, words = str(disks[3].path), [str(disk.path) for disk in disks]
+        self.serving(self.start(words, self.lab.on(1))).stop()
+        for disk in disks:
+            disk.unmount()
+        refused = self.start(words, self.lab.on(1))
+        self.assertEqual((refused.process.wait(60), [os.listdir(each) for each in words]), (2, [[]] * 4))
+        waiting = self.start(["--existing", *words], self.lab.on(1))
+        self.until(lambda: "waiting" in waiting.errors, "the word that it waits")
+        for disk in disks:
+            disk.mount()
+        self.serving(waiting).stop()
+        disks[0].freeze()
+        served = self.start(words, self.lab.on(2))
+        self.addCleanup(disks[0].thaw)  # before the processes are waited for
+        self.serving(served)
+        self.dfs("put", "-", "a", data=b"while a disk hangs")

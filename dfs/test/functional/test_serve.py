@@ -1,0 +1,188 @@
+"""`dfs serve` on real processes. Folders stand for disks, and addresses in 127.0.0.0/8 for machines.
+
+bench/lab/test_serve.py tells the whole story on real file systems and networks.
+"""
+
+import json
+import os
+import random
+import shutil
+import signal
+import subprocess
+import sys
+from pathlib import Path
+
+import dfs.cli.serve.command  # noqa: F401 - so that the forks need not import it
+from dfs.cli.cluster.config import free_ports
+from dfs.test.functional.cluster import end
+from dfs.test.functional.served import ServeCase, Traffic
+from dfs.test.pieces import ROOT
+
+
+class TrafficCase(ServeCase):
+    def traffic(self, host):
+        traffic = Traffic(self.s3(f"http://{self.address(host)}:9000"), pause=1.0)
+        self.addCleanup(traffic.stop)
+        self.until(lambda: traffic.stored, "a first object")
+        return traffic
+
+    def assert_whole(self, traffic, host):
+        """All that was acknowledged is read through this machine, and it takes writes."""
+        traffic.client = self.s3(f"http://{self.address(host)}:9000")
+        count = len(traffic.stored)
+        self.until(lambda: len(traffic.stored) > count, "a further object")
+        for name in list(traffic.stored):
+            traffic.verify(name)
+        self.assertEqual(traffic.wrong, [])
+
+
+class StoryTests(TrafficCase):
+    def test_short_story(self):
+        """One disk grows to four, a dead one is replaced, and all serves again from other paths and another address."""
+        one, two, three, four = self.disks("one", "two", "three", "four")
+        served = self.serve(1, [one])
+        self.assertIn("Files have one copy", served.out)
+        traffic = self.traffic(1)
+        self.assertEqual(served.stop(), 0)
+
+        served = self.serve(1, [one, two, three, four])
+        self.assertEqual(self.seats(), ["m1-1", "m1-2", "m1-3"])
+        for name in list(traffic.stored):
+            self.until(lambda name=name: self.live_copies(f"traffic/{name}") == [3], "three copies")
+
+        os.rename(two, f"{two}-dead")
+        os.mkdir(two)
+        self.until(lambda: self.disk_names() == ["m1-1", "m1-3", "m1-4", "m1-5"], "the new disk, without the dead one")
+        self.until(lambda: self.seats() == ["m1-1", "m1-3", "m1-4"], "three members again")
+
+        self.power_off(served)
+        moved = self.disks("w", "x", "y", "z")
+        for former, path in zip((four, three, two, one), moved, strict=True):
+            os.rename(former, path)
+        shutil.rmtree(self.environment["XDG_CONFIG_HOME"])
+        self.serve(2, moved)
+        self.assert_whole(traffic, 2)
+        self.assertIn(b"traffic/object-0", self.run_dfs("ls").stdout)  # the new home is logged in
+
+
+class MoreTests(TrafficCase):
+    def test_machines(self):
+        """Two machines join and get members; the first may then be off, come back elsewhere, and be retired."""
+        first = self.serve(1, self.disks("a1", "a2", "a3"))
+        traffic = self.traffic(1)
+        anna = self.document("user", "add", "anna", "--allow", "traffic/:all")["login"]
+        anna_home = {"XDG_CONFIG_HOME": os.path.join(self.folder, "anna")}
+        self.assertEqual(self.run_dfs("login", data=anna.encode(), **anna_home).returncode, 0)
+        line = self.dfs("invite").strip()
+        self.serve(2, self.disks("b1", "b2"), "--join", line)
+        again = self.run_dfs("serve", "--address", self.address(3), "--join", line, *self.disks("c1"))
+        self.assertEqual((again.returncode, os.path.exists(self.disks("c1")[0])), (7, False), again.stderr)
+        self.serve(3, self.disks("c1", "c2"), "--join", self.dfs("invite").strip())
+        self.until(lambda: self.seats() == ["m1-1", "m2-1", "m3-1"], "a member on each machine")
+        self.until(lambda: self.document("whatif", "--lose", "m1")["files_lost"] == 0, "spread copies")
+        self.assertEqual(self.run_dfs("ls", "traffic/", **anna_home).returncode, 0)
+
+        self.power_off(first)
+        self.assert_whole(traffic, 2)
+        self.assertEqual(self.run_dfs("ls", "traffic/", **anna_home).returncode, 0)
+
+        first = self.serve(4, self.disks("a1", "a2", "a3"))
+        self.dir = self.disks("b1")[0]
+        self.until(lambda: self.status()["meta"][0]["address"].startswith(f"{self.address(4)}:"), "the new address")
+        self.dfs("retire", "m1")
+        self.assertEqual(first.process.wait(60), 0, first.errors)
+        self.assertEqual(self.disk_names(), ["m2-1", "m2-2", "m3-1", "m3-2"])
+        self.until(lambda: len(self.seats()) == 3, "three members")
+        self.assertFalse(Path(self.disks("a1")[0], "cluster.key").exists())
+        self.assert_whole(traffic, 3)
+
+    def test_all_machines_move(self):
+        """When every machine has a new address, it is enough to tell one of them where the other is."""
+        first = self.serve(1, self.disks("a"))
+        second = self.serve(2, self.disks("b"), "--join", self.dfs("invite").strip())
+        self.until(lambda: len(self.seats()) == 2, "two members")
+        traffic = self.traffic(2)
+        self.power_off(first)
+        self.power_off(second)
+        first = self.start(["--address", self.address(3), *self.disks("a")])
+        self.serve(4, self.disks("b"), "--meta", f"{self.address(3)}:7001")
+        self.serving(first)
+        self.assert_whole(traffic, 3)
+
+    def test_survivor(self):
+        """With two of three members lost, one command goes on with users and properties; the lost ones do no harm."""
+        disks = one, two, three, _ = self.disks("one", "two", "three", "four")
+        served = self.serve(1, disks)
+        anna = self.document("user", "add", "anna", "--allow", "notes/:all")
+        url = f"http://{self.address(1)}:9000"
+        self.s3(url).create_bucket(Bucket="notes")
+        self.s3(url, anna).put_object(Bucket="notes", Key="a", Body=b"text", Metadata={"colour": "red"})
+        refused = self.run_dfs("serve", "--recover", *disks)
+        self.assertEqual((refused.returncode, b"needs no recovery" in refused.stderr), (2, True), refused.stderr)
+        self.power_off(served)
+        for disk in (one, two):
+            os.rename(disk, f"{disk}-lost")
+        served = self.start(["--address", self.address(1), "--any-folder", *disks])
+        self.until(lambda: f"dfs serve --recover {one}" in served.errors, "the advice")
+
+        done = self.run_dfs("serve", "--recover", *disks)
+        self.assertEqual((done.returncode, b"may be missing" in done.stderr), (0, True), done.stderr)
+        self.dir = three
+        self.serving(served)
+        self.assertEqual(self.s3(url, anna).get_object(Bucket="notes", Key="a")["Metadata"], {"colour": "red"})
+        self.s3(url, anna).put_object(Bucket="notes", Key="b", Body=b"later")
+
+        for disk in (one, two):
+            os.rename(f"{disk}-lost", disk)
+        self.until(lambda: len(self.seats()) == 3, "three members")
+        self.assertTrue(Path(one, "metadata.before-recovery").is_dir())
+        self.assertEqual(self.dfs("cat", "notes/b"), "later")
+
+    def test_lost_machine_returns(self):
+        """A machine that had the majority and was given up follows the survivor when it returns after all."""
+        first = self.serve(1, self.disks("a1", "a2"))
+        second = self.serve(2, self.disks("b1", "b2"), "--join", self.dfs("invite").strip())
+        self.until(lambda: len(self.seats()) == 3, "three members")
+        self.power_off(first)
+        second.stop()
+        self.serve(2, self.disks("b1", "b2"), "--recover")
+        self.dfs("put", "-", "later", data=b"after the recovery")
+        self.serve(1, self.disks("a1", "a2"))
+        self.assertEqual(self.dfs("cat", "later"), "after the recovery")
+        self.until(lambda: len(self.seats()) == 3, "three members")
+
+    def test_https_and_rotation(self):
+        """The authority that `login --s3` gives is trusted for HTTPS; a killed server and a new key change nothing."""
+        disks = self.disks("one", "two")
+        served = self.serve(1, disks)
+        url = f"https://{self.address(1)}:9443"
+        self.s3(url, verify=self.document("login", "--s3", data=b"")["authority"]).create_bucket(Bucket="notes")
+        (gateway,) = (pid for pid, name in served.family().items() if name == "gateway")
+        os.kill(gateway, signal.SIGKILL)
+        self.dfs("key", "rotate")
+        self.dfs("key", "retire")
+        self.until(lambda: len({Path(disk, "cluster.key").read_text() for disk in disks}) == 1, "the key on both")
+        self.assertIn("gateway is started again", served.errors)
+        served.stop()
+        self.serve(1, disks[::-1])
+        client = self.s3(url, verify=self.document("login", "--s3", data=b"")["authority"])
+        self.assertEqual([each["Name"] for each in client.list_buckets()["Buckets"]], ["notes"])
+
+    def test_container(self):
+        """The container's command serves a new volume by `dfs serve`, and one of an earlier version as before."""
+        command = json.loads((ROOT / "Dockerfile").read_text().partition("\nCMD ")[2])
+        path = f"{os.path.dirname(sys.executable)}:{os.environ['PATH']}"
+        door = f"127.0.0.1:{free_ports(1, random.Random())[0]}"
+        self.environment |= {"PATH": path, "DFS_ADDRESS": self.address(1), "DFS_GATEWAY": door, "DFS_HTTPS": "off"}
+        for name in ("data", "dfs-cluster"):
+            (self.dir,) = self.disks(name)
+            if name == "dfs-cluster":
+                self.up(1, 3)
+                self.dfs("cluster", "down")
+            process = subprocess.Popen(command, cwd=self.folder, env=self.environment, stdout=subprocess.PIPE)
+            self.addCleanup(end, process)
+            self.assertIn(b"S3 " if name == "data" else b"3 chunk servers run", process.stdout.readline())
+            self.assertEqual(self.document("login", "--s3", data=b"")["endpoint"], f"http://{door}")
+            self.dfs("put", "-", "a", data=b"text")
+            process.terminate()
+            self.assertEqual(process.wait(60), 0)
