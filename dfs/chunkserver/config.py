@@ -44,6 +44,7 @@ class ChunkServerConfig:
     probe_interval: float = from_setting(options.PROBE_INTERVAL)
     disk_keys: DiskKeys | None = None
     disk_is_encrypted: bool = from_setting(options.DISK_IS_ENCRYPTED, true_for="yes")
+    direct_writes: bool = from_setting(options.DIRECT_WRITES, true_for="on")
     all_hash: bool = from_setting(options.WRITE_HASH, true_for="all")
 
 

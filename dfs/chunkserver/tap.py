@@ -18,6 +18,7 @@ from dfs.chunkserver.errors import RefusedStart
 from dfs.chunkserver.files.encryption import folder_key
 from dfs.chunkserver.files.identity import open_folder
 from dfs.chunkserver.server import ChunkServer
+from dfs.disk.direct import DirectDisk
 from dfs.disk.errors import DiskError
 from dfs.disk.interfaces import IDisk
 from dfs.disk.keys import WARNING, DiskKeys, WrongKey
@@ -125,7 +126,7 @@ def makeService(options: Options) -> IService:
 
     install_monotonic(reactor)
     spare_garbage_collector(reactor)
-    disk = RealDisk()
+    disk = DirectDisk() if options.config.direct_writes and options.config.durable else RealDisk()
     try:
         is_new = check_start(options.config, disk)
     except (RefusedStart, SettingError) as error:

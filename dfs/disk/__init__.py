@@ -3,6 +3,7 @@
 - :mod:`dfs.disk.interfaces`: what a disk promises (and what it does not);
 - :mod:`dfs.disk.errors`: the only exceptions that come out of it;
 - :mod:`dfs.disk.real`: the kernel's file system;
+- :mod:`dfs.disk.direct`: the same, with long writes past the page cache;
 - :mod:`dfs.disk.encrypted`: a disk whose files are encrypted; :mod:`dfs.disk.keys`: the key file for that;
 - :mod:`dfs.disk.probe`: whether a server's disk still works;
 - :mod:`dfs.disk.sparse`: zeros are written as holes.

@@ -228,6 +228,12 @@ SEGMENTS: Setting[str] = Setting(
     "on",
     "on: small chunks are packed into segment files and share syncs; off: each gets its own file.",
 )
+DIRECT_WRITES: Setting[str] = Setting(
+    "DFS_DIRECT_WRITES",
+    one_of("on", "off"),
+    "on",
+    "on: chunk servers write long data past the page cache (O_DIRECT); off can be faster on spinning disks.",
+)
 WRITE_HASH: Setting[str] = Setting(
     "DFS_WRITE_HASH",
     one_of("primary", "all"),

@@ -47,6 +47,7 @@ class ResolveTests(SynchronousTestCase):
                 "DFS_SETTLE_AFTER": 600.0,
                 "DFS_SCRUB_PERIOD": 14 * 86400.0,
                 "DFS_SEGMENTS": "on",
+                "DFS_DIRECT_WRITES": "on",
                 "DFS_WRITE_HASH": "primary",
                 "DFS_SHORT_CIRCUIT": "on",
                 "DFS_PROTECT": "on",
