@@ -5,15 +5,17 @@ arrive in one turn of the reactor share one entry and one sync of the log.  Wher
 told to ask again: the same operation takes effect once.
 
 Reads are linearizable.  All reads of one turn share one round to a quorum, which confirms that this node leads; it
-begins after the turn, so the answer contains everything that was acknowledged before the read arrived.
+begins after the turn, so the answer contains everything that was acknowledged before the read arrived.  A sole
+voter needs no round.
 """
 
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Mapping
+from contextlib import suppress
 from typing import Any, Generic, Protocol, TypeVar
 
-from twisted.internet.defer import Deferred
+from twisted.internet.defer import Deferred, succeed
 from twisted.internet.interfaces import IReactorTime
 from twisted.python.failure import Failure
 
@@ -24,6 +26,7 @@ from dfs.metaserver.apply.answers import decode_answer
 from dfs.metaserver.apply.commands import Command
 from dfs.metaserver.apply.machine import MetadataMachine
 from dfs.metaserver.apply.table import encode_command
+from dfs.metaserver.tables.recent import Noting, NotRecent
 from dfs.protocol.errors import BadRequest, Busy, DFSError, NotLeader, NotReady, Unavailable
 from dfs.raft import errors as raft
 
@@ -38,6 +41,12 @@ class Replicated(Protocol):
 
     @property
     def applied_index(self) -> int: ...
+
+    @property
+    def reads_at_once(self) -> bool: ...
+
+    @property
+    def is_machine_idle(self) -> bool: ...
 
     def propose(self, payload: bytes) -> Deferred[bytes]: ...
 
@@ -84,14 +93,18 @@ class Database:
             raise TypeError(f"{type(command).__name__} was answered with {type(found).__name__}")
         return found
 
-    async def read(self, question: Callable[..., Result], *arguments: Any) -> Result:
-        """``question(store, *arguments)`` on a state as new as this call.  Raises DFSError (NotLeader, Busy, ...)."""
+    async def read(self, question: Callable[..., Result], *arguments: Any, by_key: bool = False) -> Result:
+        """``question(store, *arguments)`` on a state as new as this call.  Raises DFSError (NotLeader, Busy, ...).
+
+        :param by_key: the question is short, has no effects, and usually reads only by key.  So it is first tried on
+            the reactor, with the recent records.
+        """
         if self._waiting >= MAX_WAITING:
             raise Busy(f"{MAX_WAITING} reads are already waiting; nothing was done")
         self._waiting += 1
         try:
             # One wait for both steps: each wait resumes every coroutine of the request.
-            found: Result = await self._confirmed().addCallback(self._query, question, arguments)
+            found: Result = await self._confirmed().addCallback(self._query, question, arguments, by_key)
             return found
         except StoreError:
             self._failed(Failure())
@@ -116,14 +129,22 @@ class Database:
             raise
         return found
 
-    def _query(self, _: None, question: Callable[..., Any], arguments: tuple[Any, ...]) -> Deferred[Any]:
-        return self._raft.query(self._ask, question, arguments)
+    def _query(self, _: None, question: Callable[..., Any], arguments: tuple[Any, ...], by_key: bool) -> Any:
+        if by_key and self._raft.is_machine_idle:
+            with suppress(NotRecent):
+                return question(self._machine.recent, *arguments)
+        return self._raft.query(self._ask_noting if by_key else self._ask, question, arguments)
+
+    def _ask_noting(self, question: Callable[..., Any], arguments: tuple[Any, ...]) -> Any:
+        return question(Noting(self._machine.store, self._machine.recent), *arguments)
 
     def _ask(self, question: Callable[..., Any], arguments: tuple[Any, ...]) -> Any:
         store: IKeyValueStore = self._machine.store  # another one after a snapshot was installed
         return question(store, *arguments)
 
     def _confirmed(self) -> Deferred[None]:
+        if self._raft.reads_at_once:
+            return succeed(None)
         waiter: Deferred[None] = Deferred()
         if not self._turn:
             self._clock.callLater(0, self._ask_quorum)

@@ -55,6 +55,11 @@ class Applier:
         """Another call on the state machine's lane, after what was asked before."""
         return self._lane.run(function, *arguments)
 
+    @property
+    def is_idle(self) -> bool:
+        """Whether no call on the state machine's lane waits or runs."""
+        return not self._lane.depth
+
     def _answered(self, answers: list[bytes], entries: tuple[Entry, ...], commands: list[Command]) -> None:
         if not self.stopped:
             self._applied(entries, {command.index: answer for command, answer in zip(commands, answers, strict=True)})

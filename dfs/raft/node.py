@@ -246,6 +246,18 @@ class RaftNode:
             return fail(error)
 
     @property
+    def reads_at_once(self) -> bool:
+        """Whether a read of this moment needs no :meth:`read_index`, as at the only voter of a cluster."""
+        running = self._running
+        return running is not None and running.serving and not running.stopping and running.core.reads_at_once
+
+    @property
+    def is_machine_idle(self) -> bool:
+        """Whether the reactor thread may look at the state machine: its lane has no work, and gets it only from us."""
+        running = self._running
+        return running is not None and running.serving and not running.stopping and running.applier.is_idle
+
+    @property
     def applied_index(self) -> int:
         """The last entry that the state machine has applied, as far as this thread was told; 0 before it runs."""
         return self._running.core.applied_index if self._running is not None else 0

@@ -29,6 +29,7 @@ from dfs.metaserver.apply.table import RULES, decode_command
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.accounts import read_accounts
 from dfs.metaserver.tables.overlay import Overlay
+from dfs.metaserver.tables.recent import Recent
 from dfs.metaserver.tables.records import Head
 from dfs.metaserver.tables.snapshot import IStoreFolder, Sink, Source
 from dfs.metaserver.tables.state_hash import EMPTY, updated
@@ -91,6 +92,7 @@ class MetadataMachine:
         if head.cluster_id != self._cluster_id:
             raise WrongCluster(f"the tables belong to cluster {head.cluster_id.hex()}, not {self._cluster_id.hex()}")
         self._store = store
+        self.recent = Recent()
         self._head = head
         self.accounts = read_accounts(store)
 
@@ -145,6 +147,7 @@ class MetadataMachine:
         batch.put(schema.HEAD.letter, schema.HEAD.codec.encode(state.head))
         self._store.apply(batch)
         self._head = state.head
+        self.recent.note(batch.changes)
         if any(key.startswith((schema.USERS.letter, schema.ACCESS.letter)) for key in batch.changes):
             self.accounts = read_accounts(self._store)
         self._note(state)

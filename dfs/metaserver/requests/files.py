@@ -38,7 +38,7 @@ class FileRequests:
 
     def get_file(self, request: m.GetFile) -> Awaitable[FileInfo]:
         self._leading()
-        return self._database.read(history.get_file, request)
+        return self._database.read(history.get_file, request, by_key=True)
 
     def list_files(self, request: m.ListFiles, user: m.User) -> Awaitable[FilePage]:
         self._leading()
@@ -59,7 +59,7 @@ class FileRequests:
     def open(self, request: m.OpenFiles) -> Awaitable[FilesOpened]:
         """The states of nodes are this leader's opinion."""
         states = self._leading().states()
-        return self._database.read(open_files, self._services.config.cluster_id, request.files, states)
+        return self._database.read(open_files, self._services.config.cluster_id, request.files, states, by_key=True)
 
     def open_range(self, request: m.OpenRange) -> Awaitable[m.RangeOpened]:
         """The states of nodes are this leader's opinion."""

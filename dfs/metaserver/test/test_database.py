@@ -17,6 +17,8 @@ from dfs.raft.errors import Stopped
 class Tables:
     """A Raft member whose lane answers at once, and the tables behind it, which hold one number."""
 
+    reads_at_once = is_machine_idle = False
+
     def __init__(self) -> None:
         self.applied_index = self.number = self.asked = 0
         self.stopped = False

@@ -276,6 +276,11 @@ class RaftCore:
         return min(self._state.commit, self._state.log.durable)
 
     @property
+    def reads_at_once(self) -> bool:
+        """Whether what is applied now would pass :meth:`read_index` without a message or a wait."""
+        return self._halted is None and read_index.needs_none(self._state)
+
+    @property
     def applied_index(self) -> int:
         """The last entry reported applied."""
         return self._state.applied

@@ -85,6 +85,12 @@ def own_term_committed(s: State) -> bool:
     return s.log.term(s.commit) == s.term
 
 
+def needs_none(s: State) -> bool:
+    """Whether a read may be answered at once: the only voter is its own quorum, if it has applied all commits."""
+    is_alone = s.serves and s.is_voter and s.configuration.quorum == 1
+    return is_alone and s.applied >= s.commit and own_term_committed(s)
+
+
 def begin_round(s: State) -> None:
     """All that wait belong to the round that begins now."""
     if s.waiting_reads and own_term_committed(s):

@@ -1,0 +1,60 @@
+"""The records that were lately written or read, so that a lookup needs neither the store nor the tables' thread.
+
+Invariant: a key that is known here has the value that the store has, None for none.  ``apply`` notes every change.
+
+Nothing here has a lock.  The tables' thread uses it, and the reactor only while that thread has no work.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from dfs.kv.interfaces import IKeyValueStore
+
+GENERATION = 2 << 20
+"""Bytes after which the young records become the old ones, and the old ones are forgotten."""
+
+ENTRY = 128  # bytes that Python needs for a record, beside its key and value
+
+
+class NotRecent(Exception):
+    """Only the store can answer."""
+
+
+class Recent:
+    """Looks like a store to a question that reads by key.  It never blocks; it raises NotRecent instead."""
+
+    def __init__(self) -> None:
+        self._young: dict[bytes, bytes | None] = {}
+        self._old: dict[bytes, bytes | None] = {}
+        self._size = 0
+
+    def note(self, records: Mapping[bytes, bytes | None]) -> None:
+        """The store has these values now."""
+        self._young.update(records)
+        self._size += ENTRY * len(records) + sum(map(len, records)) + sum(map(len, filter(None, records.values())))
+        if self._size > GENERATION:
+            self._old, self._young = self._young if self._size <= 2 * GENERATION else {}, {}
+            self._size = 0
+
+    def get(self, key: bytes) -> bytes | None:
+        if key in self._young:
+            return self._young[key]
+        if key in self._old:
+            return self._old[key]
+        raise NotRecent
+
+    def scan(self, *_: object, **__: object) -> list[tuple[bytes, bytes]]:
+        raise NotRecent
+
+
+class Noting:
+    """A store whose answers by key are noted as recent."""
+
+    def __init__(self, store: IKeyValueStore, recent: Recent) -> None:
+        self._store, self._recent, self.scan = store, recent, store.scan
+
+    def get(self, key: bytes) -> bytes | None:
+        value = self._store.get(key)
+        self._recent.note({key: value})
+        return value
