@@ -1,9 +1,10 @@
 """One bound on the memory of all connections together.
 
-The bound is divided in three.  A quarter is for the connections themselves: each may hold ALLOWANCE bytes without
-asking, so small requests never wait.  UPLOAD_MEMORY is for the chunks that are on their way to the chunk servers.  The
-rest is two pools: a quarter for guests, and the remainder for requests that have shown a key.  So guests can make only
-other guests wait.  A request takes a :class:`Share` of its pool until it ends:
+The bound is divided in four.  A quarter is for the connections themselves: each may hold ALLOWANCE bytes without
+asking, so small requests never wait.  UPLOAD_MEMORY is for the chunks that are on their way to the chunk servers.  A
+32nd is for the :class:`ContentCache`.  The rest is two pools: a quarter for guests, and the remainder for requests that
+have shown a key.  So guests can make only other guests wait.  A request takes a :class:`Share` of its pool until it
+ends:
 
 - A request with a large body waits for its share before the body is read.  It is refused after PATIENCE.
 - A download never waits.  It takes a part of what is spare, and reads in smaller pieces when that is little.
@@ -12,7 +13,7 @@ other guests wait.  A request takes a :class:`Share` of its pool until it ends:
 
 from __future__ import annotations
 
-from collections import deque
+from collections import OrderedDict, deque
 from collections.abc import Awaitable, Callable
 from typing import Any
 
@@ -22,6 +23,7 @@ from dfs.client.context import UPLOAD_MEMORY
 from dfs.client.download.chunk_map import is_composed
 from dfs.client.remote_file import RemoteFile
 from dfs.protocol.errors import Busy
+from dfs.protocol.limits import MAX_BATCH, MAX_SMALL
 from dfs.protocol.values import CHUNK_SIZE
 
 DEFAULT_MEMORY = 512 << 20
@@ -30,6 +32,7 @@ ALLOWANCE = 128 << 10
 BODY_BUFFERS = 3 << 20  # what an upload holds beside its chunk: bytes that were received, and batches for hashing
 PART_CHUNK = 8 << 20  # the size of the parts and ranges of aws and boto3, so each is one chunk
 MOST_AHEAD = 4  # chunks that one download fetches at once
+ENTRY = 400  # bytes that a cached file takes beside its content
 PATIENCE = 30.0  # seconds that a request waits for its share
 
 
@@ -37,9 +40,39 @@ class Memory:
     """:ivar connections: how many fit into their quarter."""
 
     def __init__(self, reactor: Any, bound: int = DEFAULT_MEMORY) -> None:
-        pooled = bound - bound // 4 - UPLOAD_MEMORY
+        pooled = bound - bound // 4 - UPLOAD_MEMORY - bound // 32
+        self.cache = ContentCache(bound // 32)
         self.connections = bound // 4 // ALLOWANCE
         self.guests, self.users = Pool(reactor, pooled // 4), Pool(reactor, pooled - pooled // 4)
+
+
+class ContentCache:
+    """The verified bytes of the small files that were read last.
+
+    Nothing in it can be stale, because a file id always means the same bytes.  Every request still opens its file at
+    the metadata servers, which check the rights and tell which id the name has now.
+    """
+
+    def __init__(self, size: int) -> None:
+        self.free = size
+        self._contents: OrderedDict[tuple[int, bytes], bytes] = OrderedDict()
+
+    async def read(self, file: RemoteFile) -> bytes:
+        """The whole file.  Raises what reading it raises."""
+        key = file.info.file_id, file.info.digest  # metadata that was restored from a backup may issue an id again
+        if key not in self._contents:
+            content = await file.read_range()
+            if key not in self._contents:  # another request may have been quicker
+                self._add(key, content)
+            return content
+        self._contents.move_to_end(key)
+        return self._contents[key]
+
+    def _add(self, key: tuple[int, bytes], content: bytes) -> None:
+        self._contents[key] = content
+        self.free -= len(content) + ENTRY
+        while self.free < 0:
+            self.free += len(self._contents.popitem(last=False)[1]) + ENTRY
 
 
 class Pool:
@@ -93,6 +126,7 @@ class Share:
 
     def __init__(self, memory: Memory) -> None:
         self._memory, self._pool = memory, memory.guests
+        self.cache = memory.cache
         self.held = 0
 
     @property
@@ -148,7 +182,9 @@ async def stream(
     share: Share, file: RemoteFile, offset: int, length: int, write: Callable[..., Awaitable[None]]
 ) -> None:
     """Send a range of a file within the request's share: at full speed where it has enough, else piece by piece."""
-    info, parallel, _, _ = file.state
+    info, parallel, only_chunk, _ = file.state
+    if 0 < length == info.size <= MAX_SMALL:
+        return await write(await share.cache.read(file))
     ahead = min(parallel, max(2, parallel * CHUNK_SIZE // info.chunk_size))  # as dfs.client.download does
     pipeline = ahead * (max(info.chunk_size, PART_CHUNK) if is_composed(info) else info.chunk_size)
     end = offset + length
@@ -157,5 +193,6 @@ async def stream(
         granted = share.for_download(wanted)
         step = end - offset if granted == wanted else granted - offset % granted
         # Pieces save a copy, but each keeps a whole receive buffer of 1 MiB alive, however short it is.
-        await (file.stream_pieces if granted >= CHUNK_SIZE else file.stream)(write, offset, step)
+        is_batched = only_chunk is not None and step == info.size <= MAX_BATCH  # then the pieces are no such buffers
+        await (file.stream_pieces if granted >= CHUNK_SIZE or is_batched else file.stream)(write, offset, step)
         offset += step
