@@ -26,7 +26,7 @@ from dfs.client.results import UploadResult
 from dfs.client.small.requests import SharedRequests
 from dfs.client.small.small import upload_small, write_granted
 from dfs.client.upload.begin import UploadOptions
-from dfs.client.upload.sources import ISource, from_file_object, from_iterator
+from dfs.client.upload.sources import ISource, StreamSource, from_file_object, from_iterator
 from dfs.client.upload.upload import upload_path, upload_stream
 from dfs.protocol.limits import MAX_MEDIUM
 
@@ -55,6 +55,9 @@ def upload_any(
         return upload_path(context, os.path.abspath(source), options, progress, small)
     if isinstance(source, AsyncIterator):
         return upload_stream(context, from_iterator(source, options.chunk_size_for(None)), options, progress)
+    if isinstance(source, StreamSource):
+        options = evolve(options, chunk_size=options.chunk_size or source.chunk_size)
+        return upload_stream(context, source, options, progress)
     if ISource.providedBy(source):
         return upload_stream(context, source, options, progress)
     check_source(source)

@@ -143,6 +143,12 @@ class Share:
         self.release()
         self._pool = self._memory.users
 
+    def chunk_size_for(self, length: int | None) -> int:
+        """Longer chunks need fewer syncs and log entries, so a long body gets them while memory is plentiful.  Chunks
+        of 16 MiB would save more, but a download could seldom hold two of them."""
+        is_plentiful = self._pool.free - PART_CHUNK - BODY_BUFFERS >= self._pool.size // 2
+        return PART_CHUNK if is_plentiful and (length or 0) >= 2 * PART_CHUNK else CHUNK_SIZE
+
     async def for_body(self, length: int | None, chunk_size: int = CHUNK_SIZE) -> None:
         """Wait for the memory that a body of this length needs, unless the request has its share.  Raises Busy."""
         if not self.held and (length is None or length > ALLOWANCE // 2):

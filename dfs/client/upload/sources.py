@@ -191,7 +191,7 @@ class StreamSource:
 
     def __init__(self, pull: Callable[[], Any], chunk_size: int) -> None:
         self._pull = pull
-        self._chunk_size = chunk_size
+        self.chunk_size = chunk_size
         self._rest = memoryview(b"")
         self._ended = False
         self._next = 0
@@ -202,8 +202,8 @@ class StreamSource:
         """Gather one chunk as segments of exactly READ bytes (the last one perhaps shorter)."""
         segments: list[bytes] = []
         gathered = 0
-        while gathered < self._chunk_size:
-            segment = await self._segment(min(READ, self._chunk_size - gathered))
+        while gathered < self.chunk_size:
+            segment = await self._segment(min(READ, self.chunk_size - gathered))
             if not segment:
                 break
             segments.append(segment)

@@ -23,7 +23,7 @@ from dfs.gateway.s3.checksums import Checksum
 from dfs.gateway.s3.errors import S3Error, number
 from dfs.gateway.s3.signature import ALGORITHM, UNSIGNED, ChunkVerifier, Signature
 from dfs.protocol.limits import MAX_MEDIUM, MAX_SMALL
-from dfs.protocol.values import CHECKSUM, CHUNK_SIZE, ETAG, Properties
+from dfs.protocol.values import CHECKSUM, ETAG, Properties
 from dfs.runtime.interfaces import IThreads
 
 BATCH = 1 << 20  # bytes that are hashed at once
@@ -145,7 +145,7 @@ class Payload:
         """For an upload.  A small or medium body is read now, so that it can travel together with others."""
         if self._length is not None and self._length <= MAX_MEDIUM:
             return b"".join([piece async for piece in self.pieces()])
-        return await self.stream(CHUNK_SIZE)
+        return await self.stream(self._request.share.chunk_size_for(self._length))
 
     async def stream(self, chunk_size: int) -> StreamSource:
         """For an upload with chunks of this size, once there is memory for it.  The source tells the announced length,

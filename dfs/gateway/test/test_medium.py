@@ -5,6 +5,7 @@ from hashlib import sha256
 from dfs.chunkserver.files.segment_format import MAX_PACKED
 from dfs.client.concurrency import gather
 from dfs.client.test.fakes import sample
+from dfs.gateway.memory import Share
 from dfs.gateway.test.simulated import BOX, GatewayCase
 from dfs.metaserver.cluster.feature_level import FeatureLevel
 from dfs.metaserver.requests import uploads
@@ -43,6 +44,18 @@ class MediumTests(GatewayCase):
         self.assertEqual(self.round_trip(MAX_PACKED), [True] * 3)
         self.assertEqual(self.round_trip(MAX_PACKED + 1), [False] * 3)
         self.assertEqual(self.round_trip(MAX_MEDIUM), [False] * 3)
+
+    def test_long_chunks(self):
+        """A body of 16 MiB gets chunks of 8 MiB, but not while half of the gateway's memory is taken."""
+        content, pool = sample(1 << 20) * 16, self.gateway.services.http.memory.users
+        self.s3.put_object(**BOX, Key="long", Body=content)
+        info = self.cluster.run(self.fs.stat("box/long"))
+        self.assertEqual((info.chunk_size, info.count), (8 << 20, 2))
+        self.assertTrue(self.get("long") == content)
+        share = Share(self.gateway.services.http.memory)
+        share.trust()
+        pool.free = pool.size // 2
+        self.assertEqual(share.chunk_size_for(1 << 30), 4 << 20)
 
     def test_one_log_entry(self):
         """Medium files that are under way at the same time take one log entry together."""
