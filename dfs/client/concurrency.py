@@ -7,8 +7,10 @@ from collections.abc import Callable, Coroutine, Iterable, Iterator
 from contextlib import contextmanager
 from typing import Any, TypeVar
 
-from twisted.internet.defer import Deferred, DeferredList, DeferredLock, DeferredSemaphore, gatherResults
+from twisted.internet.defer import Deferred, DeferredList, gatherResults
 from twisted.python.failure import Failure
+
+from dfs.runtime.locks import Lock, Semaphore
 
 T = TypeVar("T")
 
@@ -37,7 +39,7 @@ async def gather(reactor: Any, coroutines: Iterable[Coroutine[Deferred[Any], Any
         raise
 
 
-async def locked(lock: DeferredLock | DeferredSemaphore, work: Callable[[], Coroutine[Deferred[Any], Any, T]]) -> T:
+async def locked(lock: Lock | Semaphore, work: Callable[[], Coroutine[Deferred[Any], Any, T]]) -> T:
     """Do this while holding the lock.  A coroutine that is dropped (its program died) passes the lock to nobody."""
     await lock.acquire()
     try:
@@ -54,6 +56,7 @@ class ByteSemaphore:
 
     def __init__(self, size: int) -> None:
         self._size = self._free = size
+        self._is_giving = False
         self._waiting: deque[tuple[int, Deferred[None]]] = deque()
 
     def acquire(self, count: int) -> Deferred[None]:
@@ -73,10 +76,14 @@ class ByteSemaphore:
         self._give()  # those behind it may ask for less
 
     def _give(self) -> None:
+        if self._is_giving:  # by a caller further up, whose loop goes on; see dfs.runtime.locks
+            return
+        self._is_giving = True
         while self._waiting and self._waiting[0][0] <= self._free:
             count, waiting = self._waiting.popleft()
             self._free -= count
             waiting.callback(None)
+        self._is_giving = False
 
 
 def cancellable(inner: Deferred[T], unwanted: Callable[[T], object] = lambda _: None) -> Deferred[T]:

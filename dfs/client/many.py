@@ -13,7 +13,6 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from functools import partial
 
 from attrs import evolve, frozen
-from twisted.internet.defer import DeferredLock
 
 from dfs.client.concurrency import gather, locked
 from dfs.client.download.chunk_map import is_composed, retry_if_replaced
@@ -34,6 +33,7 @@ from dfs.protocol.errors import DFSError, FileExists, FileNotFound, Unavailable
 from dfs.protocol.limits import MAX_BATCH, MAX_SMALL, MAX_TOGETHER
 from dfs.protocol.messages import FileInfo, GetFile
 from dfs.protocol.values import NOTHING, Properties, file_digest
+from dfs.runtime.locks import Lock
 
 READ_AHEAD = 16
 """Local files read by one call on a thread."""
@@ -120,7 +120,7 @@ class UploadMany:
         self._pairs, self._options_for, self._skip_same = pairs, options_for, skip_same
         self._told, self._meter = told, meter
         self._ready: deque[LocalFile] = deque()
-        self._feeding, self._large = DeferredLock(), DeferredLock()
+        self._feeding, self._large = Lock(), Lock()
 
     async def run(self, parallel: int) -> None:
         """Returns when all were told of."""
@@ -237,7 +237,7 @@ class DownloadMany:
         self._infos, self._path_of = infos, path_of
         self._force, self._skip_same, self._sync = force, skip_same, sync
         self._told, self._meter = told, meter
-        self._feeding, self._large = DeferredLock(), DeferredLock()
+        self._feeding, self._large = Lock(), Lock()
         self._ready: deque[tuple[FileInfo, str]] = deque()
         self._writes: Coalescer[Write, bool | DFSError] = Coalescer(
             requests.context.runtime.reactor, self._write_all, lambda write: None, lambda write: len(write.content),

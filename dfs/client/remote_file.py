@@ -13,7 +13,7 @@ from contextlib import suppress
 from types import TracebackType
 from typing import Any, overload
 
-from twisted.internet.defer import CancelledError, Deferred, DeferredLock
+from twisted.internet.defer import CancelledError, Deferred
 
 from dfs.client.concurrency import gather, locked
 from dfs.client.destination import MemoryDestination, PieceDestination
@@ -27,6 +27,7 @@ from dfs.protocol.errors import DFSError, UnknownRequest
 from dfs.protocol.limits import MAX_BATCH
 from dfs.protocol.messages import ChunkInfo, FileInfo, GetFile, OpenRange, RangeOpened
 from dfs.protocol.values import PIECE
+from dfs.runtime.locks import Lock
 
 LARGEST_WINDOW = 4 << 20
 NO_END = 1 << 63  # no file is as long
@@ -133,7 +134,7 @@ class RemoteFile:
         self._only = only
         self._position = position
         self._ahead = ReadAhead(self._fetch, info.size)
-        self._lock = DeferredLock()  # each read goes on where the one before ended
+        self._lock = Lock()  # each read goes on where the one before ended
         self._closed = False
         self._chunks = ChunkMap(self._context, info, only, FRESH)
         self.info = info

@@ -8,8 +8,6 @@ from collections.abc import AsyncIterator, Awaitable, Callable, Iterable
 from contextlib import suppress
 from functools import partial
 
-from twisted.internet.defer import DeferredLock
-
 from dfs.client.concurrency import gather, locked
 from dfs.client.errors import BadName, LocalFileError
 from dfs.client.folders import is_marker, under
@@ -33,6 +31,7 @@ from dfs.protocol.messages import Done, FileInfo
 from dfs.protocol.messages.folders import RemoveFolder, top_folder
 from dfs.protocol.values import ANYTHING, NOTHING
 from dfs.runtime.interfaces import IThreads
+from dfs.runtime.locks import Lock
 
 AT_ONCE = 16
 """Small files in flight."""
@@ -175,7 +174,7 @@ class Trees:
     ) -> None:
         """Do it with every file; what is there no more needs nothing."""
         check_parallel(parallel)
-        feeding = DeferredLock()
+        feeding = Lock()
 
         async def work() -> None:
             while (info := await locked(feeding, partial(next_of, infos))) is not None:

@@ -2,14 +2,13 @@
 
 from __future__ import annotations
 
-from twisted.internet.defer import DeferredLock
-
 from dfs.client.admin.problems import problems
 from dfs.client.concurrency import locked
 from dfs.client.errors import DFSError
 from dfs.gateway.console.call import within
 from dfs.gateway.http import Request, Response
 from dfs.gateway.services import Services
+from dfs.runtime.locks import Lock
 
 LIVE = ("/health/live", "/minio/health/live")
 READY = ("/health", "/healthz", "/minio/health/ready", "/minio/health/cluster", "/minio/health/cluster/read")
@@ -26,7 +25,7 @@ def is_probe(request: Request) -> bool:
 class Probes:
     def __init__(self, services: Services) -> None:
         self._services = services
-        self._lock = DeferredLock()
+        self._lock = Lock()
         self._word, self._looked = "", float("-inf")
 
     async def respond(self, request: Request) -> Response:

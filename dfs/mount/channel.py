@@ -11,7 +11,7 @@ from functools import partial
 from itertools import islice
 from struct import Struct, iter_unpack, pack, unpack_from
 
-from twisted.internet.defer import CancelledError, Deferred, DeferredLock, succeed
+from twisted.internet.defer import CancelledError, Deferred, succeed
 from twisted.internet.interfaces import IReadDescriptor
 from twisted.python.failure import Failure
 from zope.interface import implementer
@@ -23,6 +23,7 @@ from dfs.mount.files import PASSED_ON
 from dfs.mount.inodes import Holding, Inode
 from dfs.mount.operations import AT_ONCE, BLOCK, LARGEST_WRITE, OPERATIONS, RENAME, RENAME2, WRITE, Operations, Request
 from dfs.runtime.interfaces import IThreads
+from dfs.runtime.locks import Lock
 
 REQUEST = Struct("=4xIQQIII4x")  # fuse_in_header: operation, its number, inode, uid, gid, pid
 ANSWER = Struct("=IiQ")  # fuse_out_header: length, -errno, the request's number
@@ -46,7 +47,7 @@ class Channel:
         self._inodes, self._reactor = operations.inodes, operations.inodes.reactor
         self._turns = ByteSemaphore(AT_ONCE)
         self._running: dict[int, Request] = {}
-        self._invalidating = DeferredLock()
+        self._invalidating = Lock()
         self._buffer: memoryview | None = None
         self._evict_at = MOST_INODES
         self._is_stopping = self._is_unmounted = False

@@ -24,7 +24,7 @@ from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
 
 from attrs import Factory, define, evolve, frozen
-from twisted.internet.defer import CancelledError, Deferred, DeferredLock
+from twisted.internet.defer import CancelledError, Deferred
 
 from dfs.client.api import Client
 from dfs.client.download.download import DOWNLOAD_PARALLEL
@@ -40,6 +40,7 @@ from dfs.protocol.messages import Access, Right, Source
 from dfs.protocol.redundancy import follows_policy
 from dfs.protocol.values import CHUNK_SIZE, S3_TIME, Properties, for_other_bytes
 from dfs.runtime.interfaces import IThreads
+from dfs.runtime.locks import Lock
 
 LARGEST_FILE = 1 << 43
 MOST_WRITERS = 64  # processes that are told apart for one file
@@ -108,7 +109,7 @@ class Handle:
     is_direct: bool
     reader: RemoteFile | None
     losses: int
-    lock: DeferredLock = Factory(DeferredLock)
+    lock: Lock = Factory(Lock)
 
 
 class Files:

@@ -24,11 +24,12 @@ from itertools import count
 from typing import Any
 
 from attrs import Factory, define, evolve
-from twisted.internet.defer import Deferred, DeferredLock
+from twisted.internet.defer import Deferred
 
 from dfs.client.concurrency import pause
 from dfs.protocol.messages import FileInfo
 from dfs.protocol.values import LINK, MAX_NAME, SPECIAL, Properties
+from dfs.runtime.locks import Lock
 
 OWNER = "dfs.owner"  # "uid:gid"; without it a file belongs to whoever mounts
 SPECIAL_TYPES = (modes.S_IFIFO, modes.S_IFSOCK, modes.S_IFCHR, modes.S_IFBLK)
@@ -106,7 +107,7 @@ class Dentry:
     part: str
     inodes: list[Inode] = Factory(list)
     is_removed: bool = False
-    lock: DeferredLock = Factory(DeferredLock)
+    lock: Lock = Factory(Lock)
 
     def detach(self) -> None:
         """Take it out of its folder."""

@@ -5,6 +5,7 @@
     interfaces.py      IThreads, ILane, and Runtime: what a server is given to run on
     real.py            the Runtime of production; threads.py: real threads; clock.py: a monotonic reactor
     ticker.py          calls at fixed intervals; timeout.py: deadlines; backoff.py: waiting before the next try
+    locks.py           a lock and a semaphore for long queues
     address.py         host and port; how to connect to them; names.py: looking host names up
     listening.py       where a server listens; tcp.py: what the kernel knows of a connection
     local_cluster.py   the cluster that `dfs cluster up` has started

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from twisted.internet.defer import DeferredLock
 from twisted.logger import Logger
 
 from dfs.chunkserver.files import numbers as number_files
 from dfs.chunkserver.files.numbers import RANGE, NumberRange
 from dfs.chunkserver.store.disk import StoreDisk
+from dfs.runtime.locks import Lock
 
 _log = Logger()
 
@@ -18,7 +18,7 @@ class Numbers:
     def __init__(self, disk: StoreDisk) -> None:
         self._disk, self._path = disk, disk.layout.numbers
         self._range = NumberRange(0, 0)
-        self._extending = DeferredLock()
+        self._extending = Lock()
 
     async def open(self, highest: int) -> None:
         """Go on after every number that may ever have been given.  Raises DFSError.

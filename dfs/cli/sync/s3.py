@@ -10,7 +10,6 @@ from datetime import UTC, datetime, timedelta
 from functools import partial
 
 from attrs import Factory, frozen
-from twisted.internet.defer import DeferredLock
 
 from dfs.cli.files.tally import at_once
 from dfs.cli.sync import objects
@@ -26,6 +25,7 @@ from dfs.client.upload.begin import LARGE_CHUNK_SIZE, LARGE_FILE
 from dfs.gateway.s3.metadata import properties_of
 from dfs.protocol.messages import FileInfo
 from dfs.protocol.values import Properties
+from dfs.runtime.locks import Lock
 from dfs.runtime.options import CHUNK_SIZE, REPLICATION
 
 PIECE = 4 << 20
@@ -63,7 +63,7 @@ class BucketRoute(Route):
         """Copy one file; its size."""
 
     async def transfer(self, changes: AsyncIterator[Change], told: OnFileDone, progress: Observer) -> None:
-        reactor, feeding = self.runtime.reactor, DeferredLock()
+        reactor, feeding = self.runtime.reactor, Lock()
         meter = Meter(reactor.seconds, None, progress)
 
         async def take() -> Change | None:

@@ -4,14 +4,13 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 
-from twisted.internet.defer import DeferredLock
-
 from dfs.client.concurrency import locked
 from dfs.protocol.errors import UnknownRequest
 from dfs.protocol.messages import FolderPolicy, GetPolicy
 from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.redundancy import DEFAULT_COPIES, Policy, follows_policy
 from dfs.protocol.values import CopiesChosenBy, FileSpec
+from dfs.runtime.locks import Lock
 
 FRESH = 10.0  # seconds for which a policy is trusted; the cluster converts what was written under a former one
 MOST = 1024  # folders that are remembered
@@ -25,7 +24,7 @@ class Policies:
     ) -> None:
         self._seconds, self._ask = seconds, ask
         self._known: dict[str, tuple[float, Policy | None]] = {}
-        self._asking = DeferredLock()
+        self._asking = Lock()
 
     async def copies(self, name: str, asked: int | None) -> tuple[int, FileSpec | None]:
         """The copies of a new file, and a spec that says who chose them where the cluster would guess it wrongly."""

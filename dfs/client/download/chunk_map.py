@@ -13,8 +13,6 @@ from collections.abc import Awaitable, Callable, Sequence
 from contextlib import suppress
 from typing import TypeVar
 
-from twisted.internet.defer import DeferredLock
-
 from dfs.client.concurrency import locked
 from dfs.client.context import Context
 from dfs.client.download.replicas import ChunkRange
@@ -33,6 +31,7 @@ from dfs.protocol.messages import (
     ShownBy,
 )
 from dfs.protocol.values import NO_DIGEST, FileId, extended_digest
+from dfs.runtime.locks import Lock
 
 PAGE = 64  # chunks that are listed at once; as many such pages are kept
 EXTENTS = 256  # extents that are listed at once
@@ -89,7 +88,7 @@ class ChunkMap:
         self, context: Context, info: FileInfo, only: ChunkInfo | None = None, fresh: float = math.inf
     ) -> None:
         self.info = info
-        self.lock = DeferredLock()  # held during a lookup, so that readers share its answer
+        self.lock = Lock()  # held during a lookup, so that readers share its answer
         self._context, self._fresh = context, fresh
         self._extents: Sequence[Extent] = () if is_composed(info) else (Extent(0, info.size, 0, info),)
         self._pages: dict[FileId, tuple[float, dict[int, ChunkInfo]]] = {}  # by content: when listed, and what

@@ -15,7 +15,7 @@ import os
 import threading
 from contextlib import suppress
 
-from twisted.internet.defer import CancelledError, DeferredSemaphore
+from twisted.internet.defer import CancelledError
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
@@ -29,6 +29,7 @@ from dfs.protocol.security.credentials import Credential
 from dfs.protocol.short_circuit import ReaderProof, encode_question, proof_of, socket_name
 from dfs.protocol.values import ChunkRef, FileId
 from dfs.runtime.interfaces import Runtime
+from dfs.runtime.locks import Semaphore
 
 _log = Logger()
 
@@ -105,7 +106,7 @@ class ShortCircuit:
         self._runtime, self._files = runtime, files
         self._answer_timeout, self._idle_timeout = answer_timeout, idle_timeout
         self._held_off: dict[str, float] = {}  # until when
-        self._places = DeferredSemaphore(AT_ONCE)
+        self._places = Semaphore(AT_ONCE)
         self._hangs = False
         self._threads = 0  # at work for us, also for reads that were given up
 

@@ -4,12 +4,11 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
-from twisted.internet.defer import DeferredLock
-
 from dfs.client.concurrency import locked
 from dfs.client.context import Context
 from dfs.protocol.errors import InternalError
 from dfs.protocol.messages import AllocateChunks, Placement, Placements, Preference, ReplaceChunk, UploadGranted
+from dfs.runtime.locks import Lock
 
 AHEAD = 16  # indexes asked for at once
 
@@ -24,7 +23,7 @@ class PlacementsAhead:
         self._context = context
         self._granted = granted
         self._count = count
-        self._lock = DeferredLock()
+        self._lock = Lock()
         self._known: dict[int, Placement] = {}
         self._keep(granted.placements)
 

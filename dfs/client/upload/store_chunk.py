@@ -11,7 +11,6 @@ from collections.abc import Collection
 from functools import partial
 
 from attrs import evolve, frozen
-from twisted.internet.defer import DeferredSemaphore
 
 from dfs.client.concurrency import every, locked
 from dfs.client.context import Context
@@ -39,6 +38,7 @@ from dfs.protocol.errors import (
 from dfs.protocol.interfaces import IConnection
 from dfs.protocol.messages import ChunkWritten, CommittedChunk, Placement, PutLabelled, UploadGranted
 from dfs.protocol.values import Description, Label
+from dfs.runtime.locks import Semaphore
 
 #: No other place mends these.  All else is tried again until patience ends; Forbidden too, for grants expire.
 FINAL = (
@@ -88,7 +88,7 @@ class ChunkUploader:
         self._label = Label(name, granted.size, granted.chunk_size, granted.replication)
         self._durable = durable
         self._meter = meter
-        self._senders = DeferredSemaphore(senders)
+        self._senders = Semaphore(senders)
         self._placements = PlacementsAhead(context, granted, count)
         self._servers = KnownServers(context)
         self._takes_preference = True  # false once the leader turned out to be older

@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable
 from typing import Any
 
 from attrs import evolve
-from twisted.internet.defer import Deferred, DeferredLock
+from twisted.internet.defer import Deferred
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
@@ -28,6 +28,7 @@ from dfs.protocol.errors import DFSError, StaleEpoch, UploadGone
 from dfs.protocol.limits import MAX_SMALL
 from dfs.protocol.messages import CommitFile, CommittedChunk, FileInfo, Lease, RenewLease, UploadGranted
 from dfs.protocol.values import MAX_CHUNK_SIZE, file_digest, label_name
+from dfs.runtime.locks import Lock
 
 _log = Logger()
 
@@ -63,7 +64,7 @@ class Upload:
         self._granted = granted
         self._storing = ChunkUploader(context, name, granted, count, durable, meter, senders)
         self._hashes: dict[int, bytes] = {}
-        self._taking = DeferredLock()
+        self._taking = Lock()
         self._first: ChunkBody | None = None  # read before the workers began
         self.size = 0
         self.sent = 0

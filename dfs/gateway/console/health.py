@@ -6,7 +6,6 @@ import shlex
 from contextlib import suppress
 
 from attrs import asdict
-from twisted.internet.defer import DeferredLock
 
 from dfs.client.admin.status import failed_servers
 from dfs.client.admin.whatif import WhatIf
@@ -19,6 +18,7 @@ from dfs.gateway.http import HttpError
 from dfs.gateway.services import Services
 from dfs.protocol.errors import DFSError, Unavailable, UnknownRequest
 from dfs.protocol.messages import NodeChange
+from dfs.runtime.locks import Lock
 from dfs.runtime.units import format_size
 
 FRESH = 0.5  # seconds for which a look is used again
@@ -31,7 +31,7 @@ MAX_SURVEYED = 200_000
 class Health:
     def __init__(self, services: Services) -> None:
         self._services = services
-        self._lock = DeferredLock()
+        self._lock = Lock()
         self._document: Document = {}
         self._looked = float("-inf")
 

@@ -13,7 +13,7 @@ from enum import Enum
 from typing import Any
 
 from attrs import asdict
-from twisted.internet.defer import Deferred, DeferredLock
+from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IDelayedCall
 from twisted.logger import Logger
 
@@ -23,6 +23,7 @@ from dfs.protocol.messages import FileInfo, NewKey, Operation, RevokeKeys
 from dfs.protocol.messages.rights import Rank, Rights
 from dfs.protocol.security.logins import access_key_id
 from dfs.runtime.interfaces import Runtime
+from dfs.runtime.locks import Lock
 
 _log = Logger()
 
@@ -44,7 +45,7 @@ class AuditLog:
         self._waiting: list[tuple[float, Line]] = []
         self._length = self._strangers = self._left_out = 0
         self._timer: IDelayedCall | None = None
-        self._writing = DeferredLock()
+        self._writing = Lock()
         self._stopped = not size
 
     def note(self, line: Line, is_stranger: bool = False) -> None:

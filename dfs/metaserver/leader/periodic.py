@@ -9,12 +9,13 @@ from __future__ import annotations
 from collections.abc import Callable, Coroutine
 from typing import Any
 
-from twisted.internet.defer import CancelledError, Deferred, DeferredLock
+from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.interfaces import IReactorTime
 from twisted.logger import Logger
 
 from dfs.protocol.errors import DFSError
 from dfs.raft.errors import RaftError
+from dfs.runtime.locks import Lock
 from dfs.runtime.ticker import ROUNDING
 
 _log = Logger()
@@ -32,7 +33,7 @@ class Periodic:
         self._clock = clock
         self._interval = interval
         self._round = round
-        self._turn = DeferredLock()
+        self._turn = Lock()
         self._loop: Deferred[None] | None = None
         self._pause: Deferred[None] | None = None
         self._is_woken = False

@@ -13,7 +13,6 @@ from collections.abc import Callable
 from typing import TypeVar
 
 from attrs import evolve
-from twisted.internet.defer import DeferredLock
 
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.apply import commands
@@ -56,6 +55,7 @@ from dfs.protocol.values import (
     check_name,
     label_name,
 )
+from dfs.runtime.locks import Lock
 
 Placed = TypeVar("Placed", UploadGranted, Placements)
 MAX_LIFE = (1 << 32) - 1  # of a range of ids, in seconds
@@ -67,7 +67,7 @@ class UploadRequests:
     def __init__(self, services: Services, leading: Callable[[], Leader]) -> None:
         self._services, self._database = services, services.database
         self._leading = leading
-        self._reserving = DeferredLock()  # requests that need a new range at the same time share one
+        self._reserving = Lock()  # requests that need a new range at the same time share one
 
     async def create(self, peer: PeerInfo, request: m.CreateUpload) -> UploadGranted:
         leader = self._leading()

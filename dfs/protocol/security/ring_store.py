@@ -13,7 +13,6 @@ from itertools import product
 from typing import Annotated
 
 from attrs import frozen
-from twisted.internet.defer import DeferredLock
 from twisted.logger import Logger
 
 from dfs.codec.compile import Codec, Malformed
@@ -26,6 +25,7 @@ from dfs.protocol.security.keys import KeyRing, replace_file
 from dfs.protocol.security.noise import CipherState, NotAuthentic
 from dfs.protocol.security.ring import Ring
 from dfs.runtime.interfaces import Runtime
+from dfs.runtime.locks import Lock
 
 _log = Logger()
 
@@ -59,7 +59,7 @@ class RingStore:
         self.changed: Callable[[Container[int]], None] = lambda held: None
         self._runtime, self._disk, self._path = runtime, disk, f"{folder}/{FILE_NAME}"
         self._openers = list(self.keys.secrets.values())
-        self._writing = DeferredLock()
+        self._writing = Lock()
 
     def load(self) -> None:
         """At the start; blocks.  A node whose stored ring is lost asks the others, while its key is valid."""

@@ -1,0 +1,35 @@
+"""Twisted's lock and semaphore, made safe for long queues.
+
+``DeferredLock.release`` runs the next holder inside the call.  If each holder finishes at once, as when the first has
+filled a cache for the others, the stack grows with the queue.  After about a hundred waiters a RecursionError is lost
+in a callback, and the rest wait for ever.  Here a release that happens inside another is carried out by its loop.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from twisted.internet.defer import DeferredLock, DeferredSemaphore  # noqa: TID251
+
+
+class _Releases:
+    _due = 0
+
+    def _in_turn(self, release: Callable[[], None]) -> None:
+        self._due += 1
+        if self._due == 1:
+            while self._due:
+                try:
+                    release()
+                finally:
+                    self._due -= 1
+
+
+class Lock(_Releases, DeferredLock):
+    def release(self) -> None:
+        self._in_turn(super().release)
+
+
+class Semaphore(_Releases, DeferredSemaphore):
+    def release(self) -> None:
+        self._in_turn(super().release)
