@@ -1,7 +1,8 @@
 """Reed-Solomon coding."""
 
+import hashlib
 import platform
-from itertools import combinations
+from itertools import combinations, product
 from random import Random
 
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
@@ -28,6 +29,17 @@ class ErasureTests(SynchronousTestCase):
                 for multiply in (erasure.portable, erasure.fastest()):
                     slices = erasure.decode({position: shards[position] for position in kept}, multiply)
                     self.assertEqual(erasure.joined(slices, len(chunk)), chunk)
+
+    def test_proof(self):
+        """A proof fails if any shard is wrong in any byte, also a parity shard or the padding."""
+        chunk = Random(2).randbytes(10)
+        known, shards = (10, hashlib.sha256(chunk).digest()), erasure.encode(chunk, 4, range(6))
+        self.assertTrue(erasure.is_proven(shards, 4, *known))
+        for position, at in product(range(6), range(3)):
+            wrong = [bytearray(each) for each in shards]
+            wrong[position][at] ^= 1
+            self.assertFalse(erasure.is_proven(wrong, 4, *known), (position, at))
+        self.assertFalse(erasure.is_proven(erasure.encode(chunk + b"ab", 4, range(6)), 4, *known))
 
     def test_unequal_shards(self):
         """Shards of different lengths never reach the C library."""

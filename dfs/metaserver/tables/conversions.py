@@ -35,15 +35,10 @@ def policies(store: IKeyValueStore, after: str | None) -> tuple[list[FolderPolic
     return found, page[-1][0] if len(page) == queries.MAX_PAGE else None
 
 
-def _follows(file: FileRecord) -> bool:
-    """Files in the trash are not worth converting."""
-    return follows_policy(file.replication, file.spec) and file.state is not FileState.TRASHED
-
-
 def goal_of(file: FileRecord, index: int, chunk: ChunkRecord, policy: Policy | None) -> Policy:
     """How the chunk is to be stored.  Without a policy it stays as it is."""
     scheme = chunk.scheme or Scheme.copies(file.replication)
-    if policy is not None and _follows(file):
+    if policy is not None and follows_policy(file.replication, file.spec):
         is_coded = policy.scheme.is_coded and can_be_coded(index, chunk.length, file.name)
         scheme = policy.scheme if is_coded else Scheme.copies(file.replication)
     return policy if policy is not None and policy.scheme == scheme else Policy(scheme, scheme.pieces)
@@ -122,8 +117,10 @@ def walk(store: IKeyValueStore, start: Key, is_one_file: bool) -> Walked:
         if rows <= 0:
             found.next = file_id, first
             break
+        if is_one_file and file.state is FileState.TRASHED:  # it was short-lived, and will probably be purged soon
+            break
         rows -= 1
-        if not first and policy is not None and _follows(file) and _needs_recount(store, file_id, file, policy.scheme):
+        if not first and policy is not None and _needs_recount(store, file_id, file, policy.scheme):
             found.recounted.append((file_id, file.count, policy.scheme.written_copies))
         last = min(file.count, first + ROWS) if min(file.size, file.chunk_size) > PIECE else 0
         for index, chunk in queries.chunks_page(store, file_id, first, last - first) if first < last else ():
@@ -146,7 +143,7 @@ def _has_spare_pieces(store: IKeyValueStore, file_id: int, index: int, chunk: Ch
 
 def _needs_recount(store: IKeyValueStore, file_id: int, file: FileRecord, scheme: Scheme) -> bool:
     """A file whose every chunk is about to be coded gets no further copies first."""
-    if file.replication == scheme.written_copies:
+    if file.replication == scheme.written_copies or not follows_policy(file.replication, file.spec):
         return False
     last = queries.chunk(store, file_id, file.count - 1) if scheme.is_coded and file.count else None
     return last is None or last.scheme is not None or not can_be_coded(file.count - 1, last.length, file.name)

@@ -18,6 +18,7 @@ Coded chunks have invariants of their own: :mod:`dfs.simulation.checks.shards`.
 from __future__ import annotations
 
 import hashlib
+from collections.abc import Container
 
 from dfs.chunkserver.files.paths import Layout
 from dfs.metaserver.server import MetaServer
@@ -72,7 +73,7 @@ class DurabilityCheck:
         self._applied: dict[str, tuple[RaftCore, int]] = {}
         self._hashes: dict[int, tuple[str, bytes]] = {}
         self._watching = False
-        self.damaged: set[str] = set()
+        self.damaged: Container[str] = ()
         self._shards = ShardCheck(lambda: list(cluster.chunks), self.holds, self._content)
         self._newest, self._shards_due = 0, 0.0
 

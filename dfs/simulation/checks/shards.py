@@ -53,10 +53,10 @@ class ShardCheck:
                         return f"{shard} is recorded on {name}, whose disk does not hold it"
                 if holder := next((name for name in nodes if self._holds(name, shard)), None):
                     holders[position_of(shard.index)] = holder
-            if len(holders) < coded.scheme.data:
+            if len(holders) + sum(name in damaged for name in nodes) < coded.scheme.data:
                 return f"only the shards {sorted(holders)} are left beside {shards[0]}"
             hashes = tuple(shard.record.sha256 for shard in shards if shard.record.committed)
-            if hashes not in self._computed:
+            if len(holders) >= coded.scheme.data and hashes not in self._computed:
                 self._computed.add(hashes)
                 found = {at: self._read(holders[at], shards[at]) or b"" for at in list(holders)[: coded.scheme.data]}
                 if wrong := _wrong(shards, found, coded):

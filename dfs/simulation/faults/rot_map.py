@@ -51,17 +51,20 @@ class RotMap:
 
     :ivar spots: present damage to servers' own files, by the server's name.
     :ivar spoilt: names of the servers where anything was ever damaged; ``unread``: where reads ever failed.
+    :ivar has_one_victim: all chunks rot on the same server, because the shards of one chunk have different ids.
     """
 
     def __init__(self, cluster: SimulatedCluster) -> None:
         self.spots: dict[str, Spot] = {}
         self.spoilt: dict[str, None] = {}
         self.unread: dict[str, None] = {}
+        self.has_one_victim = False
         self._cluster = cluster
         self._names = sorted(cluster.chunks)  # the first ones: who is another's victim never changes
 
     def victim(self, chunk: str) -> str:
         """The only chunk server whose copies of a chunk (its id in hex) may be damaged."""
+        chunk = "" if self.has_one_victim else chunk
         digest = hashlib.sha256(f"{self._cluster.world.seed}:{chunk}".encode()).digest()
         return self._names[int.from_bytes(digest[:4], "big") % len(self._names)]
 

@@ -141,7 +141,7 @@ async def repaired(env: Environment) -> None:
     await converted(env)
     shard = coded(env)[0][0]
     name = nodes(env)[shard.record.nodes[0]].name
-    env.durability.damaged.add(name)
+    env.durability.damaged = {name}
     file_name = env.durability.path(shard).rpartition("/")[2].removesuffix(".chunk")
     (replica,) = [each for each in env.replicas.stored(name) if each.name == file_name]
     replica.rot(env.cluster.chunks[name].host.disk, 7)
@@ -198,6 +198,12 @@ async def wait_for(env: Environment, predicate: Callable[[], bool]) -> None:
         await env.sleep(0.05)
 
 
+async def plainly(env: Environment) -> None:
+    """Nothing fails, unless a test makes it."""
+    await env.put("d/odd", CHUNK + 70_001)
+    await converted(env, "2+2")
+
+
 async def disk_fills(env: Environment) -> None:
     """A disk is full while chunks are coded: they keep their copies, and the cluster says why, until there is room."""
     await fill(env)
@@ -245,6 +251,7 @@ SCENARIOS = (
     Scenario("S61", "a folder changes its scheme", there_and_back, SIX),
     Scenario("S62", "shards are repaired and moved", repaired, SEVEN),
     Scenario("S63", "conversions through crashes", through_crashes, evolve(SIX, meta_nodes=3)),
+    Scenario("S63", "a folder is coded", plainly, evolve(SIX, chunk_servers=4)),
     Scenario("S63", "a disk fills during coding", disk_fills, SIX),
     Scenario("S64", "a rebuild from shards", rebuilt_from_shards, SIX),
 )

@@ -21,7 +21,11 @@ election takes two, and is never over where they take longer than the time-out (
 
 
 def plan_of(seed: int) -> Plan:
-    """The plan that a seed draws."""
+    """The plan that a seed draws.  Every fifth seed uses erasure coding."""
+    return with_coding(_plan_of(seed)) if seed % 5 == 4 else _plan_of(seed)
+
+
+def _plan_of(seed: int) -> Plan:
     dice = Dice(World(seed).random("plan"))
     settings = draw_settings(dice)
     plan = Plan(
@@ -44,6 +48,12 @@ def plan_of(seed: int) -> Plan:
         settings = evolve(settings, keep_deleted=dice.pick([0.0, 3.0, 3.0]))
     plan = evolve(plan, past_changers=Dice(World(seed).random("history")).pick([0, 0, 2]))
     return evolve(plan, settings=settings, changers=changers, folder_changers=dice.pick([0, 0, 2, 0]))
+
+
+def with_coding(plan: Plan) -> Plan:
+    """The same with chunks that are large enough to be coded, and enough servers."""
+    settings = evolve(plan.settings, chunk_size=128 << 10, chunk_servers=max(5, plan.settings.chunk_servers))
+    return evolve(plan, settings=settings, small=False, codes=True)
 
 
 def draw_settings(dice: Dice) -> ClusterSettings:

@@ -43,6 +43,7 @@ class Plan:
     :ivar changers: further clients, those of :mod:`dfs.simulation.workload.changes`.
     :ivar folder_changers: and those of :mod:`dfs.simulation.workload.folders`.
     :ivar past_changers: and those of :mod:`dfs.simulation.workload.history`.
+    :ivar codes: an operator changes the scheme of erasure coding (:mod:`dfs.simulation.workload.redundancy`).
     :ivar latency: of every link, in seconds at least; up to as much again is drawn for each packet.
     """
 
@@ -61,6 +62,7 @@ class Plan:
     keep: frozenset[int] | None = None
     changers: int = 0
     folder_changers: int = 0
+    codes: bool = False
     past_changers: int = 0
 
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 
 import hashlib
 import time
-from collections import Counter
+from collections import ChainMap, Counter
 from collections.abc import AsyncIterator, Awaitable, Callable, Coroutine
 from typing import Any
 
@@ -34,6 +34,7 @@ from dfs.simulation.workload.draw import plan_of
 from dfs.simulation.workload.folders import FolderChanges
 from dfs.simulation.workload.history import HistoryChanges
 from dfs.simulation.workload.plan import REQUESTS, Plan, Result, result_of
+from dfs.simulation.workload.redundancy import change_schemes, settle_scheme
 from dfs.simulation.world.dice import Dice
 from dfs.simulation.world.host import TimedOut, World
 
@@ -61,6 +62,9 @@ class Workload:
         self.changes = Changes(self.faults.context, self.durability.violated)
         self.folders = FolderChanges(self.durability.violated)
         self.past = HistoryChanges(self.durability.violated)
+        rot_map, context = self.faults.rot_map, self.faults.context
+        rot_map.has_one_victim = plan.codes
+        self.durability.damaged = ChainMap(rot_map.spoilt, rot_map.unread, context.retired)
         self.counts: Counter[str] = Counter()
         self._active = True
         self._contents: dict[bytes, str] = {}  # what metadata says of a content, and its SHA-256
@@ -83,10 +87,15 @@ class Workload:
         made = [cluster.client(dice.chance(self.plan.any_member)) for _ in range(self.plan.clients)]
         clients = [Deferred.fromCoroutine(self._live(client)) for client in made]
         clients += [Deferred.fromCoroutine(self._change(cluster.client(), work)) for work in works]
+        if self.plan.codes:
+            changing = change_schemes(cluster.client(), Dice(self.world.random("schemes")), lambda: self._active)
+            clients.append(Deferred.fromCoroutine(changing))
         await self.faults.run(self.plan.seconds)
         self.faults.heal()
         self._active = False
         await gatherResults(clients, consumeErrors=True)
+        if self.plan.codes:
+            await settle_scheme(cluster.client())
         await self.faults.operator.finish()
         await self.faults.node_admin.finish()
         reader = cluster.client()

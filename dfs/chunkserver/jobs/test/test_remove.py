@@ -75,6 +75,15 @@ class RemovingTests(SynchronousTestCase):
             self.assertFalse(self.cluster.holds(1, chunk(1)))
             self.assertEqual([one.reason for one in self.store.quarantine.all()], ["surplus"])
 
+    def test_recoded(self) -> None:
+        """S63: a copy that shards have replaced is deleted at once; the same order spares a copy that was made anew."""
+        removal = self.removal(kind=RemovalKind.RECODED)
+        self.assertEqual(self.order(m.JobKind.TRIM, removal).code, 0)
+        self.assertEqual((self.cluster.holds(1, chunk(1)), len(self.store.quarantine)), (False, 0))
+        self.cluster.put(chunk(1), CONTENT, self.cluster.targets(1), quorum=1)
+        self.assertEqual(self.order(m.JobKind.TRIM, removal).code, Forbidden.code)
+        self.assertTrue(self.cluster.holds(1, chunk(1)))
+
     def test_refused(self) -> None:
         """S16, S17: nothing goes without leave, on another cluster's word, after its time, for another node, number or
         replica, from a former leader, without survivors or without evidence."""

@@ -1,5 +1,6 @@
 """Erasure coding in a simulated cluster."""
 
+from dfs.codec import erasure
 from dfs.simulation.scenarios.test.case import ScenarioCase
 
 
@@ -27,3 +28,18 @@ class CodingScenarios(ScenarioCase):
     def test_rebuild(self):
         """A multipart object comes back after all metadata and two disks are lost (S64)."""
         self.play("S64", "a rebuild from shards")
+
+    def test_coder_with_bad_memory(self):
+        """Shards that were made wrongly fail their proof; the copies stay, and the chunk is coded again (S63)."""
+        encode, spoilt = erasure.encode, []
+
+        def wrongly(chunk, k, positions, multiply=None):
+            shards = encode(chunk, k, positions, multiply)
+            if multiply is None and len(spoilt) < 2:
+                spoilt.append(chunk)
+                shards[-1] = bytes(len(shards[-1]))
+            return shards
+
+        self.patch(erasure, "encode", wrongly)
+        self.play("S63", "a folder is coded")
+        self.assertEqual(len(spoilt), 2)

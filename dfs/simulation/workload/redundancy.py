@@ -1,0 +1,36 @@
+"""An operator who changes the cluster's scheme again and again while files are stored and things fail."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from dfs.client.errors import DFSError
+from dfs.simulation.cluster.cluster import ClusterClient, HostDown
+from dfs.simulation.world.dice import Dice
+
+SCHEMES = ("2+2", "3+2", "4+2", "3")
+"""Each survives two lost disks, as the faults assume of copies."""
+
+LAST = "2+2"
+"""It fits the fewest servers that the faults leave."""
+
+
+async def change_schemes(client: ClusterClient, dice: Dice, is_active: Callable[[], bool]) -> None:
+    """Until the faults end.  Many of the schemes are refused, because the cluster is too small."""
+    while is_active():
+        await _set(client, dice.pick(SCHEMES))
+        await client.cluster.sleep(dice.pick([0.3, 2.0, 5.0]))
+
+
+async def settle_scheme(client: ClusterClient) -> None:
+    """Set one that can be reached."""
+    while not await _set(client, LAST):
+        await client.cluster.sleep(1.0)
+
+
+async def _set(client: ClusterClient, scheme: str) -> bool:
+    try:
+        await client.run((await client.enter()).folders.set_redundancy("", scheme))
+    except (DFSError, HostDown):
+        return False
+    return True
