@@ -205,6 +205,8 @@ class Conversion:
     async def _read(self) -> Pieces | None:
         chunk = await self._database.look(conversions.pieces, *self._key)
         self._leader.check()
+        if chunk is not None and chunk.goal.scheme != chunk.scheme:  # an event queues a chunk without its length
+            self._state.offer(self._key, chunk.chunk.length)
         return chunk
 
     async def _write(self, chunk: Pieces) -> str:

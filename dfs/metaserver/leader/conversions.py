@@ -65,11 +65,11 @@ class Conversions:
 
     def offer(self, key: Key, length: int = 0) -> bool:
         """The chunk may need work.  Returns whether it is queued."""
-        if key not in self.running and (key in self.waiting or len(self.waiting) < MAX_WAITING):
-            self.waiting[key] = max(length, self.waiting.get(key, 0))
-        elif key not in self.running:
+        queue = self.running if key in self.running else self.waiting
+        if queue is self.waiting and key not in queue and len(queue) >= MAX_WAITING:
             self.is_incomplete, self._rest = True, SOONEST
             return False
+        queue[key] = max(length, queue.get(key, 0))
         return True
 
     def file_committed(self, file_id: int, now: float) -> None:

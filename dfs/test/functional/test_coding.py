@@ -1,6 +1,7 @@
 """Erasure coding on real processes."""
 
 import os
+from contextlib import suppress
 
 from dfs.test.functional.cluster import RealClusterCase
 
@@ -12,8 +13,11 @@ class CodingTests(RealClusterCase):
 
     def stored(self):
         """Bytes of the chunk files on all disks."""
-        names = [name for name in self.pids() if name.startswith("chunk")]
-        return sum(os.path.getsize(path) for name in names for path in self.chunk_files(name))
+        total = 0
+        for path in (path for name in self.pids() if name.startswith("chunk") for path in self.chunk_files(name)):
+            with suppress(FileNotFoundError):  # deleted since it was listed
+                total += os.path.getsize(path)
+        return total
 
     def schemes(self, name):
         return {chunk.get("scheme", "copies") for chunk in self.document("stat", "--name", name)["chunks"]}
@@ -32,7 +36,7 @@ class CodingTests(RealClusterCase):
         self.kill(*self.pids())
         self.heal()
         self.assertIn("No file waits", self.dfs("redundancy", "--wait"))
-        self.assertEqual(self.schemes("media/big"), {"4+2"})
+        self.assertEqual(self.schemes("media/big"), {"4+2"}, self.dfs("stat", "--name", "media/big"))
         self.until(lambda: self.stored() <= 1.55 * os.path.getsize(path), "the end of the copies", 120)
         self.dfs("fsck", "--deep")
         self.kill("chunk-2", "chunk-5")
