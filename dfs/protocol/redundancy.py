@@ -76,6 +76,11 @@ class Scheme:
         return f"{self.data}+{self.parity}" if self.is_coded else f"{self.pieces} cop{'ies' if self.parity else 'y'}"
 
     @property
+    def word(self) -> str:
+        """As :meth:`parse` reads it."""
+        return str(self) if self.is_coded else str(self.pieces)
+
+    @property
     def is_coded(self) -> bool:
         return self.data > 1
 

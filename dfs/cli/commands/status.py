@@ -10,9 +10,10 @@ from dfs.cli.commands.exposure import exposure, exposure_lines
 from dfs.cli.connect import folder_login
 from dfs.cli.output import count, print_json, printable, table
 from dfs.client.admin.problems import problems
-from dfs.client.admin.status import disk_state
+from dfs.client.admin.status import disk_state, folder_schemes, has_shards
 from dfs.client.admin.status import status as status
 from dfs.client.logins import Login
+from dfs.protocol.redundancy import DEFAULT_COPIES, Scheme
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.units import format_duration, format_size
 
@@ -30,8 +31,11 @@ def repair(document: dict[str, Any]) -> str:
         return "nothing to do as far as known, still counting" if is_counting else "nothing to do"
     chunks = f"{count(debt['chunks'], 'chunk')} ({format_size(debt['bytes'])})"
     parts = [f"{chunks} with too few copies, {debt['single_copy']} with only one"]
+    if has_shards(document):
+        missing = f"missing copies and shards: {debt['chunks']} ({format_size(debt['bytes'])})"
+        parts = [f"{missing}, {debt['single_copy']} of chunks that can lose no more"]
     if debt.get("no_copy"):
-        parts.append(f"{debt['no_copy']} WITH NONE")
+        parts.append(f"{debt['no_copy']} {'OF UNREADABLE CHUNKS' if has_shards(document) else 'WITH NONE'}")
     if healing is None:
         return parts[0]
     if healing["aside"]:
@@ -40,6 +44,25 @@ def repair(document: dict[str, Any]) -> str:
     how_long = "time to go unknown" if left is None else f"about {format_duration(left)} to go"
     line = f"{', '.join(parts)}; copying {format_size(healing['rate'])}/s, {how_long}"
     return f"{line}; limited by: {healing['limit']}" if healing["limit"] else line
+
+
+def redundancy_lines(document: dict[str, Any]) -> list[str]:
+    """Nothing for a cluster without policies that is too small to gain by one."""
+    if "redundancy" not in document:
+        return []
+    found, schemes = document["redundancy"], folder_schemes(document)
+    default, advised = schemes.get("/", Scheme.copies(DEFAULT_COPIES)), Scheme.parse(found["advised"])
+    parts = [f"as {default}"]
+    if others := len(schemes.keys() - {"/"}):
+        parts.append(f"{count(others, 'folder')} set separately")
+    if found["waiting_bytes"]:
+        why = f" ({printable(found['obstacle'])})" if found["obstacle"] else ""
+        parts.append(f"{format_size(found['waiting_bytes'])} wait for their conversion{why}")
+    is_cheaper = advised.overhead < default.overhead and advised.parity >= default.parity
+    if is_better := advised.is_coded and (is_cheaper or (default.is_coded and advised.parity > default.parity)):
+        gain = f"take {1 - advised.overhead / default.overhead:.0%} less space" if is_cheaper else "be safer"
+        parts.append(f"`dfs redundancy / {advised}` would {gain}")
+    return [f"stored  {'; '.join(parts)}"] if schemes or is_better else []
 
 
 def leader_line(document: dict[str, Any]) -> str:
@@ -95,6 +118,7 @@ def show(document: dict[str, Any]) -> str:
         leader_line(document),
         f"files   {document['files']}, {format_size(document['bytes'])}",
         f"repair  {repair(document)}",
+        *redundancy_lines(document),
     ]
     if document.get("protected") is not None:
         lines.append(f"access  protected; you are {document['user']}" if document["protected"] else f"access  {OPEN}")

@@ -27,7 +27,7 @@ ROUTINE = frozenset(
     ("Heartbeat", "ReportHealth", "ReportGateway", "GetStatus", "GetRedundancy", "GetOverview", "GetMetrics",
      "GetChunkMetrics", "ListUsage", "GetMembers", "GetCheckpoints", "GetUnderstood", "GetRoom", "GetAccess",
      "GetTicket", "GetSigningKey", "GetChosenSigningKey", "CheckSignature",
-     "ListEvents", "ListNodes")
+     "ListEvents", "ListNodes", "GetCoding")
 )  # fmt: skip
 """What an idle cluster, an open console and this command ask all the time."""
 

@@ -113,7 +113,7 @@ def _document(folder: str, scheme: Scheme | None, machines: Sequence[int]) -> di
     applied = scheme or USUAL
     return {
         "folder": folder or "/",
-        "scheme": None if scheme is None else str(scheme) if scheme.is_coded else str(scheme.pieces),
+        "scheme": None if scheme is None else scheme.word,
         "overhead": round(applied.overhead, 3),
         "disks_survived": applied.parity,
         "machines_survived": machines_survived(applied, machines),
@@ -130,7 +130,7 @@ def _show(found: Sequence[tuple[str, FolderPolicy]], coding: Coding, options: ar
     if options.json:
         folders = [_document(name, each.policy.scheme if each.policy else None, machines) for name, each in found]
         progress = {"waiting_bytes": coding.waiting_bytes, "counting": coding.is_counting, "obstacle": coding.obstacle}
-        print_json({"folders": folders, "auto": _document("", best_scheme(machines), machines)["scheme"], **progress})
+        print_json({"folders": folders, "auto": best_scheme(machines).word, **progress})
         return
     rows: list[tuple[str, ...]] = [("folder", "scheme", "space", "survives")]
     for name, each in found:

@@ -166,7 +166,8 @@ class FromBucket(BucketRoute):
             return objects.with_receipt(properties, change.entry, download.etag)
 
         await self.client.upload(
-            content, self.prefix + change.path, replace=True, properties=final, replication=self.settings[REPLICATION],
+            content, self.prefix + change.path, replace=True, properties=final,
+            replication=self.settings.chosen(REPLICATION),
             chunk_size=self.settings[CHUNK_SIZE] or (LARGE_CHUNK_SIZE if download.size >= LARGE_FILE else None),
         )  # fmt: skip
         self.counts["unverified"] += not download.is_verified

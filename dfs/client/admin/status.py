@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from types import MappingProxyType
 from typing import Any, TypeVar, cast
 
@@ -24,13 +25,16 @@ from dfs.protocol.interfaces import Identity
 from dfs.protocol.messages import (
     Access,
     ChunkServerInfo,
+    Coding,
     DiskInfo,
     GetAccess,
+    GetCoding,
     GetRedundancy,
     GetStatus,
     Redundancy,
     Status,
 )
+from dfs.protocol.redundancy import Scheme, safe_scheme
 from dfs.protocol.security.logins import Login
 from dfs.protocol.values import NodeState, Purpose, Role
 from dfs.runtime.address import parse_address
@@ -248,6 +252,25 @@ def with_redundancy(document: dict[str, Any], found: Redundancy) -> dict[str, An
     return {**document, "debt": debt, "healing": healing}
 
 
+def schemes(coding: Coding) -> dict[str, Any]:
+    """``folders`` has the scheme of each top folder with a policy, and of ``/``, as `dfs redundancy` takes it."""
+    return {
+        "folders": {each.folder or "/": each.policy.scheme.word for each in coding.policies if each.policy},
+        "advised": safe_scheme(coding.machines).word,
+        "waiting_bytes": coding.waiting_bytes,
+        "obstacle": coding.obstacle,
+    }
+
+
+def folder_schemes(document: Mapping[str, Any]) -> dict[str, Scheme]:
+    """The schemes in a status document, by folder.  Only those who may administer are told them."""
+    return {folder: Scheme.parse(word) for folder, word in document.get("redundancy", {}).get("folders", {}).items()}
+
+
+def has_shards(document: Mapping[str, Any]) -> bool:
+    return any(scheme.is_coded for scheme in folder_schemes(document).values())
+
+
 async def _access(runtime: Runtime, address: str, via: Via) -> dict[str, Any]:
     """``protected`` is null where the server went away meanwhile."""
     try:
@@ -268,9 +291,9 @@ def status(runtime: Runtime, addresses: list[str], via: Via = None) -> Deferred[
         document |= await _access(runtime, (leading or answering or addresses)[0], via)
         if not leading:
             return document
-        try:
-            return with_redundancy(document, await ask(runtime, leading[0], GetRedundancy(), Redundancy, via))
-        except DFSError:  # it ceased to lead, or is of an older version
-            return document
+        with suppress(DFSError):  # it ceased to lead, is of an older version, or tells only administrators
+            document = with_redundancy(document, await ask(runtime, leading[0], GetRedundancy(), Redundancy, via))
+            document["redundancy"] = schemes(await ask(runtime, leading[0], GetCoding(), Coding, via))
+        return document
 
     return Deferred.fromCoroutine(run())

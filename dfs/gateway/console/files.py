@@ -27,11 +27,13 @@ from dfs.gateway.s3.errors import S3Error
 from dfs.gateway.s3.payload import Payload
 from dfs.gateway.s3.signature import UNSIGNED, Signature
 from dfs.protocol.messages import FileInfo, Right
+from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import NodeState
 from dfs.runtime.units import format_duration, format_size
 
 MAX_BATCH = 200
 MAX_DELETED = 2000
+AWAY = NodeState.DEAD, NodeState.SUSPECT
 MAX_CHUNKS = 2000  # whose copies are counted for one file
 MEDIA = {
     "png": "image/png", "jpg": "image/jpeg", "jpeg": "image/jpeg", "gif": "image/gif", "webp": "image/webp",
@@ -65,19 +67,25 @@ async def public(call: Call) -> Document:
 
 
 async def details(call: Call) -> Document:
-    """A file has as many copies as its chunk with the fewest."""
+    """A file has as many copies as its chunk with the fewest.  Shards count as the copies that survive as much."""
     info = await call.fs.stat(call.text("name"))
-    holders: list[list[str]] = []
+    usual = Scheme.copies(info.replication)
+    chunks: list[tuple[Scheme, int]] = []
+    nodes: set[str] = set()
     async for chunk in call.fs.chunks(info):
-        holders.append([each.node for each in chunk.replicas if each.state not in (NodeState.DEAD, NodeState.SUSPECT)])
-        if len(holders) == MAX_CHUNKS:
+        pieces = [shard.replicas for shard in chunk.stripe.shards] if chunk.stripe else [(r,) for r in chunk.replicas]
+        held = [[each.node for each in piece if each.state not in AWAY] for piece in pieces]
+        nodes.update(*held)
+        chunks.append((chunk.stripe.scheme if chunk.stripe else usual, sum(map(bool, held))))
+        if len(chunks) == MAX_CHUNKS:
             break
-    copies, nodes = min(map(len, holders), default=info.replication), {node for each in holders for node in each}
-    where = f"{copies} of {info.replication}" + (f", on {listed(nodes)}" if nodes else "")
-    if len(holders) == MAX_CHUNKS:
+    scheme, live = min(chunks, key=lambda each: each[0].tolerance(each[1]), default=(usual, usual.pieces))
+    copies, where = max(0, scheme.tolerance(live) + 1), f"{live} of {scheme.pieces}"
+    where += (f" shards ({scheme})" if scheme.is_coded else "") + (f", on {listed(nodes)}" if nodes else "")
+    if len(chunks) == MAX_CHUNKS:
         where += f" (the first {MAX_CHUNKS:,} chunks)"
     media = _media_type(info.name).partition("/")[0]
-    return {"copies": copies, "wanted": info.replication, "where": where, "media": media}
+    return {"copies": copies, "wanted": scheme.parity + 1, "where": where, "media": media}
 
 
 # ---- bytes

@@ -13,6 +13,7 @@ from attrs import frozen
 
 from dfs.client.admin.status import disk_state
 from dfs.protocol.messages import Overview
+from dfs.protocol.redundancy import Scheme
 
 LINES = 3
 Status = dict[str, Any]
@@ -94,6 +95,13 @@ def _device(server: Server) -> tuple[str, object]:
     if server.get("disk"):
         return host_of(server), server["disk"]["device"]
     return "", None if is_local(server) else server["name"]
+
+
+def room_with(status: Status, scheme: Scheme) -> int:
+    """Bytes of large files that still fit.  They keep their copies while the servers are too few for the shards."""
+    if len(servers_in(status, "alive")) < scheme.pieces:
+        return room(status, scheme.written_copies)
+    return scheme.data * room(status, scheme.pieces)
 
 
 def room(status: Status, copies: int) -> int:

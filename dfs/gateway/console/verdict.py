@@ -12,9 +12,10 @@ from collections.abc import Iterable, Sequence
 
 from attrs import evolve, frozen
 
-from dfs.client.admin.status import disk_state, in_order
-from dfs.gateway.console.picture import Server, Status, host_of, is_local, room, servers_in
+from dfs.client.admin.status import disk_state, folder_schemes, has_shards, in_order
+from dfs.gateway.console.picture import Server, Status, host_of, is_local, room_with, servers_in
 from dfs.protocol.messages import Event, EventKind
+from dfs.protocol.redundancy import Scheme
 from dfs.runtime.units import format_size
 
 MAX_EVENTS = 6
@@ -132,11 +133,17 @@ def _short(status: Status) -> Verdict:
     cause, reason = _are(dead, "dead") + _are(silent, "silent"), "The copies there count again at once."
     if debt["no_copy"]:
         advice = [*_start(dead, "chunk", reason), Advice("See which files are affected.", command="dfs fsck")]
+        if has_shards(status):  # the debt counts each missing shard, not its chunk
+            detail = f"{cause}Too few copies or shards are left. Keep the disks of the servers that are down."
+            return Verdict("missing", "Some files cannot be read now.", detail, advice)
         detail = f"{cause}No running server has a good copy. Keep the disks of the servers that are down."
         return Verdict("missing", f"{count(debt['no_copy'], 'chunk')} cannot be read now.", detail, advice)
     what = f"{count(debt['chunks'], 'chunk lacks', 'chunks lack')} a copy"
     if debt["single_copy"]:
         what = f"{count(debt['single_copy'], 'chunk has', 'chunks have')} one copy left"
+    if has_shards(status):
+        what = f"{count(debt['chunks'], 'copy or shard is', 'copies or shards are')} missing"
+        cause += "Some files would not survive the loss of another disk. " if debt["single_copy"] else ""
     if not (silent or healing["counting"] or servers_in(status, "maintenance")):
         cause += "All files can be read. "
     if healing["aside"]:
@@ -182,10 +189,12 @@ def _whole(status: Status, replication: int) -> Verdict:
         lines = "\n".join(shlex.join(["dfs", "node", "remove", each["name"]]) for each in dead[:5])
         advice.append(Advice("Or remove the servers that will not come back.", command=lines))
     stored = f"{format_size(status['bytes'])} are stored. " if files else ""
-    space = f"{stored}There is room for about {format_size(room(status, replication))}."
+    scheme = folder_schemes(status).get("/", Scheme.copies(replication))
+    space = f"{stored}There is room for about {format_size(room_with(status, scheme))}."
     if not files:
         advice.append(Advice("Store a first file", link="#/files/"))
-    headline = "Every file has all its copies." if files else "Nothing is stored yet."
+    pieces = "copies and shards" if has_shards(status) else "copies"
+    headline = f"Every file has all its {pieces}." if files else "Nothing is stored yet."
     return Verdict("", headline, _are(dead, "dead") + space, advice)
 
 

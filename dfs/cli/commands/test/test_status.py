@@ -6,7 +6,7 @@ from attrs import evolve
 from twisted.internet.defer import Deferred, fail
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.cli.commands.status import show
+from dfs.cli.commands.status import redundancy_lines, show
 from dfs.client.admin.status import ask, ask_all, merge, status
 from dfs.protocol.errors import Disconnected
 from dfs.protocol.messages import GetStatus, Status
@@ -14,6 +14,20 @@ from dfs.runtime.errors import NameNotFound
 from dfs.runtime.names import Names
 from dfs.simulation.cluster.cluster import SimulatedCluster
 from dfs.simulation.world.host import World
+
+
+class RedundancyTests(SynchronousTestCase):
+    def test_lines(self) -> None:
+        """A better scheme is only suggested if it is no less safe."""
+        for folders, advised, waiting, said in (
+            ({}, "3", 0, ""),
+            ({}, "4+2", 0, "as 3 copies; `dfs redundancy / 4+2` would take 50% less space"),
+            ({"/": "2+1"}, "2+2", 0, "as 2+1; `dfs redundancy / 2+2` would be safer"),
+            ({"/": "3+3"}, "4+2", 0, "as 3+3"),
+            ({"/": "4+2", "a": "2"}, "4+2", 9, "as 4+2; 1 folder set separately; 9 B wait for their conversion"),
+        ):
+            found = {"folders": folders, "advised": advised, "waiting_bytes": waiting, "obstacle": ""}
+            self.assertEqual(redundancy_lines({"redundancy": found}), [f"stored  {said}"] if said else [])
 
 
 class StatusTests(SynchronousTestCase):

@@ -85,6 +85,15 @@ class VerdictTests(SynchronousTestCase):
         """A large server holds one copy only."""
         self.assertEqual([room(status(free=free), 3) for free in ((90,) * 4, (900, 10, 10, 10), ())], [120, 15, 0])
 
+    def test_shards(self):
+        """Four servers with 100 B free hold 200 B at 2+2, and only copies at 4+2."""
+        coded, wide = ({"redundancy": {"folders": {"/": scheme}}} for scheme in ("2+2", "4+2"))
+        self.assertIn("room for about 200 B", judge(status() | coded, None, 3).detail)
+        self.assertIn("room for about 133 B", judge(status() | wide, None, 3).detail)
+        found = judge(status("dead", chunks=2, single_copy=2) | coded, None, 3)
+        self.assertEqual(found.headline, "2 copies or shards are missing.")
+        self.assertIn("would not survive the loss of another disk", found.detail)
+
 
 class TokenTests(SynchronousTestCase):
     def test_valid(self):
