@@ -17,7 +17,7 @@ from typing import TypeVar
 
 from dfs.metaserver.apply import chunks, commands, files, names, quota, ranges, trash, uploads
 from dfs.metaserver.apply.answers import LEASE_MS
-from dfs.metaserver.apply.commands import CommitFiles, CreateFiles, CreateUploads, FinishUploads, ReservedUpload
+from dfs.metaserver.apply.commands import CommitFiles, CreateFiles, CreateUploads, FinishUploads, ReservedUpload, filled
 from dfs.metaserver.apply.commit import commit as commit_file
 from dfs.metaserver.apply.uploads import NO_HASH
 from dfs.metaserver.tables import schema
@@ -33,7 +33,6 @@ from dfs.protocol.messages import (
     DeleteFiles,
     FilesCommitted,
     FilesDeleted,
-    FinishedUpload,
     FinishOutcome,
     GrantedUpload,
     NewUpload,
@@ -57,49 +56,18 @@ def create(state: Transaction, command: CreateUploads) -> UploadsGranted:
     def one(part: NewUpload) -> GrantedUpload:
         if part.size > MAX_SMALL:
             raise BadRequest(f"{part.size} bytes are no small file: at most {MAX_SMALL} are")
-        single = commands.CreateUpload(
-            operation=command.operation,
-            name=part.name,
-            size=part.size,
-            chunk_size=command.chunk_size,
-            replication=command.replication,
-            quorum=command.quorum,
-            wall_ms=command.wall_ms,
-            placements=(command.nodes,),
-            replaces=part.replaces,
-            properties=part.properties,
-            spec=part.spec,
-        )
-        granted = uploads.create(state, single)
+        granted = uploads.create(state, filled(commands.CreateUpload, part, command, placements=(command.nodes,)))
         generation = granted.placements[0].generation if granted.placements else Generation(0)
         return GrantedUpload(FileId(granted.file_id), generation, NO_MAC)
 
-    outcomes = []
-    for part in command.uploads:
-        granted, refusal = _alone(state, partial(one, part))
-        outcomes.append(UploadOutcome(granted, refusal))
+    outcomes = [UploadOutcome(*_alone(state, partial(one, part))) for part in command.uploads]
     return UploadsGranted(LEASE_MS, _targets(state, command), command.quorum, 0, tuple(outcomes))
 
 
 def commit(state: Transaction, command: CommitFiles) -> FilesCommitted:
     """Make their names appear."""
-
-    def one(part: FinishedUpload) -> None:
-        single = commands.CommitFile(
-            operation=command.operation,
-            file_id=part.file_id,
-            epoch=part.epoch,
-            size=part.size,
-            count=part.count,
-            digest=part.digest,
-            wall_ms=command.wall_ms,
-        )
-        commit_file(state, single)
-
-    outcomes = []
-    for part in command.files:
-        _, refusal = _alone(state, partial(one, part))
-        outcomes.append(CommitRefusal(refusal))
+    singles = (filled(commands.CommitFile, part, command) for part in command.files)
+    outcomes = [CommitRefusal(_alone(state, partial(commit_file, state, single))[1]) for single in singles]
     return FilesCommitted(tuple(outcomes))
 
 
@@ -121,10 +89,7 @@ def _finish_one(state: Transaction, item: ChunkCommit, wall_ms: int) -> FinishOu
 
 def delete(state: Transaction, command: DeleteFiles) -> FilesDeleted:
     """End them."""
-    outcomes = []
-    for part in command.files:
-        info, refusal = _alone(state, partial(trash.remove, state, part.name, part.file_id))
-        outcomes.append(DeletedFile(info, refusal))
+    outcomes = [DeletedFile(*_alone(state, partial(trash.remove, state, at.name, at.file_id))) for at in command.files]
     return FilesDeleted(tuple(outcomes))
 
 
@@ -217,7 +182,7 @@ def add_ordinary(
         return False
     if upload.replaces not in (NOTHING, ANYTHING) or state.name(upload.name) is not None:
         return False
-    if upload.spec is not None or not quota.fits(state, upload.name, item.length):
+    if (upload.spec and upload.spec.lock) or not quota.fits(state, upload.name, item.length):
         return False
     tried = tuple([node for node in reserved.nodes if node not in nodes])
     chunk = ChunkRecord(item.generation, 1, True, item.length, item.sha256, nodes, tried)

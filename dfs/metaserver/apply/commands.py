@@ -10,9 +10,9 @@ that was replaced already is answered with the one that replaced it), so nothing
 
 from __future__ import annotations
 
-from typing import Annotated
+from typing import Annotated, Any, TypeVar, cast
 
-from attrs import frozen
+from attrs import fields_dict, frozen
 
 from dfs.codec.fields import U8, U16, U32, U64, AtMost, Bytes16, Since
 from dfs.codec.record import record
@@ -28,10 +28,19 @@ from dfs.protocol.values import MAX_REPLICATION, NOTHING, Name, PartKey, Propert
 Command = object
 """An instance of a class in the table."""
 
+Made = TypeVar("Made")
+
 MAX_MOVES = 256  # of RetireReplicas, TrimmedReplicas, ForgetReplicas
 
 Nodes = Annotated[tuple[U32, ...], AtMost(MAX_REPLICATION)]
 ProposedNodes = Annotated[tuple[Nodes, ...], AtMost(MAX_PLACEMENTS)]  # for so many chunks
+
+
+def filled(cls: type[Made], *sources: object, **given: object) -> Made:
+    """A command or record whose other fields are those of the same name in the first source that has them."""
+    for source in sources:
+        given = {name: getattr(source, name) for name in fields_dict(cast(Any, cls)) if hasattr(source, name)} | given
+    return cls(**given)
 
 
 @frozen

@@ -6,7 +6,7 @@ from attrs import evolve
 
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.apply.answers import Changed
-from dfs.metaserver.apply.commands import NoteEvent
+from dfs.metaserver.apply.commands import NoteEvent, filled
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.records import EventRecord, EventsAndBalance
 from dfs.metaserver.tables.transaction import Transaction
@@ -54,13 +54,4 @@ def page(store: IKeyValueStore, after: int, limit: int) -> EventPage:
 
 
 def _event(sequence: int, record: EventRecord) -> Event:
-    return Event(
-        sequence=sequence,
-        index=record.index,
-        at_ms=record.at_ms,
-        kind=EventKind(record.kind),
-        node=record.node,
-        count=record.count,
-        bytes=record.bytes,
-        detail=record.detail,
-    )
+    return filled(Event, record, sequence=sequence, kind=EventKind(record.kind))

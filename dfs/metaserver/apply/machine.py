@@ -32,7 +32,7 @@ from dfs.metaserver.tables.overlay import Overlay
 from dfs.metaserver.tables.recent import Recent
 from dfs.metaserver.tables.records import Head
 from dfs.metaserver.tables.snapshot import IStoreFolder, Sink, Source
-from dfs.metaserver.tables.state_hash import EMPTY, updated
+from dfs.metaserver.tables.state_hash import updated
 from dfs.metaserver.tables.transaction import MAX_EVENTS, Event, Transaction
 from dfs.protocol.errors import Advice, BadRequest, DFSError
 from dfs.raft.errors import WrongCluster
@@ -43,28 +43,6 @@ MAX_STEP_MS = 5_000
 MAX_CHANGES = 4096
 """Changed keys after which a batch ends.  An entry of a few bytes may rewrite hundreds of the largest records, and the
 store refuses a batch above dfs.kv.interfaces.MAX_BATCH."""
-
-
-def new_head(cluster_id: bytes) -> Head:
-    """Before the first entry.  BeginHistory draws the incarnation; it is never 0, so that no file id is."""
-    return Head(
-        cluster_id=cluster_id,
-        index=0,
-        term=0,
-        time_ms=0,
-        incarnation=1,
-        file_counter=0,
-        generation=0,
-        node=0,
-        session_floor=0,
-        sessions=0,
-        files=0,
-        file_bytes=0,
-        uploads=0,
-        garbage=0,
-        chunks=0,
-        hash=EMPTY,
-    )
 
 
 @implementer(IStateMachine)
@@ -88,7 +66,7 @@ class MetadataMachine:
         self._sink: Sink | None = None
 
     def _adopt(self, store: IKeyValueStore) -> None:
-        head = schema.HEAD.get(store) or new_head(self._cluster_id)
+        head = schema.HEAD.get(store) or Head(self._cluster_id)
         if head.cluster_id != self._cluster_id:
             raise WrongCluster(f"the tables belong to cluster {head.cluster_id.hex()}, not {self._cluster_id.hex()}")
         self._store = store

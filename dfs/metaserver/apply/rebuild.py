@@ -18,7 +18,7 @@ from attrs import evolve
 
 from dfs.metaserver.apply import commit, extents, files, names
 from dfs.metaserver.apply.answers import Changed
-from dfs.metaserver.apply.commands import CommitFile, SkipIds
+from dfs.metaserver.apply.commands import CommitFile, SkipIds, filled
 from dfs.metaserver.apply.uploads import RECOVERED, check_shape
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.quoting import quoted
@@ -123,19 +123,7 @@ def _put_chunks(state: Transaction, command: RecoverFile) -> tuple[UploadRecord,
     upload = state.upload(command.file_id)
     if upload is None:
         state.head.uploads += 1
-        upload = UploadRecord(
-            name=command.name,
-            size=command.size,
-            chunk_size=command.chunk_size,
-            replication=command.replication,
-            quorum=1,
-            epoch=RECOVERED,
-            count=0,
-            bytes=0,
-            extent=0,
-            began_ms=state.head.time_ms,
-            created_ms=command.created_ms,
-        )
+        upload = filled(UploadRecord, command, quorum=1, epoch=RECOVERED, count=0, began_ms=state.head.time_ms)
     fresh = [chunk for chunk in command.chunks if _is_new(state, command.file_id, chunk)]
     for chunk in fresh:
         record = ChunkRecord(chunk.generation, RECOVERED, True, chunk.length, chunk.sha256, (), ())

@@ -6,7 +6,7 @@ from attrs import evolve
 
 from dfs.metaserver.apply import names, past, versions
 from dfs.metaserver.apply.answers import Changed
-from dfs.metaserver.apply.commands import PurgeTrash, SetTrashTime
+from dfs.metaserver.apply.commands import PurgeTrash, SetTrashTime, filled
 from dfs.metaserver.apply.uploads import RECOVERED, check_version, end_upload, named_file
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.queries import describe
@@ -16,7 +16,7 @@ from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest, FileExists, FileNotFound
 from dfs.protocol.messages.files import DeleteFile, FileInfo, RestoreFile
 from dfs.protocol.messages.history import EraseVersion, MarkDeleted, PurgeFile, Version
-from dfs.protocol.values import APPEND, NOTHING, FileId, check_name
+from dfs.protocol.values import APPEND, NOTHING, check_name
 
 
 def delete(state: Transaction, command: DeleteFile) -> FileInfo:
@@ -101,13 +101,4 @@ def _delete_upload(state: Transaction, file_id: int) -> FileInfo:
     if upload.epoch == RECOVERED:
         state.put(schema.DELETED, file_id, NumberRecord(state.index))
     end_upload(state, file_id)
-    return FileInfo(
-        name=upload.name,
-        file_id=FileId(file_id),
-        size=upload.bytes,
-        digest=bytes(32),
-        replication=upload.replication,
-        chunk_size=upload.chunk_size,
-        count=upload.count,
-        created_ms=upload.created_ms,
-    )
+    return filled(FileInfo, upload, file_id=file_id, size=upload.bytes, digest=bytes(32), properties=None, spec=None)

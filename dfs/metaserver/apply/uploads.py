@@ -20,6 +20,7 @@ from dfs.metaserver.apply.commands import (
     ReplaceChunk,
     ReservedUpload,
     ResumeUpload,
+    filled,
 )
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.multipart import known
@@ -51,7 +52,6 @@ from dfs.protocol.values import (
     MIN_CHUNK_SIZE,
     NOTHING,
     PIECE,
-    FileId,
     Generation,
     NodeNumber,
     Target,
@@ -107,22 +107,7 @@ def enter(
     """A new upload under an id that has no records."""
     head = state.head
     head.uploads += 1
-    upload = UploadRecord(
-        name=part.name,
-        size=part.size,
-        chunk_size=shape.chunk_size,
-        replication=shape.replication,
-        quorum=shape.quorum,
-        epoch=1,
-        count=0,
-        bytes=0,
-        extent=0,
-        began_ms=head.time_ms,
-        created_ms=wall_ms,
-        replaces=part.replaces,
-        properties=part.properties,
-        spec=part.spec,
-    )
+    upload = filled(UploadRecord, part, shape, epoch=1, began_ms=head.time_ms, created_ms=wall_ms)
     state.add(schema.UPLOADS, file_id, upload)
     state.tell(UploadBegan(file_id, upload.epoch))
     return upload
@@ -167,11 +152,8 @@ def create(state: Transaction, command: CreateUpload) -> UploadGranted:
     check_new(state, command)
     file_id = new_id(state)
     upload = enter(state, file_id, command, command, command.wall_ms)
-    if command.part is not None:
-        if command.part.number:
-            open_multipart(state, command.name, command.part.owner)
-        upload = evolve(upload, part=command.part)
-        state.put_upload(file_id, upload)
+    if command.part is not None and command.part.number:
+        open_multipart(state, command.name, command.part.owner)
     return granted(file_id, upload, allocate_range(state, file_id, upload, 0, command.placements))
 
 
@@ -188,16 +170,7 @@ def resume(state: Transaction, command: ResumeUpload) -> UploadGranted:
 
 def granted(file_id: int, upload: UploadRecord, placements: tuple[Placement, ...]) -> UploadGranted:
     degraded = any(p.committed is None and len(p.targets) < upload.replication for p in placements)
-    return UploadGranted(
-        file_id=FileId(file_id),
-        epoch=upload.epoch,
-        lease_ms=LEASE_MS,
-        chunk_size=upload.chunk_size,
-        replication=upload.replication,
-        size=upload.size,
-        degraded=degraded,
-        placements=placements,
-    )
+    return filled(UploadGranted, upload, file_id=file_id, lease_ms=LEASE_MS, degraded=degraded, placements=placements)
 
 
 def gone(state: Transaction, file_id: int) -> UploadGone | FileExists:
@@ -265,15 +238,7 @@ def _issue(
             "the chunk was tried at too many chunk servers", hint="look at their health, then start again"
         )
     state.head.generation += 1
-    chunk = ChunkRecord(
-        generation=state.head.generation,
-        epoch=upload.epoch,
-        committed=False,
-        length=0,
-        sha256=NO_HASH,
-        nodes=nodes,
-        tried=tried,
-    )
+    chunk = ChunkRecord(state.head.generation, upload.epoch, False, 0, NO_HASH, nodes, tried)
     state.put_chunk(file_id, index, chunk)
     return chunk
 

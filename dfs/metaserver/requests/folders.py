@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from dfs.metaserver.apply import commands
+from dfs.metaserver.apply.commands import filled
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables import folders
@@ -55,9 +56,7 @@ class FolderRequests:
 
     async def set_expiry(self, request: m.SetExpiry) -> m.Done:
         leader = self._leading()
-        command = commands.SetExpiry(
-            request.operation, request.folder, request.expiry, request.former, self._services.wall_ms()
-        )
+        command = filled(commands.SetExpiry, request, wall_ms=self._services.wall_ms())
         done = await self._database.propose(command, m.Done)
         leader.wake("expired files")
         return done

@@ -3,12 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Any, TypeVar
-
-from attrs import asdict
+from typing import TypeVar
 
 from dfs.metaserver.apply import commands
 from dfs.metaserver.apply.answers import Changed
+from dfs.metaserver.apply.commands import filled
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables import multipart
@@ -58,9 +57,8 @@ class MultipartRequests:
         self._leading()
         return m.Recovered((await self._database.propose(request, Changed)).count > 0)
 
-    async def _propose(self, command: Callable[..., commands.Command], request: Any, answer: type[Answer]) -> Answer:
+    async def _propose(self, command: type[commands.Command], request: object, answer: type[Answer]) -> Answer:
         """The command is the request with the time at which it came."""
         leader = self._leading()
         leader.disk_space.check()
-        fields = asdict(request, recurse=False)
-        return await self._database.propose(command(**fields, wall_ms=self._services.wall_ms()), answer)
+        return await self._database.propose(filled(command, request, wall_ms=self._services.wall_ms()), answer)

@@ -18,6 +18,7 @@ from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.apply import commands
 from dfs.metaserver.apply.answers import RangeReserved
 from dfs.metaserver.apply.batches import NO_MAC
+from dfs.metaserver.apply.commands import filled
 from dfs.metaserver.apply.uploads import check_new, check_shape
 from dfs.metaserver.leader.allocation import Nodes, Reservation
 from dfs.metaserver.leader.grants import note_for
@@ -80,20 +81,8 @@ class UploadRequests:
         count = _wanted(request.count, request.size, request.chunk_size)
         reservation = leader.allocation.reserve()
         placements = reservation.chunks(0, count, request.replication, request.chunk_size, request.size)
-        command = commands.CreateUpload(
-            operation=request.operation,
-            name=request.name,
-            size=request.size,
-            chunk_size=request.chunk_size,
-            replication=request.replication,
-            quorum=quorum,
-            wall_ms=self._services.wall_ms(),
-            placements=placements,
-            replaces=request.replaces,
-            properties=request.properties,
-            part=request.part,
-            spec=request.spec,
-        )
+        wall_ms = self._services.wall_ms()
+        command = filled(commands.CreateUpload, request, quorum=quorum, wall_ms=wall_ms, placements=placements)
         granted = await self._placed(reservation, command, UploadGranted)
         return _granted(leader, peer, request, granted)
 
@@ -137,9 +126,7 @@ class UploadRequests:
         nodes = reservation.chunk(request.index, upload.replication, length, avoid, request.preference)
         if len(nodes) < upload.quorum:  # better a node that failed before than none
             nodes = reservation.chunk(request.index, upload.replication, length, (), request.preference)
-        command = commands.ReplaceChunk(
-            request.file_id, request.epoch, request.index, request.generation, nodes
-        )
+        command = filled(commands.ReplaceChunk, request, nodes=nodes)
         placed = await self._placed(reservation, command, Placements)
         leader.check()
         return Placements(_signed(leader, peer, request.file_id, upload, placed))
@@ -159,16 +146,7 @@ class UploadRequests:
 
     async def commit(self, request: m.CommitFile) -> FileInfo:
         leader = self._leading()
-        command = commands.CommitFile(
-            operation=request.operation,
-            file_id=request.file_id,
-            epoch=request.epoch,
-            size=request.size,
-            count=request.count,
-            digest=request.digest,
-            properties=request.properties,
-            wall_ms=self._services.wall_ms(),
-        )
+        command = filled(commands.CommitFile, request, wall_ms=self._services.wall_ms())
         file = await self._database.propose(command, FileInfo)
         leader.leases.ended(file.file_id)
         return file
@@ -185,26 +163,15 @@ class UploadRequests:
         leader.leases.ended(file.file_id)
         return file
 
-    async def rename(self, request: m.RenameFile) -> FileInfo:
+    async def change(self, request: m.RenameFile | m.SetProperties | m.RestoreFile) -> FileInfo:
         self._leading()
         return await self._database.propose(request, FileInfo)
 
     async def compose(self, request: m.ComposeFile) -> FileInfo:
         leader = self._leading()
         leader.disk_space.check()
-        command = commands.ComposeFile(
-            request.operation, request.target, request.sources, request.replaces, request.properties,
-            self._services.wall_ms(), request.spec,
-        )  # fmt: skip
+        command = filled(commands.ComposeFile, request, wall_ms=self._services.wall_ms())
         return await self._database.propose(command, FileInfo)
-
-    async def set_properties(self, request: m.SetProperties) -> FileInfo:
-        self._leading()
-        return await self._database.propose(request, FileInfo)
-
-    async def restore(self, request: m.RestoreFile) -> FileInfo:
-        self._leading()
-        return await self._database.propose(request, FileInfo)
 
     # ---- many small files at once
 
@@ -216,15 +183,9 @@ class UploadRequests:
             raise BadRequest("a batch of no uploads")
         reservation = leader.allocation.reserve()
         length = sum(upload.size for upload in request.uploads)
-        command = commands.CreateUploads(
-            operation=request.operation,
-            chunk_size=request.chunk_size,
-            replication=request.replication,
-            quorum=self._services.config.write_quorum.of(request.replication),
-            wall_ms=self._services.wall_ms(),
-            nodes=reservation.chunk(0, request.replication, length) if length else (),
-            uploads=request.uploads,
-        )
+        quorum = self._services.config.write_quorum.of(request.replication)
+        nodes = reservation.chunk(0, request.replication, length) if length else ()
+        command = filled(commands.CreateUploads, request, quorum=quorum, wall_ms=self._services.wall_ms(), nodes=nodes)
         taken: tuple[Placement, ...] = ()
         try:
             granted = await self._database.propose(command, UploadsGranted)

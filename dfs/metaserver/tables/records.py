@@ -273,11 +273,11 @@ class UploadRecord:
     replication: U8
     quorum: U8
     epoch: U32
-    count: U32
-    bytes: U64
-    extent: U32
-    began_ms: U64  # cluster time
-    created_ms: U64  # wall time
+    count: U32 = 0
+    bytes: U64 = 0
+    extent: U32 = 0
+    began_ms: U64 = 0  # cluster time
+    created_ms: U64 = 0  # wall time
     replaces: Replaces = NOTHING
     properties: Annotated[Properties | None, Since(3)] = None
     part: Annotated[PartKey | None, Since(4)] = None
@@ -522,21 +522,21 @@ class Head:
     A file that is deleted waits for ``keep_ms``; ``waiting`` and ``waiting_bytes`` count those that do."""
 
     cluster_id: Bytes16
-    index: U64
-    term: U64
-    time_ms: U64
-    incarnation: U16
-    file_counter: U64
-    generation: U64
-    node: U32
-    session_floor: U64
-    sessions: U32
-    files: U64
-    file_bytes: U64
-    uploads: U32
-    garbage: U64
-    chunks: U64
-    hash: Bytes32
+    index: U64 = 0
+    term: U64 = 0
+    time_ms: U64 = 0
+    incarnation: U16 = 1  # BeginHistory draws it; it is never 0, so that no file id is
+    file_counter: U64 = 0
+    generation: U64 = 0
+    node: U32 = 0
+    session_floor: U64 = 0
+    sessions: U32 = 0
+    files: U64 = 0
+    file_bytes: U64 = 0
+    uploads: U32 = 0
+    garbage: U64 = 0
+    chunks: U64 = 0
+    hash: Bytes32 = bytes(32)
     keep_ms: Annotated[U64, Since(3)] = 0
     waiting: Annotated[U64, Since(3)] = 0
     waiting_bytes: Annotated[U64, Since(3)] = 0

@@ -10,8 +10,9 @@ from dfs.kv.interfaces import Batch, scan_all
 from dfs.kv.memory import MemoryStore
 from dfs.metaserver.apply import commands, table
 from dfs.metaserver.apply.answers import decode_answer
-from dfs.metaserver.apply.machine import MAX_STEP_MS, MetadataMachine, new_head
+from dfs.metaserver.apply.machine import MAX_STEP_MS, MetadataMachine
 from dfs.metaserver.tables import schema
+from dfs.metaserver.tables.records import Head
 from dfs.metaserver.tables.state_hash import EMPTY, updated
 from dfs.metaserver.tables.transaction import FileEnded, NodeChanged, ShortChunk, UploadBegan
 from dfs.metaserver.test.bench import CHUNK, CLUSTER, Bench
@@ -159,7 +160,7 @@ class MachineTests(SynchronousTestCase):
     def test_first_file_id(self) -> None:
         """No file id is 0; the incarnation is in its upper 16 bits."""
         self.assertEqual(self.bench.create("a").file_id, 1 << 48 | 1)
-        self.assertEqual(new_head(CLUSTER).incarnation, 1)
+        self.assertEqual(Head(CLUSTER).incarnation, 1)
 
     def test_ids_never_return_after_a_restore(self) -> None:
         """A raised incarnation issues ids that the former history never issued; it is never lowered."""
