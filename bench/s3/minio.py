@@ -2,7 +2,7 @@
 
 One machine has four disks.  Three machines have two each, and share this machine's cores.  The disks are folders below
 TMPDIR.  Requests are signed beforehand and sent over plain sockets, so the client costs little.  Bodies are compared.
-The first round warms both sides up and is not counted.
+The first round warms both sides up and is not counted.  Three machines need `unshare` and `ip`.
 
 GET is the first read of an object that was just written, and "GET again" the second.  "GET cold" reads objects that
 were stored before the servers were restarted, and that were dropped from the kernel's cache.
@@ -26,7 +26,7 @@ from statistics import median
 from attrs import Factory, define, frozen
 
 from bench.peers.processes import pause
-from bench.s3.sides import BUCKET, Dfs, Minio, Side
+from bench.s3.sides import BUCKET, Dfs, Minio, Side, enter_own_network
 
 MACHINES = {1: [4], 3: [2, 2, 2]}
 TITLES = {1: "one machine", 3: "three machines"}
@@ -181,6 +181,8 @@ def main() -> None:
         parser.error("--rounds and --scale must be positive")
     if not (program := shutil.which(options.minio) or "") and not options.alone:
         parser.error(f"{options.minio} was not found: install MinIO, and name it with --minio")
+    if max(options.machines) > 1 and not options.alone:
+        enter_own_network("bench.s3.minio")
     signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that `timeout` leaves no server behind
     columns, workloads = {}, [WORKLOADS[name] for name in options.only]
     for machines in options.machines:

@@ -1,4 +1,4 @@
-"""The two sides of bench.s3.minio: `dfs serve` and MinIO at their defaults, each "machine" on a loopback address."""
+"""The two sides of bench.s3.minio: `dfs serve` and MinIO at their defaults, on the loopback interface."""
 
 from __future__ import annotations
 
@@ -21,6 +21,16 @@ from dfs.gateway.s3.signature import REGION, moment_of, presign
 
 DFS = [sys.executable, "-c", "import sys; from dfs.cli.entry import main; sys.exit(main())"]
 BUCKET = "bench"
+PRIVATE = "10.77.0.1"  # exists only in the namespace of enter_own_network
+
+
+def enter_own_network(module: str) -> None:
+    """Start this program again in a network namespace that has only loopback, with PRIVATE as a further address.  In a
+    container, a MinIO of several processes does not start on 127.0.0.0/8."""
+    if "BENCH_OWN_NETWORK" not in os.environ:
+        setup = f'ip link set lo up && ip address add {PRIVATE}/32 dev lo && BENCH_OWN_NETWORK=1 exec "$@"'
+        unshare = ["unshare", "--net", *(["--map-root-user"] if os.geteuid() else [])]
+        os.execvp("unshare", [*unshare, "sh", "-c", setup, "sh", sys.executable, "-m", module, *sys.argv[1:]])
 
 
 class Side(Peer):
@@ -145,7 +155,7 @@ class Dfs(Side):
 
 
 class Minio(Side):
-    """MinIO takes all loopback addresses for one machine, so its processes differ in their ports."""
+    """Its processes share one address, and differ in their ports.  Several need :func:`enter_own_network`."""
 
     name = "MinIO"
 
@@ -153,6 +163,8 @@ class Minio(Side):
         super().__init__(machines)
         self._program, self._ports = program, free_ports(len(machines))
         self.port = self._ports[0]
+        if len(machines) > 1:
+            self.hosts = [PRIVATE] * len(machines)
         self.environment |= {
             "MINIO_ROOT_USER": self.keys[0],
             "MINIO_ROOT_PASSWORD": self.keys[1],
