@@ -170,7 +170,7 @@ class UploadingTests(SynchronousTestCase):
         """Only parts that could be committed get a reserved id, and it is aborted under its own name only (S43)."""
         cluster = self.cluster(3)
         cluster.world.run(3.0)
-        parts = [("a", 1), ("", 1), ("empty", 0), ("large", 1 << 20), ("other version", 1, 12345)]
+        parts = [("a", 1), ("", 1), ("empty", 0), ("large", CHUNK_SIZE + 1), ("other version", 1, 12345)]
         request = m.ReserveUploads(CHUNK_SIZE, 3, tuple(m.NewUpload(*part) for part in parts))
         first, *others = [outcome.granted for outcome in cluster.done(request, m.UploadsGranted).outcomes]
         self.assertEqual(others, [None] * 4)
