@@ -25,9 +25,9 @@ from dfs.client.remote_file import RemoteFile
 from dfs.protocol.errors import Busy
 from dfs.protocol.limits import MAX_BATCH, MAX_SMALL
 from dfs.protocol.values import CHUNK_SIZE
+from dfs.runtime.options import GATEWAY_MEMORY
 
-DEFAULT_MEMORY = 512 << 20
-LEAST_MEMORY = 128 << 20
+DEFAULT_MEMORY = GATEWAY_MEMORY.parse(GATEWAY_MEMORY.default)
 ALLOWANCE = 128 << 10
 BODY_BUFFERS = 3 << 20  # what an upload holds beside its chunk: bytes that were received, and batches for hashing
 PART_CHUNK = 8 << 20  # the size of the parts and ranges of aws and boto3, so each is one chunk
@@ -114,7 +114,7 @@ class Pool:
 
 
 def busy() -> Busy:
-    return Busy("other transfers take the gateway's memory; try again, or give the gateway more with --memory")
+    return Busy("other transfers take the gateway's memory; try again, or raise DFS_GATEWAY_MEMORY")
 
 
 def _refuse(*_: object) -> None:

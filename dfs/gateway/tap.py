@@ -12,7 +12,6 @@ from twisted.application.service import IService
 from dfs.client import logins
 from dfs.disk.errors import DiskError
 from dfs.gateway import certificate
-from dfs.gateway.memory import DEFAULT_MEMORY, LEAST_MEMORY
 from dfs.gateway.server import Gateway
 from dfs.gateway.services import GatewayConfig, key_login
 from dfs.protocol.errors import DFSError
@@ -20,11 +19,10 @@ from dfs.runtime.clock import install_monotonic
 from dfs.runtime.daemon import DaemonOptions, keep_freed_memory, setting_flags, spare_garbage_collector
 from dfs.runtime.errors import SettingError
 from dfs.runtime.listening import check_port_free
-from dfs.runtime.options import LOG_FORMAT, META, PATIENCE, REPLICATION, size
+from dfs.runtime.options import GATEWAY_MEMORY, LOG_FORMAT, META, PATIENCE, REPLICATION
 from dfs.runtime.owners import warn_of_open_key
 from dfs.runtime.real import serving_runtime
 from dfs.runtime.settings import Settings
-from dfs.runtime.units import format_size
 
 DEFAULT_LISTEN = "tcp:9000:interface=127.0.0.1"
 HOST = r"[\w-]{1,63}(\.[\w-]{1,63})*"
@@ -46,9 +44,8 @@ class Options(DaemonOptions):
         ["advertise", None, None, "The address or name of this machine that clients are told; default: its host name."],
         ["domain", None, None, "Serve BUCKET.DOMAIN as well as DOMAIN/BUCKET."],
         ["external-url", None, None, "The address that clients use, where a proxy stands in between."],
-        ["memory", None, format_size(DEFAULT_MEMORY), "Most memory that all transfers may hold together."],
         ["config", None, None, "TOML file of settings."],
-        *setting_flags((META, REPLICATION, PATIENCE, LOG_FORMAT)),
+        *setting_flags((META, REPLICATION, PATIENCE, GATEWAY_MEMORY, LOG_FORMAT)),
     ]
 
     def check(self, settings: Settings) -> None:
@@ -66,7 +63,7 @@ class Options(DaemonOptions):
             advertise=self["advertise"] or "",
             replication=settings.chosen(REPLICATION),
             patience=settings[PATIENCE],
-            memory=self._memory(),
+            memory=settings[GATEWAY_MEMORY],
         )
         if not re.fullmatch(rf"({HOST}|[0-9a-f:]+)?", config.advertise):
             raise SettingError(f"--advertise {config.advertise} is not a host name or an IP address")
@@ -79,12 +76,6 @@ class Options(DaemonOptions):
                 raise SettingError(f"cannot listen at {description}; write it as in {DEFAULT_LISTEN}")
             check_port_free(description)
         self.certificate = self._certificate(config)
-
-    def _memory(self) -> int:
-        try:
-            return size(LEAST_MEMORY, 1 << 40)(self["memory"])
-        except SettingError as error:
-            raise SettingError(f"--memory: {error}") from None
 
     def _login(self) -> tuple[logins.Login, str]:
         """And the key file, where it follows from one."""

@@ -204,6 +204,12 @@ READ_FROM: Setting[str] = Setting(
     "leader",
     "Which metadata servers answer reads: leader or any. Either way a read sees every acknowledged change.",
 )
+GATEWAY_MEMORY: Setting[int] = Setting(
+    "DFS_GATEWAY_MEMORY",
+    size(128 << 20, 1 << 40),
+    "512MiB",
+    "Most memory that all transfers of a gateway hold together.",
+)
 MOVE_RATE: Setting[int] = Setting(
     "DFS_MOVE_RATE", size(0, 1 << 50), "0", "Bytes per second for all repairs and moves together; 0 is no limit."
 )

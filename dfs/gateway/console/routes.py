@@ -72,6 +72,8 @@ def is_for_console(request: Request) -> bool:
     """What an S3 client signed is never the console's, so buckets may have any name."""
     if request.headers.get("authorization", "").startswith("AWS") or "Signature=" in request.raw_query:
         return False
+    if request.headers.get("content-type", "").startswith("multipart/") and request.path == "/metrics":
+        return False  # a form for the bucket of that name has its signature in its body
     if request.path == "/":
         return "text/html" in request.headers.get("accept", "")
     return request.path == "/metrics" or f"{request.path}/".startswith((PAGES, SHARE))
@@ -169,6 +171,7 @@ class Console:
             raise HttpError(401, "Send a login line as a bearer token; `dfs user add prometheus` prints one.")
         try:
             signer = await self._sessions.by_secret("", line.strip())
+            request.share.trust()
             snapshot = await within(self._services, SCRAPE_WAIT, self._snapshot(signer.user))
         except Unavailable:
             snapshot = None

@@ -226,6 +226,8 @@ class S3:
         """The cluster checks what guests may do.  This keeps from it what cannot be public at all."""
         if operation not in FOR_GUESTS or request.query.get("versionId"):
             raise _not_public()
+        if any(name.startswith("response-") for name in request.query):  # as in S3: nobody may relabel a public file
+            raise S3Error("AccessDenied", "the parameters response-... need a signed request")
         if not self._services.http.admit_guest(request):
             raise S3Error("SlowDown", "too many unsigned requests are under way; try again", {"Connection": "close"})
         if not await self._buckets.has_public(bucket):

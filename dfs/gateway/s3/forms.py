@@ -34,6 +34,7 @@ class Form:
     sender: Sender
     request: Request
     fields: dict[str, str]
+    length: int | None  # of the whole body
 
     @property
     def key(self) -> str:
@@ -42,6 +43,7 @@ class Form:
     async def store(self, call: Call) -> Response:
         """Upload the file, and answer as the form asks."""
         redirect = self._redirect()
+        await call.request.share.for_body(self.length)  # a file of unknown length would take the largest share
         headers = (await objects.put_object(call)).headers
         if redirect:
             stored = urlencode({"bucket": call.bucket, "key": call.key, "etag": headers["ETag"]})
@@ -82,7 +84,9 @@ async def read_form(services: Services, request: Request, bucket: str) -> Form:
         file, headers["content-length"] = _once(content), str(len(content))
     else:
         headers["transfer-encoding"] = "chunked"
-    return Form(sender, evolve(request, method="PUT", query={}, headers=headers, body=lambda: file), fields)
+    return Form(
+        sender, evolve(request, method="PUT", query={}, headers=headers, body=lambda: file), fields, request.length
+    )
 
 
 async def _headers(fields: dict[str, str]) -> dict[str, str]:

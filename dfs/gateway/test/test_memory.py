@@ -4,8 +4,8 @@ import tracemalloc
 from random import Random
 
 from dfs.gateway.http import LOOK, STALLED
-from dfs.gateway.memory import ALLOWANCE, LEAST_MEMORY, PATIENCE
-from dfs.gateway.test.simulated import BOX, GatewayCase
+from dfs.gateway.memory import ALLOWANCE, PATIENCE
+from dfs.gateway.test.simulated import BOX, LEAST_MEMORY, GatewayCase
 from dfs.protocol.connection.buffers import KEPT, LONGEST
 
 LARGE = Random(1).randbytes(5 << 20)
@@ -63,5 +63,5 @@ class MemoryTests(GatewayCase):
             for socket in moving:
                 socket.protocol.dataReceived(b"x")
             self.advance(5)
-        self.assertRegex(last.value(), rb"(?s)^HTTP/1.1 503 .*SlowDown.*--memory")
+        self.assertRegex(last.value(), rb"(?s)^HTTP/1.1 503 .*SlowDown.*DFS_GATEWAY_MEMORY")
         self.assertTrue(all(socket.connected for socket in moving))

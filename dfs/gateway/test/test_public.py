@@ -5,14 +5,14 @@ from random import Random
 
 from botocore import UNSIGNED
 
-from dfs.gateway.memory import LEAST_MEMORY
 from dfs.gateway.test.fuzz import FORM_TYPE, form_body
-from dfs.gateway.test.simulated import BOX, GatewayCase, outcome
+from dfs.gateway.test.simulated import BOX, LEAST_MEMORY, GatewayCase, outcome
 from dfs.gateway.test.test_parsers import statement
 from dfs.protocol.errors import BadRequest, FileNotFound, PermissionDenied
 from dfs.protocol.messages import Right, Rule
 from dfs.protocol.security.logins import ANONYMOUS, access_key_id
 from dfs.protocol.values import Lock
+from dfs.simulation.cluster.cluster import ClusterSettings
 
 ARN = "arn:aws:s3:::box"
 LARGE = Random(1).randbytes(200_000)
@@ -28,7 +28,7 @@ def policy(*statements):
     return json.dumps({"Version": "2012-10-17", "Statement": statements})
 
 
-class PublicTests(GatewayCase):
+class PublicCase(GatewayCase):
     options = {"memory": LEAST_MEMORY}
 
     def setUp(self):
@@ -40,6 +40,21 @@ class PublicTests(GatewayCase):
     def status(self, *routes):
         return [self.ask(*route.split(), headers={"Content-Length": "0"}).status for route in routes]
 
+
+class LeaderTests(PublicCase):
+    settings = ClusterSettings(meta_nodes=3)
+
+    def test_leader_change(self):
+        """A new leader knows what is public, and what became private again."""
+        self.wait(self.fs.users.set_public("box/pub/", Right.READ))
+        self.wait(self.fs.users.set_public("box/secret", Right.READ))
+        self.assertEqual(self.status("GET /box/secret"), [200])
+        self.wait(self.fs.users.set_public("box/secret", 0))
+        self.cluster.leader().kill()
+        self.assertEqual(self.status("GET /box/secret", "GET /box/pub/small"), [403, 200])
+
+
+class PublicTests(PublicCase):
     def test_download(self):
         """Guests and other users read and list that prefix, until the policy is deleted."""
         self.assertEqual(self.status("GET /box/pub/small", "GET /nothing/k", "GET /"), [403] * 3)
@@ -59,6 +74,7 @@ class PublicTests(GatewayCase):
             "HEAD /box/secret", "GET /box/missing", "GET /box", "GET /box?prefix=pub", "GET /box?versions&prefix=pub/",
             "GET /box/pub/small?versionId=1", "GET /box/pub/small?tagging", "GET /box?policy",
             "PUT /box/pub/new", "DELETE /box/pub/small", "DELETE /box", "DELETE /box?policy", "GET /box?uploads",
+            "GET /box/pub/small?response-content-type=text/javascript",
         ]  # fmt: skip
         self.assertEqual(dict(zip(refused, self.status(*refused), strict=True)), dict.fromkeys(refused, 403))
         self.s3.delete_bucket_policy(**BOX)
