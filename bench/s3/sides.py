@@ -5,7 +5,6 @@ from __future__ import annotations
 import hmac
 import json
 import os
-import random
 import re
 import subprocess
 import sys
@@ -14,6 +13,7 @@ from collections import Counter
 from contextlib import suppress
 from http.client import HTTPConnection, HTTPException
 from pathlib import Path
+from random import Random
 from typing import Any
 
 from bench.peers.processes import Peer, free_ports, wait
@@ -44,7 +44,8 @@ class Side(Peer):
 
     def __init__(self, machines: list[int]) -> None:
         super().__init__()
-        network = f"127.{random.randrange(1, 255)}.{random.randrange(256)}"
+        draw = Random()
+        network = f"127.{draw.randrange(1, 255)}.{draw.randrange(256)}"
         self.hosts = [f"{network}.{number + 1}" for number in range(len(machines))]
         self.disks = [[self.processes.path(f"m{at}-d{n}") for n in range(count)] for at, count in enumerate(machines)]
         self.environment = {"PATH": os.environ["PATH"], "HOME": self.processes.folder}
