@@ -8,6 +8,7 @@ stop: no new puts, those in progress may end, connections are closed, the lock i
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from functools import partial
 from typing import Any
 
@@ -355,6 +356,9 @@ class ChunkServer(Service):
             if self._probing is not None:
                 self.store.disk.watch = None
                 await deadline(self._probing[1].stop(), DRAIN, self.runtime.reactor, "the last probe")
+            with suppress(DFSError):  # the next start then reads the files
+                saving = Deferred.fromCoroutine(self.store.save_index())
+                await deadline(saving, DRAIN, self.runtime.reactor, "saving the index")
         except DeadlineExceeded:
             _log.error("the disk does not answer: {data} stays locked until the process ends", data=self.config.data)
             return False

@@ -16,8 +16,10 @@ from __future__ import annotations
 
 import struct
 from bisect import bisect_right
+from collections.abc import Sequence
 from itertools import takewhile
 
+from dfs.chunkserver.files.saved_index import Block
 from dfs.chunkserver.files.segment_format import Place
 from dfs.protocol.digests import digest_of, replica_hash
 from dfs.protocol.messages import HeldReplica, RangeDigest
@@ -148,6 +150,30 @@ class ReplicaIndex:
                     return found
         found.append(RangeDigest(LAST, count, digest_of(total)))
         return found
+
+    def unpacked(self) -> list[Block]:
+        """A copy of the records of all replicas that have a file of their own."""
+        found = []
+        for block, total in zip(self._blocks, self._sums, strict=True):
+            kept = bytearray()
+            for at in range(0, len(block), WIDTH):
+                if PLACE.unpack_from(block, at + WIDTH - PLACE.size)[0]:
+                    total -= _hash(_held(block, at))
+                else:
+                    kept += block[at : at + WIDTH]
+            if kept:
+                found.append((kept, digest_of(total)))
+        return found
+
+    def restore(self, blocks: Sequence[Block]) -> None:
+        """Fill an empty index with what :meth:`unpacked` gave."""
+        assert not self._count
+        if blocks:
+            self._blocks = [records for records, _ in blocks]
+            self._firsts = [b"", *(bytes(records[: KEY.size]) for records in self._blocks[1:])]
+            self._sums = [int.from_bytes(total, "big") for _, total in blocks]
+            self._count = sum(map(len, self._blocks)) // WIDTH
+            self.bytes = sum(record[3] for records in self._blocks for record in RECORD.iter_unpack(records))
 
     def _first(self, position: int) -> bytes:
         """The lowest position in a block."""

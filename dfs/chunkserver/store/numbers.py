@@ -62,6 +62,13 @@ class Numbers:
             await self._disk.run(number_files.reserve, self._disk.files, self._path, wanted)
             self._range.reserved = wanted
 
+    def use_up(self) -> bool:
+        """Make the next number need a new reservation.  Returns False, and does nothing, while one is open."""
+        if self.as_of != self.last:
+            return False
+        self._range.last = self._range.reserved
+        return True
+
     def settle(self, number: int) -> None:
         """What the number counts is in the index, or will never be."""
         self._range.settle(number)

@@ -20,7 +20,7 @@ from twisted.logger import Logger
 
 from dfs.chunkserver.errors import RefusedStart, Unreadable
 from dfs.chunkserver.files import quarantine as quarantine_files
-from dfs.chunkserver.files import reader, startup
+from dfs.chunkserver.files import reader, saved_index, startup
 from dfs.chunkserver.files.footer import Footer
 from dfs.chunkserver.files.paths import Layout, chunk_folders
 from dfs.chunkserver.files.quarantine import Quarantine
@@ -31,7 +31,7 @@ from dfs.chunkserver.files.writer import ChunkWriter, WriteRules, remove
 from dfs.chunkserver.store.damage import DamageCheck, UnreadableFiles
 from dfs.chunkserver.store.disk import StoreDisk
 from dfs.chunkserver.store.handles import ReadHandle, SmallWriteHandle, WriteHandle
-from dfs.chunkserver.store.index import ReplicaIndex
+from dfs.chunkserver.store.index import WIDTH, ReplicaIndex
 from dfs.chunkserver.store.locks import RefLocks
 from dfs.chunkserver.store.numbers import Numbers
 from dfs.chunkserver.store.packed import PackedReplicas
@@ -82,15 +82,18 @@ class ChunkStore:
     # ---- start ----------------------------------------------------------------------------------
 
     async def open(self, fresh: bool = False) -> OpenReport:
-        """Validate every file, make every name durable, and take the numbers up.  ``fresh``: this process has just
-        formatted the folder, so that no name in it waits for its sync.  Raises DFSError when the disk
-        fails, RefusedStart where only an operator can decide what is right."""
+        """Validate every file unless the saved index is current, make every name durable, and take the numbers up.
+        ``fresh``: this process has just formatted the folder, so that no name in it waits for its sync.  Raises
+        DFSError when the disk fails, RefusedStart where only an operator can decide what is right."""
         disk = self.disk
         if doubt := await disk.run(failed_sync.reason_to_refuse, disk.files, disk.layout.root):
             raise RefusedStart(doubt)
         cleaned = set_aside = highest = 0
         slices = startup.slices(disk.files, disk.layout, disk.entropy)
-        while (found := await disk.run(next, slices, None)) is not None:
+        if saved := await disk.with_files(saved_index.load):
+            blocks, highest = saved
+            self.index.restore(blocks)
+        while not saved and (found := await disk.run(next, slices, None)) is not None:
             cleaned += found.cleaned
             set_aside += len(found.quarantined)
             for held in found.replicas:
@@ -109,6 +112,14 @@ class ChunkStore:
             await self._remove_duplicate(*self.packed.duplicates.pop())
         unreadable = len(self.unreadable.paths)
         return OpenReport(len(self.index), cleaned, set_aside, len(self.quarantine), unreadable, damaged)
+
+    async def save_index(self, least: int = saved_index.LEAST) -> None:
+        """For the next start, if at least so many replicas have files.  The disk must be idle.  Raises DFSError."""
+        if len(self.index) < least or self.disk.failure or not self.numbers.use_up():
+            return
+        blocks, highest = self.index.unpacked(), self.numbers.last
+        if (files := sum(len(records) for records, _ in blocks) // WIDTH) >= least:
+            await self.disk.with_files(saved_index.save, blocks, files, highest)
 
     async def _sync_names(self, folders: list[str]) -> None:
         """The process before may have died between a rename and the sync of its folder: the name that we see may be in

@@ -1,0 +1,87 @@
+"""A start believes the saved index only while it is true."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+from twisted.internet.defer import Deferred
+
+from dfs.chunkserver.files import startup
+from dfs.chunkserver.files.writer import WriteRules
+from dfs.chunkserver.store import index
+from dfs.chunkserver.store.store import ChunkStore
+from dfs.chunkserver.test.fakes import opened
+from dfs.chunkserver.test.storecase import StoreCase
+from dfs.protocol.values import ChunkRef, FileId, Generation
+
+REFS = [ChunkRef(FileId(file_id), 0, Generation(1)) for file_id in range(1, 8)]
+
+
+class SavedIndexTests(StoreCase):
+    def setUp(self) -> None:
+        self.patch(index, "BLOCK_RECORDS", 2)
+        super().setUp()
+        for ref in REFS:
+            self.put(ref, bytes(ref.file_id))
+        self.examined = 0
+        examine = startup.examine
+
+        def counted(*arguments):
+            self.examined += 1
+            return examine(*arguments)
+
+        self.patch(startup, "examine", counted)
+
+    def save(self) -> None:
+        self.successResultOf(Deferred.fromCoroutine(self.store.save_index(1)))
+
+    def delete(self, ref: ChunkRef) -> None:
+        self.successResultOf(Deferred.fromCoroutine(self.store.delete(ref)))
+
+    def restart(self) -> None:
+        """The new store lists what the former one did."""
+
+        def listed(store: ChunkStore):
+            return store.index.page(b"", 99), store.index.ranges(b"", 9, 99), len(store.index), store.index.bytes
+
+        former, self.store = self.store, self.reopened()
+        self.assertEqual(listed(self.store), listed(former))
+
+    def test_no_file_is_opened(self) -> None:
+        """Packed replicas are left to their segments, and the index goes on working."""
+        packing = opened(self.runtime, self.disk, self.root, rules=WriteRules(reserve=0, segments=True))
+        self.store, self.examined = self.successResultOf(Deferred.fromCoroutine(packing)), 0
+        packed = ChunkRef(FileId(2), 1, Generation(1))
+        self.put(packed, b"small")
+        self.assertIsNotNone(self.store.index.place(packed))
+        self.save()
+        self.restart()
+        self.restart()
+        self.assertEqual(self.examined, 0)
+        highest = self.store.index.get(REFS[-1]).number
+        self.delete(REFS[3])
+        self.assertGreater(self.put(ChunkRef(FileId(4), 1, Generation(1))).number, highest)
+        self.restart()
+
+    def test_same_name_again(self) -> None:
+        """A replica that is made anew has its old name and a new number, in this process or in the next."""
+        for is_restarted in (False, True):
+            self.save()
+            if is_restarted:
+                self.restart()
+            self.delete(REFS[2])
+            self.put(REFS[2])
+            self.restart()
+
+    def test_file_removed_by_hand(self) -> None:
+        self.save()
+        Path(self.layout.path(REFS[0])).unlink()
+        self.assertIsNone(self.reopened().index.get(REFS[0]))
+
+    def test_torn(self) -> None:
+        self.save()
+        whole = Path(self.layout.index).read_bytes()
+        for content in (b"", whole[:-80], whole[:-9] + bytes([whole[-9] ^ 1]) + whole[-8:]):
+            Path(self.layout.index).write_bytes(content)
+            self.restart()
+        self.assertEqual(self.examined, 3 * len(REFS))
