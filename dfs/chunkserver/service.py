@@ -11,7 +11,7 @@ from zope.interface import implementer
 
 from dfs.chunkserver.gate import Gate
 from dfs.chunkserver.jobs.rebuild import RebuildRequests
-from dfs.chunkserver.transfer.get import Gets
+from dfs.chunkserver.transfer.get import SERVERS, Gets
 from dfs.chunkserver.transfer.put import ChunkPayload, Payload, Put, PutServices
 from dfs.chunkserver.transfer.put_batch import BatchPayload
 from dfs.chunkserver.transfer.targets import check_tree
@@ -64,7 +64,7 @@ class ChunkService:
     @property
     def clients(self) -> int:
         """How many of them are clients'."""
-        return sum(put.is_clients for put in self._puts) + len(self._gets)
+        return sum(put.is_clients for put in self._puts) + self._gets.clients
 
     def drain(self) -> Deferred[None]:
         """Refuse new puts; fires when those in progress have ended."""
@@ -177,7 +177,7 @@ class ChunkService:
         self._gate.check_connection(connection)
         for chunk in request.chunks if isinstance(request, GetChunks) else (request,):
             self._gate.check_read(connection.peer, chunk.file_id, chunk.grant)
-        host = connection.peer.address.rpartition(":")[0]
+        host = SERVERS if _is_chunk_server(connection) else connection.peer.address.rpartition(":")[0]
         if isinstance(request, GetChunks):
             return shielded(self._gets.open_many(request, stream, host))
         return shielded(self._gets.open(request, stream, host))

@@ -33,6 +33,9 @@ MOST_GETS = 256
 MOST_A_HOST = 128
 """Of these for one address: no stranger has all places."""
 
+SERVERS = "chunk servers"
+"""Stands for the address of all of them.  Their reads are for coding and repair, which must not yield to themselves."""
+
 
 class BatchContent:
     """Bytes that were read and checked already, for a Sender."""
@@ -60,6 +63,10 @@ class Gets:
 
     def __len__(self) -> int:
         return self._hosts.total()
+
+    @property
+    def clients(self) -> int:
+        return len(self) - self._hosts[SERVERS]
 
     async def open(self, request: GetChunk, stream: IOutgoingStream, host: str) -> ChunkHead:
         """The head; the blocks follow from the next turn of the reactor on.  ``host`` is the reader's address.
@@ -127,17 +134,17 @@ class Gets:
     ) -> None:
         """Send these bytes, then ``sha256`` with the end."""
         self._running[source] = None
-        running = self._run(source, start, end, sha256, stream)
+        running = self._run(source, start, end, sha256, stream, host)
         task = Deferred.fromCoroutine(running).addBoth(lambda _: self._ended(host, stream))
         if source in self._running:
             self._running[source] = task
 
     async def _run(
-        self, source: ReadHandle | BatchContent, start: int, end: int, sha256: bytes, stream: IOutgoingStream
+        self, source: ReadHandle | BatchContent, start: int, end: int, sha256: bytes, stream: IOutgoingStream, host: str
     ) -> None:
         try:
             await Sender(self._clock, source, stream, start, end).run()
-            self.traffic.count(end - start)
+            self.traffic.count(end - start, host != SERVERS)
             stream.end(end - start, sha256)
         except DFSError as error:
             stream.abort(error)

@@ -9,7 +9,7 @@ WINDOW = 2.0
 class ClientTraffic:
     """Bytes of client transfers that ended, as a rate.
 
-    :ivar received, sent: bytes since the start; those received include what other servers sent.
+    :ivar received, sent: bytes since the start; they include transfers between servers.
     """
 
     def __init__(self) -> None:
@@ -17,10 +17,11 @@ class ClientTraffic:
         self._since: float | None = None
         self._rate = 0
 
-    def count(self, length: int) -> None:
+    def count(self, length: int, is_clients: bool = True) -> None:
         """A read of so many bytes ended."""
         self.sent += length
-        self._bytes += length
+        if is_clients:
+            self._bytes += length
 
     def count_put(self, length: int, is_clients: bool) -> None:
         """A put of so many bytes ended."""

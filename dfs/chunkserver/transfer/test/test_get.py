@@ -12,7 +12,7 @@ from dfs.chunkserver.test.fakes import REF, content_of
 from dfs.chunkserver.test.storecase import StoreCase
 from dfs.chunkserver.test.world import Cluster, chunk
 from dfs.chunkserver.transfer import get
-from dfs.chunkserver.transfer.get import Gets
+from dfs.chunkserver.transfer.get import SERVERS, Gets
 from dfs.chunkserver.transfer.send import SLOWEST, Sender
 from dfs.protocol import messages as m
 from dfs.protocol.errors import Busy, DeadlinePassed, DFSError, InternalError
@@ -66,6 +66,12 @@ class ReaderTests(StoreCase):
         self.successResultOf(Deferred.fromCoroutine(self.gets.open(ASKED, stream, host)))
         self.clock.advance(0)
         return stream  # type: ignore[no-any-return]
+
+    def test_servers_are_no_clients(self) -> None:
+        """Else coding and the repair of shards would slow down for their own reads."""
+        self.open()
+        self.open(SERVERS)
+        self.assertEqual((len(self.gets), self.gets.clients), (2, 1))
 
     def test_no_progress(self) -> None:
         """S43: a reader that does not drain its buffer in time loses its place; one that does keeps it, however long
