@@ -7,7 +7,7 @@
   :mod:`~dfs.chunkserver.files.footer`;
 - small replicas in segments: ``segment_format``, ``segment_writer``, ``segment_reader``, ``segment_scan``,
   ``segment_summary``;
-- :mod:`~dfs.chunkserver.files.startup`: what a start checks, unless :mod:`~dfs.chunkserver.files.saved_index` spares it;
+- :mod:`~dfs.chunkserver.files.startup`: what a start checks, unless ``saved_index`` spares it that;
 - :mod:`~dfs.chunkserver.files.numbers`: the numbers of adds and removes;
 - :mod:`~dfs.chunkserver.files.quarantine`: what was set aside;
 - :mod:`~dfs.chunkserver.files.inspect`: for ``dfs store replicas``, beside a running server.
