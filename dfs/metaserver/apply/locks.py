@@ -44,8 +44,13 @@ def check_lock(state: Transaction, what: str, lock: Lock | None, deadline_ms: in
             raise Locked(f"{what} is locked in governance mode until {_date(lock)}", hint)
 
 
+def date_of(wall_ms: int) -> datetime:
+    """The same on every member, whatever its platform, and for any number."""
+    return datetime(1970, 1, 1, tzinfo=UTC) + timedelta(milliseconds=min(wall_ms, LAST_DATE_MS))
+
+
 def _date(lock: Lock) -> str:
-    return f"{datetime(1970, 1, 1, tzinfo=UTC) + timedelta(milliseconds=lock.until_ms):%Y-%m-%dT%H:%M:%SZ}"
+    return f"{date_of(lock.until_ms):%Y-%m-%dT%H:%M:%SZ}"
 
 
 def check(state: Transaction, file: FileRecord, bypass: bool) -> None:

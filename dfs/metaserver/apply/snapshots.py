@@ -7,7 +7,6 @@ When a window moves on or a snapshot is dropped, the leader has the files that t
 from __future__ import annotations
 
 from contextlib import suppress
-from datetime import UTC, datetime, timedelta
 
 from attrs import evolve
 
@@ -33,7 +32,6 @@ from dfs.protocol.messages.history import (
     SetHistory,
     Snapshot,
 )
-from dfs.protocol.values import LAST_DATE_MS
 
 SHORTEST_PERIOD_MS = 1000
 
@@ -140,8 +138,7 @@ def _run_schedules(state: Transaction, folder: str) -> None:
         if due_ms <= now_ms:
             due_ms = now_ms + schedule.every_ms
             state.begin(state.index)
-            taken = datetime(1970, 1, 1, tzinfo=UTC) + timedelta(milliseconds=min(state.wall_ms(), LAST_DATE_MS))
-            label = f"every-{_period(schedule.every_ms)}-{taken:%Y%m%dT%H%M%SZ}"
+            label = f"every-{_period(schedule.every_ms)}-{locks.date_of(state.wall_ms()):%Y%m%dT%H%M%SZ}"
             with suppress(FileExists, BadRequest):  # the folder has too many: the next period tries again
                 _create(state, folder, Snapshot(label, state.stamp(), state.wall_ms(), schedule.every_ms))
             own = [row for row in _all(state, folder) if row.snapshot.every_ms == schedule.every_ms]

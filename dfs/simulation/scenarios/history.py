@@ -7,6 +7,7 @@ from dfs.client.admin.check import Finding
 from dfs.client.errors import BadRequest, BadTime, Forbidden, HistoryGone, Locked, PermissionDenied
 from dfs.protocol.messages import ExpiryRule, PastUsage
 from dfs.simulation.cluster.cluster import ClusterSettings
+from dfs.simulation.scenarios import coding
 from dfs.simulation.scenarios.scenario import Environment, Scenario, check, refused
 
 DAY = 86_400.0
@@ -166,7 +167,26 @@ async def kept_by_rules(env: Environment) -> None:
     check(len(snapshots := await files.history.snapshots("other")) == 2, f"there are {snapshots}")
 
 
+async def coded_past(env: Environment) -> None:
+    """What only a snapshot holds is coded too, comes back with two disks away, and leaves no byte when dropped."""
+    files = await _fill(env)
+    before = await _tree(files)
+    await files.history.create_snapshot("photos", "clean")
+    await _wreck(files)
+    await files.folders.set_redundancy("photos", "4+2")
+    await coding.converted(env)
+    check(coding.schemes(env) == {"4+2"}, "the past is not coded")
+    for name in ("chunk-1", "chunk-2"):
+        env.cluster.chunks[name].kill()
+    await files.history.undo("photos/", "clean", delete=True)
+    check(await _tree(files) == before, "the folder is not as it was")
+    env.heal()
+    await _is_forgotten(env, files)
+    await env.until(lambda: not coding.stored_bytes(env), 60.0, "the disks are empty")
+
+
 SCENARIOS = (
+    Scenario("S53", "a coded past", coded_past, coding.SIX),
     Scenario("S52", "a slip of the hand", slip_of_the_hand, ClusterSettings(keep_deleted=10.0)),
     Scenario("S52", "stored again", stored_again, heals=False),
     Scenario("S53", "a stolen key", stolen_key, ClusterSettings(keep_deleted=10.0)),

@@ -16,6 +16,10 @@ class HistoryScenarios(ScenarioCase):
         """Windows and snapshots outlive a user with all rights (S53)."""
         self.play("S53", "a stolen key")
 
+    def test_coded_past(self):
+        """History works on a coded folder, and all its space comes back (S53)."""
+        self.play("S53", "a coded past")
+
     def test_locked_backup(self):
         """A lock in compliance mode binds everybody (S54)."""
         self.play("S54", "a locked backup")
