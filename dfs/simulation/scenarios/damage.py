@@ -60,8 +60,9 @@ async def killed_at_each_step(env: Environment) -> None:
         check(not left, f"left are {left}")
         half = env.replicas.half("chunk-1")
         check(not half, f"not whole are {half}")
-    # A whole replica whose put was repeated elsewhere is trimmed as stale; all else there is damage.
-    damaged = [path for path in paths(node.host.disk, QUARANTINE) if ".chunk.stale." not in path]
+    # A whole replica whose put was repeated elsewhere is trimmed as stale or surplus; all else there is damage.
+    aside = paths(node.host.disk, QUARANTINE)
+    damaged = [path for path in aside if ".chunk.stale." not in path and ".chunk.surplus." not in path]
     check(not damaged, f"a half replica had a replica's name: {damaged}")
 
 

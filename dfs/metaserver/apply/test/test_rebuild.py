@@ -30,6 +30,7 @@ from dfs.protocol.messages import (
 )
 from dfs.protocol.messages.chunks import AddReplicas
 from dfs.protocol.messages.files import AbortUpload, DeleteFile
+from dfs.protocol.redundancy import SHARDS_LEVEL
 from dfs.protocol.values import HISTORY_SHIFT, FileId, Generation, NodeNumber, file_digest
 
 FILE = 5 << 48 | 77
@@ -106,7 +107,7 @@ class SettlingTests(SynchronousTestCase):
         cluster.world.run_until(lambda: all(leader.inventories.may_delete(node) for node in nodes))
         for chunk in cluster.chunks:
             chunk.stop()  # no heartbeat disturbs
-        connection = cast(IConnection, SimpleNamespace(peer=SimpleNamespace(trusted=True, user="")))
+        connection = cast(IConnection, SimpleNamespace(peer=SimpleNamespace(trusted=True, user="", level=SHARDS_LEVEL)))
         for request, patient in ((BeginRebuild(FileId(FILE), Generation(GENERATION)), True), (part(), False)):
             answer = service.handle(connection, request)
             cluster.world.run(1.0 if patient else 0.0)

@@ -41,7 +41,7 @@ class CollectingTests(SynchronousTestCase):
         waiting = [commands.CollectGarbage(number, ()) for number in (1, 2, 3)]
         for name, value in {
             "request": lambda now: None,
-            "plan": lambda now, reachable: [],
+            "plan": lambda now, reachable, held: [],
             "commands": lambda most: waiting,
             "collected": lambda file_id, finished: told.append((file_id, finished)),
         }.items():

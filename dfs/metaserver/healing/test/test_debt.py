@@ -163,7 +163,7 @@ class ClusterTests(SynchronousTestCase):
         cluster.store("a")
         drain = cluster.done(m.ChangeNode("chunk-1", m.NodeChange.DRAIN, 0, False), m.NodeAnswer)
         assert drain.node is not None
-        self.assertIn("cannot finish: some chunks need 3 copies, but there are only 2 other", drain.sentences[-1])
+        self.assertIn("cannot finish: some chunks need 3 disks, but there are only 2 other", drain.sentences[-1])
         self.assertEqual(drain.node.left_chunks, 1, "not counted yet is not none")
         cluster.world.run(10.0)
         (alarm,) = cluster.status(cluster.leader()).alarms
