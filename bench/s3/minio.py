@@ -6,6 +6,9 @@ The first round warms both sides up and is not counted.  Three machines need `un
 
 GET is the first read of an object that was just written, and "GET again" the second.  "GET cold" reads objects that
 were stored before the servers were restarted, and that were dropped from the kernel's cache.
+
+Objects are deleted after their reads.  Otherwise dfs would erasure-code them ten seconds later, on the cores of
+whichever side is measured then.  So the rates of PUT do not include that work.
 """
 
 from __future__ import annotations
@@ -53,7 +56,7 @@ SMALL = ("PUT", "GET", "GET again", COLD, "HEAD", "DELETE")
 WORKLOADS = {
     "4KiB-1": Workload("4 KiB", 4 << 10, 64, 1, SMALL),
     "4KiB-16": Workload("4 KiB", 4 << 10, 256, 16, SMALL),
-    "256KiB-16": Workload("256 KiB", 256 << 10, 96, 16, ("PUT", "GET", "GET again", COLD)),
+    "256KiB-16": Workload("256 KiB", 256 << 10, 96, 16, ("PUT", "GET")),
     "2MiB-8": Workload("2 MiB", 2 << 20, 32, 8, ("PUT", "GET")),
     "64MiB-4": Workload("64 MiB", 64 << 20, 4, 4, ("PUT", "GET")),
 }
@@ -132,6 +135,8 @@ def measure(sides: Sequence[Side], workloads: Sequence[Workload], rounds: int, s
                     objects = names(work, "cold" if step == COLD else "new", turn)
                     samples = results[work.row(step)][side.name] if turn else Samples()
                     run(side, work, step.split()[0], objects, bodies[work], samples)
+                if "DELETE" not in work.steps:
+                    run(side, work, "DELETE", names(work, "new", turn), b"-", Samples())
     return {**results, MEMORY: memory}
 
 
