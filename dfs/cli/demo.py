@@ -127,6 +127,16 @@ class Demo:
             if time.monotonic() > end:
                 raise DemoFailed(f"{short} chunks still have fewer than three live copies after {HEAL_TIMEOUT:.0f} s")
 
+    def wreck_and_undo(self) -> None:
+        before = self.document("snapshot", "create", "demo/", "good")["label"]
+        self.dfs("upload", "--force", "--file", self.local("one-byte"), "--name", "demo/big.bin")
+        self.dfs("rename", "demo/medium.bin", "demo/medium.bin.locked")
+        self.dfs("delete", "demo/one-byte", "demo/empty")
+        for words in (("diff", "demo/", "--from", before), ("undo", "demo/", "--to", before, "--delete", "--yes")):
+            self.say(f"  $ dfs {' '.join(words)}")
+            for line in self.dfs(*words).splitlines():
+                self.say(f"  {line}")
+
     def run(self) -> None:
         """All of it."""
         self.say("Starting 3 metadata servers and 4 chunk servers, each a twistd process of its own")
@@ -149,6 +159,9 @@ class Demo:
         self.dfs("cluster", "restart", victim)
         self.say(f"  {leader} and {victim} serve again")
         self.download_and_compare("after-the-repair")
+        self.say("A worse day: after a snapshot, somebody overwrites, renames and deletes the files")
+        self.wreck_and_undo()
+        self.download_and_compare("after-the-undo")
 
 
 def main() -> int:

@@ -31,6 +31,13 @@ def duration(text: str) -> float:
     return seconds
 
 
+def age(text: str) -> float:
+    """A duration that decides how long files live: a bare 30 must not mean seconds where days were meant."""
+    if not text[-1:].isalpha() or text.endswith(("m", "M")):
+        raise argparse.ArgumentTypeError(f"write {text!r} with a clear unit, as in 30d, 12h or 90min")
+    return duration(text)
+
+
 def at_least_one(text: str) -> int:
     """A whole number from 1 on."""
     if not (text.isascii() and text.isdigit()) or int(text) < 1:

@@ -58,6 +58,15 @@ GROUPS: dict[str, tuple[Row, ...]] = {
         Row("redundancy", "files.redundancy:REDUNDANCY", "Store a top folder as copies or with an erasure code."),
         Row("expire", "files.folders:EXPIRE", "Delete the files of a folder when they reach an age."),
     ),
+    "the past": (
+        Row("undo", "history.undo:UNDO", "Make a folder or a file as it was at an earlier time."),
+        Row("diff", "history.undo:DIFF", "Show what has changed in a folder since an earlier time."),
+        Row("versions", "history.versions:VERSIONS", "List the older files of a name, and restore or erase one."),
+        Row("history", "history.window:HISTORY", "Show or set how long a top folder keeps its past."),
+        Row("snapshot", "history.snapshots:SNAPSHOT", "Create, list, delete or schedule snapshots of a top folder."),
+        Row("versioning", "history.versions:VERSIONING", "Show, enable or suspend the S3 versioning of a top folder."),
+        Row("lock", "history.locks:LOCK", "Protect versions and snapshots from being removed."),
+    ),
     "look after a cluster": (
         Row(
             "status", "commands.status:STATUS", "Show the state of the servers, the free space and any missing copies."

@@ -18,6 +18,7 @@ from contextlib import suppress
 from datetime import UTC, datetime
 from functools import lru_cache
 from ipaddress import ip_address
+from itertools import groupby
 from pathlib import Path
 from typing import Any
 
@@ -29,13 +30,16 @@ from fsspec.transaction import Transaction
 from fsspec.utils import isfilelike
 
 from dfs.client import api, blocking
-from dfs.client.errors import DFSError, FileExists, FileNotFound, PermissionDenied
+from dfs.client.errors import BadTime, DFSError, FileExists, FileNotFound, PermissionDenied
 from dfs.client.folders import Folder, under
+from dfs.client.history import Past
 from dfs.client.output_file import LENGTH, OutputFile
 from dfs.client.remote_file import RemoteFile
+from dfs.client.times import FORMS, parse_time
 from dfs.client.upload.sources import properties_of
 from dfs.disk.real import RealDisk
 from dfs.fsspec.block_file import BlockFile
+from dfs.protocol.messages.folders import PastUsage, top_folder
 from dfs.protocol.values import Properties
 
 PREFIX = "dfs://"
@@ -127,13 +131,34 @@ class _Transaction(Transaction):  # type: ignore[misc]
             super().complete(commit=False)
 
 
-class DfsFileSystem(AbstractFileSystem):  # type: ignore[misc]
+class _Instances(type(AbstractFileSystem)):  # type: ignore[misc]
+    """fsspec reuses a file system with the same options, but ``at="10m"`` means another moment each time."""
+
+    def __call__(cls, *arguments: Any, **options: Any) -> Any:
+        if options.get("at") is not None:
+            options["skip_instance_cache"] = True
+        return super().__call__(*arguments, **options)
+
+
+def _fixed(at: Past | None) -> Past | None:
+    """A time such as ``10m`` is fixed at once.  Any other text is the label of a snapshot."""
+    try:
+        return parse_time(at, datetime.now(UTC)) if isinstance(at, str) else at
+    except BadTime as error:
+        if error.hint != FORMS:
+            raise
+        return at
+
+
+class DfsFileSystem(AbstractFileSystem, metaclass=_Instances):  # type: ignore[misc]
     """The files of one cluster; ``fsspec.filesystem("dfs")`` gives it.
 
     :param meta: the metadata nodes, ``host:port`` separated by commas; without them the cluster that the command takes:
         that of DFS_META, else that of ``./dfs-cluster``.
     :param patience: seconds without any progress after which a call gives up.
     :param login: see :func:`dfs.client.api.connect`; workers on other machines get it with the file system.
+    :param at: show the files as they were then, read-only: a time such as ``"yesterday"``, a datetime, or the label of
+        a snapshot (doc/history.md).
     """
 
     protocol = "dfs"
@@ -142,19 +167,41 @@ class DfsFileSystem(AbstractFileSystem):  # type: ignore[misc]
     _surroundings = _Surroundings()
 
     def __init__(
-        self, meta: str | None = None, *, patience: float = 30.0, login: str | None = None, **storage_options: Any
+        self,
+        meta: str | None = None,
+        *,
+        patience: float = 30.0,
+        login: str | None = None,
+        at: Past | None = None,
+        **storage_options: Any,
     ) -> None:
         super().__init__(**storage_options)
         self._meta = tuple(api.find_meta(meta, login))
         self._patience, self._login = patience, login
+        self._at, self._past = _fixed(at), dict[str, blocking.BlockingClient]()
 
     def __reduce__(self) -> tuple[Any, ...]:
         """The same cluster for whoever gets it, wherever it runs."""
-        return _again, (",".join(self._meta), self._patience, self._login)
+        return _again, (",".join(self._meta), self._patience, self._login, self._at)
 
     @property
     def _client(self) -> blocking.BlockingClient:
+        """The client for changes."""
+        if self._at is not None:
+            raise OSError(errno.EROFS, "a file system with at= shows the past, which cannot be changed")
         return _client(self._meta, self._patience, self._login)
+
+    def _reader(self, name: str) -> blocking.BlockingClient:
+        """The client that reads this name.  Each top folder has a past of its own."""
+        if self._at is None:
+            return self._client
+        client, folder = _client(self._meta, self._patience, self._login), top_folder(under(name))
+        if folder and "/" not in name and folder not in self._past:
+            info = client.folders.info(folder)
+            folder = folder if info.exists or info.past != PastUsage() else ""  # else it is a file beside the folders
+        if folder not in self._past:
+            self._past[folder] = client.at(client.history.moment(folder, self._at))
+        return self._past[folder]
 
     # ---- names -----------------------------------------------------------------------------
 
@@ -185,11 +232,11 @@ class DfsFileSystem(AbstractFileSystem):  # type: ignore[misc]
         if not name:
             return _folder("")
         try:
-            return _entry(self._client.stat(name))  # any right on a name shows its size; a listing needs `list`
+            return _entry(self._reader(name).stat(name))  # any right on a name shows its size; listing needs `list`
         except (FileNotFound, PermissionDenied) as error:
             may_see = isinstance(error, FileNotFound)
         try:
-            if self._client.list(under(name), limit=1):
+            if self._reader(name).list(under(name), limit=1):
                 return _folder(name)
         except PermissionDenied:
             if not may_see:
@@ -224,7 +271,7 @@ class DfsFileSystem(AbstractFileSystem):  # type: ignore[misc]
     def ls(self, path: str, detail: bool = True, **kwargs: Any) -> list[Any]:
         """One level of a folder, or the one file."""
         name = self._strip_protocol(path)
-        entries = [_entry(each) for each in self._below(name, self._client.level) if each.name != under(name)]
+        entries = [_entry(each) for each in self._below(name, self._reader(name).level) if each.name != under(name)]
         if not entries and (entry := self.info(name))["type"] == "file":
             entries = [entry]
         return entries if detail else [entry["name"] for entry in entries]
@@ -237,7 +284,7 @@ class DfsFileSystem(AbstractFileSystem):  # type: ignore[misc]
             return super().find(path, maxdepth=maxdepth, withdirs=withdirs, detail=detail, **kwargs)
         name = self._strip_protocol(path)
         found: dict[str, dict[str, Any]] = {}
-        for info in self._below(name, self._client.list):
+        for info in self._below(name, self._reader(name).list):
             entry = _entry(info)
             if withdirs or entry["type"] == "file":
                 found[entry["name"]] = entry
@@ -298,7 +345,7 @@ class DfsFileSystem(AbstractFileSystem):  # type: ignore[misc]
     def _open(self, path: str, mode: str = "rb", *, autocommit: bool = True, **options: Any) -> Any:
         if mode == "rb":
             try:
-                opened = self._client.open(path)
+                opened = self._reader(path).open(path)
             except FileNotFound:
                 self._file_info(path)
                 raise
@@ -336,7 +383,6 @@ class DfsFileSystem(AbstractFileSystem):  # type: ignore[misc]
         starts = starts if isinstance(starts, Iterable) else [starts] * len(names)
         ends = ends if isinstance(ends, Iterable) else [ends] * len(names)
 
-        distinct = list(dict.fromkeys(names))
         files: dict[str, RemoteFile | Exception] = {}
 
         async def open_file(client: api.Client, name: str) -> RemoteFile | Exception:
@@ -356,12 +402,17 @@ class DfsFileSystem(AbstractFileSystem):  # type: ignore[misc]
             except DFSError as error:
                 return error
 
-        files.update(zip(distinct, self._client.each(open_file, distinct), strict=True))
-        found = self._client.each(read, zip(names, starts, ends, strict=True))
+        found: list[Any] = []
+        places = zip(names, starts, ends, strict=True)
+        for _, group in groupby(places, lambda place: self._at and top_folder(place[0])):
+            wanted = list(group)
+            reader, distinct = self._reader(wanted[0][0]), list(dict.fromkeys(name for name, _, _ in wanted))
+            files.update(zip(distinct, reader.each(open_file, distinct), strict=True))
+            found += reader.each(read, wanted)
         for each in found:
             if on_error == "raise" and isinstance(each, Exception):
                 raise each
-        return list(found)
+        return found
 
     def get_file(
         self, rpath: str, lpath: Any = None, callback: Any = DEFAULT_CALLBACK, outfile: Any = None, **kwargs: Any
@@ -372,7 +423,8 @@ class DfsFileSystem(AbstractFileSystem):  # type: ignore[misc]
             return
         os.makedirs(os.path.dirname(os.path.abspath(lpath)), exist_ok=True)
         try:
-            self._client.download(self._strip_protocol(rpath), lpath, force=True, progress=_progress(callback))
+            name = self._strip_protocol(rpath)
+            self._reader(name).download(name, lpath, force=True, progress=_progress(callback))
         except FileNotFound:
             if not self.isdir(rpath):
                 raise
@@ -510,8 +562,8 @@ class DfsFileSystem(AbstractFileSystem):  # type: ignore[misc]
         self._client.folders.remove(self._strip_protocol(path))
 
 
-def _again(meta: str, patience: float, login: str | None = None) -> DfsFileSystem:
-    return DfsFileSystem(meta, patience=patience, login=login)
+def _again(meta: str, patience: float, login: str | None = None, at: Past | None = None) -> DfsFileSystem:
+    return DfsFileSystem(meta, patience=patience, login=login, at=at)
 
 
 def _progress(callback: Any) -> Callable[[Any], None]:

@@ -1,4 +1,4 @@
-"""The lines of `dfs status` about S3: what is public, and which names S3 clients do not find."""
+"""The lines of `dfs status` about folders: what is public, what S3 clients do not find, and what the past holds."""
 
 from __future__ import annotations
 
@@ -11,8 +11,9 @@ from dfs.client.admin.users import right_names
 from dfs.client.errors import DFSError
 from dfs.client.logins import Login
 from dfs.client.names import BUCKET_NAMES, is_bucket_name
-from dfs.protocol.messages import FilePage, ListFiles, ListPublic, PublicPage, Rule
+from dfs.protocol.messages import FilePage, ListFiles, ListPublic, ListUsage, PublicPage, Rule, UsagePage
 from dfs.runtime.interfaces import Runtime
+from dfs.runtime.units import format_size
 
 TOP_NAMES = 1000  # that are looked at
 SHOWN = 5
@@ -29,12 +30,24 @@ async def exposure(runtime: Runtime, status: dict[str, Any], login: Login | None
                 page = await ask(runtime, address, ListPublic(page.next), PublicPage, login)
                 rules += page.rules
             found["public"] = [{"prefix": rule.prefix, "rights": right_names(rule.rights)} for rule in rules]
+        with suppress(DFSError):
+            found["past"] = await _past(runtime, address, login)
         if status.get("gateways"):
             with suppress(DFSError):
                 top = await ask(runtime, address, ListFiles("", b"", TOP_NAMES, "/"), FilePage, login)
                 folders = [folder for folder in top.folders if not is_bucket_name(folder[:-1])]
                 found["not_in_s3"] = folders + [info.name for info in top.files]
     return found
+
+
+async def _past(runtime: Runtime, address: str, login: Login | None) -> list[dict[str, Any]]:
+    """The folders whose versions, window or snapshots hold files, the largest first."""
+    sizes, token = dict[str, int](), b""
+    while True:
+        page = await ask(runtime, address, ListUsage("", token), UsagePage, login)
+        sizes |= {each.folder: each.past.version_bytes + each.past.held_bytes for each in page.folders if each.past}
+        if not (token := page.token):
+            return [{"folder": name, "bytes": sizes[name]} for name in sorted(sizes, key=lambda name: -sizes[name])]
 
 
 def _some(items: list[str]) -> str:
@@ -48,4 +61,6 @@ def exposure_lines(document: dict[str, Any]) -> list[str]:
         lines.append(f"public  {_some(rules)}; `dfs public` shows and changes this")
     if names := document.get("not_in_s3"):
         lines.append(f"S3      clients will not see {_some(names)}: they list only buckets, and {BUCKET_NAMES}")
+    if held := [f"{each['folder']} ({format_size(each['bytes'])})" for each in document.get("past", ())]:
+        lines.append(f"past    {_some(held)} in versions, windows and snapshots; `dfs history drop` frees space")
     return lines

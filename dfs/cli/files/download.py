@@ -20,6 +20,7 @@ from dfs.cli.errors import UsageError
 from dfs.cli.files import names
 from dfs.cli.files.find import Groups, files, is_file, is_folder, missing, named, nothing_below, sole
 from dfs.cli.files.names import Move, either, line
+from dfs.cli.files.past import as_of, at_flags
 from dfs.cli.files.tally import Tally, at_once, or_how_to_go_on
 from dfs.cli.output import Bar, print_json, printable, speed
 from dfs.client.api import Client
@@ -60,7 +61,8 @@ async def parse_paths(client: Client, options: argparse.Namespace, threads: IThr
 
 async def download(client: Client, options: argparse.Namespace, settings: Settings, bar: Bar, threads: IThreads) -> int:
     """`dfs get`."""
-    move = await parse_paths(client, options, threads)
+    move = await parse_paths(await as_of(client, options, named(options)[:1], is_quiet=True), options, threads)
+    client = await as_of(client, options, move.sources)
     await threads.run(flags.check_local, move.target or "")
     name = await sole(client, options, move.sources)
     if name is None:
@@ -167,7 +169,7 @@ async def is_whole(client: Client, options: argparse.Namespace, name: str, out: 
 
 async def cat(client: Client, options: argparse.Namespace, settings: Settings, bar: Bar, threads: IThreads) -> int:
     """`dfs cat`: one file after the other to stdout."""
-    tally = Tally(options.json, bar)
+    client, tally = await as_of(client, options, named(options)), Tally(options.json, bar)
     write = to_stream(sys.stdout.buffer, threads)
     async for info in files(client, options, named(options), tally):
         await client.download(info.name, write, parallel=settings[PARALLEL] or DOWNLOAD_PARALLEL)
@@ -248,6 +250,7 @@ def _download_flags(parser: Parser) -> None:
         "so use it before you delete them from the cluster",
     )
     flags.read_from(parser)
+    at_flags(parser)
 
 
 def _cat_flags(parser: Parser) -> None:
@@ -255,6 +258,7 @@ def _cat_flags(parser: Parser) -> None:
     flags.exact_name(parser)
     parser.add_argument("--parallel", type=flags.at_least_one, metavar="N", help="how many chunks to fetch at once")
     flags.read_from(parser)
+    at_flags(parser)
 
 
 GET = Command(

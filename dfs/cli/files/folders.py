@@ -7,8 +7,9 @@ import time
 from collections import Counter
 from collections.abc import AsyncIterator
 from contextlib import suppress
+from typing import Any
 
-from attrs import asdict, evolve
+from attrs import asdict, astuple, evolve
 
 from dfs.cli import flags
 from dfs.cli.command import Action, Command, Parser
@@ -19,7 +20,7 @@ from dfs.client.api import Client
 from dfs.client.errors import FileExists, FileNotFound
 from dfs.client.folders import Folder, is_marker, under
 from dfs.protocol.messages import ExpiryRule, FileInfo, Right, Usage
-from dfs.protocol.messages.folders import top_folder
+from dfs.protocol.messages.folders import PastUsage, top_folder
 from dfs.runtime.units import format_duration, format_size
 
 MAX_DEPTH = 100  # levels that `dfs tree` shows
@@ -64,7 +65,13 @@ async def disk_usage(client: Client, options: argparse.Namespace) -> int:
     user = (await client.users.whoami()).user if client.login and not folder else None
     is_part = folder or (user and any(prefix != top_folder(prefix) for prefix in user.prefixes(Right.LIST)))
     usages = await _listed_usage(client, folder) if is_part else [each async for each in client.folders.usage()]
-    total = Usage(folder, sum(each.files for each in usages), sum(each.bytes for each in usages), None)
+    pasts = [each.past for each in usages if each.past]
+    if folder and folder == top_folder(folder):
+        pasts = [past for past in [(await client.folders.info(folder)).past] if past.versions or past.held]
+    if folder and not usages and not pasts:
+        raise nothing_below(folder)
+    past = PastUsage(*map(sum, zip(*map(astuple, pasts), strict=True))) if pasts else None
+    total = Usage(folder, sum(each.files for each in usages), sum(each.bytes for each in usages), None, past)
     shown = [] if options.summarize else [each for each in usages if each.folder != folder]
     _show_usage([*shown, total], options.json)
     return 0
@@ -77,18 +84,21 @@ async def _listed_usage(client: Client, folder: str) -> list[Usage]:
         below = folder + top_folder(info.name.removeprefix(folder))
         files[below] += 1
         sizes[below] += info.size
-    if folder and not files:
-        raise nothing_below(folder)
     return [Usage(name, files[name], sizes[name], None) for name in files]
 
 
 def _show_usage(usages: list[Usage], as_json: bool) -> None:
-    rows: list[tuple[str, ...]] = [("size", "names", "quota", "folder")]
+    """The column `past` appears if versions, windows or snapshots hold anything."""
+    has_past = any(each.past for each in usages)
+    rows: list[tuple[str, ...]] = [("size", "names", "quota", *["past"] * has_past, "folder")]
     for each in usages:
         if as_json:
             print_json(asdict(each))
         limit = "-" if each.quota is None else format_size(each.quota)
-        rows.append((format_size(each.bytes), str(each.files), limit, printable(each.folder or "/")))
+        past = format_size(each.past.version_bytes + each.past.held_bytes) if each.past else "-"
+        rows.append(
+            (format_size(each.bytes), str(each.files), limit, *[past] * has_past, printable(each.folder or "/"))
+        )
     if not as_json:
         print(table(rows))
 
@@ -146,9 +156,12 @@ async def expire(client: Client, options: argparse.Namespace) -> int:
     own = next((rule for rule in former if rule.prefix == folder), None)
     if options.never and own is None:
         raise FileNotFound(f"{folder!r} has no rule of its own", f"`dfs expire {top_folder(folder)}` shows the rules")
-    if options.after:
-        rules.append(evolve(own or ExpiryRule(folder, 0), after_ms=int(options.after * 1000), enabled=True))
-    if options.after or options.never:
+    changes: dict[str, Any] = {"after_ms": int(options.after * 1000)} if options.after else {}
+    if options.versions_after:
+        changes |= {"older_after_ms": int(options.versions_after * 1000), "lone_markers": True}
+    if changes:
+        rules.append(evolve(own or ExpiryRule(folder, 0), enabled=True, **changes))
+    if changes or options.never:
         await client.folders.set_expiry(top_folder(folder), rules, former)
     else:
         rules = list(former)
@@ -162,8 +175,14 @@ async def expire(client: Client, options: argparse.Namespace) -> int:
 
 def _sentence(rule: ExpiryRule) -> str:
     ages = (("files are deleted", rule.after_ms), ("unfinished uploads are aborted", rule.uploads_after_ms))
-    said = ", ".join(f"{what} when they are {format_duration(ms / 1000)} old" for what, ms in ages if ms)
-    return f"{printable(rule.prefix)}: {said}{'' if rule.enabled else ' (switched off)'}"
+    said = [f"{what} when they are {format_duration(ms / 1000)} old" for what, ms in ages if ms]
+    if rule.older_after_ms:
+        spared = f" (except the newest {rule.keep_older})" if rule.keep_older else ""
+        age = format_duration(rule.older_after_ms / 1000)
+        said.append(f"older versions are erased {age} after they were replaced{spared}")
+    if rule.lone_markers:
+        said.append("delete markers go with the last version")
+    return f"{printable(rule.prefix)}: {', '.join(said)}{'' if rule.enabled else ' (switched off)'}"
 
 
 async def _try_expiry(client: Client, folder: str, options: argparse.Namespace) -> int:
@@ -175,13 +194,6 @@ async def _try_expiry(client: Client, folder: str, options: argparse.Namespace) 
             files, size = files + 1, size + info.size
     _report(options, f"{count(files, 'file')} with {format_size(size)} would be deleted now", files=files, bytes=size)
     return 0
-
-
-def _age(text: str) -> float:
-    """A duration after which files are deleted: a bare 30 must not mean seconds where days were meant."""
-    if not text[-1:].isalpha() or text.endswith(("m", "M")):
-        raise argparse.ArgumentTypeError(f"write {text!r} with a clear unit, as in 30d, 12h or 90min")
-    return flags.duration(text)
 
 
 def _folders_flags(parser: Parser) -> None:
@@ -218,7 +230,10 @@ def _expire_flags(parser: Parser) -> None:
     parser.add_argument("folder", type=flags.prefix, help="the folder; without a flag, its rules are shown")
     change = parser.add_mutually_exclusive_group()
     change.add_argument(
-        "--after", type=_age, metavar="AGE", help="delete files this long after they were stored, such as 30d"
+        "--after", type=flags.age, metavar="AGE", help="delete files this long after they were stored, such as 30d"
+    )
+    change.add_argument(
+        "--versions-after", type=flags.age, metavar="AGE", help="erase S3 versions this long after they were replaced"
     )
     change.add_argument("--never", action="store_true", help="remove the folder's rule")
     parser.add_argument("--dry-run", action="store_true", help="only count the files that would be deleted now")

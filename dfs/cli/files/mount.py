@@ -14,6 +14,7 @@ from twisted.internet.defer import Deferred
 
 from dfs.cli import flags
 from dfs.cli.command import Command, Parser
+from dfs.cli.files.past import as_of, at_flags
 from dfs.cli.files.walk import mount_source
 from dfs.cli.output import count, print_error, print_json, printable
 from dfs.client.api import Client, default_state_folder
@@ -78,6 +79,7 @@ async def mount(client: Client, options: argparse.Namespace, settings: Settings,
     """Return when the folder is unmounted.  A signal stores the open files and unmounts; a second one ends at once."""
     reactor, threads = runtime.reactor, runtime.threads
     folder, prefix = await threads.run(os.path.realpath, options.folder), under(options.prefix.lstrip("/"))
+    client, read_only = await as_of(client, options, [prefix]), options.read_only or options.at is not None
     copies, log_path = (os.path.join(default_state_folder(), name) for name in ("mount", "mount.log"))
     log = await threads.run(open_log, copies, log_path, options.foreground)
 
@@ -105,7 +107,7 @@ async def mount(client: Client, options: argparse.Namespace, settings: Settings,
         sentence = f"{copies} holds {count(len(left), 'file')} that an earlier mount may not have stored"
         print_error(0, sentence, f"look at them and remove them; {log_path} has the details", options.json)
     source = mount_source((await client.status()).cluster_id, prefix)
-    descriptor = await threads.run(fusermount.mount, folder, options.read_only, options.allow_other, source)
+    descriptor = await threads.run(fusermount.mount, folder, read_only, options.allow_other, source)
     channel = Channel(descriptor, Operations(inodes, namespace, files), threads, warn)
     for number in SIGNALS:
         signal.signal(number, lambda *_: inodes.reactor.callFromThread(Deferred.fromCoroutine, unmount()))
@@ -130,6 +132,7 @@ def _mount_flags(parser: Parser) -> None:
     parser.add_argument("--allow-other", action="store_true", help="let the machine's other users in, with your login")
     parser.add_argument("-f", "--foreground", action="store_true", help="run until it is unmounted, as systemd expects")
     flags.replication(parser)
+    at_flags(parser)
 
 
 def _go_to_background(options: argparse.Namespace) -> None:

@@ -15,15 +15,17 @@ from dfs.cli.errors import UsageError
 from dfs.cli.files import names
 from dfs.cli.files.find import Groups, files, is_file, is_folder, missing, named, nothing_below, sole
 from dfs.cli.files.names import Move, either, line, within
+from dfs.cli.files.past import as_of, at_flags, shared_folder, undoable
 from dfs.cli.files.tally import Tally
 from dfs.cli.output import Bar, print_error, print_json, printable, show_time, table
 from dfs.client.api import Client
 from dfs.client.download.chunk_map import is_composed
 from dfs.client.errors import DFSError, FileNotFound, PermissionDenied
-from dfs.client.folders import Folder, is_pattern, under
+from dfs.client.folders import Folder, fixed_part, is_pattern, under
 from dfs.client.upload.upload import show_digest
 from dfs.protocol.errors import UnknownRequest
 from dfs.protocol.messages import ChunkInfo, FileInfo, Replica
+from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.redundancy import Scheme
 from dfs.runtime.units import format_size
 
@@ -39,6 +41,7 @@ def counting_tally(options: argparse.Namespace, label: str = "") -> Tally:
 
 async def list_files(client: Client, options: argparse.Namespace) -> int:
     """`dfs ls`: one line a file or folder, as it comes."""
+    client = await as_of(client, options, options.names or [top_folder(options.prefix)])
     tally, shown = counting_tally(options), 0
     if options.table and not options.json:
         print(COLUMNS.format("size", "copies", "created (UTC)", "name"))
@@ -127,7 +130,8 @@ async def delete(client: Client, options: argparse.Namespace) -> int:
         return await delete_one(client, options, name)
     tally = counting_tally(options, "deleting")
     if options.recursive and len(targets) == 1 and not options.names:
-        await client.trees.delete(targets[0], tally.ended)
+        async with undoable(client, options, under(targets[0]), tally):
+            await client.trees.delete(targets[0], tally.ended)
         if not tally.counts:
             raise nothing_below(targets[0])
         return tally.finish(f"deleted {printable(under(targets[0]))}")
@@ -138,8 +142,17 @@ async def delete(client: Client, options: argparse.Namespace) -> int:
             tally.failed(str(number), error)
     if options.id:
         return tally.code()
-    await client.trees.delete("", tally.ended, files=files(client, options, targets, tally))
+    scopes = [await _scope_of_delete(client, options, target) for target in targets]
+    async with undoable(client, options, shared_folder(scopes), tally):
+        await client.trees.delete("", tally.ended, files=files(client, options, targets, tally))
     return tally.finish(f"deleted {printable(names.title(targets))}")
+
+
+async def _scope_of_delete(client: Client, options: argparse.Namespace, name: str) -> str:
+    """A name in the folder that holds all that is deleted for this one."""
+    if is_pattern(name):
+        return fixed_part(name)
+    return under(name) if options.recursive and not await is_file(client, name) else name
 
 
 async def delete_one(client: Client, options: argparse.Namespace, name: str | None, file_id: int | None = None) -> int:
@@ -253,6 +266,7 @@ async def rename_one(client: Client, options: argparse.Namespace, name: str, tar
 async def stat(client: Client, options: argparse.Namespace) -> int:
     """`dfs stat`."""
     targets = named(options)
+    client = await as_of(client, options, targets)
     name = await sole(client, options, targets)
     if name is not None:
         try:
@@ -320,9 +334,7 @@ def _replicas(replicas: tuple[Replica, ...]) -> list[dict[str, str]]:
 def _shards(chunk: ChunkInfo) -> dict[str, Any]:
     if chunk.stripe is None:
         return {}
-    shards = [
-        {"sha256": each.sha256.hex(), "replicas": _replicas(each.replicas)} for each in chunk.stripe.shards
-    ]
+    shards = [{"sha256": each.sha256.hex(), "replicas": _replicas(each.replicas)} for each in chunk.stripe.shards]
     return {"scheme": str(chunk.stripe.scheme), "shards": shards}
 
 
@@ -371,6 +383,7 @@ def _list_flags(parser: Parser) -> None:
     )
     parser.add_argument("-r", "-R", "--recursive", action="store_true", help="list every file below the folders")
     parser.add_argument("--limit", type=flags.not_negative, metavar="N", help="list at most N names")
+    at_flags(parser)
 
 
 def _delete_flags(parser: Parser) -> None:
@@ -395,6 +408,7 @@ def _stat_flags(parser: Parser) -> None:
     parser.take_names("[flags] NAME...")
     flags.exact_name(parser)
     flags.read_from(parser)
+    at_flags(parser)
 
 
 def _check_list(options: argparse.Namespace) -> None:

@@ -11,7 +11,7 @@ from collections import Counter
 from collections.abc import Awaitable
 
 from dfs.cli.files.walk import Skipped
-from dfs.cli.output import Bar, count, print_error, print_json
+from dfs.cli.output import Bar, count, print_error, print_json, printable
 from dfs.client.errors import BadName, DFSError, FileExists, LocalFileError, Unavailable
 from dfs.client.many import Ended
 from dfs.runtime.options import PARALLEL
@@ -40,6 +40,7 @@ class Tally:
         self._exists, self._is_counting = exists, is_counting
         self.counts: Counter[str] = Counter()
         self.bytes = 0  # of files that were there already too
+        self.undo = ""  # the command that undoes it
         self._moved = 0
         self._hint = ""
         self._as_json, self._bar = as_json, bar
@@ -88,7 +89,7 @@ class Tally:
         sums |= {key: self.counts[key] for key in (EMPTY, DELETED) if key in self.counts}
         self._bar.end()
         if self._as_json:
-            print_json({**sums, "bytes": self.bytes, "seconds": seconds})
+            print_json({**sums, "bytes": self.bytes, "seconds": seconds} | ({"undo": self.undo} if self.undo else {}))
         else:
             rate = f", {sums['files'] / seconds:.0f} files/s" if sums["files"] >= MANY and seconds > 0 else ""
             print(f"{what}: {count(sums['files'], 'file')}, {format_size(self._moved)}{rate}")
@@ -98,6 +99,8 @@ class Tally:
                     print(f"  {sums[key]} {text}")
             if self.counts[EMPTY]:
                 print(f"  {count(self.counts[EMPTY], 'empty folder')} left out: `dfs sync` keeps them")
+            if self.undo:
+                print(f"  to undo this: {printable(self.undo)}")
         return self.code()
 
     def code(self) -> int:

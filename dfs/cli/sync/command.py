@@ -5,7 +5,7 @@ from __future__ import annotations
 import argparse
 import os
 import re
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -14,6 +14,7 @@ from dfs.cli.command import Command, Parser
 from dfs.cli.errors import CommandFailed, UsageError
 from dfs.cli.files.find import is_file, nothing_below
 from dfs.cli.files.names import line, local_kind
+from dfs.cli.files.past import as_of, at_flags, undoable
 from dfs.cli.files.tally import DELETED, Tally, at_once
 from dfs.cli.files.walk import mounts_of
 from dfs.cli.output import Bar, count, print_error, printable
@@ -55,6 +56,8 @@ def parse_paths(options: argparse.Namespace) -> None:
     if not other or not stored.startswith(SCHEME):
         up, down = line("sync", "photos", "dfs:photos"), line("sync", "dfs:photos", "s3://backup/photos")
         raise UsageError(f"one side must be a folder of the cluster, written {SCHEME}FOLDER", f"as in {up} or {down}")
+    if options.at is not None and not options.fetches:
+        raise UsageError(f"--at works only when FROM begins with {SCHEME}", "`dfs undo` takes a stored folder back")
     prefix = under(stored.removeprefix(SCHEME).lstrip("/"))
     if any(part in ("", ".", "..") for part in prefix.split("/")[:-1]):
         raise UsageError(f"{stored!r} has an empty part, . or ..", f"the top folder is {SCHEME}")
@@ -74,13 +77,16 @@ async def sync(client: Client, options: argparse.Namespace, settings: Settings, 
     tally.counts[DELETED] = 0
     if prefix:
         check_name(prefix)
+    client = await as_of(client, options, [prefix])
     if prefix and not await client.folders.exists(prefix):
         if await is_file(client, prefix[:-1]):
             raise CommandFailed(f"{prefix[:-1]!r} is a file in the cluster", "name a folder")
         if options.fetches:
             raise nothing_below(prefix)
     run = _with_service if options.other.startswith(S3) else _with_disk
-    where = await run(client, options, settings, runtime, tally, bar)
+    deletes_stored = options.delete and not options.fetches and not options.dry_run
+    async with undoable(client, options, prefix, tally) if deletes_stored else nullcontext():
+        where = await run(client, options, settings, runtime, tally, bar)
     title = " to ".join(side + where * (side == options.other) for side in (options.source, options.target))
     return tally.code() if options.dry_run else tally.finish(printable(title))
 
@@ -224,6 +230,7 @@ def _sync_flags(parser: Parser) -> None:
     parser.add_argument(
         "--parallel", type=flags.at_least_one, metavar="N", help="how many chunks or small files to transfer at once"
     )
+    at_flags(parser)
     s3 = parser.add_argument_group("with s3://")
     s3.add_argument("--endpoint-url", metavar="URL", help="the S3 service (AWS_ENDPOINT_URL; default: Amazon)")
     s3.add_argument("--profile", metavar="NAME", help="take keys and endpoint from this AWS profile (AWS_PROFILE)")

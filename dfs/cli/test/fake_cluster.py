@@ -104,6 +104,7 @@ class FakeClient:
         self._cluster = cluster
         self.trees = FakeTrees(cluster)
         self.folders = SimpleNamespace(rename=self._as_older_servers)
+        self.history = SimpleNamespace(moment=self._as_older_servers)
 
     async def _as_older_servers(self, *arguments: Any) -> None:
         raise UnknownRequest("this node knows no such message")

@@ -29,7 +29,12 @@ async def _delete(call: Call, bucket: Bucket, etags: str | None) -> Version | No
             raise conditions.failed() from None
         file_id = 0
     if call.version_id is not None:
-        return await call.fs.versions.erase(call.name, call.version_id, bypass=locks.is_bypassed(call))
+        try:
+            return await call.fs.versions.erase(call.name, call.version_id, bypass=locks.is_bypassed(call))
+        except FileNotFound:
+            if bucket.settings.versioning:
+                raise
+            raise S3Error("NoSuchVersion", "this bucket has no versions") from None
     if bucket.settings.versioning and not call.sender.is_guest:  # the plain delete of a guest adds a marker too
         return await call.fs.versions.delete(call.name, if_version=file_id)
     await call.fs.delete(call.name, if_version=file_id or None)

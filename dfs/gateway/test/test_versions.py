@@ -28,6 +28,7 @@ class VersionTests(VersionsCase):
     def test_life_of_an_object(self):
         """Every version stays readable behind a delete marker, and erasing the marker brings the newest back."""
         self.assertIsNone(self.put(b"plain"))
+        self.assertEqual(outcome(self.s3.delete_object, Key="k", VersionId="7"), "NoSuchVersion")
         self.versioning("Enabled")
         one, two = self.put(b"one"), self.put(b"two")
         marker = self.s3.delete_object(**KEY)["VersionId"]

@@ -197,12 +197,13 @@ class S3Tests(RealClusterCase):
         refused = [
             outcome(self.s3.put_object, Key="kept", ServerSideEncryption="AES256"),
             outcome(self.s3.put_object, Key="kept", WriteOffsetBytes=5),
-            outcome(self.s3.put_object_legal_hold, Key="kept", LegalHold={"Status": "ON"}),
             outcome(self.s3.delete_bucket_website, Bucket="other"),
-            outcome(self.s3.put_bucket_versioning, VersioningConfiguration={"Status": "Enabled"}),
+            outcome(self.s3.put_bucket_versioning, VersioningConfiguration={"MFADelete": "Enabled"}),
             outcome(self.s3.put_bucket_lifecycle_configuration, LifecycleConfiguration={"Rules": [by_tag]}),
         ]
         self.assertEqual(refused, ["NotImplemented"] * len(refused))
+        hold = {"Key": "kept", "LegalHold": {"Status": "ON"}}
+        self.assertEqual(outcome(self.s3.put_object_legal_hold, **hold), "InvalidRequest")
         self.assertEqual(outcome(self.s3.delete_object, Key="kept", VersionId="7"), "NoSuchVersion")
         self.assertEqual(outcome(self.s3.put_object, Key="kept", Metadata={"dfs.link": "x"}), "InvalidArgument")
         self.assertEqual(outcome(self.s3.put_object, Key="kept", Metadata={"a": "x" * 9000}), "MetadataTooLarge")

@@ -20,3 +20,22 @@ test "$(guest open/new -T tree/large)" = 200
 mc anonymous set none "dfs/$BUCKET/deep"
 test "$(guest deep/er/100%25.bin)$(guest open/new)" = 403200
 mc rb --force "dfs/$BUCKET"
+
+locked="dfs/$BUCKET-locked"
+mc mb --with-lock "$locked"
+mc retention set --default governance 1d "$locked"
+mc retention info --default "$locked" | grep GOVERNANCE
+mc cp tree/large "$locked/file"
+version=$(mc stat --json "$locked/file" | "$PYTHON" -c 'import json; print(json.loads(input())["versionID"])')
+if mc rm --version-id "$version" "$locked/file"; then exit 1; fi
+mc retention set compliance 2d "$locked/file"
+mc retention info "$locked/file" | grep COMPLIANCE
+if mc rm --bypass --version-id "$version" "$locked/file"; then exit 1; fi
+mc legalhold set "$locked/file"
+mc legalhold info "$locked/file" | grep ON
+mc rm "$locked/file"
+test "$(mc ls --versions "$locked" | wc -l)" = 2
+mc undo "$locked/file"
+mc cat "$locked/file" | cmp - tree/large
+mc ilm rule add --noncurrent-expire-days 30 --expire-delete-marker "$locked"
+mc ilm rule export "$locked" | grep '"NoncurrentDays":30'

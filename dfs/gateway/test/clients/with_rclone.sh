@@ -11,3 +11,15 @@ rclone sync "dfs:$BUCKET/two" back
 diff -r tree back
 test "$(date -r back/large +%F)" = 2020-02-02
 rclone purge "dfs:$BUCKET"
+
+rclone mkdir "dfs:$BUCKET"
+rclone backend versioning "dfs:$BUCKET" Enabled
+rclone sync tree "dfs:$BUCKET"
+before=$(date -u +%FT%T.%NZ)
+echo wrecked > back/large
+rm -r back/deep
+touch back/new
+rclone sync back "dfs:$BUCKET"
+rclone copy --s3-version-at "$before" "dfs:$BUCKET" past
+diff -r tree past
+rclone purge "dfs:$BUCKET"

@@ -1,0 +1,108 @@
+"""What commands on files need of the past: the flag --at, and the line that undoes a change."""
+
+from __future__ import annotations
+
+import argparse
+import shlex
+import sys
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager, suppress
+from datetime import UTC, datetime
+from itertools import takewhile
+
+from dfs.cli.command import Parser
+from dfs.cli.errors import UsageError
+from dfs.cli.files.find import is_file
+from dfs.cli.files.tally import DELETED, Tally
+from dfs.cli.output import print_error, printable
+from dfs.client.api import Client
+from dfs.client.errors import DFSError, PermissionDenied
+from dfs.client.folders import fixed_part, is_pattern, under
+from dfs.client.times import show_time
+from dfs.protocol.messages.folders import top_folder
+from dfs.protocol.messages.history import Moment
+
+TIMES = "such as 10m, yesterday, 2026-03-01T12:00, or the label of a snapshot"
+
+
+def partial_flag(parser: Parser) -> None:
+    """--partial."""
+    parser.add_argument("--partial", action="store_true", help="accept a time of which some files are no longer kept")
+
+
+def at_flags(parser: Parser) -> None:
+    """--at and --partial."""
+    parser.add_argument("--at", metavar="TIME", help=f"use the files as they were at this time, {TIMES}")
+    partial_flag(parser)
+
+
+async def scope_of(client: Client, word: str) -> str:
+    """What a typed name stands for: a folder with its ``/``, "" for all, or a file, which may have been deleted."""
+    if is_pattern(word) and not await is_file(client, word):
+        return fixed_part(word)
+    if not word.strip("/") or word.endswith("/"):
+        return word if word.strip("/") else ""
+    with suppress(PermissionDenied):
+        if await is_file(client, word):
+            return word
+        async for _ in client.history.former(word):
+            return word
+    return under(word)
+
+
+def shared_folder(names: Sequence[str]) -> str:
+    """The deepest folder that holds all these names."""
+    levels = zip(*(name.split("/")[:-1] for name in names), strict=False)
+    return "".join(f"{parts[0]}/" for parts in takewhile(lambda parts: len(set(parts)) == 1, levels))
+
+
+async def find_moment(client: Client, options: argparse.Namespace, name: str, when: str) -> Moment:
+    """It warns if --partial made it accept a moment that is not complete."""
+    moment = await client.history.moment(name, when, partial=options.partial)
+    if not moment.is_exact:
+        since = show_time(moment.exact_from_ms + 999)
+        print_error(0, f"some files that were deleted or replaced before {since} are no longer there", "", options.json)
+    return moment
+
+
+async def as_of(client: Client, options: argparse.Namespace, names: Sequence[str], is_quiet: bool = False) -> Client:
+    """The client that reads these names as --at asks.  It prints how it understood the time, on stderr."""
+    if options.at is None:
+        if options.partial:
+            raise UsageError("--partial works only with --at", "add --at TIME, or leave --partial out")
+        return client
+    folders = {top_folder(name) or top_folder(await scope_of(client, name)) for name in names}
+    folder = folders.pop() if len(folders) == 1 else ""
+    folder = "" if is_pattern(folder) and not (await client.folders.info(folder)).exists else folder
+    if is_quiet:
+        return client.at(await client.history.moment(folder, options.at, partial=True))
+    moment = await find_moment(client, options, folder, options.at)
+    if not options.json:
+        print(f"dfs: as of {show_time(moment.wall_ms)}", file=sys.stderr)
+    return client.at(moment)
+
+
+def undo_line(options: argparse.Namespace, name: str, moment: Moment, *more: str) -> str:
+    """The command that goes back to this moment.  The time has milliseconds, so nothing just before it is lost."""
+    time = datetime.fromtimestamp(moment.wall_ms // 1000, UTC).replace(microsecond=moment.wall_ms % 1000 * 1000)
+    words = ["--to", time.astimezone().isoformat(timespec="milliseconds"), *more]
+    words += [f"--{flag}={getattr(options, flag)}" for flag in ("meta", "dir", "config") if getattr(options, flag)]
+    return shlex.join(["dfs", "undo", *([*words, "--", name] if name.startswith("-") else [name or "/", *words])])
+
+
+@asynccontextmanager
+async def undoable(client: Client, options: argparse.Namespace, name: str, tally: Tally) -> AsyncIterator[None]:
+    """Around a change of a file or folder: ``tally`` gets the line that undoes it, if the cluster can do that."""
+    moment = None
+    with suppress(DFSError):  # older servers have no history, and a user may delete without the right to read it
+        moment = await client.history.moment(name)
+    try:
+        yield
+    except BaseException:
+        if moment and (tally.counts["files"] or tally.counts[DELETED]) and not options.json:
+            print(f"dfs: to undo what was done: {printable(undo_line(options, name, moment))}", file=sys.stderr)
+        raise
+    if moment and (tally.counts["files"] or tally.counts[DELETED]):
+        with suppress(DFSError):  # there is no way back if the cluster keeps no trash
+            await client.at(moment).folders.exists(name)
+            tally.undo = undo_line(options, name, moment)

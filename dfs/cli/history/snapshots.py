@@ -1,0 +1,120 @@
+"""`dfs snapshot`."""
+
+from __future__ import annotations
+
+import argparse
+import time
+from collections.abc import Sequence
+from typing import Any
+
+from dfs.cli import flags
+from dfs.cli.command import Action, Command, Parser
+from dfs.cli.errors import UsageError
+from dfs.cli.history import shared
+from dfs.cli.history.shared import known_folder, lock_document, lock_text, report
+from dfs.cli.output import print_json, printable, table
+from dfs.cli.output import show_time as utc_time
+from dfs.client.api import Client
+from dfs.client.errors import FileNotFound
+from dfs.client.history import milliseconds
+from dfs.client.times import show_time
+from dfs.protocol.messages.folders import Schedule
+from dfs.protocol.messages.history import MAX_SNAPSHOTS, Snapshot
+from dfs.protocol.values import Lock
+from dfs.runtime.interfaces import Runtime
+from dfs.runtime.units import format_duration
+
+MAX_SCHEDULES = 4
+
+
+def schedules_text(schedules: Sequence[Schedule]) -> str:
+    said = [f"one every {format_duration(each.every_ms / 1000)}, the last {each.count} are kept" for each in schedules]
+    return "; ".join(said) or "no schedule"
+
+
+def schedules_document(schedules: Sequence[Schedule]) -> list[dict[str, float]]:
+    return [{"every_seconds": each.every_ms / 1000, "count": each.count} for each in schedules]
+
+
+def _document(snapshot: Snapshot) -> dict[str, Any]:
+    return {"label": snapshot.label, "time": utc_time(snapshot.wall_ms), "lock": lock_document(snapshot.lock)}
+
+
+async def create(client: Client, options: argparse.Namespace, runtime: Runtime) -> int:
+    await known_folder(client, options.folder)
+    retention = await shared.retention_of(options, runtime)
+    lock = Lock(retention.mode, retention.until_ms) if retention else None
+    label = options.label or time.strftime("snap-%Y%m%d-%H%M%S", time.gmtime(runtime.wall_time()))
+    made = await client.history.create_snapshot(options.folder, label, at=options.at, lock=lock)
+    sentence = f"the snapshot {printable(label)} keeps {printable(options.folder)} as of {show_time(made.wall_ms)}"
+    return report(options, sentence + (f"; locked: {lock_text(made.lock)}" if lock else ""), **_document(made))
+
+
+async def show(client: Client, options: argparse.Namespace) -> int:
+    schedules = (await known_folder(client, options.folder)).settings.history.schedules
+    snapshots = await client.history.snapshots(options.folder)
+    if options.json:
+        for each in snapshots:
+            print_json(_document(each))
+        return 0
+    rows = [(printable(each.label), show_time(each.wall_ms), lock_text(each.lock)) for each in snapshots]
+    print(table([("label", "time", "lock"), *rows]) if rows else f"{printable(options.folder)} has no snapshot")
+    if schedules:
+        print(f"schedule: {schedules_text(schedules)}")
+    return 0
+
+
+async def delete(client: Client, options: argparse.Namespace) -> int:
+    await client.history.delete_snapshot(options.folder, options.label, bypass=options.bypass)
+    return report(options, f"deleted the snapshot {printable(options.label)}", label=options.label)
+
+
+async def schedule(client: Client, options: argparse.Namespace) -> int:
+    folder, every_ms = options.folder, milliseconds(options.every)
+    former = (await known_folder(client, folder)).settings.history.schedules
+    schedules = [each for each in former if each.every_ms != every_ms]
+    if options.off and len(schedules) == len(former):
+        raise FileNotFound(f"{folder!r} has no such schedule", f"it has: {schedules_text(former)}")
+    if options.count:
+        schedules.append(Schedule(every_ms, options.count))
+    if len(schedules) > MAX_SCHEDULES:
+        raise UsageError(f"a folder has at most {MAX_SCHEDULES} schedules", "end one with --every PERIOD --off")
+    await client.history.configure(folder, schedules=sorted(schedules, key=lambda each: each.every_ms))
+    sentence = f"snapshots of {printable(folder)}: {schedules_text(schedules)}"
+    return report(options, sentence, folder=folder, schedules=schedules_document(schedules))
+
+
+def _count(text: str) -> int:
+    if (number := flags.at_least_one(text)) > MAX_SNAPSHOTS:
+        raise argparse.ArgumentTypeError(f"a folder has at most {MAX_SNAPSHOTS} snapshots")
+    return number
+
+
+def _create_flags(parser: Parser) -> None:
+    shared.folder_flag(parser)
+    parser.add_argument("label", nargs="?", type=shared.label, help="its name (default: snap- and the time)")
+    parser.add_argument("--at", metavar="TIME", help="keep an earlier moment, such as 10m, while it is still complete")
+    shared.retention_flags(parser)
+    shared.yes_flag(parser)
+
+
+def _delete_flags(parser: Parser) -> None:
+    shared.folder_flag(parser)
+    parser.add_argument("label", type=shared.label, help="the snapshot")
+    shared.bypass_flag(parser)
+
+
+def _schedule_flags(parser: Parser) -> None:
+    shared.folder_flag(parser)
+    parser.add_argument("--every", required=True, type=flags.age, metavar="PERIOD", help="such as 15min, 1h or 1d")
+    change = parser.add_mutually_exclusive_group(required=True)
+    change.add_argument("--count", type=_count, metavar="N", help="keep the newest N of these snapshots")
+    change.add_argument("--off", action="store_true", help="end the schedule with this period; its snapshots stay")
+
+
+SNAPSHOT = (
+    Action("create", "Keep a top folder as it is now. Nothing is copied.", Command(create, _create_flags)),
+    Action("list", "List the snapshots and schedules of a top folder.", Command(show, shared.folder_flag)),
+    Action("delete", "Delete a snapshot, and the files that only it holds.", Command(delete, _delete_flags)),
+    Action("schedule", "Take snapshots regularly.", Command(schedule, _schedule_flags)),
+)

@@ -1,0 +1,161 @@
+"""`dfs undo` and `dfs diff`."""
+
+from __future__ import annotations
+
+import argparse
+from collections import Counter
+from collections.abc import AsyncIterator
+
+from dfs.cli import flags
+from dfs.cli.command import Command, Parser
+from dfs.cli.errors import UsageError
+from dfs.cli.files.past import TIMES, find_moment, partial_flag, scope_of, undo_line
+from dfs.cli.files.tally import Tally
+from dfs.cli.history.shared import confirm, report, yes_flag
+from dfs.cli.output import Bar, count, print_json, printable
+from dfs.client.api import Client
+from dfs.client.errors import DFSError, FileNotFound
+from dfs.client.folders import is_pattern
+from dfs.client.history import Difference, DifferenceKind
+from dfs.client.times import show_time
+from dfs.protocol.messages import FileInfo
+from dfs.protocol.messages.history import Moment
+from dfs.runtime.interfaces import Runtime
+
+SHOWN = 20  # names, before `dfs undo` asks
+STEPS = {
+    DifferenceKind.DELETED: "restore",
+    DifferenceKind.REPLACED: "revert",
+    DifferenceKind.PROPERTIES: "reset",
+    DifferenceKind.ADDED: "delete",
+}
+SUMS = {
+    DifferenceKind.DELETED: "restore {} that had been deleted",
+    DifferenceKind.REPLACED: "revert {} that had been replaced",
+    DifferenceKind.PROPERTIES: "reset the properties of {}",
+    DifferenceKind.ADDED: "delete {} that had been added",
+}
+
+
+async def _scope(client: Client, word: str) -> str:
+    scope = await scope_of(client, word)
+    if is_pattern(word) and scope != word and not word.endswith("/"):
+        raise UsageError(f"{word!r} looks like a pattern", "name one file, or a folder with its / at the end")
+    return word if word.strip("/") and word.endswith("/") else scope
+
+
+async def _differences(client: Client, scope: str, before: Moment, after: Moment | None) -> AsyncIterator[Difference]:
+    """Raises FileNotFound if neither moment has anything of this name."""
+    is_folder, none = not scope or scope.endswith("/"), True
+    async for each in client.history.diff(scope, before, after, partial=True):
+        if not is_folder and each.name != scope:
+            return
+        none = False
+        yield each
+    if none and scope and is_folder and not await client.folders.exists(scope):
+        if not await client.at(before).folders.exists(scope):
+            when = show_time(before.wall_ms)
+            raise FileNotFound(f"there is no {scope[:-1]!r} now, and none is kept from {when}", "check name and time")
+
+
+def _file(info: FileInfo | None) -> dict[str, int] | None:
+    return {"file_id": info.file_id, "size": info.size} if info else None
+
+
+async def diff(client: Client, options: argparse.Namespace) -> int:
+    """`dfs diff`."""
+    scope, total = await _scope(client, options.name), 0
+    before = await find_moment(client, options, scope, options.start)
+    after = None if options.to is None else await find_moment(client, options, scope, options.to)
+    async for each in _differences(client, scope, before, after):
+        total += 1
+        line, kind = f"{each.kind.value:<10}  {printable(each.name)}", each.kind.value
+        report(options, line, name=each.name, change=kind, before=_file(each.before), after=_file(each.after))
+    if not options.json:
+        end = show_time(after.wall_ms) if after else "now"
+        print(f"{count(total, 'difference')} between {show_time(before.wall_ms)} and {end}")
+    return 0
+
+
+def _show_plan(steps: list[Difference]) -> None:
+    for each in steps[:SHOWN]:
+        print(f"  {STEPS[each.kind]:<7}  {printable(each.name)}")
+    if len(steps) > SHOWN:
+        print(f"  and {len(steps) - SHOWN} more; `dfs diff` shows them all")
+
+
+def _summary(steps: list[Difference]) -> str:
+    kinds = Counter(each.kind for each in steps)
+    return "this will " + ", ".join(SUMS[kind].format(count(kinds[kind], "file")) for kind in SUMS if kinds[kind])
+
+
+async def undo(client: Client, options: argparse.Namespace, runtime: Runtime, bar: Bar) -> int:
+    """`dfs undo`.  It changes only what it has shown: a name that changes while it asks is reported and left alone."""
+    if options.delete and options.partial:
+        raise UsageError("with --partial, new files cannot be told from replaced ones", "leave --delete out")
+    scope = await _scope(client, options.name)
+    moment, now = await find_moment(client, options, scope, options.to), await client.history.moment(scope)
+    found = [each async for each in _differences(client, scope, moment, None)]
+    steps = [each for each in found if each.before or options.delete]
+    title, kept = (
+        f"{printable(scope) or 'everything'} as it was at {show_time(moment.wall_ms)}",
+        len(found) - len(steps),
+    )
+    if steps and not options.json:
+        print(f"to make {title}:")
+        _show_plan(steps)
+    if steps:
+        await confirm(options, runtime, _summary(steps))
+    tally, done = Tally(options.json, bar), 0
+
+    def told(step: Difference, error: DFSError | None) -> None:
+        nonlocal done
+        done += 1
+        bar.show(lambda: f"{done} of {len(steps)}")
+        if error is not None:
+            tally.failed(step.name, error)
+
+    result = await client.history.undo(scope, moment, delete=options.delete, partial=True, differences=steps, told=told)
+    bar.end()
+    back = undo_line(options, scope, now, "--delete") if result.restored or result.deleted else None
+    if options.json:
+        sums = {"restored": result.restored, "deleted": result.deleted, "kept": kept, "failed": len(result.failed)}
+        print_json({**sums, "complete": moment.is_exact, "undo": back})
+        return tally.code()
+    failed = f", {len(result.failed)} failed" if result.failed else ""
+    sentence = f"restored {count(result.restored, 'file')}, deleted {result.deleted}{failed}"
+    print(sentence if steps else f"there is nothing to restore for {title}")
+    if kept and moment.is_exact:
+        print(f"  kept {count(kept, 'file')} that had been added since; --delete removes such files")
+    elif kept:
+        print(f"  kept {count(kept, 'file')} of which no older version is left; `dfs diff` shows them as added")
+    if back:
+        print(f"  to undo this: {printable(back)}")
+    return tally.code()
+
+
+def _name_flag(parser: Parser) -> None:
+    parser.add_argument("name", type=flags.prefix, help="a folder, a file, or / for everything")
+
+
+def _undo_flags(parser: Parser) -> None:
+    parser.epilog = """examples:
+  dfs undo photos/ --to 10m                   as it was ten minutes ago
+  dfs undo photos/a.jpg --to 2026-03-01       one file
+  dfs undo photos/ --to before-import --delete    exactly as in a snapshot"""
+    _name_flag(parser)
+    parser.add_argument("--to", required=True, metavar="TIME", help=f"the time to go back to, {TIMES}")
+    parser.add_argument("--delete", action="store_true", help="also delete the files that were added since")
+    partial_flag(parser)
+    yes_flag(parser)
+
+
+def _diff_flags(parser: Parser) -> None:
+    _name_flag(parser)
+    parser.add_argument("--from", dest="start", required=True, metavar="TIME", help=f"the earlier time, {TIMES}")
+    parser.add_argument("--to", metavar="TIME", help="the later time (default: now)")
+    partial_flag(parser)
+
+
+UNDO = Command(undo, _undo_flags, progress="undoing", if_interrupted="run it again with the time that it printed")
+DIFF = Command(diff, _diff_flags)

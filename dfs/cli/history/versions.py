@@ -1,0 +1,138 @@
+"""`dfs versions`, which shows all that is kept of one name, and `dfs versioning`."""
+
+from __future__ import annotations
+
+import argparse
+from contextlib import suppress
+from typing import NamedTuple
+
+from dfs.cli import flags
+from dfs.cli.command import Command, Parser
+from dfs.cli.errors import UsageError
+from dfs.cli.files.find import is_folder
+from dfs.cli.files.names import line
+from dfs.cli.history import shared
+from dfs.cli.history.shared import lock_document, lock_text, report
+from dfs.cli.output import print_json, printable, table
+from dfs.cli.output import show_time as utc_time
+from dfs.client.api import Client
+from dfs.client.errors import FileNotFound
+from dfs.client.times import show_time
+from dfs.protocol.messages import FileInfo
+from dfs.protocol.messages.folders import Versioning, top_folder
+from dfs.runtime.units import format_size
+
+STATES = {
+    Versioning.OFF: "off",
+    Versioning.ENABLED: "enabled: replaced and deleted files stay until their versions are erased",
+    Versioning.SUSPENDED: "suspended: the versions stay, but no new ones are made",
+}
+
+
+class Entry(NamedTuple):
+    """A file that had the name, or a delete marker.  Only an S3 version has a ``version_id``."""
+
+    since_ms: int
+    until_ms: int | None
+    info: FileInfo | None
+    version_id: int | None
+
+
+async def _entries(client: Client, name: str) -> list[Entry]:
+    """The newest first."""
+    files: list[tuple[FileInfo, int | None]] = [
+        (each.info, each.until_ms) async for each in client.history.former(name)
+    ]
+    with suppress(FileNotFound):
+        files.append((await client.stat(name), None))
+    markers, ids = [], {}
+    if top_folder(name) and (await client.folders.info(top_folder(name))).settings.versioning:
+        async for version in client.versions.list(name):
+            if version.name != name:
+                break
+            if version.info is None:
+                markers.append(Entry(version.changed_ms, None, None, version.version_id))
+            else:
+                ids[version.info.file_id] = version.version_id
+    entries = [Entry(info.last_change_ms, until, info, ids.get(info.file_id)) for info, until in reversed(files)]
+    return sorted(
+        entries + markers, key=lambda each: (bool(each.info and not each.until_ms), each.since_ms), reverse=True
+    )
+
+
+def _show(entries: list[Entry], as_json: bool) -> None:
+    rows: list[tuple[str, ...]] = [("file id", "version id", "size", "from", "until", "lock")]
+    for since_ms, until_ms, info, number in entries:
+        version = None if number is None else str(number or "null")
+        if as_json:
+            file = {"file_id": info and info.file_id, "size": info and info.size, "delete_marker": info is None}
+            times = {"from": utc_time(since_ms), "until": until_ms and utc_time(until_ms)}
+            print_json({**file, "version_id": version, **times, "lock": lock_document(info.lock if info else None)})
+        elif info is None:
+            rows.append(("-", version or "-", "deleted", show_time(since_ms), "-", ""))
+        else:
+            span = show_time(since_ms), show_time(until_ms) if until_ms else "now"
+            rows.append((str(info.file_id), version or "-", format_size(info.size), *span, lock_text(info.lock)))
+    if not as_json:
+        print(table(rows))
+
+
+async def versions(client: Client, options: argparse.Namespace) -> int:
+    """`dfs versions`."""
+    name = options.name
+    if options.erase is not None:
+        shown = str(options.erase or "null")
+        await client.versions.erase(name, options.erase, bypass=options.bypass)
+        return report(options, f"erased version {shown} of {printable(name)}", name=name, version_id=shown)
+    if not (entries := await _entries(client, name)):
+        if await is_folder(client, name):
+            raise FileNotFound(f"{name!r} is a folder", f"{line('diff', name, '--from', '1d')} shows its changes")
+        raise FileNotFound(f"no file named {name!r} is there or kept", "`dfs history show` tells what is kept")
+    if options.restore is None:
+        _show(entries, options.json)
+        return 0
+    if not any(each.info and each.until_ms and each.info.file_id == options.restore for each in entries):
+        hint = f"take one from the first column of {line('versions', name)}"
+        raise FileNotFound(f"{name!r} has no older file with the file id {options.restore}", hint)
+    info = await client.restore(options.restore, options.to or "", replace=not options.to)
+    return report(options, f"restored {printable(info.name)}", name=info.name, file_id=info.file_id)
+
+
+async def versioning(client: Client, options: argparse.Namespace) -> int:
+    """`dfs versioning`."""
+    folder = options.folder
+    state = (await shared.known_folder(client, folder)).settings.versioning
+    if options.enable or options.suspend:
+        await (client.versions.enable if options.enable else client.versions.suspend)(folder)
+        state = Versioning.ENABLED if options.enable else Versioning.SUSPENDED
+    sentence = f"versioning of {printable(folder)} is {STATES[state]}"
+    return report(options, sentence, folder=folder, versioning=state.name.lower())
+
+
+def _versions_flags(parser: Parser) -> None:
+    parser.add_argument("name", type=flags.prefix, help="the name of a file; it may have been deleted")
+    change = parser.add_mutually_exclusive_group()
+    change.add_argument("--restore", type=flags.file_id, metavar="FILE_ID", help="give this older file the name again")
+    change.add_argument(
+        "--erase", type=shared.version_id, metavar="VERSION_ID", help="remove this S3 version or delete marker"
+    )
+    parser.add_argument("--to", metavar="NAME", help="with --restore, give it this name and leave the present file")
+    shared.bypass_flag(parser)
+
+
+def _check_versions(options: argparse.Namespace) -> None:
+    if options.to is not None and options.restore is None:
+        raise UsageError("--to works only with --restore", "")
+    if options.bypass and options.erase is None:
+        raise UsageError("--bypass works only with --erase", "")
+
+
+def _versioning_flags(parser: Parser) -> None:
+    shared.folder_flag(parser)
+    change = parser.add_mutually_exclusive_group()
+    change.add_argument("--enable", action="store_true", help="keep every replaced and deleted file as a version")
+    change.add_argument("--suspend", action="store_true", help="keep the versions, but make no new ones")
+
+
+VERSIONS = Command(versions, _versions_flags, check=_check_versions)
+VERSIONING = Command(versioning, _versioning_flags)

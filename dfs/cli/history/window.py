@@ -1,0 +1,116 @@
+"""`dfs history`: what a top folder keeps of its past, and for how long."""
+
+from __future__ import annotations
+
+import argparse
+
+from attrs import asdict
+
+from dfs.cli import flags
+from dfs.cli.command import Action, Command, Parser
+from dfs.cli.errors import UsageError
+from dfs.cli.files.past import TIMES
+from dfs.cli.history import shared
+from dfs.cli.history.locks import locking_document, locking_text
+from dfs.cli.history.shared import confirm, known_folder, lock_text, report
+from dfs.cli.history.snapshots import schedules_document, schedules_text
+from dfs.cli.history.versions import STATES
+from dfs.cli.output import count, printable, table
+from dfs.cli.output import show_time as utc_time
+from dfs.client.api import Client
+from dfs.client.times import show_time
+from dfs.runtime.interfaces import Runtime
+from dfs.runtime.units import format_duration, format_size
+
+
+async def show(client: Client, options: argparse.Namespace) -> int:
+    """`dfs history show`."""
+    folder = options.folder
+    info, snapshots = await known_folder(client, folder), await client.history.snapshots(folder)
+    settings, past, window = info.settings, info.past, info.settings.history.window_ms / 1000
+    since_ms = (await client.history.moment(folder)).exact_from_ms + 999
+    rows: list[tuple[str, ...]] = [
+        ("folder", printable(folder)),
+        ("undo", f"to any time from {show_time(since_ms)} on"),
+        ("window", format_duration(window) if window else "none; set one with `dfs history set --keep`"),
+        ("snapshots", f"{len(snapshots)}; {schedules_text(settings.history.schedules)}"),
+        ("versioning", STATES[settings.versioning]),
+        ("locks", locking_text(settings.locking)),
+        ("feed", "on" if settings.history.feed else "off"),
+        ("trash", f"{count(past.trashed, 'file')}, {format_size(past.trashed_bytes)}"),
+        ("held", f"{count(past.held, 'file')}, {format_size(past.held_bytes)}, by the window and the snapshots"),
+        ("versions", f"{past.versions} older ones and delete markers, {format_size(past.version_bytes)}"),
+    ]
+    return report(
+        options,
+        table(rows),
+        folder=folder,
+        complete_from=utc_time(since_ms),
+        keep_seconds=window,
+        snapshots=len(snapshots),
+        schedules=schedules_document(settings.history.schedules),
+        versioning=settings.versioning.name.lower(),
+        locking=locking_document(settings.locking),
+        feed=settings.history.feed,
+        past=asdict(past),
+    )
+
+
+async def change(client: Client, options: argparse.Namespace, runtime: Runtime) -> int:
+    """`dfs history set`."""
+    window = (await known_folder(client, options.folder)).settings.history.window_ms / 1000
+    if options.keep is not None and options.keep < window:
+        await confirm(options, runtime, f"the window is {format_duration(window)} now; a shorter one ends older files")
+    await client.history.configure(options.folder, keep=options.keep, feed=options.feed)
+    return await show(client, options)
+
+
+async def drop(client: Client, options: argparse.Namespace, runtime: Runtime) -> int:
+    """`dfs history drop`."""
+    folder, name = options.folder, printable(options.folder)
+    await known_folder(client, folder)
+    moment = await client.history.moment(folder, options.before, partial=True)
+    before, is_now = show_time(moment.wall_ms), options.before == "now"
+    older = [each for each in await client.history.snapshots(folder) if is_now or each.stamp < moment.stamp]
+    lost = f"what was deleted or replaced in {name} before {before}, and {count(len(older), 'snapshot')}"
+    await confirm(options, runtime, f"this ends for good {lost}")
+    locked = await client.history.drop(folder, "now" if is_now else moment)
+    lines = [f"dropped the history of {name} before {before}"]
+    lines += [f"  the snapshot {printable(each.label)} stays: {lock_text(each.lock)}" for each in locked]
+    if (await client.folders.info(folder)).past.versions:
+        lines.append("  S3 versions stay; `dfs expire --versions-after` removes them")
+    labels = [each.label for each in locked]
+    return report(options, "\n".join(lines), folder=folder, before=utc_time(moment.wall_ms), locked_snapshots=labels)
+
+
+def _window(text: str) -> float:
+    return 0.0 if text in ("0", "off") else flags.age(text)
+
+
+def _set_flags(parser: Parser) -> None:
+    shared.folder_flag(parser)
+    parser.add_argument(
+        "--keep", type=_window, metavar="AGE", help="keep every moment for this long, such as 30d; off ends the window"
+    )
+    parser.add_argument("--feed", action=argparse.BooleanOptionalAction, help="record the changes, for watchers")
+    shared.yes_flag(parser)
+
+
+def _check_set(options: argparse.Namespace) -> None:
+    if options.keep is None and options.feed is None:
+        raise UsageError("say what to change", "as in `dfs history set photos/ --keep 30d`")
+
+
+def _drop_flags(parser: Parser) -> None:
+    shared.folder_flag(parser)
+    parser.add_argument("--before", required=True, metavar="TIME", help=f"now, or a time {TIMES}")
+    shared.yes_flag(parser)
+
+
+HISTORY = (
+    Action(
+        "show", "Show how far back a top folder reaches, and what its past holds.", Command(show, shared.folder_flag)
+    ),
+    Action("set", "Set how long a top folder keeps every change.", Command(change, _set_flags, check=_check_set)),
+    Action("drop", "Give up the older past of a top folder, to get its space back.", Command(drop, _drop_flags)),
+)

@@ -1,0 +1,202 @@
+"""The commands on the past, on a simulated cluster."""
+
+import io
+import json
+import shlex
+import sys
+from types import SimpleNamespace
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from dfs.chunkserver.test.fakes import InlineThreads
+from dfs.cli.commands.exposure import exposure, exposure_lines
+from dfs.cli.connect import flag
+from dfs.cli.main import call
+from dfs.cli.output import Bar
+from dfs.cli.parse import parse
+from dfs.cli.run import exit_code_of
+from dfs.client.admin.status import status
+from dfs.protocol.values import Properties
+from dfs.runtime.options import SHARED
+from dfs.runtime.settings import resolve
+from dfs.simulation.cluster.cluster import ClusterSettings, SimulatedCluster
+from dfs.simulation.world.host import World
+
+FILES = {"p/a": b"a", "p/ab": b"ab", "p/sub/c": b"c", "q/d": b"d"}
+
+
+class Terminal(io.StringIO):
+    def isatty(self):
+        return True
+
+
+class HistoryCase(SynchronousTestCase):
+    settings = ClusterSettings(meta_nodes=1, keep_deleted=40.0)
+
+    def setUp(self):
+        self.cluster = cluster = SimulatedCluster(World(1), self.settings)
+        cluster.start()
+        cluster.run(cluster.wait_ready())
+        user = cluster.client()
+        self.host, self.fs = user.host, cluster.run(user.enter())
+        self.host.wall_offset = cluster.leader().host.wall_offset
+        for name, content in FILES.items():
+            self.put(name, content)
+        self.wait(10)
+
+    def wait(self, seconds):
+        self.cluster.world.clock.advance(seconds)
+
+    def put(self, name, content):
+        return self.cluster.run(self.fs.upload(content, name, replace=True))
+
+    def contents(self):
+        async def read():
+            return {info.name: await self.fs.read(info.name) async for info in self.fs.list()}
+
+        return self.cluster.run(read())
+
+    def dfs(self, line, code=0, stdin=None):
+        """Run it and check its exit code; stdout.  ``self.err`` is stderr."""
+        out, err, threads = io.TextIOWrapper(io.BytesIO(), "utf-8"), io.StringIO(), InlineThreads()
+        runtime = SimpleNamespace(threads=threads, wall_time=self.host.wall_time, reactor=self.host.runtime.reactor)
+        streams = {"stdout": out, "stderr": err, "stdin": stdin or io.StringIO()}
+        patches = [self.patch(sys, name, stream) for name, stream in streams.items()]
+        try:
+            options = parse(shlex.split(line))
+            settings = resolve(SHARED, {setting.name: flag(options, setting) for setting in SHARED}, {}, "", "")
+            offered = {"client": self.fs, "settings": settings, "runtime": runtime, "threads": threads}
+            ended = self.cluster.run(call(options, bar=Bar("", err, False), **offered))
+        except Exception as error:
+            ended = exit_code_of(error, False)
+        for patch in patches:
+            patch.restore()
+        out.flush()
+        self.err = err.getvalue()
+        self.assertEqual(ended, code, f"{line}: {self.err}")
+        return out.buffer.getvalue().decode()
+
+    def document(self, line):
+        return [json.loads(each) for each in self.dfs(f"{line} --json").splitlines()]
+
+
+class UndoTests(HistoryCase):
+    def test_printed_lines(self):
+        """The line that `rm -r` prints restores even a file of the same second, and the undo can be undone."""
+        self.put("p/late", b"late")
+        before = self.contents()
+        undo = self.dfs("rm -r p").partition("to undo this: dfs ")[2]
+        again = self.dfs(f"{undo} --yes").partition("to undo this: dfs ")[2]
+        self.assertEqual(self.contents(), before)
+        self.dfs(f"{again} --yes")
+        self.assertEqual(self.contents(), {"q/d": b"d"})
+
+    def test_asks(self):
+        """It shows what it would do, changes nothing without a yes, and deletes new files only with --delete."""
+        self.put("p/a", b"wrecked")
+        self.put("p/new", b"new")
+        self.dfs("rm p/sub/c")
+        self.cluster.run(self.fs.set_properties("p/ab", Properties(content_type="x/y")))
+        wrecked = self.contents()
+        changes = [(each["change"], each["name"]) for each in self.document("diff p --from 5s")]
+        self.assertEqual(
+            changes, [("replaced", "p/a"), ("properties", "p/ab"), ("added", "p/new"), ("deleted", "p/sub/c")]
+        )
+        self.assertIn("restore  p/sub/c", self.dfs("undo p --to 5s", 2))
+        self.dfs("undo p --to 5s", 1, Terminal("\n"))
+        self.assertEqual(self.contents(), wrecked)
+        self.assertIn("kept 1 file", self.dfs("undo p --to 5s", 0, Terminal("y\n")))
+        self.assertEqual(self.contents(), FILES | {"p/new": b"new"})
+        self.assertEqual(self.document("undo p/ --to 5s --delete --yes")[0]["deleted"], 1)
+        self.assertEqual(self.contents(), FILES)
+
+    def test_one_file(self):
+        """The name of a file does not stand for longer names, and an older file can be restored by its id."""
+        self.put("p/a", b"second")
+        self.dfs("rm p/a p/ab")
+        self.dfs("undo p/a --to 5s --yes")
+        self.assertEqual([self.contents().get(name) for name in ("p/a", "p/ab")], [b"a", None])
+        second = next(each["file_id"] for each in self.document("versions p/a") if each["size"] == 6)
+        self.dfs(f"versions p/ab --restore {second}", 3)
+        self.dfs(f"versions p/a --restore {second}")
+        self.assertEqual(self.contents()["p/a"], b"second")
+
+    def test_what_is_gone(self):
+        """After the trash has ended a file, that time is refused, and --partial restores the rest and says so."""
+        self.dfs("rm p/a")
+        self.wait(30)
+        self.dfs("rm p/ab")
+        self.wait(25)
+        self.dfs("undo p/ --to 60s --yes", 3)
+        self.assertIn("--partial", self.err)
+        self.dfs("undo p/ --to 60s --yes --partial")
+        self.assertIn("no longer there", self.err)
+        self.assertEqual(set(FILES) - set(self.contents()), {"p/a"})
+
+    def test_bad_input(self):
+        """Wrong times, names and flags get their exit code."""
+        for line, code in {
+            "undo p --to soon": 2, "undo p --to 2999-01-01": 2, "undo p --to 3M": 2, "undo nothing --to 5s": 3,
+            "undo 'p/*' --to 5s": 2, "ls p --partial": 2, "versions p": 3, "history set typo --keep 1d": 3,
+            "history set p/sub --keep 1d": 2, "history set p --keep 30": 2, "snapshot create p 10m": 1,
+            "snapshot create p --mode governance": 2, "lock set p/a --mode governance --until 1d": 2,
+            "lock set p/a --hold": 1, "sync . dfs:p --at 5s": 2, "snapshot schedule p --every 1h --off": 3,
+        }.items():  # fmt: skip
+            self.dfs(line, code)
+
+
+class KeepingTests(HistoryCase):
+    def test_snapshot(self):
+        """A snapshot can be read after the trash has ended, shows in du and status, and can be dropped."""
+        self.dfs("snapshot create p good")
+        self.dfs("rm -r p")
+        self.wait(55)
+        self.assertEqual(self.dfs("ls p --at good"), "p/a\np/ab\np/sub/\n")
+        self.assertRegex(self.err, r"as of \S+[+-]\d\d:\d\d")
+        self.assertEqual(self.dfs("cat 'p/a*' --at good") + self.dfs("get p/sub/c - --at good"), "aabc")
+        self.assertEqual([each["past"]["held_bytes"] for each in self.document("du p")], [4])
+        self.assertRegex(self.dfs("du"), r"4 B +p/")
+        document = self.cluster.world.run_until(
+            status(self.host.runtime, [self.cluster.meta_addresses], self.cluster.login), 9
+        )
+        lines = exposure_lines(self.cluster.run(exposure(self.host.runtime, document, self.cluster.login)))
+        self.assertIn("p/ (4 B)", lines[-1])
+        self.dfs("history drop p --before now", 2)
+        self.dfs("history drop p --before now --yes")
+        self.wait(30)
+        self.assertEqual([each["past"] for each in self.document("du")], [None, None])
+
+    def test_settings(self):
+        """Window, feed and schedules are changed one at a time, and a shorter window must be confirmed."""
+        for line in "history set p --keep 30d", "history set p --feed", "snapshot schedule p --every 1h --count 48":
+            self.dfs(line)
+        self.dfs("history set p --keep off", 2)
+        (shown,) = self.document("history show p")
+        self.assertEqual(
+            (shown["keep_seconds"], shown["feed"], shown["schedules"]),
+            (30 * 86400, True, [{"every_seconds": 3600, "count": 48}]),
+        )
+        self.assertIn("no schedule", self.dfs("snapshot schedule p --every 1h --off"))
+
+    def test_locks(self):
+        """A default lock protects new versions, and a locked snapshot outlasts a drop."""
+        self.dfs("lock enable p --mode governance --for 1d", 2)
+        self.dfs("lock enable p --mode governance --for 1d --yes")
+        self.put("p/a", b"locked")
+        self.assertIn("governance until", self.dfs("lock show p/a"))
+        self.dfs("rm p/a")
+        marker, locked, plain = self.document("versions p/a")
+        self.assertEqual((marker["delete_marker"], plain["version_id"]), (True, "null"))
+        erase, hold = (
+            f"versions p/a --erase {locked['version_id']}",
+            f"lock set p/a --version-id {locked['version_id']}",
+        )
+        for line, code in (
+            ("versioning p --suspend", 1), (erase, 1), (f"{hold} --hold", 0), (f"{erase} --bypass", 1),
+            (f"{hold} --no-hold", 0), (f"{erase} --bypass", 0), ("snapshot create p s --mode compliance --for 1d", 2),
+            ("snapshot create p s", 0), ("lock set p/ --snapshot s --mode compliance --for 1d --yes", 0),
+            ("snapshot delete p s --bypass", 1),
+        ):  # fmt: skip
+            self.dfs(line, code)
+        self.assertIn("the snapshot s stays", self.dfs("history drop p --before now --yes"))
+        self.assertIn("older versions are erased 2 d after", self.dfs("expire p --versions-after 2d"))
