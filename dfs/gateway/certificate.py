@@ -32,7 +32,9 @@ from dfs.runtime.interfaces import Runtime
 from dfs.runtime.settings import text_of
 
 VALIDITY = datetime.timedelta(days=36500)  # of a self-signed one: clients trust this very file, so it must not expire
-SELF_SIGNED = "certificate.pem"
+TRUSTED, OWN_KEY = "certificate.pem", "certificate.key"
+"""In --data: what clients have to trust, and the key of a self-signed certificate."""
+
 CHECK_INTERVAL = 5.0
 SIOCGIFADDR = 0x8915
 
@@ -100,9 +102,14 @@ def from_files(certificate_file: str, key_file: str) -> Certificate:
 
 
 class Issuer:
-    """A source of certificates from the cluster's authority. It renews them after two thirds of their life."""
+    """A source of certificates from the cluster's authority. It renews them after two thirds of their life.
 
-    def __init__(self, key_file: str, hosts: Iterable[str], wall_time: Callable[[], float]) -> None:
+    :param folder: if given, the authority is kept there for clients.
+    """
+
+    def __init__(self, key_file: str, hosts: Iterable[str], wall_time: Callable[[], float], folder: str = "") -> None:
+        self._folder = folder
+        self._published: Ring | None = None
         self._key_file, self._hosts, self._wall_time = key_file, list(hosts), wall_time
         self._issued: tuple[ClusterKey, datetime.datetime, bytes] | None = None
 
@@ -111,6 +118,9 @@ class Issuer:
             ring = Ring.decode(read_key_file(RealDisk(), self._key_file))
         except (DiskError, DFSError) as error:
             raise SettingError(f"--key-file: {error}") from None
+        if self._folder and ring != self._published:
+            _keep(self._folder, {TRUSTED: authority.authorities(ring)})
+            self._published = ring
         now = datetime.datetime.fromtimestamp(self._wall_time(), datetime.UTC)
         if self._issued is not None:
             signer, since, pem = self._issued
@@ -142,8 +152,8 @@ def _read(path: str) -> bytes:
 def self_signed(folder: str, hosts: Iterable[str]) -> tuple[str, str]:
     """The files of a certificate and its key in ``folder``, made for ``hosts`` unless they are there.  Blocks; raises
     SettingError."""
-    certificate_file, key_file = os.path.join(folder, SELF_SIGNED), os.path.join(folder, "certificate.key")
-    if os.path.exists(certificate_file):
+    certificate_file, key_file = os.path.join(folder, TRUSTED), os.path.join(folder, OWN_KEY)
+    if is_self_signed(folder):
         return certificate_file, key_file
     key = ec.generate_private_key(ec.SECP256R1())
     name = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, f"dfs gateway {os.urandom(4).hex()}")])
@@ -155,13 +165,26 @@ def self_signed(folder: str, hosts: Iterable[str]) -> tuple[str, str]:
         .add_extension(x509.ExtendedKeyUsage([x509.OID_SERVER_AUTH]), critical=False)
         .sign(key, hashes.SHA256())
     )
+    private = key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
+    _keep(folder, {OWN_KEY: private, TRUSTED: certificate.public_bytes(Encoding.PEM)})
+    return certificate_file, key_file
+
+
+def is_self_signed(folder: str) -> bool:
+    """Whether the folder has a certificate that :func:`self_signed` made."""
+    return all(os.path.exists(os.path.join(folder, name)) for name in (TRUSTED, OWN_KEY))
+
+
+def _keep(folder: str, files: dict[str, bytes]) -> None:
     try:
         os.makedirs(folder, exist_ok=True)
-        _write(key_file, key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption()), 0o600)
-        _write(certificate_file, certificate.public_bytes(Encoding.PEM), 0o644)
+        if OWN_KEY not in files:  # that of a deleted certificate
+            with suppress(FileNotFoundError):
+                os.unlink(os.path.join(folder, OWN_KEY))
+        for name, content in files.items():
+            _write(os.path.join(folder, name), content, 0o600 if name == OWN_KEY else 0o644)
     except OSError as error:
         raise SettingError(f"cannot keep a certificate in {folder}: {error.strerror}; choose another --data") from None
-    return certificate_file, key_file
 
 
 def _write(path: str, content: bytes, mode: int) -> None:

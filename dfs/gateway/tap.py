@@ -40,7 +40,7 @@ class Options(DaemonOptions):
         ["https", None, None, "Where to serve HTTPS, as in tcp:9443."],
         ["cert", None, None, "PEM file of the certificate and its chain; default: one signed by the cluster."],
         ["cert-key", None, None, "PEM file of the certificate's key; default: the file of --cert."],
-        ["data", None, None, "Folder for a self-signed certificate, for a gateway without --key-file."],
+        ["data", None, None, "Without --cert: folder for certificate.pem, which clients have to trust."],
         ["advertise", None, None, "The address or name of this machine that clients are told; default: its host name."],
         ["domain", None, None, "Serve BUCKET.DOMAIN as well as DOMAIN/BUCKET."],
         ["external-url", None, None, "The address that clients use, where a proxy stands in between."],
@@ -101,9 +101,9 @@ class Options(DaemonOptions):
         named = [config.advertise, interface and interface[1], urlsplit(config.external_url).hostname]
         named += [config.domain, f"*.{config.domain}"] if config.domain else []
         hosts = [*certificate.own_hosts(), *filter(None, named)]
-        folder = self["data"] and os.path.abspath(self["data"])
-        if config.key_file and not (folder and os.path.exists(os.path.join(folder, certificate.SELF_SIGNED))):
-            return certificate.Certificate(certificate.Issuer(config.key_file, hosts, time.time))
+        folder = os.path.abspath(self["data"]) if self["data"] else ""
+        if config.key_file and not (folder and certificate.is_self_signed(folder)):
+            return certificate.Certificate(certificate.Issuer(config.key_file, hosts, time.time, folder))
         if not folder:
             raise SettingError("--https needs --key-file, --cert FILE, or --data FOLDER for a self-signed certificate")
         return certificate.from_files(*certificate.self_signed(folder, hosts))

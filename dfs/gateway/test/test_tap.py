@@ -7,6 +7,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.gateway.certificate import self_signed
 from dfs.gateway.tap import Options
+from dfs.gateway.test.test_certificate import handshake
 
 HTTPS = "--https=tcp:0:interface=127.0.0.1"
 
@@ -29,6 +30,13 @@ class OptionsTests(SynchronousTestCase):
         first = self.certificate.read_bytes()
         self.assertEqual(self.parse(HTTPS, f"--data={self.folder}").config.listen, "")
         self.assertEqual((self.certificate.read_bytes(), self.key.stat().st_mode & 0o777), (first, 0o600))
+
+    def test_authority_in_data(self):
+        """With the cluster's key, the file that clients are given is the authority, once the old one is deleted."""
+        self.certificate.unlink()
+        for _ in range(2):
+            served = self.parse(HTTPS, f"--data={self.folder}").certificate
+            self.assertIn("dfs cluster", str(handshake(served, self.certificate.read_bytes(), "localhost")["issuer"]))
 
     def test_certificate_saved_on_windows(self):
         """Key and certificate may share a file, in UTF-16 with CRLF."""
