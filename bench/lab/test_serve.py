@@ -40,7 +40,14 @@ class StoryTests(ServeCase):
             raise SkipTest(str(error)) from None
         own = os.open("/proc/thread-self/ns/net", os.O_RDONLY)
         self.cleanup.callback(self.enter, own)
-        self.enter(os.open(f"/run/netns/{self.lab.on(CLIENT)[-1]}", os.O_RDONLY))
+        self.enter(os.open(self.namespace(CLIENT), os.O_RDONLY))
+
+    def namespace(self, host: int) -> str:
+        return f"/run/netns/{self.lab.on(host)[-1]}"
+
+    def on(self, host: int) -> list[str]:
+        """Not `ip netns exec`, whose command would not see the disks that are mounted later."""
+        return ["nsenter", f"--net={self.namespace(host)}"]
 
     def enter(self, namespace: int) -> None:
         """This thread, and the threads and commands that it starts, use that network."""
@@ -53,7 +60,7 @@ class StoryTests(ServeCase):
     def boot(self, host: int, disks: Sequence[LoopDisk], *flags: str) -> Served:
         home = os.path.join(self.folder, f"home-{len(self.served)}")
         words = [*flags, *(str(disk.path) for disk in disks)]
-        return self.start(words, self.lab.on(host), HOME=home, XDG_CONFIG_HOME=home)
+        return self.start(words, self.on(host), HOME=home, XDG_CONFIG_HOME=home)
 
     def is_whole(self) -> bool:
         status = self.status()
@@ -150,18 +157,18 @@ class StoryTests(ServeCase):
         """With no disk mounted, no new cluster is made, and a frozen disk keeps nothing from serving."""
         disks = [self.disk(f"disk{number}") for number in range(1, 5)]
         self.dir, words = str(disks[3].path), [str(disk.path) for disk in disks]
-        self.serving(self.start(words, self.lab.on(1))).stop()
+        self.serving(self.start(words, self.on(1))).stop()
         for disk in disks:
             disk.unmount()
-        refused = self.start(words, self.lab.on(1))
+        refused = self.start(words, self.on(1))
         self.assertEqual((refused.process.wait(60), [os.listdir(each) for each in words]), (2, [[]] * 4))
-        waiting = self.start(["--existing", *words], self.lab.on(1))
+        waiting = self.start(["--existing", *words], self.on(1))
         self.until(lambda: "waiting" in waiting.errors, "the word that it waits")
         for disk in disks:
             disk.mount()
         self.serving(waiting).stop()
         disks[0].freeze()
-        served = self.start(words, self.lab.on(2))
+        served = self.start(words, self.on(2))
         self.addCleanup(disks[0].thaw)  # before the processes are waited for
         self.serving(served)
         self.dfs("put", "-", "a", data=b"while a disk hangs")

@@ -193,7 +193,8 @@ def meta_addresses(
     if document is None:
         raise CommandFailed(
             "no cluster is named",
-            f"give --meta host:port[,...], set DFS_META, or start one here with `dfs cluster up` (looked in {folder})",
+            "give --meta host:port[,...], set DFS_META, or start one with `dfs serve ./data` or "
+            f"`dfs cluster up` (looked in {folder})",
             2,
         )
     addresses = local_cluster.meta_addresses(folder, document)

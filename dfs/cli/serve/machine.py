@@ -138,8 +138,11 @@ class Machine:
             raise CommandFailed(f"{one} and {other} belong to different clusters", "name the disks of one cluster", 2)
         records = [seen.record for seen in found if seen.record]
         self.key = found[0].key
-        self.notes = max((record.notes for record in records), key=lambda notes: (notes.epoch, notes.revision))
-        self.name = self.wishes.name or Counter(machine_of(record.name) for record in records).most_common(1)[0][0]
+        origins = Counter(machine_of(record.name) for record in records)
+        origin = max(origins, key=lambda name: (name == self.name, origins[name]))
+        own = [record.notes for record in records if machine_of(record.name) == origin]  # not of a disk that moved here
+        self.notes = max(own, key=lambda notes: (notes.epoch, notes.revision))
+        self.name = self.wishes.name or origin
         self.find_address()
         self._take_up()
         return True

@@ -72,6 +72,7 @@ class Steward:
         self._dead_after = dead_after
         self._client: Client | None = None
         self._silent_since: dict[str, float] = {}
+        self._alive_since: dict[str, float] = {}  # of disks that are absent here
         self._hinted: dict[str, str] = {}
         self._has_seen_members = False
         self._has_grown = False
@@ -186,24 +187,18 @@ class Steward:
     async def _forget_disks(self, client: Client, listed: list[NodeInfo], nodes: Mapping[str, NodeInfo]) -> None:
         """The cluster forgets a replaced disk once all that it held has its copies elsewhere."""
         machine = self._machine
-        absent = machine.absent()
+        absent, now = machine.absent(), self._runtime.reactor.seconds()
+        alive = [name for name in absent if name in nodes and nodes[name].state is NodeState.ALIVE]
+        self._alive_since = {name: self._alive_since.get(name, now) for name in alive}
         for name in absent:
-            if name not in nodes or (nodes[name].state is NodeState.ALIVE and self._is_elsewhere(nodes[name])):
+            is_on_another_machine = now - self._alive_since.get(name, now) > self._dead_after
+            if name not in nodes or is_on_another_machine:
                 machine.forget(name)
         for node in listed:
             is_replaced = node.name in absent and absent[node.name].is_replaced
             was_emptied = node.name in machine.notes.disks and nodes[node.name] is not node
             if (is_replaced or was_emptied) and node.state is NodeState.DEAD and not node.removing:
                 await client.operator.change(f"{node.name}/{node.node}", NodeChange.REMOVE)
-
-    def _is_elsewhere(self, node: NodeInfo) -> bool:
-        """Whether a disk was moved to another machine: one that has live disks of its own name."""
-        host = host_of(node.address)
-        return host != self._machine.host and host in {
-            host_of(address)
-            for name, address in self._machine.notes.members.items()
-            if not self._machine.is_local(name)
-        }
 
     async def _choose_scheme(self, client: Client, nodes: Mapping[str, NodeInfo], may_change: bool) -> Scheme:
         """Returns the cluster's default."""

@@ -18,6 +18,21 @@ from dfs.test.functional.cluster import end
 from dfs.test.functional.served import ServeCase, Traffic
 from dfs.test.pieces import ROOT
 
+JOIN = """
+import sys
+from twisted.internet.task import react
+from dfs.client.api import connect
+from dfs.client.errors import PermissionDenied
+
+async def main(reactor):
+    async with connect(None, reactor, login=sys.argv[1]) as client:
+        try:
+            await client.membership.join("x")
+        except PermissionDenied:
+            print("refused")
+react(main)
+"""
+
 
 class TrafficCase(ServeCase):
     def traffic(self, host):
@@ -186,3 +201,12 @@ class MoreTests(TrafficCase):
             self.dfs("put", "-", "a", data=b"text")
             process.terminate()
             self.assertEqual(process.wait(60), 0)
+
+    def test_only_invitations_join(self):
+        """No ordinary login gets the cluster's key, and no login at all from servers that `dfs serve` did not start."""
+        self.serve(1, self.disks("one"))
+        self.assertEqual(self.python(JOIN, self.document("user", "add", "boss", "--admin")["login"]), "refused\n")
+        (self.dir,) = self.disks("by-hand")
+        self.up(1, 1)
+        self.assertIn("takes no invitations", self.dfs("invite", code=2))
+        self.assertEqual(self.python(JOIN, self.document("user", "add", "invitation.1")["login"]), "refused\n")

@@ -116,6 +116,17 @@ class MachineTests(SynchronousTestCase):
         self.start(self.a, self.b, self.c)
         self.assertEqual(list(self.names()), [self.a])
 
+    def test_disk_of_another_machine(self):
+        """A disk that was moved here is served, and the rest of its machine is not missed here."""
+        self.start(self.a, self.b)
+        self.stop()
+        moved = record.decode(Path(self.b, "disk.json").read_bytes())
+        theirs = {name: record.KnownDisk(f"/{name}", "/") for name in ("far-1", "far-2")}
+        moved = evolve(moved, name="far-1", notes=evolve(moved.notes, disks=theirs, revision=99))
+        Path(self.b, "disk.json").write_bytes(record.encode(moved))
+        machine = self.start(self.b, self.a)
+        self.assertEqual((self.names(), "far-2" in machine.notes.disks), ({self.a: "nas-1", self.b: "far-1"}, False))
+
     def test_leaves_and_returns(self):
         """A disk that is gone is let go and never made anew; when it returns it is the same disk."""
         self.start(self.a, self.b)

@@ -162,6 +162,14 @@ class MachineTests(SynchronousTestCase):
         self.assertEqual(self.bench.create("a").file_id, 1 << 48 | 1)
         self.assertEqual(Head(CLUSTER).incarnation, 1)
 
+    def test_ids_of_lost_entries_never_return(self) -> None:
+        """After a recovery from a survivor, ids and generations lie far beyond those that it knows."""
+        before = self.bench.create("a")
+        self.bench.do(commands.SkipIds())
+        after = self.bench.create("b")
+        self.assertGreater(after.file_id - before.file_id, 1 << 31)
+        self.assertGreater(after.placements[0].generation - before.placements[0].generation, 1 << 31)
+
     def test_ids_never_return_after_a_restore(self) -> None:
         """A raised incarnation issues ids that the former history never issued; it is never lowered."""
         self.bench.create("a")

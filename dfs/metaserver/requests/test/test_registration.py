@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.metaserver import database
@@ -55,6 +56,20 @@ class RegistrationTests(SynchronousTestCase):
         server = next(server for server in cluster.status().chunk_servers if server.name == original.name)
         self.assertEqual((server.address, server.state), (moved.address, NodeState.ALIVE))
         self.assertEqual(cluster.replicas(file)[original.name], "ALIVE")
+
+    def test_all_moved_at_once(self) -> None:
+        """Members that were started again never heard the old address, so they do not wait for it to be suspect."""
+        cluster = Cluster(configure=lambda config: evolve(config, suspect_after=10.0, dead_after=30.0))
+        cluster.start(1)
+        self.addCleanup(cluster.stop)
+        (original,) = cluster.chunks
+        original.silent = True
+        for meta in cluster.metas:
+            meta.host.kill()
+            meta.restart()
+        moved = self.clone(cluster, original)
+        cluster.world.run(6.0)
+        self.assertEqual((moved.node, moved.refused), (original.node, []))
 
     def test_a_folder_put_back_is_not_let_in(self) -> None:
         """S06, R35: a folder whose numbers are below what was recorded of it is refused with an alarm, and the replicas
