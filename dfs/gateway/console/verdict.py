@@ -16,6 +16,7 @@ from dfs.client.admin.status import disk_state, folder_schemes, has_shards, in_o
 from dfs.gateway.console.picture import Server, Status, host_of, is_local, room_with, servers_in
 from dfs.protocol.messages import Event, EventKind
 from dfs.protocol.redundancy import Scheme
+from dfs.runtime.local_cluster import disk_of
 from dfs.runtime.units import format_size
 
 MAX_EVENTS = 6
@@ -87,10 +88,18 @@ def _bad_disks(status: Status) -> str:
     )
 
 
-def _start(servers: Sequence[Server], unit: str, reason: str, verb: str = "Start") -> list[Advice]:
+def _is_served(status: Status) -> bool:
+    """Whether `dfs serve` runs the cluster."""
+    return any(disk_of(member["name"]) for member in status["meta"])
+
+
+def _start(status: Status, servers: Sequence[Server], unit: str, reason: str, verb: str = "Start") -> list[Advice]:
     """Names and addresses are quoted: people paste these lines into a shell.  To start a server whose disk has failed
     would not help; its alarm says what does."""
     servers = [each for each in servers if disk_state(each) != "failed"]
+    if servers and _is_served(status):
+        hosts = listed(dict.fromkeys(map(host_of, servers)))
+        return [Advice(f"Check that `dfs serve` runs on {hosts}, and that all its disks are mounted.", reason)]
     lines = dict.fromkeys(
         "dfs cluster up" if is_local(each) else f"ssh {shlex.quote(host_of(each))} sudo systemctl start dfs-{unit}"
         for each in servers[:5]
@@ -104,7 +113,7 @@ def _unreachable(status: Status) -> list[Server]:
 
 def away(addresses: Sequence[str], problem: str) -> Verdict:
     """No metadata server answers."""
-    start = _start([{"name": each, "address": each} for each in addresses], "meta", "")[0]
+    start = _start({"meta": []}, [{"name": each, "address": each} for each in addresses], "meta", "")[0]
     advice = [evolve(start, text="Start the metadata servers."), Advice("If they run, check the network.", problem)]
     return Verdict("missing", "The cluster does not answer.", "The stored files stay on the disks.", advice)
 
@@ -120,7 +129,7 @@ def judge(status: Status, dead_in_ms: int | None, replication: int) -> Verdict:
         verdict = _in_doubt(status, dead_in_ms) or _whole(status, replication)
     urgent = [
         *map(_alarm, status["alarms"]),
-        *_start(_unreachable(status), "meta", "A majority of them must be running."),
+        *_start(status, _unreachable(status), "meta", "A majority of them must be running."),
     ]
     advice = [*urgent, *verdict.advice, *(() if verdict.tone else _shared_hosts(status))] or [Advice("Nothing.")]
     tone = verdict.tone or ("doubt" if urgent else "")
@@ -132,7 +141,7 @@ def _short(status: Status) -> Verdict:
     dead, silent = servers_in(status, "dead"), servers_in(status, "suspect")
     cause, reason = _are(dead, "dead") + _are(silent, "silent"), "The copies there count again at once."
     if debt["no_copy"]:
-        advice = [*_start(dead, "chunk", reason), Advice("See which files are affected.", command="dfs fsck")]
+        advice = [*_start(status, dead, "chunk", reason), Advice("See which files are affected.", command="dfs fsck")]
         if has_shards(status):  # the debt counts each missing shard, not its chunk
             detail = f"{cause}Too few copies or shards are left. Keep the disks of the servers that are down."
             return Verdict("missing", "Some files cannot be read now.", detail, advice)
@@ -150,9 +159,9 @@ def _short(status: Status) -> Verdict:
         add = Advice(f"{'Or add' if dead else 'Add'} a chunk server.", "Copying starts as soon as it joins.")
         whom = "another" if healing["aside"] >= debt["chunks"] else f"{healing['aside']:,} of the copies"
         detail = f"{cause}Each copy needs a server of its own with room."
-        advice = [*_start(dead, "chunk", reason), add]
+        advice = [*_start(status, dead, "chunk", reason), add]
         return Verdict("missing", f"{what}; no server can take {whom}.", detail, advice)
-    advice = [Advice("Wait: it heals by itself."), *_start(dead, "chunk", reason, "Sooner: start")]
+    advice = [Advice("Wait: it heals by itself."), *_start(status, dead, "chunk", reason, "Sooner: start")]
     if setting := re.match(r"DFS_\w+", healing["limit"]):
         advice.append(
             Advice(f"Or raise {setting[0]}.", "This setting slows healing down to leave room for other work.")
@@ -184,9 +193,10 @@ def _in_doubt(status: Status, dead_in_ms: int | None) -> Verdict | None:
 
 def _whole(status: Status, replication: int) -> Verdict:
     files, dead = status["files"], servers_in(status, "dead")
-    advice = _start(dead, "chunk", "That gives more room.")
+    advice = _start(status, dead, "chunk", "That gives more room.")
     if dead:
-        lines = "\n".join(shlex.join(["dfs", "node", "remove", each["name"]]) for each in dead[:5])
+        remove = ["dfs", "retire"] if _is_served(status) else ["dfs", "node", "remove"]
+        lines = "\n".join(shlex.join([*remove, each["name"]]) for each in dead[:5])
         advice.append(Advice("Or remove the servers that will not come back.", command=lines))
     stored = f"{format_size(status['bytes'])} are stored. " if files else ""
     scheme = folder_schemes(status).get("/", Scheme.copies(replication))

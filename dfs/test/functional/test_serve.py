@@ -209,4 +209,5 @@ class MoreTests(TrafficCase):
         (self.dir,) = self.disks("by-hand")
         self.up(1, 1)
         self.assertIn("takes no invitations", self.dfs("invite", code=2))
-        self.assertEqual(self.python(JOIN, self.document("user", "add", "invitation.1")["login"]), "refused\n")
+        invited = self.document("user", "add", "invitation.1", "--admin")["login"]
+        self.assertEqual(self.python(JOIN, invited), "refused\n")

@@ -21,6 +21,13 @@ def status(*states, free=(100,) * 4, **figures):
 
 
 class VerdictTests(SynchronousTestCase):
+    def test_served_cluster(self):
+        """A cluster of `dfs serve` is not advised the units or the commands of other clusters."""
+        served = status("dead") | {"meta": [{"name": "nas-1.m1", "address": "a:1", "role": "leader"}]}
+        advice = judge(served, None, 3).advice
+        self.assertIn("`dfs serve` runs on a", advice[0].text)
+        self.assertEqual([each.command for each in advice if each.command], ["dfs retire a"])
+
     def test_headlines(self):
         """The worst that holds decides, and only a whole cluster has no tone."""
         for document, tone, headline in (
