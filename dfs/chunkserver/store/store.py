@@ -113,12 +113,12 @@ class ChunkStore:
         unreadable = len(self.unreadable.paths)
         return OpenReport(len(self.index), cleaned, set_aside, len(self.quarantine), unreadable, damaged)
 
-    async def save_index(self, least: int = saved_index.LEAST) -> None:
-        """For the next start, if at least so many replicas have files.  The disk must be idle.  Raises DFSError."""
-        if len(self.index) < least or self.disk.failure or not self.numbers.use_up():
+    async def save_index(self) -> None:
+        """For the next start, if many replicas have files.  The disk must be idle.  Raises DFSError."""
+        if len(self.index) < saved_index.LEAST or self.disk.failure or not self.numbers.use_up():
             return
         blocks, highest = self.index.unpacked(), self.numbers.last
-        if (files := sum(len(records) for records, _ in blocks) // WIDTH) >= least:
+        if (files := sum(len(records) for records, _ in blocks) // WIDTH) >= saved_index.LEAST:
             await self.disk.with_files(saved_index.save, blocks, files, highest)
 
     async def _sync_names(self, folders: list[str]) -> None:

@@ -9,6 +9,7 @@ from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.chunkserver.errors import RefusedStart
+from dfs.chunkserver.files import saved_index, startup
 from dfs.chunkserver.files.paths import Layout
 from dfs.chunkserver.server import ChunkServer
 from dfs.chunkserver.test.fakes import blocks_of, content_of, sha256_of
@@ -271,6 +272,15 @@ class LifeTests(SynchronousTestCase):
         cluster.put(chunk(1), CONTENT, cluster.targets(1), quorum=1)
         cluster.world.run_until(cluster.servers[1].stopService())
         self.assertEqual(cluster.world.hosts["chunk-1"].disk.locks, {})
+        cluster.world.run_until(cluster.start(1).ready)
+        self.assertTrue(cluster.holds(1, chunk(1)))
+
+    def test_stop_saves_the_index(self) -> None:
+        self.patch(saved_index, "LEAST", 1)
+        cluster = Cluster(1)
+        cluster.put(chunk(1), CONTENT, cluster.targets(1), quorum=1)
+        cluster.world.run_until(cluster.servers[1].stopService())
+        self.patch(startup, "examine", None)
         cluster.world.run_until(cluster.start(1).ready)
         self.assertTrue(cluster.holds(1, chunk(1)))
 

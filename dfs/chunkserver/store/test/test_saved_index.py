@@ -6,7 +6,7 @@ from pathlib import Path
 
 from twisted.internet.defer import Deferred
 
-from dfs.chunkserver.files import startup
+from dfs.chunkserver.files import saved_index, startup
 from dfs.chunkserver.files.writer import WriteRules
 from dfs.chunkserver.store import index
 from dfs.chunkserver.store.store import ChunkStore
@@ -20,6 +20,7 @@ REFS = [ChunkRef(FileId(file_id), 0, Generation(1)) for file_id in range(1, 8)]
 class SavedIndexTests(StoreCase):
     def setUp(self) -> None:
         self.patch(index, "BLOCK_RECORDS", 2)
+        self.patch(saved_index, "LEAST", 1)
         super().setUp()
         for ref in REFS:
             self.put(ref, bytes(ref.file_id))
@@ -33,7 +34,7 @@ class SavedIndexTests(StoreCase):
         self.patch(startup, "examine", counted)
 
     def save(self) -> None:
-        self.successResultOf(Deferred.fromCoroutine(self.store.save_index(1)))
+        self.successResultOf(Deferred.fromCoroutine(self.store.save_index()))
 
     def delete(self, ref: ChunkRef) -> None:
         self.successResultOf(Deferred.fromCoroutine(self.store.delete(ref)))
