@@ -7,8 +7,8 @@ The first round warms both sides up and is not counted.  Three machines need `un
 GET is the first read of an object that was just written, and "GET again" the second.  "GET cold" reads objects that
 were stored before the servers were restarted, and that were dropped from the kernel's cache.
 
-Objects are deleted after their reads.  Otherwise dfs would erasure-code them ten seconds later, on the cores of
-whichever side is measured then.  So the rates of PUT do not include that work.
+One default is changed: dfs keeps the three copies that every upload writes.  It would erasure-code them ten seconds
+later, on the cores of whichever side is measured then.  So the rates of PUT do not include that work.
 """
 
 from __future__ import annotations
@@ -135,8 +135,6 @@ def measure(sides: Sequence[Side], workloads: Sequence[Workload], rounds: int, s
                     objects = names(work, "cold" if step == COLD else "new", turn)
                     samples = results[work.row(step)][side.name] if turn else Samples()
                     run(side, work, step.split()[0], objects, bodies[work], samples)
-                if "DELETE" not in work.steps:
-                    run(side, work, "DELETE", names(work, "new", turn), b"-", Samples())
     return {**results, MEMORY: memory}
 
 

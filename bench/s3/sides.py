@@ -135,6 +135,8 @@ class Dfs(Side):
             login = self._dfs("login", "--s3")
             self.keys = login["access_key_id"], login["secret_access_key"]
         wait(self._is_whole, "every server of dfs")
+        if is_new:
+            self._dfs("redundancy", "/", "3")
 
     def _is_whole(self) -> bool:
         """Whether all disks are alive, and the metadata members vote and are on different machines where possible."""
