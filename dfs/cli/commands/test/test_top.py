@@ -30,7 +30,7 @@ def snapshots():
     async def work():
         fs = await cluster.client().enter()
         before = await fs.monitor.snapshot()
-        await fs.upload(bytes(SIZE), "photos/a", chunk_size=1 << 20)
+        await fs.upload(bytes(SIZE), "photos/a", chunk_size=1 << 18)  # two chunks, so it ends with CommitFile
         await (await fs.open("photos/a")).read()
         await fs.folders.set_quota("photos/", 10 * SIZE)
         try:
