@@ -122,7 +122,7 @@ def advice(report: Report, prefix: str, repaired: bool) -> str:
         return f"next: dfs fsck --repair{chosen}"
     if CORRUPT.intersection(damages):
         return "next: keep the metadata servers' folders as they are, and report this bug: the metadata is inconsistent"
-    return "next: start the dead servers; `dfs status` shows the progress of repairs, replace failed disks"
+    return "next: start the dead servers and replace failed disks; `dfs status` shows the progress of repairs"
 
 
 def _fsck_flags(parser: Parser) -> None:

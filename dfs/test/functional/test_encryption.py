@@ -63,7 +63,7 @@ class EncryptedServeTests(ServeCase):
 
     def test_conversion(self):
         """A running cluster converts disk by disk, and its key is sealed on every disk from the first step on."""
-        disks = self.disks("a", "b", "c")
+        disks = self.disks("a", "b", "c", "d")
         served = self.serve(1, disks[:2])
         self.store()
         served.stop()
@@ -73,12 +73,12 @@ class EncryptedServeTests(ServeCase):
         self.assertFalse(any(cluster_key in content for content in self.files(disks).values()))
         self.dir = disks[2]
         for disk in disks[:2]:
-            self.until(lambda: len(self.disk_names()) == 3, "three disks")
+            self.until(lambda: len(self.disk_names()) == 4, "four disks")
             self.dfs("retire", disk)
             self.until(lambda disk=disk: f"{disk} was removed" in served.errors, "the disk is given up")
             shutil.rmtree(disk)
             os.mkdir(disk)
-        self.until(lambda: self.dfs("status").count("(encrypted)") == 3, "three encrypted disks")
+        self.until(lambda: self.dfs("status").count("(encrypted)") == 4, "four encrypted disks")
         self.assert_readable()
         served.stop()
         self.assert_hidden(disks, cluster_key, bytes.fromhex(cluster_key.decode()))
