@@ -6,6 +6,6 @@
 - :mod:`~dfs.cli.connect`: which cluster is meant; :mod:`~dfs.cli.run`: a command on the reactor;
 - :mod:`~dfs.cli.output`, :mod:`~dfs.cli.waiting`, :mod:`~dfs.cli.errors`: what people and scripts are told;
 - :mod:`~dfs.cli.files`: the commands on files; :mod:`~dfs.cli.commands`: those on a cluster;
-  :mod:`~dfs.cli.sync`: `dfs sync`;
+  :mod:`~dfs.cli.sync`: `dfs sync`; :mod:`~dfs.cli.history`: undo, snapshots, versions and locks;
   :mod:`~dfs.cli.cluster`: `dfs cluster`; :mod:`~dfs.cli.bench`: `dfs bench`; :mod:`~dfs.cli.demo`: `make demo`.
 """

@@ -1,4 +1,4 @@
-"""`make demo`: a newcomer watches a real cluster lose its leader and a disk's worth of copies, and go on.
+"""`make demo`: a newcomer watches a real cluster lose its leader and a disk's worth of copies, go on, and undo damage.
 
 Everything is done with the `dfs` command in processes of its own, as a user
 would; the script compares the bytes and fails loudly if one differs.

@@ -28,7 +28,7 @@ mc retention info --default "$locked" | grep GOVERNANCE
 mc cp tree/large "$locked/file"
 version=$(mc stat --json "$locked/file" | "$PYTHON" -c 'import json; print(json.loads(input())["versionID"])')
 if mc rm --version-id "$version" "$locked/file"; then exit 1; fi
-mc retention set compliance 2d "$locked/file"
+mc retention set --bypass compliance 2d "$locked/file"
 mc retention info "$locked/file" | grep COMPLIANCE
 if mc rm --bypass --version-id "$version" "$locked/file"; then exit 1; fi
 mc legalhold set "$locked/file"
