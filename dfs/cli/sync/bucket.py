@@ -17,6 +17,7 @@ import boto3
 from attrs import frozen
 from botocore import exceptions as boto
 from botocore.config import Config
+from botocore.session import Session
 
 from dfs.cli.errors import CommandFailed
 from dfs.cli.sync.compare import Entry
@@ -27,6 +28,9 @@ T = TypeVar("T")
 
 RESUMES = 3
 """How often in a row a download is continued without getting any further."""
+
+MOST_FAILURES = 32
+"""If the service fails on so many requests in a row, it is taken to be down or full."""
 
 KEYS = "set AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or choose a profile with --profile"
 ADDRESS = "check --endpoint-url or AWS_ENDPOINT_URL"
@@ -62,14 +66,17 @@ class Service:
         self, threads: IThreads, endpoint: str | None, profile: str | None, patience: float, pool: int
     ) -> None:
         self._threads = threads
+        self._failures = 0
         config = Config(
             connect_timeout=patience, read_timeout=patience, max_pool_connections=pool, signature_version="s3v4",
             # Many services refuse the checksums that boto3 adds by default.  All of them check Content-MD5.
             request_checksum_calculation="when_required", response_checksum_validation="when_required",
         )  # fmt: skip
         try:
-            session = boto3.Session(profile_name=profile)
-            self.client = session.client("s3", endpoint_url=endpoint, config=config)
+            session = Session(profile=profile)
+            if profile and not endpoint:  # AWS_ENDPOINT_URL would win, and it often names the cluster's own gateway
+                endpoint = session.get_scoped_config().get("endpoint_url")
+            self.client = boto3.Session(botocore_session=session).client("s3", endpoint_url=endpoint, config=config)
             credentials = session.get_credentials()
         except (boto.BotoCoreError, ValueError) as error:
             raise CommandFailed(f"cannot use S3: {error}", "check the flags and the AWS configuration", 2) from error
@@ -82,9 +89,17 @@ class Service:
 
     async def run(self, function: Callable[..., T], *arguments: Any) -> T:
         """Call a function that uses ``client`` on a thread.  Raises DFSError."""
-        with self._translated():
-            result: T = await self._threads.run(function, *arguments)
-            return result
+        try:
+            with self._translated():
+                result: T = await self._threads.run(function, *arguments)
+        except ServiceFailed as error:
+            self._failures += 1
+            if self._failures < MOST_FAILURES:
+                raise
+            message = f"{MOST_FAILURES} requests in a row failed; {error.message}"
+            raise Unavailable(message, "run the same command again when the service has recovered") from error
+        self._failures = 0
+        return result
 
     async def call(self, operation: str, **parameters: Any) -> Any:
         """Make one request.  Raises DFSError."""
@@ -113,8 +128,10 @@ class Service:
             raise kind(message, HINTS.get(code, "")) from error
         except boto.SSLError as error:
             raise Unavailable(str(error), "if the certificate is your own, name it in AWS_CA_BUNDLE") from error
-        except BROKEN as error:
+        except boto.ConnectionError as error:
             raise Unavailable(f"{self.url} does not answer: {error}", f"{ADDRESS}, then run this again") from error
+        except BROKEN as error:  # some services hang up on an object that they refuse, so the others are still tried
+            raise ServiceFailed(f"{self.url} did not finish its answer: {error}", "run this again") from error
         except boto.BotoCoreError as error:
             raise Refused(" ".join(str(error).split())) from error
 

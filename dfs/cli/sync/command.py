@@ -204,6 +204,7 @@ async def _move_bucket(route: BucketRoute, tally: Tally, bar: Bar, top: str) -> 
         raise
     except DFSError as error:
         tally.failed(S3 + route.bucket.name, error)
+        return
     if settings := [title async for title in settings_of(route.bucket)]:
         bar.end()
         message = f"{S3}{route.bucket.name} has settings that are not copied: {', '.join(settings)}"
@@ -238,5 +239,5 @@ def _sync_flags(parser: Parser) -> None:
 
 
 SYNC = Command(
-    sync, _sync_flags, check=parse_paths, progress="copying", if_interrupted="run the same command again to continue"
+    sync, _sync_flags, check=parse_paths, progress="sync", if_interrupted="run the same command again to continue"
 )

@@ -18,7 +18,7 @@ from attrs import evolve
 
 from dfs.cli.files.tally import DELETED, Tally
 from dfs.cli.files.walk import Skipped
-from dfs.cli.output import Bar, print_error, print_json, printable
+from dfs.cli.output import Bar, count, print_error, print_json, printable
 from dfs.cli.sync.compare import Change, Comparison, Step, Swap
 from dfs.cli.sync.disk import DiskRoute, ToDisk
 from dfs.cli.sync.route import Route
@@ -43,7 +43,7 @@ class Sync:
         self._touched: list[Change] = []
         self._lacking: set[int] = set()  # hashes of the paths that the survey found to delete
         self._skipped: set[Skipped] = set()  # the failures among them, which are told once
-        self._total = 0
+        self._total = self._compared = 0
 
     async def run(self, is_new: bool = False) -> None:
         """:param is_new: the target does not exist yet."""
@@ -51,6 +51,7 @@ class Sync:
         failed = counts["failed"]
         actions = await self._survey(self._comparison.changes(is_new=is_new))
         if options.dry_run:
+            self._bar.end()
             return
         if actions:
             await self._copy(self._route, self._comparison.changes())
@@ -65,6 +66,8 @@ class Sync:
     async def _survey(self, steps: AsyncIterator[Step]) -> set[str]:
         options, actions = self._route.options, set[str]()
         async for change in steps:
+            self._compared += 1
+            self._bar.show(lambda: f"comparing: {count(self._compared, 'name')}")
             if isinstance(change, Skipped):
                 self._skip(change)
             elif isinstance(change, Swap):
@@ -81,6 +84,7 @@ class Sync:
                 if options.dry_run and options.json:
                     print_json({"action": action, "name": self._top + change.path, "size": change.entry.size})
                 elif options.dry_run:
+                    self._bar.end()
                     print(f"would {action} {printable(self._top + change.path)}")
         return actions
 

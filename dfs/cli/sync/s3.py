@@ -40,9 +40,6 @@ MEMORY = 256 << 20
 ABANDONED = timedelta(days=1)
 """A multipart upload of this age was left by a run that was killed."""
 
-MOST_FAILURES = 32
-"""If the service fails on so many objects in a row, it is taken to be down or full."""
-
 
 def part_size(size: int) -> int:
     """The size of the parts for a file.  Raises Refused if S3 cannot hold it."""
@@ -53,7 +50,7 @@ def part_size(size: int) -> int:
 
 @frozen
 class BucketRoute(Route):
-    """:ivar counts: how many objects were ``unverified``, and how many failed ``in a row``."""
+    """:ivar counts: how many objects were ``unverified``."""
 
     bucket: Bucket
     counts: Counter[str] = Factory(Counter)
@@ -79,10 +76,6 @@ class BucketRoute(Route):
                 except DFSError as failure:
                     error = failure
                 told(Ended(self.prefix + change.path, "", size, False, error))
-                self.counts["in a row"] = self.counts["in a row"] + 1 if isinstance(error, ServiceFailed) else 0
-                if self.counts["in a row"] >= MOST_FAILURES:
-                    message = f"{self.bucket.service.url} failed on {MOST_FAILURES} objects in a row"
-                    raise Unavailable(message, "run the same command again when it has recovered")
 
         await gather(reactor, (work() for _ in range(at_once(self.options, self.settings))))
 

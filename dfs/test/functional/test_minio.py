@@ -95,7 +95,8 @@ class MinioTests(RealClusterCase):
         self.assertEqual(bucket_contents(ours, "photos"), photos)
 
         minio.create_bucket(Bucket="backup")
-        self.environment["AWS_ACCESS_KEY_ID"] = "those-of-the-cluster"  # the profile counts before them
+        own = {"AWS_ENDPOINT_URL": ours.meta.endpoint_url, "AWS_ACCESS_KEY_ID": "of-the-cluster"}
+        self.environment |= own  # the profile counts before them
         first, users, check, folder, everything = self.blocks("offsite-backup.md")
         for block in (first, users):
             self.assertEqual(self.type(block)[1], "")

@@ -11,7 +11,8 @@ ERROR = b"<Error><Code>SlowDown</Code><Message>Reduce your request rate.</Messag
 class Proxy(ThreadingHTTPServer):
     """``faults`` maps a method and a part of a URL to what happens to the next requests that have them:
 
-    busy: they get 503.  cut: the answer ends in the middle.  flip: a bit of the object's bytes changes on the way.
+    busy: they get 503.  drop: they get no answer.  cut: the answer ends in the middle.
+    flip: a bit of the object's bytes changes on the way.
     """
 
     def __init__(self, url):
@@ -43,6 +44,9 @@ class Relay(BaseHTTPRequestHandler):
         ]
         fault = next((left.pop(0) for left in due if left), "")
         body = self.rfile.read(int(self.headers.get("Content-Length", 0)))
+        if fault == "drop":
+            self.close_connection = True
+            return
         if fault == "busy":
             status, headers, data = 503, [("Content-Length", len(ERROR))], ERROR
         else:

@@ -8,7 +8,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.cli.sync import objects, s3
+from dfs.cli.sync import bucket, objects, s3
 from dfs.cli.sync.bucket import Refused
 from dfs.cli.sync.compare import Entry, FlatComparison
 from dfs.cli.sync.exclude import Excludes
@@ -34,20 +34,20 @@ def aws_environment(home, url, keys):
     }  # fmt: skip
 
 
-def bucket_contents(client, bucket, prefix=""):
+def bucket_contents(client, name, prefix=""):
     """All that an S3 client can see of each object, by key."""
     found = {}
-    for page in client.get_paginator("list_objects_v2").paginate(Bucket=bucket, Prefix=prefix):
+    for page in client.get_paginator("list_objects_v2").paginate(Bucket=name, Prefix=prefix):
         for key in (each["Key"] for each in page.get("Contents", ())):
-            got = client.get_object(Bucket=bucket, Key=key)
-            tags = {tag["Key"]: tag["Value"] for tag in client.get_object_tagging(Bucket=bucket, Key=key)["TagSet"]}
-            described = {name: got.get(name) for name in (*DESCRIBED, "ETag")}
+            got = client.get_object(Bucket=name, Key=key)
+            tags = {tag["Key"]: tag["Value"] for tag in client.get_object_tagging(Bucket=name, Key=key)["TagSet"]}
+            described = {field: got.get(field) for field in (*DESCRIBED, "ETag")}
             found[key.removeprefix(prefix)] = {"bytes": hash(got["Body"].read()), "tags": tags, **described}
     return found
 
 
-def put_in_parts(client, bucket, key, *parts):
-    at = {"Bucket": bucket, "Key": key}
+def put_in_parts(client, name, key, *parts):
+    at = {"Bucket": name, "Key": key}
     at["UploadId"] = client.create_multipart_upload(**at, **DESCRIBED, Tagging="large=yes")["UploadId"]
     sent = [
         {"PartNumber": number, "ETag": client.upload_part(**at, PartNumber=number, Body=part)["ETag"]}
@@ -98,7 +98,7 @@ class BucketTests(RealClusterCase):
         self.s3.delete_object(Bucket="old", Key="a/b")
         self.s3.put_object_tagging(Bucket="new", Key="dir/", Tagging={"TagSet": []})
         self.s3.put_object(Bucket="new", Key="mine/kept", Body=b"")
-        self.proxy.faults = {("GET", "/dir/"): ["busy", "busy"]}
+        self.proxy.faults = {("GET", "/dir/"): ["busy", "drop"]}
         sums, errors = self.sync("s3://old", "dfs:new", "--delete", "--exclude", "mine/", code=5)
         self.assertEqual((sums, "was not deleted" in errors), ((1, 4, 0), True))
         self.assertEqual(self.sync("s3://old", "dfs:new", "--delete", "--exclude", "mine/")[0], (1, 5, 1))
@@ -154,6 +154,9 @@ class BucketTests(RealClusterCase):
             self.assertIn(sentence, self.dfs("sync", *words.split(), code=code), words)
         self.assertIn("AWS_SECRET", self.dfs("sync", "s3://old", "dfs:new", code=7, AWS_SECRET_ACCESS_KEY="wrong"))
         self.assertIn("no S3 credentials", self.dfs("sync", "s3://old", "dfs:new", code=7, AWS_ACCESS_KEY_ID=""))
+        self.patch(bucket, "MOST_FAILURES", 3)
+        self.proxy.faults = {("PUT", "/void/"): ["busy"] * 9}
+        self.assertIn("3 requests in a row", self.dfs("sync", "dfs:new", "s3://void", code=5, AWS_MAX_ATTEMPTS="1"))
         self.proxy.stop()
         self.assertIn("does not answer", self.dfs("sync", "s3://old", "dfs:new", code=5, AWS_MAX_ATTEMPTS="1"))
 
