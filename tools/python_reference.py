@@ -15,13 +15,14 @@ from dfs.client.output_file import OutputFile
 from dfs.client.progress import Progress
 from dfs.client.reactor_thread import Calls
 from dfs.client.remote_file import RemoteFile
+from dfs.client.watch import FileEvent
 from dfs.protocol import messages as m
 from dfs.protocol.messages import FileInfo, Source
 from dfs.protocol.values import Lock, Properties
 
 PAGE = Path(__file__).resolve().parent.parent / "doc" / "python.md"
 VALUES: tuple[type, ...] = (FileInfo, Properties, Source)
-VALUES += (results.UploadResult, results.DownloadResult, Progress, many.Pair, many.Ended)
+VALUES += (results.UploadResult, results.DownloadResult, Progress, many.Pair, many.Ended, FileEvent)
 VALUES += (m.Moment, history.Difference, history.UndoResult, m.Snapshot, m.Schedule, m.Version, Lock, m.Locking)
 HEAD = """# Python reference
 

@@ -112,7 +112,7 @@ def _call(
 
 
 def _listing(
-    method: Callable[Concatenate[api.Client, P], AsyncIterator[T]],
+    method: Callable[Concatenate[api.Client, P], AsyncIterator[T]], together: int | None = None
 ) -> Callable[Concatenate[AsyncioClient, P], AsyncIterator[T]]:
     """The same for a method that returns an async iterator."""
 
@@ -125,7 +125,7 @@ def _listing(
             found: list[T] = []
             async for item in items:
                 found.append(item)
-                if len(found) == TOGETHER:
+                if len(found) == (together or TOGETHER):
                     break
             return found
 
@@ -210,6 +210,7 @@ class AsyncioClient:
     chunks = _listing(api.Client.chunks)
     trash = _listing(api.Client.trash)
     survey = _listing(api.Client.survey)
+    watch = _listing(api.Client.watch, together=1)
 
     folders = part(api.Client.folders)
     history = part(api.Client.history)

@@ -62,6 +62,7 @@ from dfs.client.upload.sources import ISource
 from dfs.client.upload.upload import show_digest
 from dfs.client.upload_route import Uploadable, check_source, upload_any
 from dfs.client.versions import Versions
+from dfs.client.watch import FileEvent, batches
 from dfs.disk.interfaces import IDisk, IFilePassing
 from dfs.disk.real import RealDisk
 from dfs.protocol.connecting.leader import LeaderCaller
@@ -495,6 +496,17 @@ class Client:
             token = page.token
             if not token:
                 return
+
+    async def watch(self, folder: str, *, after: int | None = None) -> AsyncIterator[FileEvent]:
+        """The changes below a folder, in order, as they happen.  It never ends, so ``blocking`` too returns
+        an iterator.  The top folder needs a feed: ``fs.history.configure(folder, feed=True)``.
+
+        :param after: the ``position`` of the last event that was handled.  Without it, the events begin with the loop.
+        :raises HistoryGone: the feed no longer reaches back to that position.
+        """
+        async for events, _ in batches(self.history, self._context.runtime.reactor, folder, after):
+            for event in events:
+                yield event
 
     def level(self, prefix: str = "") -> AsyncIterator[FileInfo | Folder]:
         """List one folder level: the files and subfolders whose names begin with ``prefix``."""

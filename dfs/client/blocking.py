@@ -16,8 +16,8 @@ and open files can be pickled: whoever gets them connects anew.  See :mod:`dfs.c
 from __future__ import annotations
 
 import io
-from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Sequence
-from functools import update_wrapper
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Iterator, Sequence
+from functools import update_wrapper, wraps
 from operator import attrgetter
 from types import TracebackType
 from typing import Any, Concatenate, ParamSpec, TypeVar, cast, overload
@@ -30,6 +30,7 @@ from dfs.client.history import view_of
 from dfs.client.names import check_name
 from dfs.client.output_file import OutputFile
 from dfs.client.reactor_thread import ThreadClient, ThreadFile, outcome, part, reactor_thread, wait
+from dfs.client.watch import FileEvent
 from dfs.protocol.messages import FileInfo
 from dfs.protocol.messages.history import Moment
 from dfs.protocol.values import PIECE, When
@@ -166,6 +167,18 @@ class BlockingClient:
     def open(self, name: str, **options: Any) -> BlockingFile:
         """Open a file for reading, as a standard binary file object.  Raises FileNotFound."""
         return BlockingFile(wait(self._client.open(lambda client: client.open(name, **options))))
+
+    @wraps(api.Client.watch, assigned=["__doc__"])
+    def watch(self, folder: str, *, after: int | None = None) -> Iterator[FileEvent]:
+        events: AsyncIterator[FileEvent] | None = None
+
+        async def take(client: api.Client) -> FileEvent:
+            nonlocal events
+            events = events or client.watch(folder, after=after)
+            return await anext(events)
+
+        while True:
+            yield self._run(take)
 
     def create(self, name: str, **options: Any) -> OutputFile:
         """Open a new file for writing.  It is stored when it is closed or committed; see :class:`OutputFile`.

@@ -9,8 +9,10 @@ import os
 import signal
 import subprocess
 import tempfile
+from collections.abc import Callable
 from datetime import UTC, datetime
 from http.client import HTTPConnection, HTTPException, HTTPSConnection
+from typing import Any
 from urllib.parse import unquote, urlsplit
 
 from dfs.gateway.notify.notices import Notice
@@ -38,15 +40,24 @@ def document(notice: Notice, cluster: str, gateway: str, now: float) -> dict[str
 
 def deliver(target: NotifyTarget, body: dict[str, str]) -> str:
     """Returns why it failed, or "" if the target took it."""
+    return _failure(_run if target.is_command else _post, target.text, body)
+
+
+def post(address: str, body: dict[str, Any]) -> str:
+    """The same for any JSON document and a webhook."""
+    return _failure(_post, address, body)
+
+
+def _failure(send: Callable[[str, dict[str, Any]], str], target: str, body: dict[str, Any]) -> str:
     try:
-        return _run(target.text, body) if target.is_command else _post(target.text, body)
+        return send(target, body)
     except (TimeoutError, subprocess.TimeoutExpired):
         return f"it did not answer within {TIMEOUT:g} s"
     except (OSError, HTTPException, ValueError) as error:
         return getattr(error, "strerror", None) or f"{type(error).__name__}: {error}"
 
 
-def _post(address: str, body: dict[str, str]) -> str:
+def _post(address: str, body: dict[str, Any]) -> str:
     url = urlsplit(address)
     headers = {"Content-Type": "application/json", **NTFY_HEADERS}
     if url.username is not None:

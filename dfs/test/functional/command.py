@@ -44,7 +44,7 @@ def in_place(words: tuple[str, ...], environment: Mapping[str, str]) -> Callable
         signal.signal(signal.SIGPIPE, signal.SIG_IGN)  # as an interpreter begins
         os.environ.clear()
         os.environ.update(environment)
-        sys.stdin, sys.stdout, sys.stderr = open(0), open(1, "w"), open(2, "w")  # noqa: SIM115 - until it ends
+        sys.stdin, sys.stdout, sys.stderr = open(0), open(1, "w"), open(2, "w", 1)  # noqa: SIM115 - until it ends
         sys.argv = ["dfs", *words]
         code: object = 1
         try:

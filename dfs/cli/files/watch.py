@@ -1,0 +1,181 @@
+"""`dfs watch`: print the changes of a folder, or post them to a webhook as S3 events.
+
+Nothing is queued here.  The feed in the cluster is the queue, and the position moves on only after an event was
+delivered, so each arrives in order and at least once.
+"""
+
+from __future__ import annotations
+
+import argparse
+import json
+import os
+import re
+import sys
+from datetime import UTC, datetime
+from typing import Any
+from urllib.parse import quote_plus, urlsplit
+
+from dfs.cli import flags
+from dfs.cli.command import Command, Parser
+from dfs.cli.errors import CommandFailed, UsageError
+from dfs.cli.output import print_error, print_json, printable, show_time
+from dfs.client.api import Client
+from dfs.client.concurrency import pause
+from dfs.client.errors import Unavailable
+from dfs.client.folders import under
+from dfs.client.watch import FileEvent, batches
+from dfs.disk.errors import DiskError
+from dfs.disk.real import RealDisk
+from dfs.gateway.notify.delivery import post
+from dfs.protocol.errors import HistoryGone
+from dfs.protocol.messages.history import ChangeKind
+from dfs.protocol.security.keys import replace_file
+from dfs.runtime.interfaces import Runtime
+
+FIRST_PAUSE, LONGEST_PAUSE = 0.5, 30.0  # seconds between two attempts
+
+
+def s3_event(event: FileEvent) -> dict[str, Any]:
+    """The message that S3 would send, in its version 2.1.  The feed does not know who made a change, nor from where."""
+    bucket, _, key = event.name.partition("/")
+    is_put = event.kind is ChangeKind.PUT
+    described: dict[str, Any] = {"key": quote_plus(key, safe="/"), "sequencer": f"{event.stamp:016X}"}
+    if is_put:
+        described |= {"size": event.size, "eTag": event.etag}
+    time = datetime.fromtimestamp(event.time_ms // 1000, UTC)
+    record = {
+        "eventVersion": "2.1",
+        "eventSource": "aws:s3",
+        "awsRegion": "us-east-1",
+        "eventTime": f"{time:%Y-%m-%dT%H:%M:%S}.{event.time_ms % 1000:03d}Z",
+        "eventName": "ObjectCreated:Put" if is_put else "ObjectRemoved:Delete",
+        "userIdentity": {"principalId": ""},
+        "requestParameters": {"sourceIPAddress": ""},
+        "responseElements": {"x-amz-request-id": "", "x-amz-id-2": ""},
+        "s3": {
+            "s3SchemaVersion": "1.0",
+            "configurationId": "dfs-watch",
+            "bucket": {"name": bucket, "ownerIdentity": {"principalId": ""}, "arn": f"arn:aws:s3:::{bucket}"},
+            "object": described,
+        },
+    }
+    return {"Records": [record]}
+
+
+class PositionFile:
+    """Where a watch stopped, and of which feed.  Its methods block, and raise CommandFailed."""
+
+    def __init__(self, path: str, cluster: str, folder: str) -> None:
+        self._path, self._feed = os.path.abspath(path), {"cluster": cluster, "folder": folder}
+
+    def read(self) -> int | None:
+        """None if there is no file yet."""
+        hint = "choose another --position-file"
+        try:
+            with open(self._path, "rb") as file:
+                saved = json.loads(file.read(1 << 16))
+            if not saved.items() >= self._feed.items():
+                raise CommandFailed(f"{self._path} belongs to another folder or cluster", hint, 2)
+            return int(saved["position"])
+        except FileNotFoundError:
+            return None
+        except OSError as error:
+            raise CommandFailed(f"cannot read {self._path}: {error.strerror}", hint) from error
+        except (ValueError, KeyError, TypeError, AttributeError):
+            raise CommandFailed(f"{self._path} was not written by `dfs watch`", hint, 2) from None
+
+    def write(self, position: int) -> None:
+        """Replace the file in one step."""
+        try:
+            replace_file(RealDisk(), self._path, json.dumps({**self._feed, "position": position}).encode())
+        except DiskError as error:
+            raise CommandFailed(f"cannot write {error}", "choose another --position-file") from error
+
+
+async def watch(client: Client, options: argparse.Namespace, runtime: Runtime) -> int:
+    """`dfs watch`.  It outlasts an outage of the cluster or of the webhook, unless ``--once`` is given."""
+    folder, after, saved = under(options.folder), options.after, None
+    if options.position_file:
+        saved = PositionFile(options.position_file, (await client.status()).cluster_id.hex(), folder)
+        found = await runtime.threads.run(saved.read)
+        after = found if after is None else after
+    while True:
+        try:
+            async for events, position in batches(client.history, runtime.reactor, folder, after, not options.once):
+                for event in events:
+                    await (_deliver(event, options, runtime) if options.webhook else _show(event, options, runtime))
+                after = position
+                if saved:
+                    await runtime.threads.run(saved.write, position)
+            return 0
+        except HistoryGone as error:
+            anew = f"delete {options.position_file}" if saved else "leave --after out"
+            message = f"changes of {folder!r} were missed, because its feed no longer reaches back to {after}"
+            raise HistoryGone(message, f"{anew} to go on from now, and look at the whole folder once") from error
+        except Unavailable as error:
+            if options.once:
+                raise
+            print_error(0, error.message, "trying again; no change is missed", options.json)
+            await pause(runtime.reactor, FIRST_PAUSE)
+
+
+async def _show(event: FileEvent, options: argparse.Namespace, runtime: Runtime) -> None:
+    kind, time = event.kind.name.lower(), show_time(event.time_ms)
+    if options.json:
+        print_json({"event": kind, "name": event.name, "size": event.size, "time": time, "position": event.position})
+    else:
+        print(f"{time}  {kind:<7}  {printable(event.name)}")
+    await runtime.threads.run(sys.stdout.flush)  # the reader of a pipe may be slow
+
+
+async def _deliver(event: FileEvent, options: argparse.Namespace, runtime: Runtime) -> None:
+    """The address may hold a secret, so it is never printed."""
+    if not event.name.partition("/")[2]:  # the marker of the bucket is not an object
+        return
+    delay, told = FIRST_PAUSE, ""
+    while reason := await runtime.threads.run(post, options.webhook, s3_event(event)):
+        message = f"the webhook did not take the event of {event.name!r}: {reason}"
+        if options.once:
+            raise CommandFailed(message, "run the same command again when it is back", 5)
+        if reason != told:
+            print_error(0, message, "trying again until it does", options.json)
+        await pause(runtime.reactor, delay)
+        delay, told = min(2 * delay, LONGEST_PAUSE), reason
+    if told:
+        print_error(0, "the webhook takes events again", "", options.json)
+
+
+def _flags(parser: Parser) -> None:
+    parser.epilog = """examples:
+  dfs watch photos/                    print changes until Ctrl-C
+  dfs watch photos/ --webhook http://app:8080/events --position-file photos.position"""
+    parser.add_argument("folder", type=flags.prefix, help="a folder whose top folder has a feed (see dfs history set)")
+    parser.add_argument("--after", type=flags.not_negative, metavar="POSITION", help="begin after this position")
+    parser.add_argument(
+        "--position-file", type=flags.local_path, metavar="PATH", help="keep the position here, and continue from it"
+    )
+    parser.add_argument("--webhook", metavar="URL", help="post S3 events there; - reads the URL from stdin")
+    parser.add_argument("--once", action="store_true", help="stop at the end of the feed instead of waiting for more")
+
+
+def _check(options: argparse.Namespace) -> None:
+    if not options.folder or options.folder.startswith("/"):
+        raise UsageError("name a folder, without a / in front", "each top folder has a feed of its own")
+    if options.once and options.after is None and not options.position_file:
+        raise UsageError("--once needs a place to begin", "add --after or --position-file")
+
+
+def _read_address(options: argparse.Namespace) -> None:
+    if options.webhook == "-":
+        options.webhook = sys.stdin.readline().strip()
+    if options.webhook is not None:
+        try:
+            url = urlsplit(options.webhook)
+            is_valid = url.scheme in ("http", "https") and url.hostname and url.port != 0
+        except ValueError:
+            is_valid = False
+        if not is_valid or not re.fullmatch(r"[!-~]+", options.webhook):
+            raise UsageError("--webhook needs a URL that begins with http:// or https://", "see dfs watch --help")
+
+
+WATCH = Command(watch, _flags, check=_check, before=_read_address)

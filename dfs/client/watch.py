@@ -1,0 +1,74 @@
+"""Following the feed of a folder: its changes in order, as they happen (doc/watch.md)."""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+from typing import Any
+
+from attrs import frozen
+
+from dfs.client.concurrency import pause
+from dfs.client.folders import under
+from dfs.client.history import History
+from dfs.protocol.errors import BadRequest
+from dfs.protocol.messages.folders import top_folder
+from dfs.protocol.messages.history import ChangeKind
+
+POLL = 0.5
+"""Seconds between two questions while nothing changes."""
+
+
+@frozen
+class FileEvent:
+    """A change of a name.
+
+    :ivar kind: ``PUT`` (a new file, or new properties), ``DELETED``, or ``ERASED`` (an older version is gone).
+    :ivar time_ms: when it happened, in milliseconds since 1970.
+    :ivar etag: "" unless the file came through S3.
+    :ivar stamp: grows with each change.  The changes of one atomic step, such as a rename, share it.
+    :ivar position: pass it as ``after`` to continue from here.  Within one step, that repeats the step's events.
+    """
+
+    name: str
+    kind: ChangeKind
+    time_ms: int
+    size: int
+    etag: str
+    version_id: int
+    stamp: int
+    position: int
+
+
+async def batches(
+    history: History, reactor: Any, folder: str, after: int | None, follow: bool = True
+) -> AsyncIterator[tuple[list[FileEvent], int]]:
+    """Events below a folder, and the position behind them.  The first batch comes at once, even if it is empty.  Later
+    ones are empty where only other parts of the top folder changed.
+
+    :param follow: wait for more at the end of the feed.
+    """
+    prefix = under(folder)
+    top = top_folder(prefix)
+    if not top:
+        raise BadRequest("each top folder has a feed of its own", "name a folder")
+    if after is not None and not 0 <= after <= (await history.changes(top)).position:
+        raise BadRequest(f"the feed of {top!r} has never had the position {after}", "it may be of another cluster")
+    is_first = True
+    while True:
+        page = await history.changes(top, after)
+        changes, after = [each for each in page.changes if each.name.startswith(prefix)], page.position
+        events = []
+        for each, following in zip(changes, [*changes[1:], None], strict=False):
+            position = each.stamp - bool(following and following.stamp == each.stamp)
+            events.append(
+                FileEvent(
+                    each.name, each.kind, each.wall_ms, each.size, each.etag, each.version_id, each.stamp, position
+                )
+            )
+        if page.changes or is_first:
+            yield events, after
+        is_first = False
+        if not page.more:
+            if not follow:
+                return
+            await pause(reactor, POLL)
