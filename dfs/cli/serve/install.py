@@ -50,8 +50,8 @@ NoNewPrivileges=yes
 WantedBy=multi-user.target
 """
 DONE = """{unit} runs as {user}, now and after each boot.
-  journalctl -u dfs -f          shows the S3 endpoint, what the cluster survives, and all warnings
-  sudo {dfs} login --s3    prints the keys for S3 clients"""
+The S3 endpoint, what the cluster survives, and all warnings:  journalctl -u dfs -f
+The keys for S3 clients:  sudo {dfs} login --s3"""
 
 
 def unit_text(options: argparse.Namespace, settings: Mapping[str, str], user: str) -> str:
@@ -99,7 +99,9 @@ async def install(options: argparse.Namespace, machine: Machine, settings: Mappi
     if options.json:
         print_json({"unit": UNIT_FILE, "user": user.pw_name})
     else:
-        print(DONE.format(unit=UNIT_FILE, user=user.pw_name, dfs=os.path.join(os.path.dirname(sys.executable), "dfs")))
+        program = os.path.join(os.path.dirname(sys.executable), "dfs")
+        where = [] if keys is not None else ["--dir", options.names[0]]  # a sealed disk holds no login
+        print(DONE.format(unit=UNIT_FILE, user=user.pw_name, dfs=shlex.join([program, *where])))
     return 0
 
 

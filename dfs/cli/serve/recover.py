@@ -123,7 +123,11 @@ async def go_on(machine: Machine, servers: Servers, runtime: Runtime) -> str:
         end = runtime.reactor.seconds() + TIMEOUT / 2
         while servers.runs("dfs-meta") and runtime.reactor.seconds() < end:
             await pause(runtime.reactor, POLL)
-        return await _go_on(machine, [view for view in views if not machine.is_local(view.node)], runtime)
+        were_all_here = all(map(machine.is_local, machine.notes.members))
+        outcome = await _go_on(machine, [view for view in views if not machine.is_local(view.node)], runtime)
+        if not were_all_here:
+            servers.restart_others()
+        return outcome
     finally:
         servers.has_members = True
 

@@ -131,11 +131,15 @@ class Servers:
         self._machine, self._launcher, self._key_file, self._reactor = machine, launcher, key_file, runtime.reactor
         self._supervisor = Supervisor(runtime.reactor.seconds, tell)
         self._running: dict[str, Running] = {}
-        self._member_starts = 0
+        self._member_starts = self._other_starts = 0
 
     def restart_members(self) -> None:
         """A member reads the addresses of the others when it starts."""
         self._member_starts += 1
+
+    def restart_others(self) -> None:
+        """Chunk servers and the gateway forget members that were given up, and that may still run elsewhere."""
+        self._other_starts += 1
 
     def runs(self, plugin: str) -> bool:
         return any(each.wanted.plugin == plugin and not each.has_ended for each in self._running.values())
@@ -201,7 +205,7 @@ class Servers:
         arguments = self._common(record.name, os.path.join(disk.path, CHUNKS), record.port)
         is_plain = disk.sighting is not None and disk.sighting.is_plain
         arguments += ("--disk-key-file=",) if is_plain else ()  # the others find the disk key in their environment
-        version = (disk.path, machine.host, record.port, machine.notes.epoch)
+        version = (disk.path, machine.host, record.port, self._other_starts)
         return Wanted(record.name, "dfs-chunk", (*arguments, f"--meta={','.join(machine.addresses)}"), version, disk)
 
     def _member(self, disk: Disk, record: DiskRecord) -> Wanted:
@@ -225,4 +229,4 @@ class Servers:
             f"--advertise={machine.host}",
             *doors.flags,
         )
-        return Wanted(GATEWAY, "dfs-s3", arguments, (machine.host, machine.notes.epoch))
+        return Wanted(GATEWAY, "dfs-s3", arguments, (machine.host, self._other_starts))

@@ -131,6 +131,7 @@ class Steward:
                 if record.member and record.member not in members:
                     machine.drop_member(disk, keeps_folder=True)
             machine.note(epoch=epoch, members=members)
+            self._servers.restart_others()
             self._tell("the cluster went on from a surviving metadata member; this machine follows it")
         if epoch < machine.notes.epoch:
             status["leader"] = None

@@ -112,14 +112,14 @@ class MoreTests(TrafficCase):
         self.assert_whole(traffic, 3)
 
     def test_all_machines_move(self):
-        """When every machine has a new address, it is enough to tell one of them where the other is."""
+        """When every machine has a new address, each is told once where the other is."""
         first = self.serve(1, self.disks("a"))
         second = self.serve(2, self.disks("b"), "--join", self.dfs("invite").strip())
         self.until(lambda: len(self.seats()) == 2, "two members")
         traffic = self.traffic(2)
         self.power_off(first)
         self.power_off(second)
-        first = self.start(["--address", self.address(3), *self.disks("a")])
+        first = self.start(["--address", self.address(3), "--meta", f"{self.address(4)}:7002", *self.disks("a")])
         self.serve(4, self.disks("b"), "--meta", f"{self.address(3)}:7001")
         self.serving(first)
         self.assert_whole(traffic, 3)
