@@ -1,7 +1,7 @@
 """Erasure coding on real processes."""
 
+import contextlib
 import os
-from contextlib import suppress
 
 from dfs.test.functional.cluster import RealClusterCase
 
@@ -15,7 +15,7 @@ class CodingTests(RealClusterCase):
         """Bytes of the chunk files on all disks."""
         total = 0
         for path in (path for name in self.pids() if name.startswith("chunk") for path in self.chunk_files(name)):
-            with suppress(FileNotFoundError):  # deleted since it was listed
+            with contextlib.suppress(FileNotFoundError):  # deleted since it was listed
                 total += os.path.getsize(path)
         return total
 
