@@ -9,6 +9,7 @@ import argparse
 import os
 import signal
 import time
+from datetime import UTC, datetime
 
 from bench.local import LocalCluster
 from dfs.client import blocking
@@ -62,8 +63,7 @@ def main() -> None:
             admin.history.configure(FOLDER, keep=86_400)
         with blocking.connect(cluster.meta(), login=login) as fs:
             fs.each(store, numbers, AT_ONCE)
-            before = time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(time.time() + 1))
-            time.sleep(1.5)  # until that whole second is over
+            before = datetime.fromtimestamp(fs.history.moment(FOLDER).wall_ms / 1000, UTC).isoformat()
             fs.each(wreck, numbers, AT_ONCE)
             meter = cluster.cpu_meter()
             began, cpu = time.monotonic(), meter()
