@@ -243,6 +243,7 @@ class Inodes:
                 serial = 0  # a file that was renamed elsewhere has left it to its former name
             changed_ns = info.created_ms * 10**6 if info else self._began_ns
             inode = self.add(parent, part, kind, properties, changed_ns, serial)
+            inode.changed_ns = info.last_change_ms * 10**6 if info else changed_ns  # a rename moves only the ctime
         self.update(inode, info)
         return inode
 
