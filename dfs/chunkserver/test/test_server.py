@@ -276,6 +276,7 @@ class LifeTests(SynchronousTestCase):
         self.assertTrue(cluster.holds(1, chunk(1)))
 
     def test_stop_saves_the_index(self) -> None:
+        """The next start then opens no replica."""
         self.patch(saved_index, "LEAST", 1)
         cluster = Cluster(1)
         cluster.put(chunk(1), CONTENT, cluster.targets(1), quorum=1)

@@ -75,11 +75,13 @@ class SavedIndexTests(StoreCase):
             self.restart()
 
     def test_file_removed_by_hand(self) -> None:
+        """Other names in the folders make the start read the files."""
         self.save()
         Path(self.layout.path(REFS[0])).unlink()
         self.assertIsNone(self.reopened().index.get(REFS[0]))
 
     def test_torn(self) -> None:
+        """An empty, cut or damaged index is ignored."""
         self.save()
         whole = Path(self.layout.index).read_bytes()
         for content in (b"", whole[:-80], whole[:-9] + bytes([whole[-9] ^ 1]) + whole[-8:]):
