@@ -132,7 +132,10 @@ def write_files(folder: int, record: DiskRecord, secrets: Mapping[str, bytes]) -
 
 @contextmanager
 def _erasing(folder: int, name: str) -> Iterator[None]:
-    """Afterwards overwrite the file that has this name now, so that it does not linger in the disk's free space."""
+    """Afterwards overwrite the file that has this name now, so that it does not linger in the disk's free space.
+
+    A file that still has another name, such as a hard link in a backup, is left as it is.
+    """
     try:
         former = os.open(name, os.O_WRONLY, dir_fd=folder)
     except FileNotFoundError:
@@ -140,8 +143,10 @@ def _erasing(folder: int, name: str) -> Iterator[None]:
         return
     try:
         yield
-        os.write(former, bytes(os.fstat(former).st_size))
-        os.fsync(former)
+        status = os.fstat(former)
+        if not status.st_nlink:
+            os.write(former, bytes(status.st_size))
+            os.fsync(former)
     finally:
         os.close(former)
 

@@ -1,0 +1,36 @@
+"""Replacing the secrets on a disk."""
+
+import os
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from dfs.cli.serve.record import DiskRecord, Notes, write_files
+from dfs.disk.keys import DiskKeys
+from dfs.protocol.security.sealing import seal
+
+
+class ErasingTests(SynchronousTestCase):
+    def setUp(self):
+        self.folder = self.mktemp()
+        os.mkdir(self.folder)
+        self.key_file = os.path.join(self.folder, "cluster.key")
+        with open(self.key_file, "wb") as file:
+            file.write(b"former")
+
+    def former_after_sealing(self):
+        """What the replaced key file holds afterwards."""
+        folder = os.open(self.folder, os.O_RDONLY)
+        self.addCleanup(os.close, folder)
+        sealed = seal(b"key", DiskKeys("disk.key", (bytes(32),)))
+        with open(self.key_file, "rb") as former:
+            write_files(folder, DiskRecord("00", "a-1", 1, Notes()), {"cluster.key": sealed})
+            return former.read()
+
+    def test_erased(self):
+        """The former key does not stay in the disk's free space."""
+        self.assertEqual(self.former_after_sealing(), bytes(6))
+
+    def test_hard_link(self):
+        """A backup that was made with hard links keeps its key."""
+        os.link(self.key_file, self.mktemp())
+        self.assertEqual(self.former_after_sealing(), b"former")
