@@ -8,6 +8,7 @@ in each second too, so that they cannot push the history out quickly.  Lines tha
 from __future__ import annotations
 
 import json
+import re
 from datetime import UTC, datetime
 from enum import Enum
 from typing import Any
@@ -19,7 +20,7 @@ from twisted.logger import Logger
 
 from dfs.disk.errors import DiskError
 from dfs.disk.interfaces import IDisk
-from dfs.protocol.messages import FileInfo, NewKey, Operation, RevokeKeys
+from dfs.protocol.messages import FileInfo, NewKey, NotifyTarget, Operation, RevokeKeys
 from dfs.protocol.messages.rights import Rank, Rights
 from dfs.protocol.security.logins import access_key_id
 from dfs.runtime.interfaces import Runtime
@@ -125,4 +126,13 @@ def _is_shown(field: Any, value: object) -> bool:
 def _shown(record: object, field: Any, value: object) -> object:
     if isinstance(record, RevokeKeys) and field.name == "key" and record.key is not None:
         return access_key_id(record.key)
+    if isinstance(record, NotifyTarget) and field.name == "text":
+        return _without_secret(record)
     return value.name if isinstance(value, Enum) else value
+
+
+def _without_secret(target: NotifyTarget) -> str:
+    """The host of a webhook, or the program of a command.  The rest often holds a password or a token."""
+    pattern = r"\s*([\w./-]+)(?:\s|$)" if target.is_command else r"\w+://(?:[^/?#]*@)?([^/?#@]*)[^@]*$"
+    found = re.match(pattern, target.text)
+    return f"{found[1]} ..." if found else "..."

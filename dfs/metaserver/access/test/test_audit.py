@@ -6,7 +6,9 @@ import json
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.metaserver.access.audit import MAX_STRANGERS, AuditLog
+from dfs.metaserver.access.audit import MAX_STRANGERS, AuditLog, describe
+from dfs.protocol import messages as m
+from dfs.protocol.messages import table
 from dfs.simulation.world.host import World
 
 
@@ -46,3 +48,15 @@ class AuditTests(SynchronousTestCase):
         self.disk.open("/data/audit.log", create=True).pwrite([b'{"time'], 0)
         self.log.note({"user": "ann"})
         self.assertEqual(json.loads(self.written().splitlines()[1])["user"], "ann")
+
+    def test_targets_of_notifications(self):
+        """The log names where notices go, but no password or token of a webhook or a command."""
+        for target, shown in [
+            (m.NotifyTarget("https://ann:SECRET@example.org:8443/hooks/SECRET?token=SECRET"), "example.org:8443 ..."),
+            (m.NotifyTarget("https://ann:SECRET/SECRET@example.org/"), "..."),
+            (m.NotifyTarget("/usr/bin/tell --password SECRET", True), "/usr/bin/tell ..."),
+            (m.NotifyTarget("TOKEN=SECRET tell", True), "..."),
+        ]:
+            request = m.ChangeNotifyTarget(m.Operation(bytes(16), 1, 0), target, False)
+            line = describe(table.rights_of(m.ChangeNotifyTarget), request, m.Done())
+            self.assertEqual(line["arguments"]["target"], {"text": shown, "is_command": target.is_command})
