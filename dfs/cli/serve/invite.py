@@ -21,7 +21,7 @@ from dfs.cli.serve.record import Notes
 from dfs.client.api import Client, connect
 from dfs.client.errors import FileNotFound, PermissionDenied
 from dfs.client.logins import Login
-from dfs.protocol.messages.machines import INVITED
+from dfs.protocol.messages.machines import INVITED, is_invitation
 from dfs.raft.survivor import epoch_of
 from dfs.runtime.address import parse_address
 from dfs.runtime.errors import SettingError
@@ -39,7 +39,7 @@ async def invite(client: Client, options: argparse.Namespace, runtime: Runtime) 
         hint = "doc/machines.md shows how to add servers to it"
         raise CommandFailed("this cluster was not made by `dfs serve`, so it takes no invitations", hint, 2)
     for account in await client.users.list():
-        if account.user.name.startswith(INVITED) and not account.keys:  # it expired
+        if is_invitation(account.user) and not account.keys:  # it expired
             with suppress(FileNotFound):
                 await client.users.remove(account.user.name)
     login = await client.users.add(f"{INVITED}{runtime.entropy(4).hex()}", lifetime=LIFETIME)

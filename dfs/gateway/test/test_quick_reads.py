@@ -4,6 +4,7 @@ from dfs.client.small.requests import SharedRequests
 from dfs.gateway.memory import ENTRY, ContentCache
 from dfs.gateway.test.simulated import BOX, GatewayCase, outcome
 from dfs.metaserver.database import Database
+from dfs.protocol.messages import Right, Rule
 from dfs.raft.node import RaftNode
 from dfs.simulation.cluster.cluster import ClusterSettings
 
@@ -28,6 +29,15 @@ class CacheTests(CountingCase):
         self.assertEqual(self.get("a"), b"other")
         self.s3.delete_object(**BOX, Key="a")
         self.assertEqual(outcome(self.s3.get_object, Key="a"), "NoSuchKey")
+
+    def test_needs_read(self):
+        """A user who may see a file but not read it gets no bytes from the cache."""
+        blind = self.boto(self.user("ann", Rule("box/", Right.WRITE | Right.LIST | Right.DELETE)))
+        self.s3.put_object(**BOX, Key="a", Body=b"first")
+        self.assertEqual(self.get("a"), b"first")
+        self.assertEqual(blind.head_object(**BOX, Key="a")["ContentLength"], 5)
+        for more in ({}, {"Range": "bytes=0-4"}, {"VersionId": "null"}):
+            self.assertEqual(outcome(blind.get_object, Key="a", **more), "AccessDenied")
 
     def test_bound(self):
         """The object that was not read for the longest time makes room."""

@@ -10,7 +10,7 @@ from dfs.metaserver.services import Services
 from dfs.protocol import messages as m
 from dfs.protocol.errors import PermissionDenied
 from dfs.protocol.interfaces import PeerInfo
-from dfs.protocol.messages.machines import INVITED
+from dfs.protocol.messages.machines import is_invitation
 from dfs.protocol.security.ring import Ring
 
 MAX_NAME = 16
@@ -34,7 +34,8 @@ class MachineRequests:
         """The invitation is ended through the log before the keys leave, so only one machine gets them."""
         services = self._services
         self._leading()
-        if not (services.config.invitations and peer.user.startswith(INVITED)):
+        account = services.machine.accounts.by_name.get(peer.user)
+        if not (services.config.invitations and account is not None and is_invitation(account.user)):
             raise PermissionDenied("permission denied: this needs an invitation to a cluster of `dfs serve`")
         await services.database.propose(m.RevokeKeys(request.operation, peer.user, None, True), m.Done)
         taken = {services.roster.name(number).rpartition("-")[0] for number in services.roster.numbers()}

@@ -289,6 +289,16 @@ class GuardTests(SynchronousTestCase):
         self.do(gateway.users.signing_key(self.user().login.access_key_id, today, "dfs", "console"))
         self.do(self.admin.users.signing_key(admin, today, "dfs", "console"))
 
+    def test_invitations(self):
+        """Only a user that `dfs invite` made gets the cluster's key, and only once.  A similar name is not enough."""
+        for node in self.cluster.meta.values():
+            object.__setattr__(node.program.config, "invitations", True)  # the simulator has no such setting
+        self.denied(self.user(name="invitation.mailer").membership.join("new"))
+        self.denied(self.user("reports/:read", name="invitation.20260301").membership.join("new"))
+        invited = self.user(name="invitation.0123abcd")
+        self.assertEqual(self.do(invited.membership.join("new"))[1], "new")
+        self.assertRaises(PermissionDenied, self.do, invited.membership.join("other"))
+
     def test_open(self):
         """Guests of an open cluster may do everything but make keys; protection ends that on open connections too."""
         self.do(self.admin.users.protect(False))
