@@ -17,7 +17,7 @@ MINUTES ?= 10
 
 help:
 	@echo 'make demo             a real cluster on this machine: upload, kill, download, heal'
-	@echo 'make test             everything: lint, types, arrows, documents, tests, planted bugs'
+	@echo 'make test             everything: lint, types, arrows, documents, tests'
 	@echo 'make lint             ruff, mypy and the arrows between packages'
 	@echo 'make docs             print what the code declares (messages, settings, ...), check the documents'
 	@echo 'make functional N=10  the tests on real processes, N times, up to the first failure'

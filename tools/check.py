@@ -35,6 +35,7 @@ LINT_TIMEOUT = 300.0
 LONGEST = ("test_drain_kill_trim", "test_grow_shrink_replace", "test_leaders", "test_packed", "_clients")
 """The tests on real processes that take longest."""
 BESIDES = (
+    "functional.test_encryption",
     "test_other_clients", "ChaosTests.test_run", "test_scripts", "test_drain_kill_trim", "test_grow_shrink_replace",
     "test_minio", "test_web_applications", "test_six_disks", "functional.test_encryption",
     "test_serve.MoreTests", "test_readme", "functional.test_history",
@@ -53,12 +54,19 @@ def command(name: str, *arguments: str) -> list[Outcome]:
     return [Outcome(name, "passed" if status == 0 else "failed", time.monotonic() - began, detail)]
 
 
+def planted_bugs_apply() -> list[Outcome]:
+    """`make planted` proves that each turns its test red.  Here it is only checked that none has gone stale."""
+    found = [line for each in read_plants() for line in command(each.name, "git", "apply", "--check", str(each.path))]
+    return [line for line in found if line.outcome == "failed"] or [Outcome("planted bugs apply", "passed", 0.0, "")]
+
+
 def lint_jobs() -> list[Job]:
     typed = [folder for folder in TYPED if any((ROOT / folder).rglob("*.py"))]
     checks = [
         partial(command, "mypy", str(BIN / "mypy"), *typed),
         partial(command, "ruff", str(BIN / "ruff"), "check", "."),
         partial(command, "import-linter", str(BIN / "lint-imports"), "--no-cache"),
+        planted_bugs_apply,
     ]
     return [Job("lint", check) for check in checks]
 
@@ -90,7 +98,7 @@ def functional_tests() -> Iterator[str]:
 def functional_jobs(without: tuple[str, ...] = ()) -> list[Job]:
     """A job for each test, since each has a cluster of its own; the longest begin."""
     names = sorted(functional_tests(), key=lambda name: not name.endswith(LONGEST))
-    names = [name for name in names if not name.endswith(without)]
+    names = [name for name in names if not any(part in name for part in without)]
     return [Job("functional", partial(run_tests, name, [name], FUNCTIONAL_TIMEOUT), "waiting") for name in names]
 
 
@@ -179,7 +187,7 @@ def main() -> int:
     unknown = set(options.stages) - set(STAGES)
     if unknown:
         parser.error(f"unknown stage {', '.join(sorted(unknown))}")
-    chosen = options.stages or [stage for stage in STAGES if stage != "documents"]  # units hold the documents' tests
+    chosen = options.stages or ["lint", "units", "functional"]  # units hold the documents' tests
     queues = dict(QUEUES)
     if not options.stages:
         queues["functional"] = partial(functional_jobs, BESIDES)
