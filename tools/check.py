@@ -35,7 +35,6 @@ LINT_TIMEOUT = 300.0
 LONGEST = ("test_drain_kill_trim", "test_grow_shrink_replace", "test_leaders", "test_packed", "_clients")
 """The tests on real processes that take longest."""
 BESIDES = (
-    "functional.test_encryption",
     "test_other_clients", "ChaosTests.test_run", "test_scripts", "test_drain_kill_trim", "test_grow_shrink_replace",
     "test_minio", "test_web_applications", "test_six_disks", "functional.test_encryption",
     "test_serve.MoreTests", "test_readme", "functional.test_history",
@@ -62,7 +61,7 @@ def planted_bugs_apply() -> list[Outcome]:
 
 def lint_jobs() -> list[Job]:
     typed = [folder for folder in TYPED if any((ROOT / folder).rglob("*.py"))]
-    checks = [
+    checks: list[Callable[[], list[Outcome]]] = [
         partial(command, "mypy", str(BIN / "mypy"), *typed),
         partial(command, "ruff", str(BIN / "ruff"), "check", "."),
         partial(command, "import-linter", str(BIN / "lint-imports"), "--no-cache"),

@@ -115,6 +115,8 @@ class Transaction:
         self.floors: dict[str, int] = {}  # of folders that this command has emptied, and may fill again
         self._stamp = 0
         self._level = 0  # the highest that was found pinned
+        self._folder_of: str | None = None
+        self._folder = _NO_SETTINGS
         self._saved = head
         self._saved_events = 0
 
@@ -136,6 +138,7 @@ class Transaction:
     def roll_back(self) -> None:
         """Undo the command."""
         self._overlay.roll_back()
+        self._folder_of = None
         self.head, self._stamp = self._saved, 0
         self.floors.clear()
         while len(self.events) > self._saved_events:
@@ -215,9 +218,12 @@ class Transaction:
 
     def folder(self, name: str) -> FolderRecord:
         """The record of the top folder that a name lies in."""
-        return self.get(schema.FOLDERS, top_folder(name)) or _NO_SETTINGS
+        if name != self._folder_of:  # one change of a name asks about six times
+            self._folder_of, self._folder = name, self.get(schema.FOLDERS, top_folder(name)) or _NO_SETTINGS
+        return self._folder
 
     def put_folder(self, folder: str, record: FolderRecord) -> None:
+        self._folder_of = None
         self.put(schema.FOLDERS, folder, None if record == _NO_SETTINGS else record)
 
     def wall_ms(self) -> int:
