@@ -217,7 +217,9 @@ class Disk:
 
     def _write(self, seen: Sighting, record: DiskRecord, secrets: Mapping[str, bytes]) -> None:
         folder = self._folder = self._lock(seen) if self._folder is None else self._folder
-        if record.member and (seen.record is None or not seen.record.member):
+        # A look that failed, or that saw another folder at the path, says nothing about the folder that is locked.
+        former = seen.record if seen.record is not None and seen.inode == self._inode else self.saved
+        if record.member and (former is None or not former.member):
             self._clear_member(folder)  # what a crash left of an earlier member
         records.write_files(folder, record, {} if record.is_retired else secrets)
         if not record.member:

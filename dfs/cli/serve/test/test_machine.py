@@ -12,6 +12,7 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
 from dfs.chunkserver.test.fakes import fake_runtime
+from dfs.cli.connect import KEY_FILE
 from dfs.cli.errors import CommandFailed, UsageError
 from dfs.cli.parse import parse
 from dfs.cli.serve import install, record
@@ -136,6 +137,30 @@ class MachineTests(SynchronousTestCase):
         os.rename(self.c, self.b)
         self.run_for(2)
         self.assertEqual((self.names()[self.b], self.told[-1]), ("nas-2", f"{self.b} is in use"))
+
+    def test_member_of_a_disk_that_is_not_seen(self):
+        """A member keeps its folder when the notes change while its disk is moved away or cannot be looked at."""
+        machine = self.start(self.a, self.b)
+        log = Path(self.a, record.METADATA, "log")
+        log.parent.mkdir()
+        log.touch()
+        for path in (self.a, f"{self.a}/{KEY_FILE}"):
+            os.rename(path, self.c)
+            self.run_for(1)
+            machine.note(epoch=machine.notes.epoch + 1)
+            self.run_for(1)
+            if not os.path.exists(path):
+                os.rename(self.c, path)
+            self.run_for(1)
+            self.assertTrue(log.exists(), path)
+
+    def test_new_member_starts_empty(self):
+        """What an earlier member left on a disk is removed before a new member is made there."""
+        machine = self.start(self.a, self.b)
+        Path(self.b, record.METADATA).mkdir()
+        machine.add_member(machine.disks[1])
+        self.run_for(1)
+        self.assertFalse(Path(self.b, record.METADATA).exists())
 
     def test_hanging_disk(self):
         """A disk that hangs keeps no other from starting or from being written, and is named."""
