@@ -14,6 +14,9 @@ Of a chunk with several generations the newest counts: a committed chunk is neve
 the committed generation was ever issued.  That holds within one history.  Metadata that was lost before, and founded
 anew without a rebuild, began another, which may have issued the same file ids: files of two histories are never mixed.
 
+A label names the copies that were written, and the file may have been given more since.  So it keeps as many as are
+found, up to the default: the healer would remove the others as surplus.
+
 Rejected: a mark of the commit in every footer, written afterwards (a second sync a replica of each file, and its
 absence would prove nothing: the acknowledgement goes out before it).
 
@@ -31,7 +34,7 @@ from collections.abc import Iterable, Sequence
 from attrs import evolve, frozen
 
 from dfs.protocol.messages import CommittedChunk, DescribedReplica, FoundShard, FoundShards
-from dfs.protocol.redundancy import Scheme, ShardLabel, chunk_of, data_of, is_shard
+from dfs.protocol.redundancy import DEFAULT_COPIES, Scheme, ShardLabel, chunk_of, data_of, is_shard
 from dfs.protocol.values import (
     HISTORY_SHIFT,
     LOST,
@@ -192,7 +195,7 @@ class Assembly:
             whole,
             sum(chunk.length for chunk in self._chunks),
             chunk_size,
-            label.replication,
+            max(label.replication, min(self._copies, DEFAULT_COPIES)),
             self._written[0] if self._written else 0,
             tuple(self._chunks) if whole else (),
             missing,

@@ -49,6 +49,12 @@ class WholeTests(SynchronousTestCase):
             self.assertEqual((found.replication, found.created_ms), (3, 1000))
             self.assertEqual(found.digest, file_digest(sha(0) + sha(1) + sha(2)))
 
+    def test_copies_that_were_added_later(self) -> None:
+        """A file keeps the copies that it got after it was written, but a surplus fourth one does not count."""
+        for written, held, expected in ((1, 1, 1), (1, 3, 3), (2, 3, 3), (3, 1, 3), (3, 4, 3), (5, 2, 5)):
+            found = judged([replica(0, 1, evolve(LABEL, replication=written), last=True)] * held)
+            self.assertEqual(found.replication, expected, (written, held))
+
     def test_stream_without_its_end(self) -> None:
         """Full chunks of which none is the last are an upload that was cut: no file."""
         found = judged([replica(0)], [replica(1)])
