@@ -65,14 +65,24 @@ def warn_of_open_key(path: str, what: str = "the cluster key") -> None:
         _log.warn("{sentence}", sentence=sentence)
 
 
+def _existing(path: str) -> str:
+    while not os.path.exists(path) and path != os.path.dirname(path):
+        path = os.path.dirname(path)
+    return path
+
+
+def share_a_disk(one: str, other: str) -> bool:
+    """Whether two paths lie on one file system, or will when they are made."""
+    try:
+        return os.stat(_existing(one)).st_dev == os.stat(_existing(other)).st_dev
+    except OSError:
+        return False
+
+
 def key_on_disk(path: str, folder: str) -> str:
     """What to say of a key file on the same file system as an encrypted folder, "" for another one."""
-    while not os.path.exists(folder) and folder != os.path.dirname(folder):
-        folder = os.path.dirname(folder)
-    try:
-        is_shared = os.stat(path).st_dev == os.stat(folder).st_dev
-    except OSError:
-        return ""
+    folder = _existing(folder)
+    is_shared = os.path.exists(path) and share_a_disk(path, folder)
     return f"whoever takes the disk of {folder} gets the key {path} with it: move the key away" if is_shared else ""
 
 

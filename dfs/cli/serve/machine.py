@@ -19,7 +19,7 @@ from dfs.cli.serve.admission import Surroundings, objection, replaced_by
 from dfs.cli.serve.disk import HANGS_AFTER, IN_USE, Disk, Sighting
 from dfs.cli.serve.record import DiskRecord, KnownDisk, Notes
 from dfs.client.concurrency import pause
-from dfs.client.logins import ADMIN_FILE
+from dfs.client.logins import ADMIN_FILE, path_of
 from dfs.disk.keys import WARNING, DiskKeys
 from dfs.protocol.security import sealing
 from dfs.protocol.security.keys import key_file_text, new_cluster_key
@@ -28,7 +28,7 @@ from dfs.protocol.security.ring import Ring
 from dfs.runtime.address import Address, parse_address
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.local_cluster import disk_of, machine_of
-from dfs.runtime.owners import key_on_disk, open_key
+from dfs.runtime.owners import key_on_disk, open_key, share_a_disk
 
 POLL = 0.02
 SLOW_START = 3.0
@@ -160,6 +160,12 @@ class Machine:
             return []
         notes = [] if any(seen.is_sealed for seen in found) else [WARNING.format(path=keys.path)]
         notes += [key_on_disk(keys.path, path) for path in self.wishes.paths]
+        saved = os.path.dirname(path_of(b""))
+        notes += [
+            f"whoever takes the disk of {path} gets admin's login in {saved}: set XDG_CONFIG_HOME to another disk"
+            for path in self.wishes.paths
+            if share_a_disk(saved, path)
+        ]
         notes += [
             f"{seen.path} is not encrypted yet: run `dfs retire {seen.path}`, erase the disk, and mount it again"
             for seen in found

@@ -19,6 +19,7 @@ from dfs.cli.serve import install, record
 from dfs.cli.serve.invite import parse_invitation
 from dfs.cli.serve.machine import RELEASE_AFTER, Machine, Wishes
 from dfs.cli.serve.retire import meant
+from dfs.disk.keys import DiskKeys
 
 FIRST_FORMAT = b"""{"version": 1, "cluster": "00ff", "name": "nas-2", "port": 7102, "member_number": 3,
 "member_port": 7002, "is_retired": false, "notes": {"epoch": 0, "revision": 9, "is_founding": false,
@@ -79,6 +80,14 @@ class MachineTests(SynchronousTestCase):
 
     def names(self):
         return {disk.path: disk.saved.name for disk in self.machine.disks if disk.is_present}
+
+    def test_login_on_an_encrypted_disk(self):
+        """With a disk key the start warns if admin's login is saved on the same file system as a disk."""
+        wishes = Wishes((self.a,), "127.0.0.1", "nas", disk_keys=DiskKeys("disk.key", (bytes(32),)))
+        machine = Machine(wishes, self.runtime, self.told.append)
+        self.assertIn(f"gets admin's login in {self.folder}/dfs/logins", machine.encryption_notes()[-1])
+        os.environ["XDG_CONFIG_HOME"] = "/proc/elsewhere"
+        self.assertNotIn("admin's login", machine.encryption_notes()[-1])
 
     def test_state_is_on_the_disks(self):
         """Any disk alone, under another path and address, has the key, its name and what is missing."""
