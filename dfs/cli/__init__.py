@@ -1,10 +1,11 @@
-"""The `dfs` command; nothing imports this room.
+"""The `dfs` command; no other package imports it.
 
 - :mod:`~dfs.cli.entry`, :mod:`~dfs.cli.main`: from the start of the process to an exit code;
 - :mod:`~dfs.cli.table`: which commands there are; :mod:`~dfs.cli.command`: how one is declared;
   :mod:`~dfs.cli.flags`: flags that they share; :mod:`~dfs.cli.parse`: from words to options;
 - :mod:`~dfs.cli.connect`: which cluster is meant; :mod:`~dfs.cli.run`: a command on the reactor;
 - :mod:`~dfs.cli.output`, :mod:`~dfs.cli.waiting`, :mod:`~dfs.cli.errors`: what people and scripts are told;
+- :mod:`~dfs.cli.serve`: `dfs serve`, invite and retire; :mod:`~dfs.cli.first_key`: an S3 key from the environment;
 - :mod:`~dfs.cli.files`: the commands on files; :mod:`~dfs.cli.commands`: those on a cluster;
   :mod:`~dfs.cli.sync`: `dfs sync`; :mod:`~dfs.cli.history`: undo, snapshots, versions and locks;
   :mod:`~dfs.cli.cluster`: `dfs cluster`; :mod:`~dfs.cli.bench`: `dfs bench`; :mod:`~dfs.cli.demo`: `make demo`.

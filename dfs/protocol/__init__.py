@@ -10,6 +10,7 @@
     messages       every message, its bytes and its code; errors as bytes
     interfaces     what a server provides to a connection, and a connection to a server
     limits         every bound
+    redundancy     copies and erasure codes: schemes, shards, what fits a cluster
     values         ids, grants, targets: what messages, tables and files on disk share
     errors         one class a code, with its advice to the caller
 

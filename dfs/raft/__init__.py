@@ -12,6 +12,7 @@
     compaction.py          when the state machine is synced and the log is cut
     snapshot_sender.py     snapshots to followers; snapshot_receiver.py: from a leader
     membership.py          who belongs: configurations and changes
+    survivor.py            one member goes on alone after the majority was lost
     messages.py            messages and entries as values; codec.py: their bytes
     core/                  the algorithm: pure, deterministic
     storage/               the log on disk

@@ -16,7 +16,7 @@ The rules, by what they are about; each gets a Transaction and a command, and re
     names past extents                        the one place where names change; files without a name; shared bytes
     snapshots versions locks feed             the past of a folder
     quota settings                            what holds for a top folder
-    chunks trims garbage                      replicas
+    chunks shards trims garbage               replicas, and the shards of coded chunks
     nodes users events clock history rebuild  the cluster
     notify                                    who is told of problems
 

@@ -7,6 +7,8 @@
     uploads.py          writers: create, resume, place, commit, delete, rename; single files and batches
     files.py            readers: find, list, open
     folders.py          folders: remove, rename, usage, quota, expiry
+    history.py          the past: moments, snapshots, versions, locks, the feed
+    policies.py         the redundancy of folders
     multipart.py        multipart uploads; recipes of composed files
     explain.py          why a chunk is not healed yet
     status.py           `dfs status`; answered by any member at any time
@@ -14,6 +16,7 @@
     notify.py           targets of notifications, and the gateway that sends them
     nodes.py            operators: chunk servers, rebalancing, redundancy, events
     members.py          operators: metadata members
+    machines.py         invitations, and the certificate authority
     users.py            operators: users, their keys, protection; signing keys for gateways
     at_rest.py          operators: only encrypted disks are admitted
     keys.py             tickets for chunk servers; how a new cluster key spreads

@@ -5,6 +5,7 @@
     durability.py     committed chunks are on enough disks; all is repaired some time after the last fault
     acknowledged.py   an acknowledged upload is durable at the moment of its acknowledgement
     sharing.py        stored bytes that files share are counted right
+    shards.py         what must hold of coded chunks
     history.py        the tables of the past agree with the files
     raft.py           the safety properties of Raft
     logs.py           no unexpected failure is logged

@@ -7,5 +7,6 @@
     workload.py   the clients, the run and its checks
     changes.py    clients that append, copy, compose, send parts and restore
     folders.py    clients that make, list, rename and remove folders, and set quotas and expiry
+    redundancy.py an operator who changes the scheme again and again
     history.py    clients that change folders with windows, snapshots, versions and locks, and read their past
 """
