@@ -58,6 +58,9 @@ def parse_paths(options: argparse.Namespace) -> None:
         raise UsageError(f"one side must be a folder of the cluster, written {SCHEME}FOLDER", f"as in {up} or {down}")
     if options.at is not None and not options.fetches:
         raise UsageError(f"--at works only when FROM begins with {SCHEME}", "`dfs undo` takes a stored folder back")
+    if options.partial and options.delete:
+        message = "with --partial, --delete could remove the last copy of a file that the history has lost"
+        raise UsageError(message, "leave --delete out, or choose a later time")
     prefix = under(stored.removeprefix(SCHEME).lstrip("/"))
     if any(part in ("", ".", "..") for part in prefix.split("/")[:-1]):
         raise UsageError(f"{stored!r} has an empty part, . or ..", f"the top folder is {SCHEME}")

@@ -4,6 +4,7 @@ import io
 import json
 import shlex
 import sys
+from pathlib import Path
 from types import SimpleNamespace
 
 from twisted.trial.unittest import SynchronousTestCase
@@ -132,6 +133,17 @@ class UndoTests(HistoryCase):
         self.dfs("undo p/ --to 60s --yes --partial")
         self.assertIn("no longer there", self.err)
         self.assertEqual(set(FILES) - set(self.contents()), {"p/a"})
+
+    def test_partial_sync_deletes_nothing(self):
+        """A local file may be the last copy of one that the history has lost, so --partial and --delete are refused."""
+        folder = Path(self.mktemp())
+        folder.mkdir()
+        (folder / "a").write_bytes(b"a")
+        self.dfs("rm p/a")
+        self.wait(55)
+        self.dfs(f"sync dfs:p {folder} --at 60s --partial --delete", 2)
+        self.assertIn("leave --delete out", self.err)
+        self.assertEqual((folder / "a").read_bytes(), b"a")
 
     def test_bad_input(self):
         """Wrong times, names and flags get their exit code."""
