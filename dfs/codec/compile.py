@@ -168,7 +168,7 @@ class _Members(dict[int, Any]):
         self._what = what
 
     def __missing__(self, key: object) -> NoReturn:
-        raise UnknownVersion(f"{key!r} is no {self._what}")
+        raise UnknownVersion(f"{key!r} is not a known {self._what}")
 
 
 _TRUTH = _Members({0: False, 1: True}, "truth value")

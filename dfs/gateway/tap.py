@@ -68,9 +68,9 @@ class Options(DaemonOptions):
         if not re.fullmatch(rf"({HOST}|[0-9a-f:]+)?", config.advertise):
             raise SettingError(f"--advertise {config.advertise} is not a host name or an IP address")
         if config.domain and not re.fullmatch(HOST, config.domain):
-            raise SettingError(f"--domain {config.domain} is no host name; write it as in s3.example.org")
+            raise SettingError(f"--domain {config.domain} is not a host name; write it as in s3.example.org")
         if not re.fullmatch(rf"(https?://({HOST}|\[[0-9a-f:]+\])(:\d+)?(/[^?#]*)?)?", config.external_url):
-            raise SettingError(f"--external-url {config.external_url} is no address like https://s3.example.org")
+            raise SettingError(f"--external-url {config.external_url} is not a URL such as https://s3.example.org")
         for description in filter(None, (config.listen, config.https)):
             if not description.startswith(("tcp:", "tcp6:")):
                 raise SettingError(f"cannot listen at {description}; write it as in {DEFAULT_LISTEN}")

@@ -146,7 +146,8 @@ def free_ports(count: int, random: Random) -> list[int]:
         port = FIRST_PORT + int(random.random() * (LAST_PORT - FIRST_PORT))
         if port not in found and is_free(port):
             found.append(port)
-    raise CommandFailed(f"no {count} free ports from {FIRST_PORT} to {LAST_PORT} on 127.0.0.1", "stop other programs")
+    message = f"could not find {count} free ports between {FIRST_PORT} and {LAST_PORT} on 127.0.0.1"
+    raise CommandFailed(message, "stop programs that listen on ports in that range")
 
 
 def kept_environment(environment: Mapping[str, str]) -> dict[str, str]:

@@ -66,7 +66,7 @@ class Peers:
             self._connections.failed(connection, address, error)
             raise
         if not isinstance(found, answer):
-            raise InternalError(f"{member} answered with {type(found).__name__}")
+            raise InternalError(f"{member} answered with {type(found).__name__} instead of {answer.__name__}")
         return found
 
     async def ask_all(self, request: object, answer: type[Answer]) -> dict[str, Answer]:

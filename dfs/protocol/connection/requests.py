@@ -42,7 +42,7 @@ def encode_request(request_id: int, request: object, timeout: float) -> bytes:
 def decode_request(code: int, body: bytes) -> tuple[float, Any]:
     """(seconds until the asker gives up, message)."""
     if len(body) < _DEADLINE.size:
-        raise BadRequest("a REQUEST without a deadline")
+        raise BadRequest("the request is too short to hold its deadline")
     message = wire.decode(code, body[_DEADLINE.size :])
     if not wire.TABLE[code].senders:
         raise BadRequest(f"{type(message).__name__} is an answer, not a request")

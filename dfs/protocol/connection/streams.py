@@ -111,7 +111,7 @@ class IncomingStream:
         if self._done:
             return
         if self._next_offset is not None and block.offset != self._next_offset:
-            raise BadRequest(f"a BLOCK from {block.offset} where {self._next_offset} follows")
+            raise BadRequest(f"a block begins at offset {block.offset}, but {self._next_offset} was expected")
         self._next_offset = block.offset + block.length
         self._blocks += 1
         if self._sink is not None:
