@@ -72,7 +72,7 @@ def rename_folder(state: Transaction, command: RenameFolder) -> FolderRename:
     if not state.names(folder, "", 1):
         raise FileNotFound(f"there is no folder named {quoted(folder)}")
     is_empty = not has_content(state, target) and not quota.has_versions(state, target)
-    has_own_quota = is_empty and settings.copy(state, folder, target)
+    has_own_quota = is_empty and not command.leaves_settings and settings.copy(state, folder, target)
     progress = FolderRename(state.index, 0, 0, 0)
     record = _step(state, RenameRecord(folder, target, command.replace, "", progress, has_own_quota))
     if record.progress.number:

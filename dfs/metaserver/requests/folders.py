@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from attrs import evolve
+
 from dfs.metaserver.apply import commands
 from dfs.metaserver.apply.commands import filled
 from dfs.metaserver.leader.leader import Leader
@@ -28,8 +30,12 @@ class FolderRequests:
         self._leading()
         return await self._database.propose(request, m.Done)
 
-    async def rename(self, request: m.RenameFolder) -> m.FolderRename:
+    async def rename(self, request: m.RenameFolder, user: m.User) -> m.FolderRename:
+        """An expiry rule deletes files, so only a user with all rights on the target may bring settings there."""
         leader = self._leading()
+        rights = (m.Right.READ, m.Right.WRITE, m.Right.LIST, m.Right.DELETE)
+        if not (user.admin or all(user.may(right, request.target) for right in rights)):
+            request = evolve(request, leaves_settings=leader.feature_level.has(5))  # below it none go along
         progress = await self._database.propose(request, m.FolderRename)
         leader.wake("folder renames")
         return progress

@@ -127,13 +127,17 @@ class RenameFolder:
     """Move every name below ``folder`` to below ``target``.  ``replace``: also where a file has the new name.
 
     ``exclusive``: as rename(2), refuse with FolderNotEmpty unless the target is missing or empty.  Of several such
-    renames to one target only one succeeds."""
+    renames to one target only one succeeds.
+
+    ``leaves_settings``: a top folder's settings do not go along.  The leader sets it for a user who lacks a right on
+    the target."""
 
     operation: Operation
     folder: Name
     target: Name
     replace: bool
     exclusive: Annotated[bool, Since(5)] = False
+    leaves_settings: Annotated[bool, Since(5)] = False
 
 
 @record

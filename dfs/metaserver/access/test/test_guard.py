@@ -144,6 +144,15 @@ class GuardTests(SynchronousTestCase):
         self.denied(ann.multipart.copy_part(self.do(ann.multipart.begin("mine/b")), 1, m.Source("secret/b")))
         self.denied(ann.restore(self.secret.file_id, "mine/b"))
 
+    def test_rename_brings_no_rule_to_a_drop_box(self):
+        """A user who may only write to a folder cannot plant an expiry rule there; one with all rights can."""
+        ann = self.user("mine/:all", "other/:all", "drop/:write")
+        for target, rules in (("drop/", 0), ("other/", 1)):
+            self.do(ann.upload(b"x", "mine/a"))
+            self.do(ann.folders.set_expiry("mine/", [m.ExpiryRule("mine/", 86_400_000)]))
+            self.do(ann.folders.rename("mine/", target))
+            self.assertEqual(len(self.do(self.admin.folders.expiry(target))), rules)
+
     def test_composed(self):
         """A copy is read by the right to the copy, which opens no other content and hides the original's name."""
         content = self.store("secret/large", LARGE)
