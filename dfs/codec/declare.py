@@ -115,16 +115,16 @@ class _Field(Construct):  # type: ignore[misc]
                 return value
             case Flag():
                 number = Int8ub._parsereport(stream, context, path)
-                _check(number <= 1, f"{number} is no truth value", path)
+                _check(number <= 1, f"{number} is not a known truth value", path)
                 return bool(number)
             case Bits(place, count):
                 if not place:
                     context.flags = Int8ub._parsereport(stream, context, path)
-                    _check(context.flags < 1 << count, f"{context.flags} is no set of {count} flags", path)
+                    _check(context.flags < 1 << count, f"{context.flags} is not a known set of {count} flags", path)
                 return bool(context.flags >> place & 1)
             case Choice(members):
                 number = Int8ub._parsereport(stream, context, path)
-                _check(number in set(members), f"{number} is no {members.__name__}", path)
+                _check(number in set(members), f"{number} is not a known {members.__name__}", path)
                 return members(number)
             case Maybe(kind):
                 is_there = _Field(Flag())._parse(stream, context, path)
@@ -160,7 +160,7 @@ class _Field(Construct):  # type: ignore[misc]
                 if place + 1 == count:
                     stream.write(bytes([context.flags]))
             case Choice(members):
-                _check(value in set(members), f"{value!r} is no {members.__name__}", path)
+                _check(value in set(members), f"{value!r} is not a known {members.__name__}", path)
                 stream.write(bytes([value]))
             case Maybe(kind):
                 stream.write(b"\x00" if value is None else b"\x01")
