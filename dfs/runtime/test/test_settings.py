@@ -57,6 +57,7 @@ class ResolveTests(SynchronousTestCase):
                 "DFS_PROTECT": "on",
                 "DFS_AUDIT": "changes",
                 "DFS_AUDIT_SIZE": 64 << 20,
+                "DFS_GATEWAY_MEMORY": 512 << 20,
                 "DFS_LOG_FORMAT": "text",
             },
         )
