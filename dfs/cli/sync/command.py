@@ -159,7 +159,9 @@ async def _with_service(
             _check_same_cluster(options, service.url, name and f"{name}/{under(key)}")
         if name:
             await _with_bucket(kind(options.stored, Bucket(service, name, under(key))), tally, bar)
-        for each in () if name else await service.buckets():
+        elif not (buckets := await service.buckets()):
+            raise CommandFailed(f"these keys see no bucket at {service.url}", "check the endpoint and the keys", 3)
+        for each in () if name else buckets:
             if not options.excludes.match(top := f"{each}/"):
                 await _move_bucket(kind(options.stored + top, Bucket(service, each, "")), tally, bar, top)
         return f" at {service.url}"

@@ -154,6 +154,9 @@ class BucketTests(RealClusterCase):
             self.assertIn(sentence, self.dfs("sync", *words.split(), code=code), words)
         self.assertIn("AWS_SECRET", self.dfs("sync", "s3://old", "dfs:new", code=7, AWS_SECRET_ACCESS_KEY="wrong"))
         self.assertIn("no S3 credentials", self.dfs("sync", "s3://old", "dfs:new", code=7, AWS_ACCESS_KEY_ID=""))
+        blind = self.document("user", "add", "blind", "--allow", "elsewhere/:all")
+        keys = {"AWS_ACCESS_KEY_ID": blind["access_key_id"], "AWS_SECRET_ACCESS_KEY": blind["secret_access_key"]}
+        self.assertIn("see no bucket", self.dfs("sync", "s3://", "dfs:all", code=3, **keys))
         self.patch(bucket, "MOST_FAILURES", 3)
         self.proxy.faults = {("PUT", "/void/"): ["busy"] * 9}
         self.assertIn("3 requests in a row", self.dfs("sync", "dfs:new", "s3://void", code=5, AWS_MAX_ATTEMPTS="1"))
