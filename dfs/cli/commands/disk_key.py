@@ -13,12 +13,16 @@ from dfs.cli.command import Action, Command, Parser
 from dfs.cli.errors import CommandFailed
 from dfs.cli.output import print_json
 from dfs.client.api import Client
+from dfs.client.concurrency import pause
 from dfs.disk.errors import DiskError, Exists
 from dfs.disk.keys import KEY, MAX_KEYS, WARNING, DiskKeys, WrongKey, key_id
 from dfs.disk.real import RealDisk, translated
 from dfs.protocol.messages import ChunkServerInfo
 from dfs.protocol.security.keys import replace_file, write_key_file
+from dfs.protocol.values import NodeState
 from dfs.runtime.interfaces import Runtime
+
+REPORT_WAIT = 15.0  # seconds
 
 
 async def create(options: argparse.Namespace, runtime: Runtime, say: Callable[[str], None]) -> int:
@@ -49,10 +53,20 @@ async def retire(client: Client, options: argparse.Namespace, runtime: Runtime, 
     """Remove the former keys from the file, once no chunk server needs them."""
     keys = await runtime.threads.run(_read, options.file)
     if len(keys.keys) > 1:
-        check_unused(keys, (await client.status()).chunk_servers)
+        check_unused(keys, await _reported(client, runtime))
         keys = evolve(keys, keys=keys.keys[:1])
         await runtime.threads.run(_replace, keys)
     return _done(options, keys, say, f"{keys.path} has only the key {keys.current.hex()} now.")
+
+
+async def _reported(client: Client, runtime: Runtime) -> Sequence[ChunkServerInfo]:
+    """The chunk servers.  After a restart they take some seconds to report their disks, and this waits for that."""
+    end = runtime.reactor.seconds() + REPORT_WAIT
+    while True:
+        servers = (await client.status()).chunk_servers
+        if runtime.reactor.seconds() > end or all(each.disk or each.state is NodeState.DEAD for each in servers):
+            return servers
+        await pause(runtime.reactor, 0.2)
 
 
 def check_unused(keys: DiskKeys, servers: Sequence[ChunkServerInfo]) -> None:
