@@ -51,8 +51,8 @@ class OptionsTests(SynchronousTestCase):
             ("cannot read", HTTPS, "--cert=missing"),
             ("its key", HTTPS, f"--cert={self.certificate}", f"--cert-key={other_key}"),
             ("write it as in tcp:", "--listen=9000"),
-            ("no host name", "--domain=http://s3.test"),
-            ("no address", "--external-url=s3.test"),
+            ("not a host name", "--domain=http://s3.test"),
+            ("--external-url s3.test", "--external-url=s3.test"),
             ("not a host name", "--advertise=http://nas"),
             ("--key-file", "--key-file=missing"),
         ]:

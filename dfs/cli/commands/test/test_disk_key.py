@@ -12,6 +12,7 @@ from dfs.cli.errors import CommandFailed
 from dfs.cli.parse import parse
 from dfs.disk.keys import DiskKeys, key_id
 from dfs.disk.real import RealDisk
+from dfs.protocol.values import NodeState
 
 
 class DiskKeyTests(SynchronousTestCase):
@@ -46,7 +47,7 @@ class DiskKeyTests(SynchronousTestCase):
 
         def retire(*keys):
             disks = [key and SimpleNamespace(key=key_id(key)) for key in keys]
-            self.chunk_servers = [SimpleNamespace(name="chunk", disk=disk) for disk in disks]
+            self.chunk_servers = [SimpleNamespace(name="chunk", disk=disk, state=NodeState.DEAD) for disk in disks]
             return self.command("retire", self)
 
         for keys in ((new, old), (new, None), (b"another",), ()):
