@@ -91,6 +91,16 @@ def traces(options: argparse.Namespace) -> Count:
     return max(2 * options.seeds - failed, 0), failed, f"{options.seeds} seeds of whole clusters twice, {said}"
 
 
+def features(options: argparse.Namespace) -> Count:
+    """Short runs that exercise history, and short runs that exercise erasure coding."""
+    failed = 0
+    for focus in ("history", "coding"):
+        seeds = ["--seeds", f"0..{options.seeds - 1}", "--focus", focus]
+        status, text = run(f"features-{focus}", "-m", "dfs.cli.main", "sim", *seeds, "--jobs", "2", "--json")
+        failed += len(document(text).get("violations", [])) or int(status != 0)
+    return max(2 * options.seeds - failed, 0), failed, f"{options.seeds} seeds each of history and of coding"
+
+
 def hunt(options: argparse.Namespace) -> Count:
     """Each planted bug of the core, and those of the system that can be seen from outside, blind."""
     found, failed = 0, 0
@@ -109,6 +119,7 @@ STAGES: dict[str, Callable[[argparse.Namespace], Count]] = {
     "states": states,
     "faults": faults,
     "traces": traces,
+    "features": features,
     "hunt": hunt,
 }
 

@@ -25,6 +25,7 @@ from dfs.simulation.runs.report import Totals, lines
 from dfs.simulation.runs.run import Run, Say, check_scenario, parse_keep, parse_seeds, prepare, writer
 from dfs.simulation.runs.shrink import Shrinker, told
 from dfs.simulation.runs.workers import end_all, run_in_order
+from dfs.simulation.workload.draw import FOCUS
 from dfs.simulation.workload.plan import Result
 
 INTERRUPTED = 130
@@ -59,12 +60,14 @@ def asked_for(options: argparse.Namespace) -> Asked:
         raise UsageError("--keep, --clients and --phase need a single --seed")
     if options.calm and scenario:
         raise UsageError("--calm does not work with --scenario")
+    if options.focus and (options.calm or scenario):
+        raise UsageError("--focus does not work with --calm or --scenario")
     if options.shrink and scenario:
         raise UsageError("--shrink does not work with --scenario")
     if options.trace and options.jobs > 1:
         raise UsageError("--trace needs a single process: leave out --jobs")
     runs = (
-        Run(seed, scenario, keep, options.clients, options.phase, options.calm)
+        Run(seed, scenario, keep, options.clients, options.phase, options.calm, options.focus or "")
         for seed in (count(seeds[0]) if options.hours else seeds)
     )
     return Asked(runs, options.hours or 0.0, options.jobs, options.trace or "", options.shrink)
@@ -155,6 +158,7 @@ def _sim_flags(parser: Parser) -> None:
         "--hours", type=flags.positive, metavar="H", help="run further seeds until H hours of virtual time have passed"
     )
     parser.add_argument("--calm", action="store_true", help="simulate hours with few faults instead of 30 s with many")
+    parser.add_argument("--focus", choices=list(FOCUS), help="make short runs that exercise only this feature")
     parser.add_argument(
         "--trace", metavar="FILE", type=flags.local_path, help="write every event to FILE, to compare runs"
     )

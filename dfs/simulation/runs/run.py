@@ -1,8 +1,7 @@
 """One thing to run, by seed or by scenario, whole or cut smaller; what it takes to name it and to repeat it.
 
-``dfs sim`` is the command; :mod:`dfs.simulation.runs.workers` runs many, :mod:`dfs.simulation.runs.report` tells of
-them and
-:mod:`dfs.simulation.runs.shrink` makes a failing one smaller.
+``dfs sim`` is the command; :mod:`dfs.simulation.runs.workers` runs many, :mod:`dfs.simulation.runs.report` reports
+them, and :mod:`dfs.simulation.runs.shrink` makes a failing one smaller.
 """
 
 from __future__ import annotations
@@ -17,7 +16,7 @@ from zope.interface import provider
 
 from dfs.simulation.scenarios import SCENARIOS
 from dfs.simulation.scenarios.scenario import run_scenario
-from dfs.simulation.workload.draw import calm_plan_of, plan_of
+from dfs.simulation.workload.draw import FOCUS, calm_plan_of, plan_of
 from dfs.simulation.workload.plan import Plan, Result
 from dfs.simulation.workload.workload import run_plan
 
@@ -33,6 +32,7 @@ class Run:
     :ivar keep: numbers of the faults that are carried out; None is all.
     :ivar clients, seconds: replace the number of clients and the time with faults that the seed draws.
     :ivar calm: hours with few faults (:mod:`dfs.simulation.workload.draw`), not half a minute with many.
+    :ivar focus: the one feature that a short run exercises; a key of ``FOCUS``.
     """
 
     seed: int
@@ -41,6 +41,7 @@ class Run:
     clients: int | None = None
     seconds: float | None = None
     calm: bool = False
+    focus: str = ""
 
     @property
     def command(self) -> str:
@@ -50,6 +51,8 @@ class Run:
             words += f" --scenario {self.scenario}"
         if self.calm:
             words += " --calm"
+        if self.focus:
+            words += f" --focus {self.focus}"
         if self.keep is not None:
             words += f" --keep {','.join(map(str, sorted(self.keep))) or NO_FAULT}"
         if self.clients is not None:
@@ -61,7 +64,7 @@ class Run:
     @property
     def plan(self) -> Plan:
         """The seed's plan, with the cuts applied."""
-        drawn = (calm_plan_of if self.calm else plan_of)(self.seed)
+        drawn = (FOCUS[self.focus] if self.focus else calm_plan_of if self.calm else plan_of)(self.seed)
         return evolve(
             drawn,
             keep=self.keep,

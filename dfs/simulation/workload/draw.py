@@ -7,6 +7,8 @@ ISSTA 2012), and limits so small that what is rare in production happens all the
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from attrs import evolve
 
 from dfs.simulation.cluster.cluster import ClusterSettings
@@ -54,6 +56,32 @@ def with_coding(plan: Plan) -> Plan:
     """The same with chunks that are large enough to be coded, and enough servers."""
     settings = evolve(plan.settings, chunk_size=128 << 10, chunk_servers=max(5, plan.settings.chunk_servers))
     return evolve(plan, settings=settings, small=False, codes=True)
+
+
+def history_plan_of(seed: int) -> Plan:
+    """A short run in which all clients change folders that have a past."""
+    return evolve(_short(_plan_of(seed)), clients=0, past_changers=2)
+
+
+def coding_plan_of(seed: int) -> Plan:
+    """A short run in which the scheme changes under one client.  In every other seed a folder has a past too."""
+    plan = with_coding(_short(_plan_of(seed)))
+    return evolve(plan, clients=1, think=0.3, past_changers=seed % 2)
+
+
+def _short(plan: Plan) -> Plan:
+    """The plan without what costs time and is searched by the usual seeds: many members, fast timers, other work."""
+    settings = evolve(
+        plan.settings,
+        meta_nodes=min(3, plan.settings.meta_nodes),
+        tick=max(0.05, plan.settings.tick),
+        heartbeat_interval=1.0,
+    )
+    return evolve(plan, settings=settings, seconds=10.0, changers=0, folder_changers=0)
+
+
+FOCUS: dict[str, Callable[[int], Plan]] = {"history": history_plan_of, "coding": coding_plan_of}
+"""The plans of ``dfs sim --focus``."""
 
 
 def draw_settings(dice: Dice) -> ClusterSettings:

@@ -43,6 +43,7 @@ class RunTests(SynchronousTestCase):
         """The command that repeats a run names all that it was cut to."""
         self.assertEqual(Run(3).command, "dfs sim --seed 3")
         self.assertEqual(Run(3, calm=True).command, "dfs sim --seed 3 --calm")
+        self.assertEqual(Run(3, focus="coding").command, "dfs sim --seed 3 --focus coding")
         self.assertEqual(Run(4, "S24").command, "dfs sim --seed 4 --scenario S24")
         cut = Run(3, keep=frozenset({17, 3}), clients=1, seconds=2.5)
         self.assertEqual(cut.command, "dfs sim --seed 3 --keep 3,17 --clients 1 --phase 2.5")
@@ -52,6 +53,8 @@ class RunTests(SynchronousTestCase):
         """A cut changes what it says and nothing else of what the seed draws."""
         self.assertEqual(Run(3).plan, plan_of(3))
         self.assertEqual(Run(3, calm=True).plan, calm_plan_of(3))
+        self.assertTrue(Run(3, focus="coding").plan.codes)
+        self.assertTrue(all(Run(seed, focus="history").plan.past_changers for seed in range(5)))
         cut = Run(3, keep=frozenset({1}), clients=0, seconds=2.5).plan
         self.assertEqual(cut, evolve(plan_of(3), keep=frozenset({1}), clients=0, seconds=2.5))
 
