@@ -59,7 +59,8 @@ functional: setup
 
 doors: setup
 	@$(RUN) -m pip install -q playwright
-	@$(RUN) -m twisted.trial dfs.gateway.console.test.browser dfs.test.functional.test_s3_clients
+	@npm install --silent --prefix .build/axe axe-core
+	@$(RUN) -m twisted.trial $(wildcard dfs/gateway/console/test/browser_*.py) dfs.test.functional.test_s3_clients
 	$(if $(S3_TESTS),@$(RUN) -m bench.s3.ceph $(S3_TESTS))
 	@$(RUN) -m bench.mount.programs
 	@$(RUN) -m bench.mount.old_kernel

@@ -1,23 +1,15 @@
-"""The console in headless Chromium, on a real cluster: `make doors`.  SCREENSHOTS=FOLDER keeps pictures of it."""
+"""The pages for files, in Chromium."""
 
 import os
 import re
-import shutil
-import time
 from pathlib import Path
 from urllib.request import ProxyHandler, build_opener
 
-from playwright.sync_api import expect, sync_playwright
+from playwright.sync_api import expect
 
+from dfs.gateway.console.test.chromium import MARKUP, BrowserCase
 from dfs.gateway.test.clients import boto_client
-from dfs.test.functional.cluster import PATIENCE, RealClusterCase
 
-FLAGS = [
-    "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking",
-    "--disable-component-update", "--disable-sync", "--no-proxy-server",
-    "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
-]  # fmt: skip
-MARKUP = "<u>a&amp; \"b\" 100% #1?+.html"
 CLIMATE = "day,room,temperature,humidity\r\n12-21,attic,14.2,61\r\n12-21,basement,12.8,70\r\n12-22,attic,13.9,62\r\n"
 FILES = {
     MARKUP: b"<u>not underlined</u>",
@@ -28,48 +20,7 @@ FILES = {
 }
 
 
-class BrowserTests(RealClusterCase):
-    def open_console(self, servers, **settings):
-        chromium = shutil.which("chromium") or shutil.which("chromium-browser") or shutil.which("google-chrome")
-        self.assertTrue(chromium, "install Chromium")
-        self.environment.update(settings)
-        self.dfs("cluster", "up", "-m", "1", "-s", str(servers))
-        self.url = self.document("cluster", "status")["gateway"]["url"]
-        playwright = sync_playwright().start()
-        self.addCleanup(playwright.stop)
-        browser = playwright.chromium.launch(executable_path=chromium, args=FLAGS)
-        self.addCleanup(browser.close)
-        expect.set_options(timeout=1000 * PATIENCE)
-        self.page = page = browser.new_page(viewport={"width": 1200, "height": 700})
-        self.problems = problems = []
-        page.on("pageerror", lambda error: problems.append(error.stack))
-        page.on("console", lambda line: "Content Security" in line.text and problems.append(line.text))
-        page.on("request", lambda each: each.url.startswith((self.url, "data:")) or problems.append(each.url))
-        self.addCleanup(self.look, "last")
-        page.goto(self.document("console")["url"])
-        self.sees("h1", "Nothing is stored yet.")
-
-    def sees(self, where, text):
-        expect(self.page.locator(where).last).to_contain_text(text)
-
-    def press(self, name, role="button"):
-        self.page.get_by_role(role, name=name, exact=True).last.click()
-
-    def answer(self, label, text, verb):
-        self.page.get_by_label(label).last.fill(text)
-        self.press(verb)
-
-    def look(self, name):
-        """No name became markup, nothing failed or came from elsewhere, and the page fits a desk and a phone."""
-        for suffix, width, scheme in (("-phone", 360, "dark"), ("", 1200, "light")):
-            self.page.set_viewport_size({"width": width, "height": 700})
-            self.page.emulate_media(color_scheme=scheme)
-            self.page.evaluate("scrollTo(0, 0), new Promise(requestAnimationFrame)")
-            if folder := os.environ.get("SCREENSHOTS"):
-                self.page.screenshot(path=f"{folder}/{name}{suffix}.png")
-            self.assertLessEqual(self.page.evaluate("document.documentElement.scrollWidth"), width, name)
-        self.assertEqual((self.page.locator("u").count(), self.problems), (0, []))
-
+class FilesTests(BrowserCase):
     def drag(self, files):
         """As the desktop does it, so folders can be dropped too."""
         for name, content in files.items():
@@ -83,7 +34,7 @@ class BrowserTests(RealClusterCase):
 
     def test_form_and_public_link(self):
         """A form that boto3 makes by default uploads from the browser, and the console shows what is public."""
-        self.open_console(3)
+        self.open_served("a", "b", "c")
         login = self.document("login", "--s3")
         s3 = boto_client(self.url, (login["access_key_id"], login["secret_access_key"]), signature=None)
         s3.create_bucket(Bucket="media")
@@ -114,7 +65,7 @@ class BrowserTests(RealClusterCase):
 
     def test_first_visit(self):
         """A new user makes a bucket and a key, uploads by drag and shares a link; names are text everywhere."""
-        self.open_console(3, DFS_TRASH="7d")
+        self.open_cluster(3, DFS_TRASH="7d")
         self.look("empty")
         self.bucket_and_upload()
         self.preview_and_share()
@@ -236,50 +187,3 @@ class BrowserTests(RealClusterCase):
         self.look("refused")
         self.dfs("user", "revoke", "anna")
         self.sees("h1", "Sign in")
-
-    def test_healing(self):
-        """With a chunk server killed the page says what heals and when it will be done, and is right."""
-        self.open_console(5, DFS_MOVE_RATE="2MiB", DFS_DEAD_AFTER="10")
-        self.upload(self.local("film", 100 << 20), "films/one", "--chunk-size", "512KiB")
-        self.sees("h1", "Every file has all its copies.")
-        self.sees(".legend", "200 chunks")
-        self.look("safe")
-        chunks = self.document("stat", "films/one")["chunks"]
-        held = sum(replica["node"] == "chunk-4" for chunk in chunks for replica in chunk["replicas"])
-        self.page.click("[name=chunk-4]")
-        self.sees("main", "Without chunk-4, no file would be lost")
-        self.sees(".legend", f"{held} with too few")
-        self.look("what-if")
-        self.press("Away for an hour")
-        self.sees("dialog", "may be away")
-        self.press("Away for an hour")
-        self.sees("h1", "chunk-4 is in maintenance.")
-        self.dfs("node", "maintenance", "chunk-4", "--end")
-
-        self.kill("chunk-4")
-        self.sees("h1", "chunk-4 is silent.")
-        self.look("silent")
-        self.sees("h1", "healed in about")
-        self.sees(".verdict", "chunk-4 is dead. All files can be read.")
-        promised = []
-        while found := re.match(r"(\d+) chunks? lacks? a copy(?:; healed in about (\d+))?", self.page.inner_text("h1")):
-            if found[2]:
-                promised.append((time.monotonic(), int(found[2])))
-            self.assertTrue(sum(each < 3 for each in self.live_copies("films/one")) <= int(found[1]) <= held)
-            if len(promised) == 8:
-                self.look("healing")
-            expect(self.page.locator("h1")).not_to_contain_text(re.compile(f"^{found[1]} "))
-        healed = time.monotonic()
-        self.sees("h1", "Every file has all its copies.")
-        self.assertEqual(set(self.live_copies("films/one")), {3})
-        self.assertGreater(len(promised), 5)
-        for at, seconds in promised:  # DFS_MOVE_RATE sets the pace, not the machine; the page rounds up to 5 s
-            self.assertApproximates(seconds, healed - at, 6 + (healed - at) / 3)
-
-        self.kill("meta-1")
-        self.page.reload()
-        self.sees("h1", "The cluster does not answer.")
-        self.sees("main", "As it was on")
-        self.look("away")
-        self.heal()
-        self.sees("h1", "Every file has all its copies.")

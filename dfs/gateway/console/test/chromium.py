@@ -1,0 +1,99 @@
+"""The console in headless Chromium, on real processes. `make doors` runs the tests, which are in browser_*.py.
+
+SCREENSHOTS=FOLDER keeps a picture of each page that a test looks at.
+"""
+
+import os
+import shutil
+from pathlib import Path
+
+from playwright.sync_api import expect, sync_playwright
+
+from dfs.test.functional.cluster import PATIENCE
+from dfs.test.functional.served import ServeCase
+from dfs.test.pieces import ROOT
+
+FLAGS = [
+    "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking",
+    "--disable-component-update", "--disable-sync", "--no-proxy-server",
+    "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.*",
+]  # fmt: skip
+AXE = Path(ROOT, ".build/axe/node_modules/axe-core/axe.min.js")
+VIOLATIONS = """async () => (await axe.run({ preload: false, resultTypes: ["violations"] })).violations
+    .flatMap((rule) => rule.nodes.map((node) => `${rule.id}: ${node.html}: ${node.failureSummary}`))"""
+MARKUP = "<u>a&amp; \"b\" 100% #1?+.html"
+VIEWS = (("-phone", 360, "dark"), ("", 1200, "light"))
+
+
+class BrowserCase(ServeCase):
+    """:ivar page: the browser's tab.
+    :ivar url: the gateway's address.
+    """
+
+    def open_served(self, *disks, **settings):
+        """Run `dfs serve` on folders of these names, and sign in as admin."""
+        self.environment.update(settings)
+        served = self.serve(1, self.disks(*disks))
+        self.open_console(f"http://{self.address(1)}:9000")
+        return served
+
+    def open_cluster(self, servers, **settings):
+        """Run `dfs cluster up`, whose servers can be killed one by one, and sign in as admin."""
+        self.environment.update(settings)
+        self.dfs("cluster", "up", "-m", "1", "-s", str(servers))
+        self.open_console(self.document("cluster", "status")["gateway"]["url"])
+
+    def open_console(self, url):
+        chromium = shutil.which("chromium") or shutil.which("chromium-browser") or shutil.which("google-chrome")
+        self.assertTrue(chromium, "install Chromium")
+        self.assertTrue(AXE.exists(), "`make doors` installs axe-core")
+        self.url = url
+        playwright = sync_playwright().start()
+        self.addCleanup(playwright.stop)
+        browser = playwright.chromium.launch(executable_path=chromium, args=FLAGS)
+        self.addCleanup(browser.close)
+        expect.set_options(timeout=1000 * PATIENCE)
+        self.page = page = browser.new_page(viewport={"width": 1200, "height": 700})
+        self.problems = problems = []
+        page.on("pageerror", lambda error: problems.append(error.stack))
+        page.on("console", lambda line: "Content Security" in line.text and problems.append(line.text))
+        page.on("request", lambda each: each.url.startswith((url, "data:")) or problems.append(each.url))
+        self.addCleanup(self.look, "last")
+        page.goto(self.document("console")["url"])
+        self.sees("#user", "admin")
+
+    def sign_in_as(self, name, *rules):
+        """Make a user without admin rights, with rules as `--allow` takes them, and sign in as that user."""
+        login = self.document("user", "add", name, *(word for rule in rules for word in ("--allow", rule)))["login"]
+        self.press("Sign out")
+        self.answer("Secret key", login, "Sign in")
+        self.sees("#user", name)
+
+    def sees(self, where, text):
+        expect(self.page.locator(where).last).to_contain_text(text)
+
+    def press(self, name, role="button"):
+        self.page.get_by_role(role, name=name, exact=True).last.click()
+
+    def answer(self, label, text, verb):
+        self.page.get_by_label(label).last.fill(text)
+        self.press(verb)
+
+    def look(self, name):
+        """The page fits a desk and a phone, and axe-core finds no violation in light or dark.
+
+        Also, no name became markup, no script failed, and nothing was loaded from another site."""
+        page = self.page
+        if page.evaluate("typeof axe") == "undefined":
+            page.evaluate(AXE.read_text())
+        for suffix, width, scheme in VIEWS:
+            page.set_viewport_size({"width": width, "height": 700})
+            page.emulate_media(color_scheme=scheme)
+            page.evaluate("scrollTo(0, 0), new Promise(requestAnimationFrame)")
+            if folder := os.environ.get("SCREENSHOTS"):
+                page.screenshot(path=f"{folder}/{name}{suffix}.png", full_page=not page.locator("dialog").count())
+            self.assertLessEqual(page.evaluate("document.documentElement.scrollWidth"), width, name)
+            self.problems += [f"{name}{suffix}: {each}" for each in page.evaluate(VIOLATIONS)]
+        self.assertEqual(page.locator("u").count(), 0, name)
+        if name == "last":  # so that one run reports the problems of all its pages
+            self.assertEqual(self.problems, [])
