@@ -3,6 +3,9 @@
 Each node is its own host with its own disk.  The cluster key lies as a file on every server's disk and is read at each
 start, the tables are the store engine ``memory`` (it keeps what it is told to keep through the simulated disk; the
 others open real files), addresses are ``10.0.0.N:7000``.  Clients speak through :func:`dfs.client.api.connect`.
+
+With ``ClusterSettings.disks`` several chunk servers are the disks of one machine.  Each is still a host, so it can fail
+alone, but they advertise ports of one IP, ``10.1.0.N``, which the network forwards to them.
 """
 
 from __future__ import annotations
@@ -44,7 +47,10 @@ LOCAL = "/files"
 
 @frozen
 class ClusterSettings:
-    """Sizes and times (seconds) of a simulated cluster: short, so that a minute shows much."""
+    """Sizes and times (seconds) of a simulated cluster: short, so that a minute shows much.
+
+    :ivar disks: chunk servers on each machine.
+    """
 
     meta_nodes: int = 3
     chunk_servers: int = 3
@@ -71,6 +77,7 @@ class ClusterSettings:
     segments: bool = True
     keep_deleted: float = 0.0
     encrypted: bool = False
+    disks: int = 1
 
 
 class HostDown(Exception):
@@ -202,6 +209,7 @@ class SimulatedCluster:
         self.versions: dict[str, tuple[int, int]] = {}
         self.packs: dict[str, bool] = {}
         self.encrypts: dict[str, bool] = {}
+        self._addresses: dict[str, tuple[str, int]] = {}
         self.metadata_history = MetadataHistory()
         hosts = [self._server(f"meta-{n + 1}", key) for n in range(self.settings.meta_nodes)]
         self.peers = {host.name: f"{host.ip}:{PORT}" for host in hosts}
@@ -228,11 +236,24 @@ class SimulatedCluster:
         write_key_file(host.disk, KEY_FILE, key)
         return host
 
-    def add_chunk_server(self, name: str, key: bytes = b"", rack: str = "") -> SimulatedNode:
-        """Add a chunk server, which is not started yet."""
+    def add_chunk_server(self, name: str, key: bytes = b"", rack: str = "", beside: str = "") -> SimulatedNode:
+        """Add a chunk server, which is not started yet.  With ``beside`` it joins the machine of that server."""
         host = self._server(name, key or read_key_file(next(iter(self.meta.values())).host.disk, KEY_FILE))
+        address, count = (host.ip, PORT), len(self._addresses)
+        if beside or self.settings.disks > 1:
+            ip = self._addresses[beside][0] if beside else f"10.1.0.{1 + count // self.settings.disks}"
+            address = ip, PORT + count
+            self.world.network.forwarded[address] = host.ip, PORT
+        self._addresses[name] = address
         self.chunks[name] = node = SimulatedNode(host, self._chunk_builder(host, rack))
         return node
+
+    def machines(self) -> list[list[SimulatedNode]]:
+        """The chunk servers of each machine."""
+        found: dict[str, list[SimulatedNode]] = {}
+        for name, node in self.chunks.items():
+            found.setdefault(self._addresses[name][0], []).append(node)
+        return list(found.values())
 
     def relabel(self, name: str, rack: str) -> None:
         """Give a chunk server another rack label, from its next start on."""
@@ -311,7 +332,7 @@ class SimulatedCluster:
                 node=host.name,
                 data=DATA,
                 listen=f"tcp:{PORT}",
-                advertise=f"{host.ip}:{PORT}",
+                advertise="{}:{}".format(*self._addresses[host.name]),
                 meta=(*self.peers.values(), *self.joined.values()),
                 key=key,
                 rack=rack,

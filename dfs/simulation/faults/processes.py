@@ -50,10 +50,14 @@ def kill_leader(context: FaultContext) -> None:
 
 
 def kill_chunk(context: FaultContext) -> None:
-    """Stop a chunk server, while enough keep running."""
+    """Stop a chunk server, while enough keep running; or all disks of one machine."""
     nodes = list(context.cluster.chunks.values())
     up = [node for node in nodes if node.up]
-    if len(up) > max(1, len(nodes) - NEVER_DOWN_AT_ONCE):
+    if context.cluster.settings.disks > 1 and up == nodes and context.dice.chance(0.4):
+        context.note("machine off", "")
+        for node in context.dice.pick(context.cluster.machines()):
+            down(context, node)
+    elif len(up) > max(1, len(nodes) - NEVER_DOWN_AT_ONCE):
         down(context, context.dice.pick(up))
 
 

@@ -24,7 +24,7 @@ election takes two, and is never over where they take longer than the time-out (
 
 def plan_of(seed: int) -> Plan:
     """The plan that a seed draws.  Every fifth seed uses erasure coding."""
-    return with_coding(_plan_of(seed)) if seed % 5 == 4 else _plan_of(seed)
+    return with_coding(_plan_of(seed), seed) if seed % 5 == 4 else _plan_of(seed)
 
 
 def _plan_of(seed: int) -> Plan:
@@ -52,9 +52,10 @@ def _plan_of(seed: int) -> Plan:
     return evolve(plan, settings=settings, changers=changers, folder_changers=dice.pick([0, 0, 2, 0]))
 
 
-def with_coding(plan: Plan) -> Plan:
-    """The same with chunks that are large enough to be coded, and enough servers."""
+def with_coding(plan: Plan, seed: int) -> Plan:
+    """The same with chunks that are large enough to be coded, and enough servers, which often share machines."""
     settings = evolve(plan.settings, chunk_size=128 << 10, chunk_servers=max(5, plan.settings.chunk_servers))
+    settings = evolve(settings, disks=Dice(World(seed).random("disks")).pick([1, 2, 2, 3, 8]))
     return evolve(plan, settings=settings, small=False, codes=True)
 
 
@@ -65,7 +66,7 @@ def history_plan_of(seed: int) -> Plan:
 
 def coding_plan_of(seed: int) -> Plan:
     """A short run in which the scheme changes under one client.  In every other seed a folder has a past too."""
-    plan = with_coding(_short(_plan_of(seed)))
+    plan = with_coding(_short(_plan_of(seed)), seed)
     return evolve(plan, clients=1, think=0.3, past_changers=seed % 2)
 
 

@@ -88,6 +88,7 @@ class SimulatedNetwork:
     :ivar give_up: seconds until a sender whose packets are held is reset.
     :ivar keep_alive: seconds until an idle end with SO_KEEPALIVE notices that its peer is not there.
     :ivar refusing: (ip, port) pairs that refuse connections though somebody listens.
+    :ivar forwarded: where connections to an address really go.  So several hosts can share the IP of one machine.
     """
 
     def __init__(
@@ -104,6 +105,7 @@ class SimulatedNetwork:
         self.give_up = 60.0
         self.keep_alive = 60.0
         self.refusing: set[Endpoint] = set()
+        self.forwarded: dict[Endpoint, Endpoint] = {}
         self._powered: set[str] = set()
         self._listeners: dict[Endpoint, Listener] = {}
         self._sockets: dict[SimulatedSocket, None] = {}  # a dict for its order: sets differ from run to run
