@@ -76,8 +76,7 @@ class Recoding:
             for source in sources:  # one at a time, because each is as large as the chunk
                 await self._all([source], self._read)
         elif len(found := await self._all(sources, self._read)) == len(sources):
-            shards, k = [found[index] for index in sorted(found)], data_of(sources[0].index)
-            if not await self._runtime.threads.run(erasure.is_proven, shards, k, self._job.length, self._job.sha256):
+            if not await self._runtime.threads.run(is_proven, found, self._job.length, self._job.sha256):
                 raise ReplicaCorrupt(WRONG)
         if self._error is not None:
             raise self._error
@@ -216,6 +215,18 @@ async def _get(connection: IConnection, ref: ChunkRef, length: int) -> list[Bloc
 def _joined(blocks: Sequence[Block]) -> tuple[bytearray, bytes]:
     content = bytearray().join(piece for block in blocks for piece in block.pieces)
     return content, hashlib.sha256(content).digest()
+
+
+def is_proven(found: Mapping[int, Bytes], length: int, sha256: bytes) -> bool:
+    """Whether each of these shards, by index, is exactly what the chunk gives.  Raises ReplicaCorrupt."""
+    indexes = sorted(found)
+    k = data_of(indexes[0])
+    if len(indexes) < k:
+        return False
+    if position_of(indexes[-1]) == len(indexes) - 1:  # none is missing
+        return erasure.is_proven([found[index] for index in indexes], k, length, sha256)
+    made = make_pieces({index: found[index] for index in indexes[-k:]}, length, sha256, indexes)
+    return all(made[index][0] == found[index] for index in indexes)
 
 
 def make_pieces(

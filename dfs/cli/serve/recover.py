@@ -166,8 +166,7 @@ async def _go_on(machine: Machine, others: list[Status], runtime: Runtime) -> st
     return (
         f"{done} This member last wrote at {datetime.fromtimestamp(written).astimezone():%Y-%m-%d %H:%M:%S %Z}. "
         "Changes from about then on may be missing: uploads, deletions, renames, and changes of users and keys. "
-        "`dfs fsck` names the files whose bytes were on the lost disks only, and older files that were erasure-coded "
-        "after that time; doc/serve.md says how to get those back."
+        "`dfs fsck` names the files whose bytes were on the lost disks only."
     )
 
 

@@ -16,7 +16,7 @@ from dfs.metaserver.apply.uploads import NO_HASH, mark_garbage
 from dfs.metaserver.tables.records import MAX_NODES_OF_A_CHUNK, ChunkRecord, ReplicaRecord, UploadRecord
 from dfs.metaserver.tables.transaction import SparePiece, Transaction
 from dfs.protocol.messages import AddReplicas, ChunkCommit, CommitChunks, CommitOutcome, CommitOutcomes, DurableReplica
-from dfs.protocol.redundancy import chunk_of, is_shard
+from dfs.protocol.redundancy import chunk_of, is_piece_of, is_shard, piece_length
 from dfs.protocol.values import Generation, may_delete
 
 
@@ -140,7 +140,8 @@ def add(state: Transaction, command: AddReplicas) -> Changed:
     noted, so that the order to delete reaches it as well."""
     count = 0
     for item in command.replicas:
-        chunk = state.chunk(item.file_id, item.index) or _mark_garbage_abandoned(state, item)
+        chunk = state.chunk(item.file_id, item.index) or unrecorded_shard(state, item)
+        chunk = chunk or _mark_garbage_abandoned(state, item)
         if chunk is None:
             continue
         replication = wanted(state, item.file_id, item.index)
@@ -153,6 +154,24 @@ def add(state: Transaction, command: AddReplicas) -> Changed:
         elif replication is None or not chunk.committed:
             _note_tried(state, item, chunk)
     return Changed(count)
+
+
+def blank_shard(chunk: ChunkRecord, index: int) -> ChunkRecord:
+    """The record of a shard that no node has reported yet."""
+    return ChunkRecord(chunk.generation, chunk.epoch, False, piece_length(index, chunk.length), NO_HASH, (), ())
+
+
+def unrecorded_shard(state: Transaction, item: ChunkCommit) -> ChunkRecord | None:
+    """A record for a shard that has none, if it fits a committed chunk.  The log entries that made it may have been
+    lost, and it may be all that is left of the chunk.  It counts for nothing until it has passed a proof."""
+    index = chunk_of(item.index)
+    if not is_shard(item.index) or not is_piece_of(item.index, index) or not state.has_level(5):
+        return None
+    chunk = state.chunk(item.file_id, index)
+    if chunk is None or not chunk.committed:
+        return None
+    blank = blank_shard(chunk, item.index)
+    return blank if (blank.generation, blank.length) == (item.generation, item.length) else None
 
 
 def _mark_garbage_abandoned(state: Transaction, item: ChunkCommit) -> ChunkRecord | None:

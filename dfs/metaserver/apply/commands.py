@@ -359,6 +359,16 @@ class SwitchScheme:
 
 
 @frozen
+class AdoptScheme:
+    """The scheme in force cannot be read.  These pieces of another one were read and give the committed bytes."""
+
+    file_id: U64
+    index: U32
+    scheme: Scheme
+    pieces: PlacedPieces
+
+
+@frozen
 class ForgetReplicas:
     """Strike off, of a node that is to be forgotten, what is whole without it."""
 

@@ -8,6 +8,9 @@
 
 Any step may be the last.  SwitchScheme is the only way in which pieces of another scheme are retired.  It is also used,
 with the scheme that is in force already, for a piece that turns up later.
+
+AdoptScheme is for a chunk that cannot be read in its scheme in force, while enough pieces of another one are recorded.
+That happens when the metadata has lost the log entries of a conversion.  It needs a proof too, and retires nothing.
 """
 
 from __future__ import annotations
@@ -18,14 +21,13 @@ from attrs import evolve
 
 from dfs.metaserver.apply import settings
 from dfs.metaserver.apply.answers import Changed
-from dfs.metaserver.apply.chunks import tried_with, wanted
-from dfs.metaserver.apply.commands import BeginPieces, SetCopies, SwitchScheme
+from dfs.metaserver.apply.chunks import blank_shard, tried_with, wanted
+from dfs.metaserver.apply.commands import AdoptScheme, BeginPieces, PlacedPiece, SetCopies, SwitchScheme
 from dfs.metaserver.apply.trims import stays, take_off
-from dfs.metaserver.apply.uploads import NO_HASH
 from dfs.metaserver.tables.records import ChunkRecord
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.messages import Done, SetPolicy
-from dfs.protocol.redundancy import Scheme, is_piece_of, is_shard, piece_length
+from dfs.protocol.redundancy import Scheme, is_piece_of, is_shard
 from dfs.protocol.values import CopiesChosenBy, FileSpec
 
 
@@ -58,8 +60,7 @@ def begin(state: Transaction, command: BeginPieces) -> Changed:
     if chunk is None or not all(is_piece_of(each.index, command.index) for each in command.pieces):
         return Changed(0)
     for piece in command.pieces:
-        length = piece_length(piece.index, chunk.length)
-        blank = ChunkRecord(chunk.generation, chunk.epoch, False, length, NO_HASH, (), ())
+        blank = blank_shard(chunk, piece.index)
         record = state.chunk(file_id, piece.index) or blank
         is_held = record.committed and record.nodes
         if is_shard(piece.index) and not is_held and not wanted(state, file_id, piece.index):
@@ -92,6 +93,33 @@ def switch(state: Transaction, command: SwitchScheme) -> Changed:
             for node in record.nodes if record.committed else ():
                 take_off(state, node, file_id, index)
     return Changed(1)
+
+
+def adopt(state: Transaction, command: AdoptScheme) -> Changed:
+    """Changed(0) if the proof does not hold any more.  Repair makes the pieces that are missing."""
+    file_id, scheme = command.file_id, command.scheme
+    scheme.check()
+    chunk, file = _living(state, file_id, command.index), state.file(file_id)
+    kept, proven = scheme.indexes(command.index), {piece.index for piece in command.pieces}
+    if chunk is None or file is None or len(proven) < scheme.data or not proven <= set(kept):
+        return Changed(0)
+    if not all(_is_recorded(state, file_id, piece) for piece in command.pieces):
+        return Changed(0)
+    chunk = evolve(chunk, scheme=scheme if scheme.is_coded else None)
+    state.put_chunk(file_id, command.index, chunk)
+    for index in sorted({command.index, *kept, *state.shards(file_id, command.index)}):
+        record = state.chunk(file_id, index)
+        if record is None or (is_shard(index) and index in kept and not record.nodes):  # its hash was never proven
+            record = evolve(blank_shard(chunk, index), tried=record.tried if record else ())
+            state.put_chunk(file_id, index, record)
+        count = chunk.wants(command.index, index, file.replication)
+        state.put_short(file_id, index, len(record.nodes), count, may_be_dead=bool(count))
+    return Changed(1)
+
+
+def _is_recorded(state: Transaction, file_id: int, piece: PlacedPiece) -> bool:
+    replica = state.replica(piece.node, file_id, piece.index)
+    return replica is not None and replica.number == piece.number
 
 
 def _living(state: Transaction, file_id: int, index: int) -> ChunkRecord | None:

@@ -153,6 +153,7 @@ COMMANDS: dict[int, Row] = {
     161: Row(c.SetCopies, 5, shards.set_copies),
     162: Row(c.BeginPieces, 5, shards.begin),
     163: Row(c.SwitchScheme, 5, shards.switch),
+    170: Row(c.AdoptScheme, 5, shards.adopt),
     180: Row(m.SetPublic, 5, users.set_public),
     200: Row(m.ChangeNotifyTarget, 5, notify.change_target),
 }

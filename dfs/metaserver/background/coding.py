@@ -11,6 +11,9 @@ then goes through these steps, of which any may be the last (dfs.metaserver.appl
 
 A leader that finds retired pieces which it did not retire itself begins with step 3.  Repair comes first: no chunk is
 begun while another one lacks a piece that it could get.
+
+Only a chunk that cannot be read at all comes before repair.  If enough pieces of another scheme are recorded, they are
+proven and adopted as they are.
 """
 
 from __future__ import annotations
@@ -26,6 +29,7 @@ from twisted.logger import Logger
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import (
     MAX_MOVES,
+    AdoptScheme,
     BeginPieces,
     Place,
     PlacedPiece,
@@ -83,12 +87,27 @@ async def round(leader: Leader) -> bool:
         state.round(services.seconds(), set(filter(leader.is_alive, services.roster.numbers())))
     state.begin_walk_if_due(now := services.seconds())
     alive = filter(leader.is_alive, services.roster.numbers())
-    if not (state.walk or state.waiting or state.new_files) or not leader.inventories.is_settled(alive, now):
+    has_work = state.walk or state.waiting or state.new_files or state.doubtful or state.urgent
+    if not has_work or not leader.inventories.is_settled(alive, now):
         return False
+    await _settle_doubts(leader)
     has_more = await _find(leader)
-    if state.waiting and leader.active and not leader.copies.is_short():
+    if (state.waiting or state.urgent) and leader.active:
         _begin(leader)
-    return has_more
+    return has_more or bool(state.doubtful)
+
+
+async def _settle_doubts(leader: Leader) -> None:
+    state = leader.conversions
+    views = _nodes(leader).views if state.doubtful else {}
+    for _ in range(min(NEW_FILES, len(state.doubtful))):
+        key, _ = state.doubtful.popitem(last=False)
+        if (chunk := await leader.services.database.look(conversions.pieces, *key)) is None:
+            continue
+        if conversion.substitute(chunk, views):
+            state.hurry(key)
+        elif conversion.has_leftovers(chunk, leader.may_delete):
+            state.offer(key)
 
 
 async def _find(leader: Leader) -> bool:
@@ -132,6 +151,8 @@ async def _take(leader: Leader, found: Walked) -> None:
     nodes = _nodes(leader) if found.due else Nodes({}, {})
     blocked = {goal for goal in {due.goal for due in found.due} if not nodes.can_hold(goal)}
     for due in found.due:
+        if due.has_spare_pieces:
+            state.doubt(due.key)
         if due.length and due.goal in blocked:
             state.failed(due.key, due.length, _too_few(due.goal))
         elif not state.offer(due.key, due.length):
@@ -143,9 +164,11 @@ def _begin(leader: Leader) -> None:
     is_short = sum(view.free for view in views) < SHORT_OF_SPACE * sum(view.total for view in views)
     share = len(views) / (YIELD if any(view.clients for view in views) and not is_short else 1)
     room = share * BYTES_A_NODE - sum(state.running.values())
-    for _ in range(min(len(state.waiting), min(MOST_CHUNKS, int(share * CHUNKS_A_NODE)) - len(state.running))):
-        key, length = state.waiting.popitem(last=False)
-        state.running[key] = length
+    is_repairing = leader.copies.is_short()
+    for _ in range(min(MOST_CHUNKS, int(share * CHUNKS_A_NODE)) - len(state.running)):
+        if (key := state.take(is_repairing)) is None:
+            break
+        length = state.running[key]
         Deferred.fromCoroutine(_convert(leader, key))  # type: ignore[unused-awaitable]  # it raises nothing
         if (room := room - length) <= 0:
             break
@@ -190,6 +213,9 @@ class Conversion:
         for tries_left in reversed(range(TRIES + 1)):
             if (chunk := await self._read()) is None:
                 return
+            if found := conversion.substitute(chunk, _nodes(self._leader).views):
+                await self._adopt(chunk, *found)
+                return
             if chunk.goal.scheme == chunk.scheme:
                 if conversion.has_leftovers(chunk, self._leader.may_delete):
                     await self._switch(chunk, Policy(chunk.scheme, chunk.scheme.pieces))
@@ -218,7 +244,7 @@ class Conversion:
                 await self._switch(chunk, Policy(chunk.scheme, chunk.scheme.pieces))
             raise Blocked(_too_few(chunk.goal))
         sources = conversion.sources(chunk, nodes.views)
-        if len({index for index, _ in sources}) < chunk.scheme.data:
+        if not conversion.is_readable(chunk, nodes.views):
             raise Blocked("a chunk cannot be read; `dfs fsck` names it")
         writer = self._writer = self._least_busy([node for _, node in sources], lambda node: node in self._avoid)
         length = piece_length(targets[0].index, chunk.chunk.length)
@@ -259,6 +285,17 @@ class Conversion:
         if goal.scheme != chunk.scheme:
             leader.activity.add(EventKind.COPIED, 0, chunk.chunk.length, f"converted to {goal.scheme}")
         await self._remove_retired(goal.scheme, pieces)
+
+    async def _adopt(self, chunk: Pieces, scheme: Scheme, pieces: Sequence[PlacedPiece]) -> None:
+        """Prove pieces that are not a whole scheme, and put it into force.  A later walk finds what is left to do."""
+        prover = self._least_busy([piece.node for piece in pieces], lambda _: False)
+        result = await self._recode(prover, chunk, Recode(self._to_read(chunk, [(p.index, p.node) for p in pieces])))
+        if failure := self._failure(prover, result):
+            raise Blocked(failure)
+        if not (await self._database.propose(AdoptScheme(*self._key, scheme, tuple(pieces)), Changed)).count:
+            raise Blocked("a piece was lost or moved before it came into force")
+        self._state.is_incomplete = True
+        self._leader.activity.add(EventKind.COPIED, 0, chunk.chunk.length, "recovered from pieces of another scheme")
 
     async def _discard(self, chunk: Pieces, scheme: Scheme, why: str) -> None:
         """Each shard is as it was written, but together they are wrong.  New ones are removed, and made again later."""

@@ -74,7 +74,7 @@ async def _happened(leader: Leader, event: Event) -> None:
         case UploadBegan():
             leader.leases.began(event.file_id, event.epoch, leader.now_ms())
         case SparePiece():
-            leader.conversions.offer((event.file_id, event.index))
+            leader.conversions.doubt((event.file_id, event.index))
         case UploadCommitted():
             leader.conversions.file_committed(event.file_id, leader.services.seconds())
             leader.leases.ended(event.file_id)

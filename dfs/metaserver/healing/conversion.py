@@ -14,7 +14,7 @@ from dfs.metaserver.apply.commands import PlacedPiece
 from dfs.metaserver.placement.policy import NodePool, NodeView, has_room, size_for
 from dfs.metaserver.tables.conversions import Pieces
 from dfs.metaserver.tables.records import RetiredRecord
-from dfs.protocol.redundancy import Policy, piece_length
+from dfs.protocol.redundancy import MAX_PARITY, Policy, Scheme, data_of, piece_length, position_of
 from dfs.protocol.values import NodeState
 
 
@@ -93,6 +93,29 @@ def sources(chunk: Pieces, views: Mapping[int, NodeView]) -> list[tuple[int, int
     """(index, node) of the pieces of the scheme in force."""
     indexes = dict.fromkeys(chunk.scheme.indexes(chunk.index))
     return by_health(((index, node) for index in indexes for node in chunk.by_index[index].numbers), views)
+
+
+def is_readable(chunk: Pieces, views: Mapping[int, NodeView]) -> bool:
+    return len({index for index, _ in sources(chunk, views)}) >= chunk.scheme.data
+
+
+def substitute(chunk: Pieces, views: Mapping[int, NodeView]) -> tuple[Scheme, list[PlacedPiece]] | None:
+    """For a chunk that cannot be read: another scheme of which enough pieces are recorded, and those pieces."""
+    if is_readable(chunk, views):
+        return None
+    forms: dict[int, list[PlacedPiece]] = {}
+    for index, piece in chunk.by_index.items():
+        if position_of(index) < data_of(index) + min(data_of(index), MAX_PARITY):
+            for _, node in by_health(((index, node) for node in piece.numbers), views)[:1]:
+                forms.setdefault(data_of(index), []).append(PlacedPiece(index, node, piece.numbers[node]))
+    data = max(forms, key=lambda data: len(forms[data]) - data, default=0)
+    if not data or len(forms[data]) < data:
+        return None
+    if data == 1:
+        return Scheme.copies(1), forms[data]
+    # An index does not say how many parity shards there were, and the last ones may be lost.
+    likely = chunk.goal.scheme.parity if chunk.goal.scheme.data == data else min(2, len(views) - data)
+    return Scheme(data, max(1, likely, position_of(forms[data][-1].index) + 1 - data)), forms[data]
 
 
 def retired(chunk: Pieces) -> list[tuple[int, int, RetiredRecord]]:

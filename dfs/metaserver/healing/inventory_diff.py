@@ -4,7 +4,8 @@ An inventory "as of n" proves absence only of what was recorded under a number a
 not recorded is added where it is the committed generation, length and SHA-256; of an ended file, so that it is
 deleted; what metadata does not know at all, and what another history stored under a file id of this one, is counted and
 left alone.  What this history has not issued yet proves that metadata was put back to an older state.
-Bytes under a reserved id wait for their commit, or are added to be deleted once the id is abandoned.
+Bytes under a reserved id wait for their commit, or are added to be deleted once the id is abandoned.  A shard without a
+record is added if it fits a committed chunk, because the log entries of its conversion may have been lost.
 """
 
 from __future__ import annotations
@@ -12,6 +13,7 @@ from __future__ import annotations
 from attrs import frozen
 
 from dfs.kv.interfaces import IKeyValueStore
+from dfs.metaserver.apply.chunks import unrecorded_shard
 from dfs.metaserver.apply.commands import Lost
 from dfs.metaserver.apply.ranges import Unused, unused
 from dfs.metaserver.healing.stale import is_stale
@@ -108,6 +110,11 @@ def _found(
     found, unknown, state = [], 0, Transaction.for_reading(store)
     for (file_id, index), replicas in held.items():
         chunk = queries.chunk(store, file_id, index)
+        if chunk is None and is_shard(index):
+            fitting = [told for each in replicas if unrecorded_shard(state, told := _told(node, each))]
+            found += fitting
+            unknown += len(replicas) - len(fitting)
+            continue
         if chunk is None:
             kinds = [None if index else unused(state, file_id, each.generation) for each in replicas]
             found += [_told(node, each) for each, kind in zip(replicas, kinds, strict=True) if kind is Unused.ABANDONED]

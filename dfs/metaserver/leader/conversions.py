@@ -37,6 +37,8 @@ class Walk:
 @define
 class Conversions:
     """:ivar waiting, running: chunks, with the bytes that are to be converted.
+    :ivar doubtful: chunks that may be unreadable although pieces of another scheme could give them.
+    :ivar urgent: those for which that is so.  They come first, even before repair.
     :ivar new_files: when each is due, and the chunk at which to go on.
     :ivar has_policies: whether any folder has one; None until that was read.
     :ivar walk, last_walk: the one that is under way, and the last that ended.
@@ -48,6 +50,8 @@ class Conversions:
     next_job: int
     waiting: OrderedDict[Key, int] = field(factory=OrderedDict)
     running: dict[Key, int] = field(factory=dict)
+    doubtful: OrderedDict[Key, None] = field(factory=OrderedDict)
+    urgent: OrderedDict[Key, None] = field(factory=OrderedDict)
     new_files: deque[tuple[float, Key]] = field(factory=deque)
     has_policies: bool | None = None
     walk: Walk | None = None
@@ -71,6 +75,27 @@ class Conversions:
             return False
         queue[key] = max(length, queue.get(key, 0))
         return True
+
+    def doubt(self, key: Key) -> None:
+        """The chunk is lost, or has a piece that it does not need."""
+        if len(self.doubtful) >= MAX_WAITING:
+            self.is_incomplete = True
+        elif key not in self.running:
+            self.doubtful[key] = None
+
+    def hurry(self, key: Key) -> None:
+        if key not in self.running and len(self.urgent) < MAX_WAITING:
+            self.urgent[key] = None
+
+    def take(self, is_repairing: bool) -> Key | None:
+        """The next chunk to be converted.  It counts as running from now on."""
+        while queue := self.urgent or (None if is_repairing else self.waiting):
+            key = next(iter(queue))
+            self.urgent.pop(key, None)
+            if key not in self.running:
+                self.running[key] = self.waiting.pop(key, 0)
+                return key
+        return None
 
     def file_committed(self, file_id: int, now: float) -> None:
         if self.has_policies and len(self.new_files) < MAX_WAITING:

@@ -17,6 +17,7 @@ from dfs.metaserver.cluster.roster import Opinions
 from dfs.metaserver.cluster.state_check import StateCheck
 from dfs.metaserver.database import Cached
 from dfs.metaserver.healing.balance import Balance, Load
+from dfs.metaserver.healing.choice import LOST
 from dfs.metaserver.healing.collector import Collector
 from dfs.metaserver.healing.drains import Removals
 from dfs.metaserver.healing.planner import AHEAD, Planner
@@ -42,6 +43,7 @@ from dfs.metaserver.tables.records import NodeAdminRecord
 from dfs.protocol.errors import NotReady, Unavailable
 from dfs.protocol.messages import FolderPolicy, Job, JobKind, PieceOrder
 from dfs.protocol.messages.chunks import MAX_PIECES
+from dfs.protocol.redundancy import chunk_of
 from dfs.protocol.security.keys import Spread
 from dfs.protocol.values import GrantKind, NodeState
 
@@ -85,7 +87,7 @@ class Leader:
         self.conversions = Conversions(first_job(term, JobKind.COPY) + (1 << 29))
         self.removals = Removals()
         self.copies.on_surplus = self.trims.offer
-        self.copies.on_unplaceable = self.activity.unplaceable
+        self.copies.on_unplaceable = self._unplaceable
         self.head = Cached(services.database, queries.head)
         self.care = Cached(services.database, eventlog.care)
         database, peers, members = services.database, services.peers, services.members
@@ -226,6 +228,11 @@ class Leader:
         for number in self.services.roster.numbers():
             if self.state(number) is not self._states.get(number):
                 self.node_changed(number)
+
+    def _unplaceable(self, chunk: queries.ChunkCopies, reason: str) -> None:
+        self.activity.unplaceable(chunk, reason)
+        if reason == LOST:
+            self.conversions.doubt((chunk.file_id, chunk_of(chunk.index)))
 
     def _job_expired(self, job: Job) -> None:
         """Nobody took the job: it failed."""

@@ -96,6 +96,7 @@ class Due:
     key: Key
     length: int
     goal: Policy
+    has_spare_pieces: bool
 
 
 @define
@@ -126,10 +127,9 @@ def walk(store: IKeyValueStore, start: Key, is_one_file: bool) -> Walked:
         for index, chunk in queries.chunks_page(store, file_id, first, last - first) if first < last else ():
             rows -= 1
             goal, scheme = goal_of(file, index, chunk, policy), chunk.scheme or Scheme.copies(file.replication)
-            if goal.scheme != scheme:
-                found.due.append(Due((file_id, index), chunk.length, goal))
-            elif _has_spare_pieces(store, file_id, index, chunk):
-                found.due.append(Due((file_id, index), 0, goal))
+            length = chunk.length if goal.scheme != scheme else 0
+            if (has_spare := _has_spare_pieces(store, file_id, index, chunk)) or length:
+                found.due.append(Due((file_id, index), length, goal, has_spare))
         if 0 < last < file.count:
             found.next = file_id, last
             break

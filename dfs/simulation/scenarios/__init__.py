@@ -20,6 +20,7 @@
     history.py       undo, snapshots, versions and locks (S52 to S55)
     keys.py          tickets and grants expire, keys are revoked and rotated (S43)
     coding.py        erasure coding (S60 to S64)
+    conversions.py   conversions that are interrupted, forgotten, or short of room (S63, S65)
     clients.py       clients, and strangers who pretend to be some (S40 to S48)
 """
 
@@ -30,6 +31,7 @@ from dfs.simulation.scenarios import (
     coding,
     collection,
     consensus,
+    conversions,
     damage,
     failing_disks,
     history,
@@ -66,6 +68,7 @@ ALL: tuple[Scenario, ...] = (
     *small_files.SCENARIOS,
     *history.SCENARIOS,
     *coding.SCENARIOS,
+    *conversions.SCENARIOS,
 )
 
 SCENARIOS: dict[str, tuple[Scenario, ...]] = {

@@ -5,7 +5,7 @@ from random import Random
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.chunkserver.jobs.recode import make_pieces
+from dfs.chunkserver.jobs.recode import is_proven, make_pieces
 from dfs.protocol.errors import ReplicaCorrupt
 from dfs.protocol.redundancy import Scheme
 
@@ -29,3 +29,10 @@ class MakePiecesTests(SynchronousTestCase):
         """Nothing is made from shards that do not give the committed hash (S62)."""
         found = {index: self.made[index][0] for index in INDEXES[1:4]} | {INDEXES[3]: bytes(334)}
         self.assertRaises(ReplicaCorrupt, make_pieces, found, *KNOWN, [INDEXES[0]])
+
+    def test_proof_with_gaps(self):
+        """Any three shards or more pass a proof, unless one of them is wrong (S65)."""
+        shards = {index: self.made[index][0] for index in INDEXES if index != INDEXES[1]}
+        self.assertTrue(is_proven(shards, *KNOWN))
+        self.assertFalse(is_proven(shards | {INDEXES[0]: bytes(334)}, *KNOWN))
+        self.assertFalse(is_proven({index: shards[index] for index in INDEXES[3:]}, *KNOWN))

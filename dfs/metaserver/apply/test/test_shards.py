@@ -47,6 +47,20 @@ class CodingCase(SynchronousTestCase):
         self.assertEqual((self.switch(pieces), self.record(0).scheme, len(self.record(0).nodes)), (0, None, 3))
 
 
+class AdoptionTests(CodingCase):
+    def test_unrecorded_shards(self):
+        """Unknown shards are recorded if they fit their chunk.  K of them are adopted, and nothing is retired (S65)."""
+        first, wrong, _, last = CODE.indexes(0)
+        pieces = self.add(first, 5, CHUNK // 2), self.add(last, 6, CHUNK // 2)
+        self.add(wrong, 7, CHUNK // 3)
+        self.assertEqual((self.record(last).nodes, self.record(wrong)), ((6,), None))
+        outdated = (pieces[0], c.PlacedPiece(last, 6, 9))
+        for given, count in ((pieces[:1] * 2, 0), (outdated, 0), (pieces, 1)):
+            self.assertEqual(self.bench.do(c.AdoptScheme(self.file_id, 0, CODE, given)).count, count)
+        self.assertEqual((self.record(0).scheme, self.record(0).nodes), (CODE, (1, 2, 3)))
+        self.assertEqual([index for _, index in queries.short_page(self.store)], list(CODE.indexes(0)[1:3]))
+
+
 class SwitchTests(CodingCase):
     def test_switch(self):
         """Shards count for nothing before the switch; with it the copies are retired (S63)."""

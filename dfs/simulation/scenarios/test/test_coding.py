@@ -43,3 +43,15 @@ class CodingScenarios(ScenarioCase):
         self.patch(erasure, "encode", wrongly)
         self.play("S63", "a folder is coded")
         self.assertEqual(len(spoilt), 2)
+
+    def test_lost_log_entries(self):
+        """A chunk is recovered from four shards that the metadata has never heard of (S65)."""
+        self.play("S65", "coding is forgotten")
+
+    def test_lost_way_back(self):
+        """A chunk that is recorded as coded is recovered from a copy (S65)."""
+        self.play("S65", "the way back is forgotten")
+
+    def test_lost_change_of_scheme(self):
+        """A chunk is recovered from shards of a scheme that no policy names (S65)."""
+        self.play("S65", "a change of scheme is forgotten")
