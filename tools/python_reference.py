@@ -10,7 +10,7 @@ from typing import Any
 
 import attrs
 
-from dfs.client import aio, api, blocking, errors, history, many, results
+from dfs.client import aio, api, blocking, errors, history, many, mirrors, results
 from dfs.client.output_file import OutputFile
 from dfs.client.progress import Progress
 from dfs.client.reactor_thread import Calls
@@ -23,6 +23,7 @@ from dfs.protocol.values import Lock, Properties
 PAGE = Path(__file__).resolve().parent.parent / "doc" / "python.md"
 VALUES: tuple[type, ...] = (FileInfo, Properties, Source)
 VALUES += (results.UploadResult, results.DownloadResult, Progress, many.Pair, many.Ended, FileEvent)
+VALUES += (mirrors.MirrorStatus,)
 VALUES += (m.Moment, history.Difference, history.UndoResult, m.Snapshot, m.Schedule, m.Version, Lock, m.Locking)
 HEAD = """# Python reference
 

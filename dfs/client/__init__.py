@@ -16,6 +16,7 @@ What these are made of:
 - :mod:`~dfs.client.history`, :mod:`~dfs.client.versions`: the past of folders; S3 versions and locks;
   :mod:`~dfs.client.times` reads times as people type them;
 - :mod:`~dfs.client.watch`: follows the changes of a folder;
+- :mod:`~dfs.client.mirrors`: copies of top folders in other places;
 - :mod:`~dfs.client.multipart`: files made of parts: multipart uploads, copies, compositions;
   :mod:`~dfs.client.recipes` stores what a rebuild needs to know of them;
 - :mod:`~dfs.client.admin`: what operators ask for: nodes, members, checks, rebuilding;

@@ -215,6 +215,7 @@ class AsyncioClient:
     folders = part(api.Client.folders)
     history = part(api.Client.history)
     versions = part(api.Client.versions)
+    mirrors = part(api.Client.mirrors)
     multipart = part(api.Client.multipart)
     trees = part(api.Client.trees)
     users = part(api.Client.users)

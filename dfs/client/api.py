@@ -48,6 +48,7 @@ from dfs.client.download.short_circuit import ShortCircuit
 from dfs.client.errors import BadRequest
 from dfs.client.folders import Folder, Folders, matching, one_level
 from dfs.client.history import History, view_of
+from dfs.client.mirrors import Mirrors
 from dfs.client.multipart import Multipart, condition
 from dfs.client.names import check_name, check_parallel
 from dfs.client.progress import Meter, Observer
@@ -397,6 +398,11 @@ class Client:
     def versions(self) -> Versions:
         """S3 versions and object lock."""
         return Versions(self._context)
+
+    @property
+    def mirrors(self) -> Mirrors:
+        """Copies of top folders in other places, and their lag."""
+        return Mirrors(self._context)
 
     async def cluster_time_ms(self) -> int:
         """The cluster's own clock in milliseconds.  Expiry times and events refer to it."""

@@ -65,6 +65,20 @@ def redundancy_lines(document: dict[str, Any]) -> list[str]:
     return [f"stored  {'; '.join(parts)}"] if schemes or is_better else []
 
 
+def mirror_line(mirror: dict[str, Any]) -> str:
+    """How far a mirror is, and what is in its way."""
+    lag = format_duration(mirror["lag_seconds"])
+    parts = ["current" if mirror["state"] == "current" else f"{lag} behind"]
+    if mirror["copied_up_to_ms"] is None:
+        parts = [f"added {lag} ago, " + ("in its first round" if mirror["target"] else "has not run yet")]
+    if mirror["refused"]:
+        parts.append(f"{count(mirror['refused'], 'name')} refused")
+    if mirror["held_deletes"]:
+        parts.append(f"{count(mirror['held_deletes'], 'delete')} held back")
+    where = mirror["folder"] + (f" to {mirror['target']}" if mirror["target"] else "")
+    return printable(f"{mirror['name']} ({where}): " + "; ".join(filter(None, (*parts, mirror["problem"]))))
+
+
 def leader_line(document: dict[str, Any]) -> str:
     """Who leads; one that others name and that cannot be reached from here is no election."""
     leads = document["leader"]
@@ -119,6 +133,7 @@ def show(document: dict[str, Any]) -> str:
         f"files   {document['files']}, {format_size(document['bytes'])}",
         f"repair  {repair(document)}",
         *redundancy_lines(document),
+        *(f"mirror  {mirror_line(each)}" for each in document.get("mirrors", ())),
     ]
     if document.get("protected") is not None:
         lines.append(f"access  protected; you are {document['user']}" if document["protected"] else f"access  {OPEN}")

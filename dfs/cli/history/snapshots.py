@@ -37,7 +37,8 @@ def schedules_document(schedules: Sequence[Schedule]) -> list[dict[str, float]]:
 
 
 def _document(snapshot: Snapshot) -> dict[str, Any]:
-    return {"label": snapshot.label, "time": utc_time(snapshot.wall_ms), "lock": lock_document(snapshot.lock)}
+    found = {"label": snapshot.label, "time": utc_time(snapshot.wall_ms), "lock": lock_document(snapshot.lock)}
+    return found | ({"mirror": snapshot.mirror} if snapshot.mirror else {})
 
 
 async def create(client: Client, options: argparse.Namespace, runtime: Runtime) -> int:

@@ -76,7 +76,9 @@ async def drop(client: Client, options: argparse.Namespace, runtime: Runtime) ->
     await confirm(options, runtime, f"this ends for good {lost}")
     locked = await client.history.drop(folder, "now" if is_now else moment)
     lines = [f"dropped the history of {name} before {before}"]
-    lines += [f"  the snapshot {printable(each.label)} stays: {lock_text(each.lock)}" for each in locked]
+    for each in locked:
+        reason = f"it belongs to the mirror {each.mirror}" if each.mirror else lock_text(each.lock)
+        lines.append(f"  the snapshot {printable(each.label)} stays: {reason}")
     if (await client.folders.info(folder)).past.versions:
         lines.append("  S3 versions stay; `dfs expire --versions-after` removes them")
     labels = [each.label for each in locked]

@@ -35,6 +35,11 @@ BUCKET_FIGURES = (
     ("files", "files", "Files in it."),
     ("quota", "quota_bytes", "Bytes that it may hold."),
 )
+MIRROR_FIGURES = (
+    ("lag_seconds", "lag_seconds", "Age of the oldest change that the mirror has not copied."),
+    ("refused", "refused_files", "Names that it could not copy or delete."),
+    ("held_deletes", "held_deletes", "Deletes that wait for `dfs mirror confirm`."),
+)
 UPPER_ENDS = (*map(str, BOUNDS), "+Inf")
 ESCAPES = str.maketrans({"\\": r"\\", '"': r"\"", "\n": r"\n"})
 Labels = Mapping[str, str]
@@ -96,6 +101,7 @@ def exposition(snapshot: Snapshot | None) -> str:
         families += [*_cluster(document), *_members(document["meta"]), *_servers(document["chunk_servers"])]
         families.append(_disks(document))
         families += _buckets(snapshot.buckets)
+        families += _mirrors(document.get("mirrors", ()))
         for role, servers in snapshot.servers.items():
             families += _data_path(role, servers)
     return "".join(family.text() for family in families)
@@ -155,6 +161,12 @@ def _buckets(buckets: Sequence[Usage]) -> Iterable[Family]:
     for key, name, text in BUCKET_FIGURES:
         samples = ((labels, getattr(usage, key)) for labels, usage in labelled)
         yield Family(f"bucket_{name}", text, tuple(each for each in samples if each[1] is not None))
+
+
+def _mirrors(mirrors: Sequence[Mapping[str, Any]]) -> Iterable[Family]:
+    labelled = [({"mirror": each["name"], "bucket": each["folder"].removesuffix("/")}, each) for each in mirrors]
+    for key, name, text in MIRROR_FIGURES:
+        yield Family(f"mirror_{name}", text, tuple((labels, each[key]) for labels, each in labelled))
 
 
 def _data_path(role: str, servers: Mapping[str, Metrics]) -> Iterable[Family | Histograms]:

@@ -12,12 +12,14 @@ from contextlib import suppress
 from types import MappingProxyType
 from typing import Any, TypeVar, cast
 
+from attrs import asdict
 from twisted.internet.defer import Deferred, DeferredList
 
 from dfs.client import logins
 from dfs.client.concurrency import at_most, cancellable
 from dfs.client.context.login import with_login
 from dfs.client.errors import DFSError, PermissionDenied, Unavailable
+from dfs.client.mirrors import status_of
 from dfs.protocol.connecting.dial import connect
 from dfs.protocol.connecting.leader import LeaderCaller
 from dfs.protocol.errors import InternalError, UnknownRequest
@@ -31,6 +33,8 @@ from dfs.protocol.messages import (
     GetCoding,
     GetRedundancy,
     GetStatus,
+    ListMirrors,
+    MirrorList,
     Redundancy,
     Status,
 )
@@ -294,6 +298,9 @@ def status(runtime: Runtime, addresses: list[str], via: Via = None) -> Deferred[
         with suppress(DFSError):  # it ceased to lead, is of an older version, or tells only administrators
             document = with_redundancy(document, await ask(runtime, leading[0], GetRedundancy(), Redundancy, via))
             document["redundancy"] = schemes(await ask(runtime, leading[0], GetCoding(), Coding, via))
+        with suppress(DFSError):
+            mirrors = (await ask(runtime, leading[0], ListMirrors(), MirrorList, via)).mirrors
+            document["mirrors"] = [asdict(status_of(each)) for each in mirrors]
         return document
 
     return Deferred.fromCoroutine(run())

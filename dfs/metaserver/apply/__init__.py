@@ -15,6 +15,7 @@ The rules, by what they are about; each gets a Transaction and a command, and re
     files rename trash folders                copies and properties; renames; deletes and restores; removal and expiry
     names past extents                        the one place where names change; files without a name; shared bytes
     snapshots versions locks feed             the past of a folder
+    mirrors                                   how far a copy in another place is
     quota settings                            what holds for a top folder
     chunks shards trims garbage               replicas, and the shards of coded chunks
     nodes users events clock history rebuild  the cluster

@@ -33,6 +33,7 @@ from dfs.protocol.messages import (
     UploadsGranted,
 )
 from dfs.protocol.messages.history import Snapshot, Version
+from dfs.protocol.messages.mirrors import Mirror
 
 LEASE_MS = 60_000  # a lease says that a writer is alive
 
@@ -117,6 +118,7 @@ BY_CODE: dict[int, type[Any]] = {
     121: ReservedAborted,
     130: Snapshot,
     131: Version,
+    132: Mirror,
 }
 
 FORMS: Forms = {

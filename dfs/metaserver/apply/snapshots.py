@@ -18,7 +18,7 @@ from dfs.metaserver.tables.folders import STEP
 from dfs.metaserver.tables.history import floor_of, present_stamp, wall_time
 from dfs.metaserver.tables.quoting import quoted
 from dfs.metaserver.tables.records import MAX_CLOCKS, NEVER, FolderRecord, SnapshotRecord
-from dfs.metaserver.tables.schema import CLOCKS, IN_SNAPSHOT, IN_WINDOW, SNAPSHOTS
+from dfs.metaserver.tables.schema import CLOCKS, IN_SNAPSHOT, IN_WINDOW, MIRRORS, SNAPSHOTS
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest, FileExists, FileNotFound, HistoryGone, Locked, PreconditionFailed
 from dfs.protocol.messages import Done
@@ -32,6 +32,7 @@ from dfs.protocol.messages.history import (
     SetHistory,
     Snapshot,
 )
+from dfs.protocol.messages.mirrors import MAX_MIRRORS
 
 SHORTEST_PERIOD_MS = 1000
 
@@ -48,6 +49,9 @@ def set_history(state: Transaction, command: SetHistory) -> Done:
     record = state.folder(folder)
     if command.former != record.settings.history:
         raise PreconditionFailed(f"somebody else changed the history settings of {quoted(folder)}", hint="try again")
+    for (name,) in state.keys(MIRRORS, MAX_MIRRORS) if not history.feed else ():
+        if (mirror := state.get(MIRRORS, name)) and mirror.folder == folder:
+            raise BadRequest(f"the mirror {name} reads the feed of {quoted(folder)}", hint="remove the mirror first")
     if record.settings.history.window_ms and not history.window_ms:
         record = evolve(record, dropped_before=state.stamp())  # the record stays until the window is empty
     if history.feed and not record.settings.history.feed:
@@ -75,6 +79,9 @@ def _all(state: Transaction, folder: str) -> list[SnapshotRecord]:
 def _labelled(state: Transaction, folder: str, label: str) -> SnapshotRecord:
     check_top_folder(folder)
     for row in _all(state, folder):
+        if row.snapshot.label == label and (name := row.snapshot.mirror):
+            hint = f"`dfs mirror remove {name}` ends it"
+            raise Locked(f"the snapshot {quoted(label)} belongs to the mirror {name}", hint=hint)
         if row.snapshot.label == label:
             return row
     raise FileNotFound(f"{quoted(folder)} has no snapshot {quoted(label)}", hint="`dfs snapshot list` shows them")
@@ -89,10 +96,10 @@ def create(state: Transaction, command: CreateSnapshot) -> Snapshot:
         stamp, wall_ms = command.stamp, wall_time(clocks, command.stamp)
     else:
         raise HistoryGone(f"not all files that {quoted(command.folder)} had at that moment are kept")
-    return _create(state, command.folder, Snapshot(command.label, stamp, wall_ms, 0, command.lock))
+    return add(state, command.folder, Snapshot(command.label, stamp, wall_ms, 0, command.lock))
 
 
-def _create(state: Transaction, folder: str, snapshot: Snapshot) -> Snapshot:
+def add(state: Transaction, folder: str, snapshot: Snapshot) -> Snapshot:
     record, stamp = state.folder(folder), snapshot.stamp
     if not snapshot.label or "\0" in snapshot.label:
         raise BadRequest("a snapshot needs a label")
@@ -114,7 +121,12 @@ def drop(state: Transaction, command: DropSnapshot) -> Done:
 
 def _drop(state: Transaction, folder: str, row: SnapshotRecord, bypass: bool) -> None:
     locks.check_lock(state, f"the snapshot {quoted(row.snapshot.label)}", row.snapshot.lock, row.deadline_ms, bypass)
-    record, stamp = state.folder(folder), row.snapshot.stamp
+    release(state, folder, row.snapshot.stamp)
+
+
+def release(state: Transaction, folder: str, stamp: int) -> None:
+    """End a snapshot that no lock protects."""
+    record = state.folder(folder)
     state.put(SNAPSHOTS, folder, stamp, None)
     left = tuple(each for each in record.snapshots if each != stamp)
     state.put_folder(folder, evolve(record, snapshots=left, dropped=(*record.dropped, stamp)))
@@ -140,7 +152,7 @@ def _run_schedules(state: Transaction, folder: str) -> None:
             state.begin(state.index)
             label = f"every-{_period(schedule.every_ms)}-{locks.date_of(state.wall_ms()):%Y%m%dT%H%M%SZ}"
             with suppress(FileExists, BadRequest):  # the folder has too many: the next period tries again
-                _create(state, folder, Snapshot(label, state.stamp(), state.wall_ms(), schedule.every_ms))
+                add(state, folder, Snapshot(label, state.stamp(), state.wall_ms(), schedule.every_ms))
             own = [row for row in _all(state, folder) if row.snapshot.every_ms == schedule.every_ms]
         for row in own[: -schedule.count]:
             with suppress(Locked):

@@ -13,5 +13,6 @@
     node_admin.py          drains, removals and maintenance end; rebalancing
     user_keys.py           users' keys expire, and are sealed again after a rotation
     warnings.py            alarms about healing
+    mirrors.py             alarms about mirrors
     housekeeping.py        uploads expire, cluster time goes on, events are recorded
 """

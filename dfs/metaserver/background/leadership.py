@@ -23,6 +23,7 @@ from dfs.metaserver.background import (
     folders,
     garbage,
     housekeeping,
+    mirrors,
     node_admin,
     repair,
     table_changes,
@@ -65,6 +66,7 @@ JOBS: dict[str, tuple[float, Round]] = {
     "folder renames": (10.0, folders.continue_renames),
     "expired files": (10.0, folders.expire_files),
     "history": (5.0, folders.tend_history),
+    "mirrors": (5.0, mirrors.round),
     "room": (30.0, housekeeping.make_room),  # so that a round knows what space the last one gave back
     "user keys": (2.0, user_keys.round),
     "cluster time": (1.0, housekeeping.advance_time),
@@ -96,7 +98,8 @@ class Leadership:
         self.leader.active = self.leader.loaded = False
         for job in self.leader.periodic.values():
             job.stop()
-        self.leader.services.alarms.replace(warnings.GROUP, {})
+        for group in (warnings.GROUP, mirrors.GROUP):
+            self.leader.services.alarms.replace(group, {})
         if self._loading is not None:
             self._loading.cancel()
 

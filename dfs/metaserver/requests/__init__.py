@@ -8,6 +8,7 @@
     files.py            readers: find, list, open
     folders.py          folders: remove, rename, usage, quota, expiry
     history.py          the past: moments, snapshots, versions, locks, the feed
+    mirrors.py          copies of folders in other places
     policies.py         the redundancy of folders
     multipart.py        multipart uploads; recipes of composed files
     explain.py          why a chunk is not healed yet

@@ -5,6 +5,7 @@
     files     uploads, files, names; reads that any member answers
     folders   removing and renaming folders; usage, quota, expiry
     history   moments, windows, snapshots, versions, locks, the feed
+    mirrors   copies of top folders in other places
     policies  the redundancy of folders: copies or an erasure code
     multipart uploads whose parts come in any order
     batches   many small files in one request
@@ -42,6 +43,7 @@ from dfs.protocol.messages.keys import *
 from dfs.protocol.messages.machines import *
 from dfs.protocol.messages.members import *
 from dfs.protocol.messages.metrics import *
+from dfs.protocol.messages.mirrors import *
 from dfs.protocol.messages.multipart import *
 from dfs.protocol.messages.nodes import *
 from dfs.protocol.messages.notify import *

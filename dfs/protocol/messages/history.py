@@ -102,13 +102,15 @@ class FormerPage:
 
 @record
 class Snapshot:
-    """A folder as it was at one moment.  ``every_ms`` is the period of the schedule that took it, or 0."""
+    """A folder as it was at one moment.  ``every_ms`` is the period of the schedule that took it, or 0.  The
+    snapshot of a ``mirror`` ends only by that mirror."""
 
     label: SnapshotLabel
     stamp: U64
     wall_ms: U64
     every_ms: U64 = 0
     lock: Lock | None = None
+    mirror: Annotated[str, Text(64)] = ""
 
 
 @record

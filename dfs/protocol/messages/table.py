@@ -182,6 +182,12 @@ REQUESTS: dict[int, Entry] = {
         m.SetLock, m.FileInfo, changes(lambda r: past_lock(WRITE, r.name, r.bypass or r.legal_hold is False))
     ),
     0xF4: _client(m.ListChanges, m.ChangePage, needs(lambda r: [(LIST, Below(r.folder))])),
+    # mirrors
+    0xD3: _client(m.AddMirror, m.Mirror, ADMIN_CHANGE),
+    0xD4: _client(m.RemoveMirror, m.Mirror, ADMIN_CHANGE),
+    0xD5: _client(m.ConfirmDeletes, m.Mirror, ADMIN_CHANGE),
+    0xD6: _client(m.MoveMirror, m.Mirror, changes(lambda r: [(READ, r.folder), (LIST, r.folder)])),
+    0xD7: _client(m.ListMirrors, m.MirrorList, ANY_USER),
     # the cluster
     0x76: _client(m.Echo, m.Echoed, Rights(rank=Rank.GUEST), purpose=None),  # on any connection
     0x0D: _client(m.GetStatus, m.Status, ANY_USER),
@@ -257,6 +263,8 @@ ANSWERS: dict[int, type[Any]] = {
     0x115: m.Version,
     0x116: m.VersionPage,
     0x117: m.ChangePage,
+    0x118: m.Mirror,
+    0x119: m.MirrorList,
     0x130: m.FolderPolicy,
     0x131: m.Coding,
     0x81: m.UploadGranted,

@@ -18,6 +18,7 @@
     rebuilding.py    all metadata is lost for good (S16, S28)
     small_files.py   small files under reserved ids (S15, S16, S26)
     history.py       undo, snapshots, versions and locks (S52 to S55)
+    mirrors.py       the snapshots, lag and alarms of a mirror (S56)
     keys.py          tickets and grants expire, keys are revoked and rotated (S43)
     coding.py        erasure coding (S60 to S64)
     conversions.py   conversions that are interrupted, forgotten, or short of room (S63, S65)
@@ -38,6 +39,7 @@ from dfs.simulation.scenarios import (
     keys,
     membership,
     metadata,
+    mirrors,
     moves,
     networks,
     obstacles,
@@ -67,6 +69,7 @@ ALL: tuple[Scenario, ...] = (
     *keys.SCENARIOS,
     *small_files.SCENARIOS,
     *history.SCENARIOS,
+    *mirrors.SCENARIOS,
     *coding.SCENARIOS,
     *conversions.SCENARIOS,
 )

@@ -27,3 +27,7 @@ class HistoryScenarios(ScenarioCase):
     def test_kept_by_rules(self):
         """Schedules and the expiry of older versions run by themselves (S55)."""
         self.play("S55", "kept by rules")
+
+    def test_dead_mirror(self):
+        """A mirror's snapshot and lag outlive its process and the leader (S56)."""
+        self.play("S56", "a dead mirror")

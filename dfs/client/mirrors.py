@@ -1,0 +1,112 @@
+"""The mirrors of a cluster: copies of top folders in other places (doc/offsite-backup.md).
+
+This module manages them.  `dfs mirror run` does the copying.
+"""
+
+from __future__ import annotations
+
+import builtins
+from collections.abc import Callable
+from typing import Any, Literal
+
+from attrs import frozen
+
+from dfs.client.context import Context
+from dfs.client.folders import under
+from dfs.client.history import milliseconds
+from dfs.client.names import check_name
+from dfs.protocol import messages as m
+from dfs.protocol.errors import BadRequest, FileNotFound
+
+ALARM_AFTER = 900.0
+
+
+@frozen
+class MirrorStatus:
+    """A mirror, and how far it is.
+
+    :ivar user: who may run it, besides admins.
+    :ivar target: where it last ran to, or "".
+    :ivar state: ``behind`` if the lag is longer than ``alarm_seconds``.
+    :ivar lag_seconds: the age of the oldest change that has not been copied, or 0.
+    :ivar copied_up_to_ms: the target has the folder as it was at this time.  None before the first round has ended.
+    :ivar refused: how many names could not be copied or deleted.  They are tried again.
+    :ivar held_deletes: how many deletes wait for :meth:`Mirrors.confirm`.
+    :ivar problem: why the last round failed, or "".
+    """
+
+    name: str
+    folder: str
+    user: str
+    target: str
+    state: Literal["current", "copying", "first round", "behind"]
+    lag_seconds: float
+    alarm_seconds: float
+    copied_up_to_ms: int | None
+    refused: int
+    held_deletes: int
+    problem: str
+
+
+def status_of(found: m.MirrorLag) -> MirrorStatus:
+    mirror, report, lag_ms = found.mirror, found.mirror.report, found.lag_ms or 0
+    state: Any = "current" if found.lag_ms is None else "copying" if mirror.position else "first round"
+    return MirrorStatus(
+        mirror.name, mirror.folder, mirror.user, report.target, "behind" if lag_ms > mirror.alarm_ms else state,
+        lag_ms / 1000, mirror.alarm_ms / 1000, mirror.position_ms if mirror.position else None,
+        report.refused, report.held_deletes, report.problem,
+    )  # fmt: skip
+
+
+class Mirrors:
+    """``fs.mirrors``: add, list and remove mirrors.  Only admins change them."""
+
+    def __init__(self, context: Context) -> None:
+        self._context = context
+
+    async def add(self, name: str, folder: str, *, user: str = "", alarm_after: float = ALARM_AFTER) -> None:
+        """Add a mirror of a top folder, and turn the folder's feed on.
+
+        :param user: who may run it besides admins.  This user needs only the rights to read and list the folder.
+        :param alarm_after: a lag of more seconds raises an alarm.
+        :raises FileExists: a mirror has this name.
+        """
+        for text in (name, folder, user or "-"):
+            check_name(text)
+        await self._change(m.AddMirror, name, under(folder), user, milliseconds(alarm_after))
+
+    async def list(self) -> builtins.list[MirrorStatus]:
+        """The mirrors of the folders that this user may list, by name."""
+        return [status_of(each) for each in (await self._context.ask(m.ListMirrors(), m.MirrorList)).mirrors]
+
+    async def remove(self, name: str) -> None:
+        """Remove a mirror and its snapshots.  The files at its target stay.  Raises FileNotFound."""
+        await self._change(m.RemoveMirror, name)
+
+    async def confirm(self, name: str, *, always: bool = False) -> None:
+        """Let a mirror carry out the deletes that it holds back because most of its folder is gone.
+
+        :param always: it never holds deletes back again.  This is for folders that are often emptied.
+        """
+        await self._change(m.ConfirmDeletes, name, always)
+
+    async def find(self, name: str) -> m.MirrorLag:
+        """For `dfs mirror run`: the record of a mirror.  Raises FileNotFound."""
+        for each in (await self._context.ask(m.ListMirrors(), m.MirrorList)).mirrors:
+            if each.mirror.name == name:
+                return each
+        raise FileNotFound(f"there is no mirror named {name!r} that you may see", "an admin runs `dfs mirror add`")
+
+    async def move(
+        self, mirror: m.Mirror, runner: int, step: m.MirrorStep, report: m.MirrorReport | None = None
+    ) -> m.Mirror:
+        """For `dfs mirror run`: begin or finish a round.  Raises PreconditionFailed if another process took over."""
+        return await self._change(m.MoveMirror, mirror.name, mirror.folder, runner, step, report)
+
+    async def _change(self, request: Callable[..., object], name: str, *fields: object) -> m.Mirror:
+        check_name(name)
+        if len(name.encode()) > 64:
+            raise BadRequest("the name of a mirror has at most 64 characters", "choose a shorter one")
+        return await self._context.mutate(
+            lambda operation: request(operation, name, *fields), m.Mirror, repeatable=False
+        )

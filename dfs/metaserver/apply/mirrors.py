@@ -1,0 +1,92 @@
+"""The rules of mirrors.  A mirror holds at most two snapshots: its position, and that of the round under way.
+
+So its user, who needs no right to change anything, can make the folder keep no more than those two moments.
+"""
+
+from __future__ import annotations
+
+import re
+
+from attrs import evolve
+
+from dfs.metaserver.apply import quota, snapshots
+from dfs.metaserver.apply.folders import check_top_folder
+from dfs.metaserver.tables.quoting import quoted
+from dfs.metaserver.tables.records import NEVER
+from dfs.metaserver.tables.schema import MIRRORS
+from dfs.metaserver.tables.transaction import Transaction
+from dfs.protocol import messages as m
+from dfs.protocol.errors import BadRequest, FileExists, FileNotFound, PreconditionFailed
+from dfs.protocol.messages.mirrors import MAX_MIRRORS, Mirror, MirrorStep
+
+NAME = re.compile(r"[A-Za-z0-9][\w.-]*", re.ASCII)
+
+
+def add(state: Transaction, command: m.AddMirror) -> Mirror:
+    name, folder = command.name, command.folder
+    check_top_folder(folder)
+    if not NAME.fullmatch(name):
+        raise BadRequest(f"{quoted(name)} cannot be the name of a mirror", hint="use letters, digits, _, . and -")
+    if state.has(MIRRORS, name):
+        raise FileExists(f"there is a mirror named {name} already", hint="choose another name")
+    if len(state.keys(MIRRORS, MAX_MIRRORS)) == MAX_MIRRORS:
+        raise BadRequest(f"the cluster has {MAX_MIRRORS} mirrors, which is the limit", hint="remove one")
+    former = state.folder(folder).settings.history
+    snapshots.set_history(state, m.SetHistory(command.operation, folder, evolve(former, feed=True), former))
+    mirror = Mirror(name, folder, command.user, command.alarm_ms, state.stamp(), position_ms=state.wall_ms())
+    state.put(MIRRORS, name, mirror)
+    return mirror
+
+
+def remove(state: Transaction, command: m.RemoveMirror) -> Mirror:
+    """The feed stays on, because others may read it."""
+    mirror = _named(state, command.name)
+    _release(state, mirror, mirror.position)
+    _release(state, mirror, mirror.round)
+    state.put(MIRRORS, mirror.name, None)
+    return mirror
+
+
+def confirm(state: Transaction, command: m.ConfirmDeletes) -> Mirror:
+    """Nothing is confirmed in advance by accident: it would still hold on the day of a mistake."""
+    mirror = _named(state, command.name)
+    if not command.always and not mirror.report.held_deletes:
+        raise BadRequest(f"the mirror {mirror.name} holds no deletes back", hint="there is nothing to confirm")
+    mirror = evolve(mirror, confirmed=NEVER if command.always else state.stamp())
+    state.put(MIRRORS, mirror.name, mirror)
+    return mirror
+
+
+def move(state: Transaction, command: m.MoveMirror) -> Mirror:
+    mirror, step = _named(state, command.name), command.step
+    if mirror.folder != command.folder:  # the user's rights were checked for the folder of the command
+        raise PreconditionFailed(f"the mirror {mirror.name} is one of another folder now", hint="start it again")
+    if step in (MirrorStep.RENEW, MirrorStep.FINISH) and (command.runner != mirror.runner or not mirror.round):
+        raise PreconditionFailed(f"another process has taken over the mirror {mirror.name}", hint="run only one")
+    if step is MirrorStep.RENEW or (step is MirrorStep.BEGIN and not mirror.round):
+        _release(state, mirror, mirror.round)
+        stamp, wall_ms, files = state.stamp(), state.wall_ms(), quota.usage(state, mirror.folder).files
+        snapshot = m.Snapshot(f"mirror-{mirror.name}-{stamp}", stamp, wall_ms, mirror=mirror.name)
+        snapshots.add(state, mirror.folder, snapshot)
+        mirror = evolve(mirror, round=stamp, round_ms=wall_ms, round_files=files)
+    if step is MirrorStep.BEGIN:
+        mirror = evolve(mirror, runner=command.runner)
+    elif step is MirrorStep.FINISH:
+        _release(state, mirror, mirror.position)
+        mirror = evolve(mirror, position=mirror.round, position_ms=mirror.round_ms, round=0, round_ms=0)
+    elif step is MirrorStep.DOUBT:
+        mirror = evolve(mirror, doubted=state.stamp())
+    mirror = evolve(mirror, report=command.report or mirror.report)
+    state.put(MIRRORS, mirror.name, mirror)
+    return mirror
+
+
+def _named(state: Transaction, name: str) -> Mirror:
+    if (mirror := state.get(MIRRORS, name)) is None:
+        raise FileNotFound(f"there is no mirror named {quoted(name)}", hint="`dfs mirror list` shows them")
+    return mirror
+
+
+def _release(state: Transaction, mirror: Mirror, stamp: int) -> None:
+    if stamp:
+        snapshots.release(state, mirror.folder, stamp)

@@ -1,0 +1,128 @@
+"""Mirrors: what the source cluster knows of a copy of a top folder in another place (doc/adr/mirror.md).
+
+The cluster keeps a mirror's position and the snapshots that it reads.  It never talks to the target: a client does,
+round by round.  Stamps are those of dfs.protocol.messages.history.
+"""
+
+from __future__ import annotations
+
+import enum
+from typing import Annotated
+
+from dfs.codec.fields import U64, AtMost, Text
+from dfs.codec.record import record
+from dfs.protocol.messages.files import Operation
+from dfs.protocol.messages.users import UserName
+from dfs.protocol.values import Name
+
+MAX_MIRRORS = 100
+MAX_MIRROR_TEXT = 1024
+
+MirrorName = Annotated[str, Text(64)]
+
+
+@record
+class MirrorReport:
+    """What the process that runs a mirror last said.  ``problem`` is why its last round failed.  ``refused`` names
+    could not be copied or deleted, and ``held_deletes`` wait for ConfirmDeletes."""
+
+    target: Annotated[str, Text(MAX_MIRROR_TEXT)] = ""
+    problem: Annotated[str, Text(MAX_MIRROR_TEXT)] = ""
+    refused: U64 = 0
+    held_deletes: U64 = 0
+
+
+@record
+class Mirror:
+    """:ivar user: who may run it, besides admins.
+    :ivar alarm_ms: a longer lag is an alarm.
+    :ivar added: the stamp at which it was added.
+    :ivar position: the snapshot of the last finished round, or 0.  ``position_ms`` is its wall time, or that of
+        ``added``.
+    :ivar round: the snapshot of the round that is under way, or 0.  The folder had ``round_files`` files then.
+    :ivar runner: a random number of the process that runs it.
+    :ivar doubted: the stamp until which a second process may have written to the target.
+    :ivar confirmed: the stamp at which an admin confirmed the deletes that were held.
+    """
+
+    name: MirrorName
+    folder: Name
+    user: UserName
+    alarm_ms: U64
+    added: U64
+    position: U64 = 0
+    position_ms: U64 = 0
+    round: U64 = 0
+    round_ms: U64 = 0
+    round_files: U64 = 0
+    runner: U64 = 0
+    doubted: U64 = 0
+    confirmed: U64 = 0
+    report: MirrorReport = MirrorReport()
+
+
+@record
+class AddMirror:
+    """It also turns the folder's feed on."""
+
+    operation: Operation
+    name: MirrorName
+    folder: Name
+    user: UserName
+    alarm_ms: U64
+
+
+@record
+class RemoveMirror:
+    """Its snapshots end with it."""
+
+    operation: Operation
+    name: MirrorName
+
+
+@record
+class ConfirmDeletes:
+    """The deletes that a mirror holds back are meant.  With ``always`` it never holds any back again."""
+
+    operation: Operation
+    name: MirrorName
+    always: bool
+
+
+class MirrorStep(enum.IntEnum):
+    BEGIN = 1  # become the runner; take a snapshot for a round, unless one is under way
+    RENEW = 2  # replace the round's snapshot with one of the present
+    FINISH = 3  # the round's snapshot becomes the position
+    REPORT = 4  # store only the report
+    DOUBT = 5  # this process has lost the mirror to another, and may have written to the target since
+
+
+@record
+class MoveMirror:
+    """One step of the process that runs a mirror.  Only the runner may RENEW and FINISH.  Without a ``report`` the
+    last one stays."""
+
+    operation: Operation
+    name: MirrorName
+    folder: Name
+    runner: U64
+    step: MirrorStep
+    report: MirrorReport | None
+
+
+@record
+class ListMirrors:
+    """Those whose folder the user may list."""
+
+
+@record
+class MirrorLag:
+    """``lag_ms`` is the age of the oldest change that the target may lack, or None if it lacks none."""
+
+    mirror: Mirror
+    lag_ms: U64 | None
+
+
+@record
+class MirrorList:
+    mirrors: Annotated[tuple[MirrorLag, ...], AtMost(MAX_MIRRORS)]
