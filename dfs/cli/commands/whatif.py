@@ -18,7 +18,7 @@ from dfs.cli.commands.status import disk_line
 from dfs.cli.errors import CommandFailed
 from dfs.cli.output import count, print_json, printable, table
 from dfs.client.admin.status import bad_disks, failed_servers
-from dfs.client.admin.whatif import AllLosses, Pair, WhatIf
+from dfs.client.admin.whatif import AllLosses, Pair, WhatIf, metadata_loss
 from dfs.client.api import Client
 from dfs.protocol.messages import ChunkServerInfo, MetaMember, Status, SurveyedNode
 from dfs.protocol.values import NodeState
@@ -131,15 +131,6 @@ def _lost_members(options: argparse.Namespace, status: Status) -> set[str]:
 
 def _disk(server: ChunkServerInfo | MetaMember) -> tuple[str, int | None]:
     return _host(server), server.disk.device if server.disk else None
-
-
-def metadata_loss(status: dict[str, Any], lost: set[str]) -> dict[str, Any]:
-    """What is left of the metadata servers.  One that does not answer now is not counted on."""
-    left = [each for each in status["meta"] if each["name"] not in lost and each["role"] != "unreachable"]
-    voters = sum(each["role"] != "learner" for each in status["meta"])
-    has_quorum = 2 * sum(each["role"] != "learner" for each in left) > voters
-    outcome = "serves" if has_quorum else "stops" if left else "lost"
-    return {"members": len(status["meta"]), "lost": sorted(lost), "left": len(left), "outcome": outcome}
 
 
 def _losing(

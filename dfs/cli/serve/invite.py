@@ -1,16 +1,10 @@
-"""`dfs invite`, and `dfs serve --join`.
-
-An invitation is the login of a user without rights whose key ends after an hour. The one thing that it can do is to ask
-for the cluster's key, and that request removes the user. So it travels encrypted and appears in the audit log as any
-login does.
-"""
+"""`dfs invite`, and `dfs serve --join`."""
 
 from __future__ import annotations
 
 import argparse
 import sys
 from contextlib import suppress
-from ipaddress import ip_address
 
 from dfs.cli.command import Command
 from dfs.cli.errors import CommandFailed
@@ -18,18 +12,23 @@ from dfs.cli.output import print_json
 from dfs.cli.serve import network
 from dfs.cli.serve.machine import Machine
 from dfs.cli.serve.record import Notes
+from dfs.client.admin.invitations import (
+    LIFETIME,
+    LOGIN_PREFIX,
+    PREFIX,
+    invitation_line,
+    is_loopback_only,
+    make_invitation,
+)
 from dfs.client.api import Client, connect
 from dfs.client.errors import FileNotFound, PermissionDenied
 from dfs.client.logins import Login
-from dfs.protocol.messages.machines import INVITED, is_invitation
 from dfs.raft.survivor import epoch_of
 from dfs.runtime.address import parse_address
 from dfs.runtime.errors import SettingError
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.local_cluster import disk_of
 
-LIFETIME = 3600.0
-PREFIX, LOGIN_PREFIX = "invite1:", f"login1:{INVITED}"
 PATIENCE = 10.0
 
 
@@ -38,12 +37,8 @@ async def invite(client: Client, options: argparse.Namespace, runtime: Runtime) 
     if not any(disk_of(member.name) for member in members):
         hint = "doc/machines.md shows how to add servers to it"
         raise CommandFailed("this cluster was not made by `dfs serve`, so it takes no invitations", hint, 2)
-    for account in await client.users.list():
-        if is_invitation(account.user) and not account.keys:  # it expired
-            with suppress(FileNotFound):
-                await client.users.remove(account.user.name)
-    login = await client.users.add(f"{INVITED}{runtime.entropy(4).hex()}", lifetime=LIFETIME)
-    line = PREFIX + login.line().removeprefix(LOGIN_PREFIX)
+    login = await make_invitation(client.users, runtime)
+    line = invitation_line(login)
     if options.json:
         print_json({"invitation": line, "user": login.user, "seconds": LIFETIME})
         return 0
@@ -53,7 +48,7 @@ async def invite(client: Client, options: argparse.Namespace, runtime: Runtime) 
         f"It works once, and gives access to all files. `dfs user remove {login.user}` takes it back.",
         file=sys.stderr,
     )
-    if all((place := parse_address(each)).is_ip and ip_address(place.host).is_loopback for each in login.meta):
+    if is_loopback_only(login):
         print(
             "dfs: other machines cannot reach this cluster: start `dfs serve` with another --address", file=sys.stderr
         )

@@ -23,12 +23,16 @@ from dfs.protocol.messages import (
     GetChunkMetrics,
     GetMetrics,
     GetOverview,
+    GetTrends,
     MetaMetrics,
     Metrics,
     Notifications,
     Overview,
     PollNotifications,
+    RecordSpace,
     ReportGateway,
+    SpaceSample,
+    Trends,
     Usage,
 )
 from dfs.runtime.errors import DeadlineExceeded
@@ -65,6 +69,14 @@ class Monitor:
     async def overview(self) -> Overview:
         """How many chunks there are, and who copies to whom."""
         return await self._context.ask(GetOverview(), Overview)
+
+    async def trends(self) -> Trends:
+        """The used space of the last 30 days, and the gateways' traffic of the last hour."""
+        return await self._context.ask(GetTrends(), Trends)
+
+    async def record_space(self, sample: SpaceSample) -> None:
+        """For gateways: add a sample to :meth:`trends`, unless its hour has one."""
+        await self._context.ask(RecordSpace(sample), Done)
 
     async def report(self, report: ReportGateway) -> None:
         """For gateways: send their counters to the leader."""

@@ -19,7 +19,7 @@ The rules, by what they are about; each gets a Transaction and a command, and re
     quota settings                            what holds for a top folder
     chunks shards trims garbage               replicas, and the shards of coded chunks
     nodes users events clock history rebuild  the cluster
-    notify                                    who is told of problems
+    notify space                              who is told of problems; how much space was used when
 
 The sentence of a refusal is remembered in the tables.  Other words would give other members another state hash, so a
 sentence that was released stays as it is.

@@ -45,6 +45,7 @@ from dfs.metaserver.apply import (
     settings,
     shards,
     snapshots,
+    space,
     trash,
     trims,
     uploads,
@@ -161,6 +162,7 @@ COMMANDS: dict[int, Row] = {
     170: Row(c.AdoptScheme, 5, shards.adopt),
     180: Row(m.SetPublic, 5, users.set_public),
     200: Row(m.ChangeNotifyTarget, 5, notify.change_target),
+    201: Row(m.RecordSpace, 5, space.record_space),
 }
 
 FORMS: Forms = {

@@ -14,4 +14,5 @@
     roster.py            the chunk servers: address, space, load
     bad_paths.py         slow links and lost large packets, as chunk servers report them
     alarms.py            what an operator must know now
+    traffic.py           what the gateways received and sent in the last hour
 """

@@ -1,15 +1,18 @@
-"""What monitoring asks: the counters of this server and of the gateways, and the overview of the console."""
+"""What monitoring asks: the counters of this server and of the gateways, and what the console draws."""
 
 from __future__ import annotations
 
 from collections.abc import Callable
 
+from dfs.metaserver.cluster.traffic import Traffic
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.services import Services
+from dfs.metaserver.tables import schema
 from dfs.protocol.counters import RequestCounters
 from dfs.protocol.errors import Busy
 from dfs.protocol.messages import CopyRoute, Done, GetMetrics, GetOverview, MetaMetrics, Overview, ReportGateway
 from dfs.protocol.messages.metrics import MAX_GATEWAYS, GatewayInfo
+from dfs.protocol.messages.trends import GetTrends, RecordSpace, Trends
 from dfs.protocol.values import NodeState
 
 GATEWAY_SILENCE = 10.0
@@ -26,6 +29,7 @@ class MetricsRequests:
         self._heard_by: Leader | None = None
         self.counters = RequestCounters(services.runtime.reactor.seconds)
         self._gateways: dict[str, tuple[float, ReportGateway]] = {}
+        self._traffic = Traffic()
 
     async def metrics(self, _: GetMetrics) -> MetaMetrics:
         reporting = tuple(self._gateways[each.name][1] for each in self.gateways() if not each.is_silent)
@@ -34,6 +38,8 @@ class MetricsRequests:
     async def report_gateway(self, report: ReportGateway) -> Done:
         self._leading()
         known = self.gateways()
+        if before := self._gateways.get(report.name):
+            self._traffic.add(before[1].metrics, report.metrics, self._services.runtime.wall_time())
         if report.stopping:
             self._gateways.pop(report.name, None)
             return Done()
@@ -65,6 +71,16 @@ class MetricsRequests:
         }
         self._services.alarms.replace("gateways", alarms)
         return found
+
+    async def record_space(self, request: RecordSpace) -> Done:
+        self._leading()
+        return await self._services.database.propose(request, Done)
+
+    async def trends(self, _: GetTrends) -> Trends:
+        self._leading()
+        stored = await self._services.database.look(schema.SPACE.get)
+        space = sorted(stored.samples if stored else (), key=lambda sample: sample.hour)
+        return Trends(tuple(space), self._traffic.samples(self._services.runtime.wall_time()))
 
     async def overview(self, _: GetOverview) -> Overview:
         leader, services = self._leading(), self._services

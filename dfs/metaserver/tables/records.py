@@ -19,6 +19,7 @@ from dfs.protocol.messages import Expiry, FolderRename, FolderSettings
 from dfs.protocol.messages.folders import PastUsage
 from dfs.protocol.messages.history import MAX_SNAPSHOTS, Snapshot
 from dfs.protocol.messages.notify import MAX_TARGETS, NotifyTarget
+from dfs.protocol.messages.trends import SPACE_HOURS, SpaceSample
 from dfs.protocol.messages.users import MAX_CHOSEN, MAX_KEYS, KeyInfo, User
 from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import NOTHING, Name, PartKey, Properties, Replaces, Spec
@@ -555,6 +556,13 @@ class Head:
 
 
 _head_values = attrgetter(*[attribute.name for attribute in fields(Head)])
+
+
+@record
+class SpaceRecord:
+    """The hourly samples of used space, in the order of their arrival."""
+
+    samples: Annotated[tuple[SpaceSample, ...], AtMost(SPACE_HOURS)] = ()
 
 
 @record

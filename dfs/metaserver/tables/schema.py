@@ -65,6 +65,7 @@ NODE_ADMIN = Table(b"L", "I", r.NodeAdminRecord)  # node
 MEMBERS = Table(b"P", "n", r.MemberRecord)  # name of a metadata member, or of a pin
 EVENTS = Table(b"E", "Q", r.EventRecord)  # sequence
 EVENTS_AND_BALANCE = Table(b"O", "", r.EventsAndBalance)
+SPACE = Table(b"%", "", r.SpaceRecord)
 REBUILD = Table(b"B", "", r.RebuildRecord)
 DELETED = Table(b"Z", "Q", r.NumberRecord)  # file id: it was recovered and then deleted, so it is never recovered again
 

@@ -15,6 +15,7 @@
     machines  invitations; the certificate authority
     members   metadata servers: membership, status, checkpoints
     metrics   counters of requests; the overview of the console
+    trends    used space and traffic over time
     notify    where notifications of problems go
     users     users, rights and keys; what gateways ask
     public    what everyone may do in a bucket
@@ -52,4 +53,5 @@ from dfs.protocol.messages.public import *
 from dfs.protocol.messages.rebuild import *
 from dfs.protocol.messages.recipes import *
 from dfs.protocol.messages.removal import *
+from dfs.protocol.messages.trends import *
 from dfs.protocol.messages.users import *

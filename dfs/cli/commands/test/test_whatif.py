@@ -8,9 +8,10 @@ from typing import Any
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.cli.commands.whatif import _lost_members, metadata_loss, whatif
+from dfs.cli.commands.whatif import _lost_members, whatif
 from dfs.cli.errors import CommandFailed
 from dfs.cli.parse import parse
+from dfs.client.admin.whatif import metadata_loss
 
 
 class FakeClient:
