@@ -53,6 +53,11 @@ class LoopDisk:
             run("umount", "--lazy", self.path)
             self._is_mounted = False
 
+    def unmount_if_free(self) -> bool:
+        """Returns False while a file on it is open."""
+        self._is_mounted = subprocess.run(["umount", self.path], check=False, capture_output=True).returncode != 0
+        return not self._is_mounted
+
     def shut_down(self) -> None:
         """Every read and write fails with EIO from now on."""
         assert self._is_mounted  # or it would hit the file system of the mount point

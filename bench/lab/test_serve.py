@@ -8,6 +8,7 @@ from __future__ import annotations
 import ctypes
 import os
 import shutil
+import signal
 import time
 from collections.abc import Sequence
 from contextlib import ExitStack
@@ -172,3 +173,38 @@ class StoryTests(ServeCase):
         self.addCleanup(disks[0].thaw)  # before the processes are waited for
         self.serving(served)
         self.dfs("put", "-", "a", data=b"while a disk hangs")
+
+    def test_frozen_disk(self) -> None:
+        """Threads that hang on a frozen disk keep no other disk from serving, nor from a stop or a kill and a start."""
+        disks = [self.disk(f"disk{number}") for number in range(1, 5)]
+        self.dir = str(disks[3].path)
+        words = ["--processes", "2", *(str(disk.path) for disk in disks)]
+        served = self.serving(self.start(words, self.on(1)))
+        traffic = Traffic(self.s3(f"http://{address(1)}:9000"), pause=0.5)
+        self.addCleanup(traffic.stop)
+        for disk, number in ((disks[0], signal.SIGTERM), (disks[1], signal.SIGKILL)):
+            disk.freeze()
+            try:
+                self.until(lambda: self.status().get("alarms"), "the alarm", 120)
+                self.verify(traffic, 1)
+                served.process.send_signal(number)
+                self.assertEqual(served.process.wait(60), 0 if number == signal.SIGTERM else -number)
+                served = self.start(words, self.on(1))
+                self.addCleanup(disk.thaw)  # before the processes are waited for
+                self.serving(served)
+                self.verify(traffic, 1)
+            finally:
+                disk.thaw()
+            self.until(self.is_whole, "the end of all alarms", 120)
+
+    def test_dead_disk_is_let_go(self) -> None:
+        """A disk that fails under a chunk server and a member can be unmounted while their process goes on."""
+        disks = [self.disk(f"disk{number}") for number in range(1, 5)]
+        self.dir = str(disks[3].path)
+        served = self.serving(self.start(["--processes", "2", *(str(disk.path) for disk in disks)], self.on(1)))
+        storage, traffic = served.pid_of("storage-1"), Traffic(self.s3(f"http://{address(1)}:9000"), pause=0.5)
+        self.addCleanup(traffic.stop)
+        disks[0].shut_down()
+        self.until(disks[0].unmount_if_free, "an ordinary umount", 120)
+        self.assertEqual(served.pid_of("storage-1"), storage)
+        self.verify(traffic, 1)

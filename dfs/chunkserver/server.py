@@ -342,7 +342,7 @@ class ChunkServer(Service):
         if self._leader is not None:
             await self._leader.stop()
         if self._folder is not None and await self._at_rest():
-            self._folder.lock.release()
+            await self.runtime.threads.run(self._folder.lock.release)
 
     async def _at_rest(self) -> bool:
         """Whether no thread works in our folder any more; the lock of one that hangs goes with the process."""

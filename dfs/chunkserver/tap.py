@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import os
 import sys
+from collections.abc import Callable
 from typing import Any, NoReturn
 
 from twisted.application.service import IService
@@ -22,7 +23,7 @@ from dfs.disk.direct import DirectDisk
 from dfs.disk.errors import DiskError
 from dfs.disk.interfaces import IDisk
 from dfs.disk.keys import WARNING, DiskKeys, WrongKey
-from dfs.disk.real import RealDisk
+from dfs.disk.real import OpenFiles, RealDisk
 from dfs.protocol.errors import DFSError
 from dfs.protocol.security.keys import read_key_file
 from dfs.protocol.values import cluster_id_of
@@ -37,6 +38,7 @@ from dfs.runtime.daemon import (
     spare_garbage_collector,
 )
 from dfs.runtime.errors import SettingError
+from dfs.runtime.interfaces import Runtime
 from dfs.runtime.listening import check_port_free, everywhere
 from dfs.runtime.options import (
     DISK_KEY_FILE,
@@ -70,6 +72,12 @@ class Options(DaemonOptions):
             self.config = config_of(self, settings, os.environ.get("DFS_KEY_FILE"), RealDisk())
             self.check_user(self.config.data, "identity")
         except (RefusedStart, WrongKey, DFSError, DiskError) as error:
+            refuse(str(error))
+
+    def try_start(self) -> None:
+        try:
+            self.is_new = check_start(self.config, RealDisk())
+        except (RefusedStart, SettingError) as error:
             refuse(str(error))
 
 
@@ -126,13 +134,9 @@ def makeService(options: Options) -> IService:
 
     install_monotonic(reactor)
     spare_garbage_collector(reactor)
-    disk = DirectDisk() if options.config.direct_writes and options.config.durable else RealDisk()
-    try:
-        is_new = check_start(options.config, disk)
-    except (RefusedStart, SettingError) as error:
-        refuse(str(error))
+    options.try_start()
     keys, is_in_background = options.config.disk_keys, options.parent is not None and not options.parent["nodaemon"]
-    if is_new and keys is not None and is_in_background:  # there nobody sees the same warning in the log
+    if options.is_new and keys is not None and is_in_background:  # there nobody sees the same warning in the log
         print(f"dfs-chunk: {WARNING.format(path=keys.path)}", file=sys.__stderr__)
 
     def fatal(sentence: str) -> None:
@@ -140,4 +144,11 @@ def makeService(options: Options) -> IService:
         print(f"dfs-chunk: {sentence}", file=sys.__stderr__)
         end_process(reactor)
 
-    return ChunkServer(options.config, serving_runtime(reactor), disk, fatal)
+    return build(options, serving_runtime(reactor), fatal)
+
+
+def build(options: Options, runtime: Runtime, end: Callable[[str], None], files: OpenFiles | None = None) -> IService:
+    """The server, for twistd and for `dfs serve`.  It calls ``end`` with a sentence when it cannot go on."""
+    config = options.config
+    disk = DirectDisk(files) if config.direct_writes and config.durable else RealDisk(files)
+    return ChunkServer(config, runtime, disk, end)

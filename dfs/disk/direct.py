@@ -18,7 +18,7 @@ import threading
 from collections import deque
 from collections.abc import Iterator, Sequence
 
-from dfs.disk.real import PAGE, RealDisk, RealFile, rest_of, translated
+from dfs.disk.real import PAGE, OpenFiles, RealDisk, RealFile, rest_of, translated
 
 LEAST = 256 << 10
 """Bytes from which a write is direct.  A group of small replicas is shorter, and stays in the cache for its readers."""
@@ -47,8 +47,8 @@ def _fillings(buffer: memoryview, pieces: Sequence[Piece]) -> Iterator[memoryvie
 class DirectFile(RealFile):
     """Made by :meth:`DirectDisk.open` only."""
 
-    def __init__(self, path: str, descriptor: int, disk: DirectDisk) -> None:
-        super().__init__(path, descriptor)
+    def __init__(self, path: str, descriptor: int, disk: DirectDisk, files: OpenFiles | None) -> None:
+        super().__init__(path, descriptor, files)
         self._disk = disk
         self._mode = threading.Lock()  # O_DIRECT belongs to the descriptor, so no other call may run while it is set
 
@@ -91,7 +91,8 @@ class DirectDisk(RealDisk):
     :ivar buffers: those that no write uses now.
     """
 
-    def __init__(self) -> None:
+    def __init__(self, files: OpenFiles | None = None) -> None:
+        super().__init__(files)
         self.is_refused = not hasattr(os, "O_DIRECT")
         self.buffers: deque[memoryview] = deque(maxlen=KEPT)
 
@@ -101,6 +102,5 @@ class DirectDisk(RealDisk):
         except IndexError:
             return memoryview(mmap.mmap(-1, BUFFER, flags=mmap.MAP_PRIVATE | mmap.MAP_ANONYMOUS))
 
-    def open(self, path: str, create: bool = False, exclusive: bool = False, writable: bool = True) -> RealFile:
-        file = super().open(path, create, exclusive, writable)
-        return DirectFile(path, file.fileno(), self) if writable else file
+    def _file(self, path: str, descriptor: int, writable: bool) -> RealFile:
+        return DirectFile(path, descriptor, self, self._files) if writable else RealFile(path, descriptor, self._files)

@@ -145,10 +145,15 @@ def reserve(descriptor: int, length: int) -> None:
 class RealFile:
     """An open file descriptor.  Made by :meth:`RealDisk.open` only."""
 
-    def __init__(self, path: str, descriptor: int) -> None:
+    is_lock = False
+
+    def __init__(self, path: str, descriptor: int, files: OpenFiles | None = None) -> None:
         self.path = path
         self._descriptor = descriptor
         self._failure: SyncFailed | None = None
+        self._files = files
+        if files is not None:
+            files.add(self)
 
     def size(self) -> int:
         with translated(self.path):
@@ -245,8 +250,14 @@ class RealFile:
     def close(self) -> None:
         descriptor, self._descriptor = self._descriptor, -1
         if descriptor >= 0:
+            if self._files is not None:
+                self._files.discard(self)
             with translated(self.path):
                 os.close(descriptor)
+
+
+OpenFiles = set[RealFile]
+"""The files and locks that a server has open. If it ends and its process does not, they are closed from this set."""
 
 
 def rest_of(pieces: Sequence[bytes | memoryview | bytearray], skip: int) -> list[memoryview]:
@@ -263,23 +274,24 @@ def rest_of(pieces: Sequence[bytes | memoryview | bytearray], skip: int) -> list
 
 
 @implementer(IDiskLock)
-class RealLock:
+class RealLock(RealFile):
     """A held flock; the lock file itself stays, so that no two takers lock different inodes."""
 
-    def __init__(self, path: str, descriptor: int) -> None:
-        self._path = path
-        self._descriptor = descriptor
+    is_lock = True
 
     def release(self) -> None:
-        descriptor, self._descriptor = self._descriptor, -1
-        if descriptor >= 0:
-            with translated(self._path):
-                os.close(descriptor)
+        self.close()
 
 
 @implementer(IDisk, IFilePassing)
 class RealDisk:
-    """The file system of this process.  It has no state: one for all is as good as one each."""
+    """The file system of this process.
+
+    :param files: is kept up to date with all that is open through this disk.
+    """
+
+    def __init__(self, files: OpenFiles | None = None) -> None:
+        self._files = files
 
     def open(self, path: str, create: bool = False, exclusive: bool = False, writable: bool = True) -> RealFile:
         flags = os.O_CLOEXEC | ((os.O_RDWR | os.O_NOFOLLOW) if writable else os.O_RDONLY)
@@ -288,7 +300,10 @@ class RealDisk:
         if exclusive:
             flags |= os.O_EXCL
         with translated(path):
-            return RealFile(path, os.open(path, flags, FILE_MODE))
+            return self._file(path, os.open(path, flags, FILE_MODE), writable)
+
+    def _file(self, path: str, descriptor: int, writable: bool) -> RealFile:
+        return RealFile(path, descriptor, self._files)
 
     def stat(self, path: str) -> FileStat:
         with translated(path):
@@ -390,7 +405,7 @@ class RealDisk:
             except BaseException:
                 os.close(descriptor)
                 raise
-        return RealLock(path, descriptor)
+        return RealLock(path, descriptor, self._files)
 
     def descriptor(self, file: IDiskFile) -> int:
         assert isinstance(file, RealFile)

@@ -5,12 +5,14 @@ from __future__ import annotations
 import os
 import re
 import time
+from collections.abc import Callable
 from urllib.parse import urlsplit
 
 from twisted.application.service import IService
 
 from dfs.client import logins
 from dfs.disk.errors import DiskError
+from dfs.disk.real import OpenFiles
 from dfs.gateway import certificate
 from dfs.gateway.server import Gateway
 from dfs.gateway.services import GatewayConfig, key_login
@@ -18,6 +20,7 @@ from dfs.protocol.errors import DFSError
 from dfs.runtime.clock import install_monotonic
 from dfs.runtime.daemon import DaemonOptions, keep_freed_memory, setting_flags, spare_garbage_collector
 from dfs.runtime.errors import SettingError
+from dfs.runtime.interfaces import Runtime
 from dfs.runtime.listening import check_port_free
 from dfs.runtime.options import GATEWAY_MEMORY, LOG_FORMAT, META, PATIENCE, REPLICATION
 from dfs.runtime.owners import warn_of_open_key
@@ -114,8 +117,15 @@ def makeService(options: Options) -> IService:
 
     install_monotonic(reactor)
     spare_garbage_collector(reactor)
+    return build(options, serving_runtime(reactor))
+
+
+def build(
+    options: Options, runtime: Runtime, end: Callable[[str], None] | None = None, files: OpenFiles | None = None
+) -> IService:
+    """The server, for twistd and for `dfs serve`.  A gateway never ends by itself, and keeps no file open."""
     keep_freed_memory()
-    runtime, found = serving_runtime(reactor), options.certificate
+    found = options.certificate
     if found is not None:
         found.keep_fresh(runtime)
     return Gateway(options.config, runtime, found.context if found else None)

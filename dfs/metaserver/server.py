@@ -19,6 +19,7 @@ from twisted.python.failure import Failure
 
 from dfs.disk.interfaces import IDisk, IDiskLock
 from dfs.disk.probe import Condition
+from dfs.kv.errors import StoreCorrupt
 from dfs.metaserver.access.audit import AuditLog
 from dfs.metaserver.apply.machine import MetadataMachine
 from dfs.metaserver.background.leadership import Leadership
@@ -296,8 +297,6 @@ class MetaServer(Service):
         if self._failed:
             return
         self._failed = True
-        if self.ready.called:  # what a start finds, the next one finds again
-            note_damage(self.config, self._disk, failure)
         sentence = fatal_sentence(self.config.node, self.config.folder, failure)
         if not is_foreseen(failure):
             _log.failure("{node} failed", failure, node=self.config.node)
@@ -306,7 +305,11 @@ class MetaServer(Service):
         if self._factory is not None:
             self._factory.stop()
         self._transport.stop()
-        self._on_fatal(sentence)
+        if self.ready.called and failure.check(StoreCorrupt):  # what a start finds, the next one finds again
+            noting = self._runtime.threads.run(note_damage, self.config, self._disk)
+            self._noting = noting.addBoth(lambda _: self._on_fatal(sentence))
+        else:
+            self._on_fatal(sentence)
 
 
 async def _when(result: Any) -> None:

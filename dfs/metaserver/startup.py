@@ -135,11 +135,10 @@ def _open(config: MetaConfig, disk: IDisk, path: str) -> MetadataMachine:
         raise
 
 
-def note_damage(config: MetaConfig, disk: IDisk, failure: Failure) -> None:
+def note_damage(config: MetaConfig, disk: IDisk) -> None:
     """Remember for the next start that the tables failed a check.  Blocks."""
-    if isinstance(failure.value, StoreCorrupt):
-        with suppress(DiskError):  # the next start then finds out by itself, or fails as this one did
-            disk.open(f"{config.folder}/tables/{DAMAGED}", create=True).close()
+    with suppress(DiskError):  # the next start then finds out by itself, or fails as this one did
+        disk.open(f"{config.folder}/tables/{DAMAGED}", create=True).close()
 
 
 def _check_foreign(disk: IDisk, folder: str) -> None:

@@ -118,6 +118,9 @@ class DaemonOptions(usage.Options):
     def check(self, settings: Settings) -> None:
         """Raise SettingError with a sentence for what cannot work."""
 
+    def try_start(self) -> None:
+        """The last checks before the server is built. Blocks. Raises SystemExit with a sentence."""
+
     def read_settings(self, environment: Mapping[str, str]) -> Settings:
         """Flags, then the environment, then the file of ``--config``, then defaults.  Raises SettingError."""
         path = self["config"]

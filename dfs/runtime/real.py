@@ -24,14 +24,14 @@ ENCRYPT = Setting("DFS_ENCRYPT", one_of("auto", "always"), "auto", "always: encr
 """From the environment only, so that it holds for every program that uses dfs."""
 
 
-def real_runtime(reactor: Any) -> Runtime:
+def real_runtime(reactor: Any, threads: PoolThreads | None = None) -> Runtime:
     """The kernel's clocks and entropy, real threads.
 
     :param reactor: a real reactor, already monotonic (:func:`dfs.runtime.clock.install_monotonic`).
     :raises SettingError: DFS_ENCRYPT is malformed.
     """
     encrypt = resolve([ENCRYPT], environment=os.environ)[ENCRYPT]
-    threads = PoolThreads(reactor)
+    threads = threads or PoolThreads(reactor)
     return Runtime(
         reactor=reactor,
         threads=threads,
@@ -43,10 +43,10 @@ def real_runtime(reactor: Any) -> Runtime:
     )
 
 
-def serving_runtime(reactor: Any) -> Runtime:
+def serving_runtime(reactor: Any, threads: PoolThreads | None = None) -> Runtime:
     """The same for a process that serves: it may open as many files and connections as the kernel lets it."""
     try:
-        return evolve(real_runtime(reactor), descriptors=allow_descriptors())
+        return evolve(real_runtime(reactor, threads), descriptors=allow_descriptors())
     except SettingError as error:
         raise SystemExit(str(error)) from error
 

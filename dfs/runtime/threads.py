@@ -64,8 +64,9 @@ class Completions:
 class Workers:
     """A queue and at most ``size`` threads that serve it.  Used on the reactor thread only."""
 
-    def __init__(self, name: str, size: int, completions: Completions) -> None:
+    def __init__(self, name: str, size: int, completions: Completions, owner: str = "") -> None:
         self.name = name
+        self._owner = owner
         self._size = size
         self._completions = completions
         self._calls: SimpleQueue[_Call | None] = SimpleQueue()
@@ -104,9 +105,15 @@ class Workers:
         self._tell_ended()
         return waiter
 
+    def join(self) -> None:
+        """After :meth:`stop`, from any thread: block until all threads have ended."""
+        for thread in self._threads:
+            thread.join()
+
     def _start_thread(self) -> None:
         # A daemon thread, so that a process which dies of an error is not held back by an idle lane.
         thread = threading.Thread(target=self._work, name=f"{self.name}-{len(self._threads)}", daemon=True)
+        thread.owner = self._owner  # type: ignore[attr-defined]
         self._threads.append(thread)
         thread.start()
 
@@ -142,11 +149,15 @@ class Workers:
 
 @implementer(IThreads)
 class PoolThreads:
-    """The threads of one process: a pool, and lanes as they are asked for."""
+    """The threads of one server or client: a pool, and lanes as they are asked for.
 
-    def __init__(self, reactor: IReactorFromThreads, size: int = POOL_THREADS) -> None:
+    :param owner: the server's name, where several share a process. See :func:`owner_of`.
+    """
+
+    def __init__(self, reactor: IReactorFromThreads, size: int = POOL_THREADS, owner: str = "") -> None:
         self.completions = Completions(reactor)
-        self._pool = Workers("pool", size, self.completions)
+        self._owner = owner
+        self._pool = Workers("pool", size, self.completions, owner)
         self._others: list[Workers] = []
         self._stopped = False
 
@@ -161,7 +172,7 @@ class PoolThreads:
         if self._stopped:
             raise ThreadsStopped(name)
         self._others = [each for each in self._others if not each.ended]
-        workers = Workers(name, size, self.completions)
+        workers = Workers(name, size, self.completions, self._owner)
         self._others.append(workers)
         return workers
 
@@ -169,3 +180,13 @@ class PoolThreads:
         self._stopped = True
         ended = gatherResults([workers.stop() for workers in (self._pool, *self._others)])
         return ended.addCallback(lambda _: None)
+
+    def join(self) -> None:
+        """After :meth:`stop`, from any thread: block until all threads have ended. It needs no reactor."""
+        for workers in (self._pool, *self._others):
+            workers.join()
+
+
+def owner_of(thread: threading.Thread) -> str:
+    """The name of the server for which a thread works, or ""."""
+    return getattr(thread, "owner", "")

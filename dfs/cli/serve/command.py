@@ -18,7 +18,8 @@ from dfs.cli.connect import KEY_FILE, disk_keys, given_settings, settings_of
 from dfs.cli.errors import CommandFailed, UsageError
 from dfs.cli.first_key import from_environment
 from dfs.cli.serve import install, invite, network, recover
-from dfs.cli.serve.launcher import Launcher, LauncherGone
+from dfs.cli.serve.host import Log
+from dfs.cli.serve.launcher import Launcher, LauncherGone, default_processes
 from dfs.cli.serve.machine import MAX_NAME, Machine, Wishes
 from dfs.cli.serve.servers import Doors, KeyFile, Servers
 from dfs.cli.serve.service import Service
@@ -58,7 +59,14 @@ def _name(text: str) -> str:
     return text
 
 
+def _processes(text: str) -> str:
+    if not re.fullmatch(r"[1-9][0-9]{0,2}", text):
+        raise argparse.ArgumentTypeError(f"{text!r} is not a number of processes from 1 to 999")
+    return text
+
+
 VARIABLES: dict[str, Callable[[str], str]] = {
+    "processes": _processes,
     "address": _ip,
     "gateway": _door,
     "https": lambda text: text if text == "off" else _door(text),
@@ -78,6 +86,13 @@ def _flags(parser: Parser) -> None:
     add("--disk-key-file", metavar="FILE", help="encrypt new disks with this key from `dfs disk-key create`")
     add("--join", metavar="INVITATION", help="join the cluster that printed this with `dfs invite`; - reads stdin")
     add("--name", type=_name, help="this machine's name in the names of its new disks (default: the host name)")
+    add(
+        "--processes",
+        metavar="N",
+        type=_processes,
+        help="run the servers in N processes; more use more cores and memory (DFS_PROCESSES; default: half the cores, "
+        "at least 2)",
+    )
     add("--any-folder", action="store_true", help="use each folder as a disk, even on the system disk or a shared one")
     add("--existing", action="store_true", help="never make a new cluster: wait until one of the disks is there")
     add("--recover", action="store_true", help="most metadata members are lost for good: go on from the one here")
@@ -123,7 +138,8 @@ def _before(options: argparse.Namespace) -> None:
         options.key_file = KeyFile()
         if options.disk_keys:
             os.environ[DISK_KEY_FILE.name] = KeyFile(options.disk_keys.text()).path
-        options.launcher = Launcher(options.verbose, settings[LOG_FORMAT] == "json")
+        log = Log(options.verbose, settings[LOG_FORMAT] == "json")
+        options.launcher = Launcher(int(options.processes or default_processes()), len(options.names), log)
 
 
 def _tell(is_json: bool, sentence: str) -> None:

@@ -28,7 +28,7 @@ from dfs.runtime.local_cluster import DISK_FILE
 
 UNIT_FILE = "/etc/systemd/system/dfs.service"
 USER = "dfs"
-KEPT_FLAGS = ("address", "gateway", "https", "cert", "cert_key", "external_url", "name", "meta")
+KEPT_FLAGS = ("address", "gateway", "https", "cert", "cert_key", "external_url", "name", "meta", "processes")
 MARK = "# Written by `dfs serve --install`. Run that again to change it."
 UNIT = """{mark}
 [Unit]

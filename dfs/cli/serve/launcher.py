@@ -1,7 +1,8 @@
-"""Starts the servers as forks of one process that has imported them, so that they share most of their memory.
+"""Starts the servers in a few :mod:`hosts <dfs.cli.serve.host>`, and decides which servers share one.
 
-The launcher is forked before `dfs serve` has a reactor or a thread, and never gets either. It takes orders and sends
-reports as JSON datagrams. When `dfs serve` ends, even by SIGKILL, the launcher ends, and the kernel kills the servers.
+The hosts are forks of the launcher, a process that has imported the servers, so they share much of their memory. The
+launcher is forked before `dfs serve` has a reactor or a thread, and never gets either. When `dfs serve` ends, even by
+SIGKILL, the launcher and the hosts end too.
 """
 
 from __future__ import annotations
@@ -9,35 +10,24 @@ from __future__ import annotations
 import ctypes
 import gc
 import json
+import math
 import os
 import select
 import signal
 import socket
 import sys
-import time
 import traceback
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from importlib import import_module
 from typing import Any, NoReturn
 
-from attrs import define, evolve
-from twisted.logger import LogEvent, LogLevel, formatEvent, globalLogBeginner
+from attrs import define, field
 
-from dfs.disk.keys import WARNING
-from dfs.runtime.logging import format_json
+from dfs.cli.serve.host import LAST_WAIT, MAX_DATAGRAM, PLUGINS, Host, Log
+from dfs.cli.serve.members import VOTERS
 
-PLUGINS = {"dfs-meta": "dfs.metaserver.tap", "dfs-chunk": "dfs.chunkserver.tap", "dfs-s3": "dfs.gateway.tap"}
-SHARED_MODULES = (
-    *PLUGINS.values(),
-    "twisted.internet.epollreactor",
-    "Crypto.Hash.SHA256",
-    "Crypto.Protocol.KDF",
-    "dfs.kv.semidbm_store",
-)
-MAX_DATAGRAM = 64 << 10
-MAX_WORDS = 2000
-REPEAT_AFTER = 60.0
+SHARED_MODULES = (*PLUGINS.values(), "Crypto.Hash.SHA256", "Crypto.Protocol.KDF", "dfs.kv.semidbm_store")
 PR_SET_PDEATHSIG, PR_SET_NAME = 1, 15
 
 
@@ -45,19 +35,53 @@ class LauncherGone(Exception):
     """The launcher was killed, and with it all servers."""
 
 
+def default_processes() -> int:
+    """One for two cores, because hashing, disk work and the kernel's network code run beside Python."""
+    return max(2, len(os.sched_getaffinity(0)) // 2)
+
+
+def choose_host(plugin: str, processes: int, hosts: Mapping[str, Sequence[str]]) -> str:
+    """The name of the shared host for a further server.
+
+    :param hosts: the plugins that each host runs now.
+    """
+    if plugin == "dfs-s3" and processes > 1:
+        return "gateway"
+    names = [f"storage-{number}" for number in range(1, max(2, processes))]
+    return min(names, key=lambda name: (len(hosts.get(name, ())), list(hosts.get(name, ())).count(plugin)))
+
+
 @define
-class Process:
-    """One start of a server. ``words`` is the reason that it gave for ending."""
+class Start:
+    """One start of a server. ``words`` is the reason for its end.
+
+    :ivar is_stopping: its host has received the order to stop it.
+    """
 
     number: int
+    name: str
+    plugin: str
+    host: str
+    is_stopping: bool = False
     has_ended: bool = False
     words: str = ""
 
 
-class Launcher:
-    """:param is_verbose: the servers log changes of state too, and not only warnings and errors."""
+@define
+class _Link:
+    """To one host."""
 
-    def __init__(self, is_verbose: bool, is_json: bool) -> None:
+    number: int
+    socket: socket.socket
+    starts: dict[int, Start] = field(factory=dict)
+
+
+class Launcher:
+    """:param processes: how many hosts the servers share.
+    :param disks: how many disks were named.
+    """
+
+    def __init__(self, processes: int, disks: int, log: Log) -> None:
         from dfs.kv.engines import BERKELEYDB, is_installed
 
         for name in SHARED_MODULES:
@@ -66,160 +90,163 @@ class Launcher:
         gc.collect()
         gc.freeze()  # a collection would write to every shared page
         self._socket, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
-        self._processes: dict[int, Process] = {}
+        self._processes = processes
+        self._sharing = math.ceil((disks + min(disks, VOTERS)) / max(1, processes - 1)) + (processes == 1)
+        self._links: dict[str, _Link] = {}
+        self._failed: set[str] = set()
         self._count = 0
         sys.stdout.flush()
         parent = os.getpid()
         if os.fork() == 0:
             try:
                 self._socket.close()
-                _end_with(parent, "dfs launcher")
+                _end_with(parent, "dfs launcher", signal.SIGKILL)
                 os.setsid()  # Ctrl-C is for `dfs serve`, which stops the servers in order
-                _serve_orders(theirs, _Log(theirs, is_verbose, is_json))
+                os.chdir("/")
+                _serve_orders(theirs, log)
             except BaseException:  # noqa: BLE001 - a fork must never return into its parent's code
                 traceback.print_exc()
             os._exit(1)
         theirs.close()
 
-    def start(self, name: str, plugin: str, arguments: Sequence[str], requires: str = "") -> Process:
-        """:param requires: a path that must exist, or the server does not start."""
+    def start(self, name: str, plugin: str, arguments: Sequence[str], requires: str = "") -> Start:
+        """A server that has failed before gets a host of its own, so that repeated failures harm no neighbour.
+
+        :param requires: a path that must exist, or the server does not start.
+        """
+        hosts = {host: [each.plugin for each in link.starts.values()] for host, link in self._links.items()}
+        host = choose_host(plugin, self._processes, hosts)
+        host = name if name in self._failed else host
+        link = self._links.get(host) or self._fork(host)
         self._count += 1
-        process = self._processes[self._count] = Process(self._count)
-        self._send(start=process.number, name=name, plugin=plugin, arguments=list(arguments), requires=requires)
-        return process
+        start = link.starts[self._count] = Start(self._count, name, plugin, host)
+        sharing = 1 if host == name else self._sharing
+        self._order(
+            link, start=start.number, name=name, plugin=plugin, arguments=arguments, requires=requires, sharing=sharing
+        )
+        return start
 
-    def signal(self, process: Process, number: signal.Signals) -> None:
-        self._send(process=process.number, signal=int(number))
+    def stop(self, start: Start) -> None:
+        self._order(self._links[start.host], stop=start.number)
 
-    def _send(self, **order: Any) -> None:
+    def kill_host(self, start: Start) -> None:
+        """For a host that takes no orders any more. All its servers end."""
+        self._ask({"kill": self._links[start.host].number})
+
+    def _fork(self, host: str) -> _Link:
+        ours, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
+        self._count += 1
+        with theirs:
+            self._ask({"fork": self._count, "name": host}, theirs.fileno())
+        link = self._links[host] = _Link(self._count, ours)
+        return link
+
+    def _ask(self, order: dict[str, Any], *descriptors: int) -> None:
         try:
-            self._socket.send(json.dumps(order).encode())
+            socket.send_fds(self._socket, [json.dumps(order).encode()], descriptors)
         except OSError as error:
             raise LauncherGone from error
 
+    def _order(self, link: _Link, **order: Any) -> None:
+        with suppress(ConnectionError):  # the host has ended, and the next poll finds out why
+            link.socket.send(json.dumps(order).encode())
+
     def poll(self) -> None:
-        """Bring the processes up to date. Raises LauncherGone."""
-        while select.select([self._socket], [], [], 0)[0]:
-            try:
-                report = json.loads(self._socket.recv(MAX_DATAGRAM))
-            except (OSError, ValueError) as error:
-                raise LauncherGone from error
-            if process := self._processes.get(report["process"]):
-                process.words = process.words or report["words"]
-                if report.get("has_ended"):
-                    self._processes.pop(process.number).has_ended = True
+        """Bring the starts up to date, and end the hosts that run nothing. Raises LauncherGone."""
+        with suppress(BlockingIOError):
+            with suppress(ConnectionError):
+                self._socket.recv(1, socket.MSG_DONTWAIT)  # it never writes here
+            raise LauncherGone
+        for host, link in list(self._links.items()):
+            while link.starts and (report := _next_report(link.socket)):
+                self._take(link, report)
+            if not link.starts:
+                self._links.pop(host).socket.close()
+
+    def _take(self, link: _Link, report: dict[str, Any]) -> None:
+        """A report that names no server is about the whole host."""
+        for number in [report["server"]] if "server" in report else list(link.starts):
+            link.starts[number].is_stopping = True
+            if "words" in report:
+                start = link.starts.pop(number)
+                start.has_ended, start.words = True, report["words"]
+                if report["has_failed"]:
+                    self._failed.add(start.name)
 
 
-def _end_with(parent: int, name: str) -> None:
-    """Have the kernel kill this process when its parent ends, and name it for `ps` and `top`."""
+def _next_report(link: socket.socket) -> dict[str, Any] | None:
+    """Raises LauncherGone."""
+    try:
+        report: dict[str, Any] = json.loads(link.recv(MAX_DATAGRAM, socket.MSG_DONTWAIT))
+    except BlockingIOError:
+        return None
+    except ConnectionResetError:  # the host left orders unread; its reports follow
+        return _next_report(link)
+    except (OSError, ValueError) as error:
+        raise LauncherGone from error
+    return report
+
+
+def _end_with(parent: int, name: str, how: signal.Signals) -> None:
+    """Have the kernel send this process a signal when its parent ends, and name it for `ps` and `top`."""
     libc = ctypes.CDLL(None)
-    libc.prctl(PR_SET_PDEATHSIG, int(signal.SIGKILL))
+    libc.prctl(PR_SET_PDEATHSIG, int(how))
     libc.prctl(PR_SET_NAME, name.encode()[-15:])
     if os.getppid() != parent:
         os._exit(1)
 
 
-def _serve_orders(orders: socket.socket, log: _Log) -> NoReturn:
+def _serve_orders(orders: socket.socket, log: Log) -> NoReturn:
     woken, wake = os.pipe2(os.O_NONBLOCK)
     signal.signal(signal.SIGTERM, signal.SIG_IGN)
     signal.signal(signal.SIGCHLD, lambda *_: None)
     signal.set_wakeup_fd(wake)
-    numbers: dict[int, int] = {}  # by pid
+    links: dict[int, _Link] = {}  # by pid; the host's end, on which its exit is reported
     me = os.getpid()
     while True:
         ready = select.select([orders.fileno(), woken], [], [])[0]
         if woken in ready:
             os.read(woken, 4096)
-        while numbers and (ended := os.waitpid(-1, os.WNOHANG))[0]:
+        while links and (ended := os.waitpid(-1, os.WNOHANG))[0]:
             code = os.waitstatus_to_exitcode(ended[1])
             words = f"it was killed by {signal.strsignal(-code)!r}" if code < 0 else f"it ended with exit code {code}"
-            orders.send(json.dumps({"process": numbers.pop(ended[0]), "words": words, "has_ended": True}).encode())
+            # SIGKILL comes from outside, often for lack of memory, and separate hosts would need more of that.
+            _report_end(links.pop(ended[0]).socket, words, has_failed=code != -signal.SIGKILL)
         if orders.fileno() not in ready:
             continue
-        if not (datagram := orders.recv(MAX_DATAGRAM)):
+        datagram, descriptors, _, _ = socket.recv_fds(orders, MAX_DATAGRAM, 1)
+        if not datagram:
             os._exit(0)
         order = json.loads(datagram)
-        if "signal" in order:
-            for pid in [pid for pid, number in numbers.items() if number == order["process"]]:
-                os.kill(pid, order["signal"])
-        elif child := _fork(orders, order):
-            numbers[child] = order["start"]
-        elif child == 0:
+        if "kill" in order:
+            for pid in [pid for pid, link in links.items() if link.number == order["kill"]]:
+                os.kill(pid, signal.SIGKILL)
+            continue
+        link = _Link(order["fork"], socket.socket(fileno=descriptors[0]))
+        try:
+            child = os.fork()
+        except OSError as error:
+            _report_end(link.socket, f"no process can be started: {error.strerror}", has_failed=False)
+            continue
+        if child == 0:
             signal.set_wakeup_fd(-1)
-            for number in (signal.SIGTERM, signal.SIGCHLD):
-                signal.signal(number, signal.SIG_DFL)
+            for inherited in (orders, *(each.socket for each in links.values())):
+                inherited.close()
             os.close(woken)
             os.close(wake)
-            _end_with(me, order["name"])
-            _run(order, evolve(log, name=order["name"], number=order["start"]))
+            _become_host(me, order["name"], link.socket, log)
+        links[child] = link
 
 
-def _fork(orders: socket.socket, order: dict[str, Any]) -> int | None:
-    try:
-        return os.fork()
-    except OSError as error:
-        words = f"no process can be started: {error.strerror}"
-        orders.send(json.dumps({"process": order["start"], "words": words, "has_ended": True}).encode())
-        return None
+def _report_end(link: socket.socket, words: str, has_failed: bool) -> None:
+    with link, suppress(OSError):  # `dfs serve` has closed its end if it ended the host itself
+        link.send(json.dumps({"words": words, "has_failed": has_failed}).encode())
 
 
-def _run(order: dict[str, Any], log: _Log) -> NoReturn:
-    """Run a plugin as `twistd --nodaemon` does, without twistd's search for plugins and its files."""
-    os.chdir("/")
-    globalLogBeginner.beginLoggingTo([log], redirectStandardIO=False, discardBuffer=True)  # type: ignore[list-item]
-    try:
-        if order["requires"] and not os.path.exists(order["requires"]):
-            raise SystemExit(f"{order['requires']} is missing")
-        plugin = import_module(PLUGINS[order["plugin"]])
-        options = plugin.Options()
-        options.parseOptions(order["arguments"])
-        service = plugin.makeService(options)
-    except SystemExit as refusal:
-        log.report(str(refusal.code).removeprefix(f"{order['plugin']}: "))
-        os._exit(1)
-    from twisted.internet import reactor as global_reactor
-
-    reactor: Any = global_reactor
-    service.privilegedStartService()
-    service.startService()
-    reactor.addSystemEventTrigger("before", "shutdown", service.stopService)
-    reactor.run()
-    os._exit(0)
-
-
-@define
-class _Log:
-    """A server's log, on the standard error that it inherited."""
-
-    reports: socket.socket
-    is_verbose: bool
-    is_json: bool
-    name: str = ""
-    number: int = 0
-    last: tuple[str, float] = ("", 0.0)
-
-    def report(self, words: str) -> None:
-        self.reports.send(json.dumps({"process": self.number, "words": words[:MAX_WORDS]}).encode())
-
-    def _repeats(self, text: str) -> bool:
-        """A failed disk gives the same warning every few seconds. It is printed once a minute."""
-        now = time.monotonic()
-        if not self.is_verbose and text == self.last[0] and now - self.last[1] < REPEAT_AFTER:
-            return True
-        self.last = text, now
-        return False
-
-    def __call__(self, event: LogEvent) -> None:
-        level, text = event.get("log_level", LogLevel.info), formatEvent(event)
-        if level is LogLevel.critical and text.startswith((f"{self.name} stops", f"{self.name} cannot start")):
-            self.report(text.partition(": ")[2])
-        elif event.get("log_format") == WARNING:
-            pass  # `dfs serve` has said it once for all disks
-        elif level >= (LogLevel.info if self.is_verbose else LogLevel.warn) and not self._repeats(text):
-            if self.is_json:
-                line = format_json({**event, "log_namespace": f"{self.name}/{event.get('log_namespace', '')}"}) or ""
-            else:
-                failure = event.get("log_failure")
-                line = f"{self.name}: {text}\n{failure.getTraceback() if failure else ''}"
-            with suppress(OSError):  # nobody reads it any more
-                os.write(2, line.encode(errors="backslashreplace"))
+def _become_host(launcher: int, name: str, orders: socket.socket, log: Log) -> NoReturn:
+    """A host ends in order when its connection is closed. If it fails to, an alarm ends it soon after the launcher."""
+    for number in (signal.SIGTERM, signal.SIGCHLD, signal.SIGALRM):
+        signal.signal(number, signal.SIG_DFL)
+    signal.signal(signal.SIGHUP, lambda *_: signal.setitimer(signal.ITIMER_REAL, 2 * LAST_WAIT))
+    _end_with(launcher, name, signal.SIGHUP)
+    Host(orders, log).run()

@@ -194,6 +194,14 @@ class Machine:
         if not any(disk.saved for disk in self.disks):
             raise CommandFailed("; ".join(f"{disk.path} {disk.problem}" for disk in self.disks if disk.problem))
 
+    async def release(self) -> None:
+        """Unlock the disks that answer. A thread that hangs on one disk would keep all locks beyond the exit."""
+        for disk in self.disks:
+            disk.release()
+        begun = self._runtime.reactor.seconds()
+        while any(disk.lane.depth for disk in self.disks) and self._runtime.reactor.seconds() - begun < SLOW_START:
+            await pause(self._runtime.reactor, POLL)
+
     def first_disk(self) -> Disk:
         """The folder for the first disk of a new machine. Raises CommandFailed if a cluster may be there already."""
         for disk in self.disks:

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import signal
 from collections.abc import Callable, Hashable, Iterator
 
 from attrs import define, frozen
@@ -12,7 +11,8 @@ from dfs.cli.cluster.processes import REMOVED
 from dfs.cli.cluster.supervisor import Ending, Supervisor
 from dfs.cli.serve import network
 from dfs.cli.serve.disk import Disk
-from dfs.cli.serve.launcher import Launcher, Process
+from dfs.cli.serve.host import STOP_TIMEOUT
+from dfs.cli.serve.launcher import Launcher, Start
 from dfs.cli.serve.machine import Machine
 from dfs.cli.serve.record import CHUNKS, METADATA, DiskRecord
 from dfs.client.concurrency import pause
@@ -21,8 +21,7 @@ from dfs.runtime.address import Address
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.local_cluster import DISK_FILE
 
-STOP_TIMEOUT = 15.0
-KILL_TIMEOUT = 2.0  # a process that waits for a hanging disk outlasts even SIGKILL
+KILL_TIMEOUT = 2.0  # a server that waits for a hanging disk never ends
 POLL = 0.02
 GATEWAY = "gateway"
 
@@ -73,7 +72,7 @@ class Running:
 
     launcher: Launcher
     wanted: Wanted
-    process: Process | None = None
+    latest: Start | None = None
     kill_at: float | None = None
 
     @property
@@ -82,33 +81,33 @@ class Running:
 
     @property
     def has_ended(self) -> bool:
-        return self.process is None or self.process.has_ended
+        return self.latest is None or self.latest.has_ended
 
     def ending(self) -> Ending | None:
-        if self.process is None or not self.process.has_ended:
+        if self.latest is None or not self.latest.has_ended:
             return None
         disk = self.wanted.disk
-        return Ending(self.process.words, is_final=self.is_removed or (disk is not None and not disk.is_present))
+        return Ending(self.latest.words, is_final=self.is_removed or (disk is not None and not disk.is_present))
 
     @property
     def is_removed(self) -> bool:
-        return self.process is not None and any(words in self.process.words for words in REMOVED)
+        return self.latest is not None and any(words in self.latest.words for words in REMOVED)
 
     def start(self) -> None:
         wanted = self.wanted
         requires = os.path.join(wanted.disk.path, DISK_FILE) if wanted.disk else ""
-        self.process = self.launcher.start(wanted.name, wanted.plugin, wanted.arguments, requires)
+        self.latest = self.launcher.start(wanted.name, wanted.plugin, wanted.arguments, requires)
 
     def stop(self, now: float) -> None:
-        """SIGTERM at the first call, and SIGKILL when that has not helped in time."""
-        if self.process is None or self.process.has_ended:
+        """Ask its host to stop it. A host that does not even confirm that in time is killed."""
+        if self.latest is None or self.latest.has_ended:
             return
         if self.kill_at is None:
             self.kill_at = now + STOP_TIMEOUT
-            self.launcher.signal(self.process, signal.SIGTERM)
-        elif now > self.kill_at:
+            self.launcher.stop(self.latest)
+        elif now > self.kill_at and not self.latest.is_stopping:
             self.kill_at = now + STOP_TIMEOUT
-            self.launcher.signal(self.process, signal.SIGKILL)
+            self.launcher.kill_host(self.latest)
 
 
 class Servers:

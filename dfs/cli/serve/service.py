@@ -85,6 +85,7 @@ class Service:
         finally:
             stewarding.cancel()
             await self._servers.stop()
+            await self._machine.release()
         if not failures[0].check(CancelledError):
             failures[0].raiseException()
         if not signals:

@@ -166,6 +166,7 @@ class DyingDisk(RealDisk):
     """Dies at the n-th call that changes names, and at every call after."""
 
     def __init__(self, calls: int) -> None:
+        super().__init__()
         self.calls = calls
 
     def _count(self, call: Callable[[str], None], path: str) -> None:

@@ -12,7 +12,7 @@ from dfs.disk.errors import Locked
 from dfs.kv.errors import StoreCorrupt, StoreFailed
 from dfs.kv.interfaces import Batch
 from dfs.metaserver.server import MetaServer
-from dfs.metaserver.startup import note_damage, open_machine
+from dfs.metaserver.startup import open_machine
 from dfs.metaserver.test.cluster import KEY, PORT, Cluster, Meta
 from dfs.protocol import messages as m
 from dfs.protocol.errors import DFSError, Unavailable
@@ -277,7 +277,8 @@ class LifeTests(SynchronousTestCase):
         cluster = self.cluster(3)
         cluster.store("a")
         meta = cluster.metas[0]
-        note_damage(meta.server.config, meta.host.disk, Failure(StoreCorrupt("a page fails its check")))
+        meta.server._raft_failed(Failure(StoreCorrupt("a page fails its check")))
+        cluster.world.run_until(lambda: meta.fatal)
         cluster.world.run_until(meta.server.stopService())
         alone = evolve(meta.server.config, peers={"meta-1": meta.server.config.address})
         open_machine(alone, meta.host.disk).close()

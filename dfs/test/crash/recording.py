@@ -257,6 +257,7 @@ class _Steps(RealDisk):
     """Tells the recorder of the syncs that RealDisk does within its other calls, each with the folders made so far."""
 
     def __init__(self, recorder: Recorder) -> None:
+        super().__init__()
         self._recorder = recorder
 
     def sync_folder(self, path: str) -> None:

@@ -40,6 +40,18 @@ class Served:
                 waiting += map(int, Path(f"/proc/{pid}/task/{pid}/children").read_text().split())
         return found
 
+    def pid_of(self, name: str) -> int:
+        (pid,) = (pid for pid, each in self.family().items() if each == name)
+        return pid
+
+    def open_files(self, name: str) -> list[str]:
+        """What the descriptors of the process with this name refer to."""
+        found = []
+        for link in Path(f"/proc/{self.pid_of(name)}/fd").iterdir():
+            with suppress(FileNotFoundError):
+                found.append(os.readlink(link))
+        return found
+
     def stop(self) -> int:
         self.process.terminate()
         return self.process.wait(TIMEOUT)

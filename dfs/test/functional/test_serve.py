@@ -6,6 +6,7 @@ bench/lab/test_serve.py tells the whole story on real file systems and networks.
 import json
 import os
 import random
+import re
 import shutil
 import signal
 import subprocess
@@ -15,7 +16,7 @@ from pathlib import Path
 import dfs.cli.serve.command  # noqa: F401 - so that the forks need not import it
 from dfs.cli.cluster.config import free_ports
 from dfs.test.functional.cluster import end
-from dfs.test.functional.served import ServeCase, Traffic
+from dfs.test.functional.served import ServeCase, Traffic, is_running
 from dfs.test.pieces import ROOT
 
 JOIN = """
@@ -172,8 +173,7 @@ class MoreTests(TrafficCase):
         served = self.serve(1, disks)
         url = f"https://{self.address(1)}:9443"
         self.s3(url, verify=self.document("login", "--s3", data=b"")["authority"]).create_bucket(Bucket="notes")
-        (gateway,) = (pid for pid, name in served.family().items() if name == "gateway")
-        os.kill(gateway, signal.SIGKILL)
+        os.kill(served.pid_of("gateway"), signal.SIGKILL)
         self.dfs("key", "rotate")
         self.dfs("key", "retire")
         self.until(lambda: len({Path(disk, "cluster.key").read_text() for disk in disks}) == 1, "the key on both")
@@ -182,6 +182,47 @@ class MoreTests(TrafficCase):
         self.serve(1, disks[::-1])
         client = self.s3(url, verify=self.document("login", "--s3", data=b"")["authority"])
         self.assertEqual([each["Name"] for each in client.list_buckets()["Buckets"]], ["notes"])
+
+    def test_neighbours(self):
+        """Servers that fail leave their process without a trace and get their own, and their neighbours go on."""
+        disks = one, *_ = self.disks("one", "two", "three", "four")
+        served = self.serve(1, disks, "--processes", "2", "--verbose")
+        self.assertEqual(sorted(served.family().values())[:2], ["dfs launcher", "gateway"])
+        self.assertEqual(len(served.family()), 4)
+        storage, traffic = served.pid_of("storage-1"), self.traffic(1)
+        for name in ("chunks", "metadata"):
+            os.rename(f"{one}/{name}", f"{one}/{name}-old")
+            shutil.copytree(f"{one}/{name}-old", f"{one}/{name}")
+        self.until(lambda: {"m1-1", "m1-1.m1"} <= set(served.family().values()), "their own processes")
+        self.assertEqual([path for path in served.open_files("storage-1") if path.startswith(one)], [])
+        self.assertEqual(served.pid_of("storage-1"), storage)
+        self.assertEqual(set(re.findall(r"(\S+) is started again", served.errors)), {"m1-1", "m1-1.m1"})
+        self.assertEqual(re.findall(r"(\S+): m1-2 holds", served.errors), ["m1-2"])
+        self.assert_whole(traffic, 1)
+
+        for number in (signal.SIGKILL, signal.SIGSTOP):
+            os.kill(served.pid_of("storage-1"), number)
+            if number == signal.SIGKILL:
+                self.until(lambda: "m1-4 is started again: it was killed" in served.errors, "the restart")
+                self.until(lambda: len(self.seats()) == 3, "three members")
+                self.assert_whole(traffic, 1)
+        traffic.stop()
+        family = served.family()
+        self.assertEqual(served.stop(), 0)
+        self.until(lambda: not any(map(is_running, family)), "the end of all processes")
+
+    def test_stuck_thread(self):
+        """A server that hangs in a call to its disk delays neither the start nor the stop of its neighbours."""
+        disks = *_, four = self.disks("one", "two", "three", "four")
+        self.serve(1, disks).stop()
+        Path(four, "chunks", "founding").unlink()
+        os.mkfifo(Path(four, "chunks", "founding"))  # whoever opens it for reading waits for a writer
+        served = self.start(["--address", self.address(1), "--processes", "1", *disks])
+        self.until(lambda: len(self.seats()) == 3, "three members")
+        self.dfs("put", "-", "a", data=b"while a disk hangs")
+        self.assertEqual(len(served.family()), 3)
+        self.assertIn(f"{four}/chunks/lock", served.open_files("storage-1"))
+        self.assertEqual(served.stop(), 0)
 
     def test_container(self):
         """The container's command serves a new volume by `dfs serve`, and one of an earlier version as before."""

@@ -1,0 +1,255 @@
+"""A host is a process that runs one or more servers.
+
+Each server has its own reactor, its own threads and its own list of open files. So it can end as a process would, while
+its neighbours go on: its timers and sockets are dropped, and its files are closed once its last thread has returned.
+Until then it keeps the lock of its folder, and counts as running. The host's own thread never touches a disk.
+
+Orders and reports are JSON datagrams. An order starts or stops the server with a number. A report says that the
+server ``is_stopping``, or gives the ``words`` with which it has ended and whether it ``has_failed``.
+"""
+
+from __future__ import annotations
+
+import gc
+import json
+import os
+import signal
+import socket
+import threading
+import time
+from collections.abc import Callable
+from contextlib import suppress
+from importlib import import_module
+from typing import Any, NoReturn
+
+from attrs import define, evolve, field
+from twisted.internet.defer import Deferred, maybeDeferred
+from twisted.internet.epollreactor import EPollReactor
+from twisted.logger import LogEvent, Logger, LogLevel, formatEvent, globalLogBeginner
+
+from dfs.disk.errors import DiskError
+from dfs.disk.keys import WARNING
+from dfs.disk.real import OpenFiles
+from dfs.runtime import reactors
+from dfs.runtime.daemon import settle
+from dfs.runtime.logging import format_json
+from dfs.runtime.real import serving_runtime
+from dfs.runtime.threads import PoolThreads, owner_of
+
+_log = Logger()
+
+PLUGINS = {"dfs-meta": "dfs.metaserver.tap", "dfs-chunk": "dfs.chunkserver.tap", "dfs-s3": "dfs.gateway.tap"}
+MAX_DATAGRAM = 64 << 10
+MAX_WORDS = 2000
+REPEAT_AFTER = 60.0
+STOP_TIMEOUT = 15.0
+"""Seconds that a server gets to stop in order."""
+
+LAST_WAIT = 1.0
+"""Seconds that a host without `dfs serve` waits for the threads of its servers."""
+
+
+@define
+class Log:
+    """Writes the log of each server under its name, on the standard error that the host inherited.
+
+    :param is_verbose: changes of state too, and not only warnings and errors.
+    """
+
+    is_verbose: bool
+    is_json: bool
+    _last: dict[str, tuple[str, float]] = field(factory=dict)
+
+    def _repeats(self, name: str, text: str) -> bool:
+        """A failed disk gives the same warning every few seconds. It is printed once a minute."""
+        now, (last, when) = time.monotonic(), self._last.get(name, ("", 0.0))
+        if not self.is_verbose and text == last and now - when < REPEAT_AFTER:
+            return True
+        self._last[name] = text, now
+        return False
+
+    def write(self, name: str, event: LogEvent) -> None:
+        level = event.get("log_level", LogLevel.info)
+        if level < (LogLevel.info if self.is_verbose else LogLevel.warn):
+            return
+        text = formatEvent(event)
+        is_end = level is LogLevel.critical and text.startswith((f"{name} stops", f"{name} cannot start"))
+        if is_end or event.get("log_format") == WARNING or self._repeats(name, text):
+            return  # `dfs serve` itself tells why a server ended, and warns once of the disk key
+        if self.is_json:
+            line = format_json({**event, "log_namespace": f"{name}/{event.get('log_namespace', '')}"}) or ""
+        else:
+            failure = event.get("log_failure")
+            line = f"{name}: {text}\n{failure.getTraceback() if failure else ''}"
+        with suppress(OSError):  # nobody reads it any more
+            os.write(2, line.encode(errors="backslashreplace"))
+
+
+class Guest:
+    """One start of a server. All methods but :meth:`release` run in the turn of its reactor.
+
+    :param on_stopped: called when it has stopped in order, or has taken too long for that.
+    :ivar words: why it stops.
+    """
+
+    def __init__(self, order: dict[str, Any], on_stopped: Callable[[Guest], None]) -> None:
+        self.number: int = order["start"]
+        self.name: str = order["name"]
+        self.words, self.has_failed = "", False
+        self.reactor: Any = EPollReactor()
+        self.threads = PoolThreads(self.reactor, owner=self.name)
+        self._order, self._on_stopped = order, on_stopped
+        self._files: OpenFiles = set()
+        self._service: Any = None
+
+    async def start(self) -> None:
+        """Run a plugin as `twistd --nodaemon` does, without twistd's search for plugins and its files."""
+        plugin = import_module(PLUGINS[self._order["plugin"]])
+        try:
+            options = await self.threads.run(self._check, plugin.Options())
+            if self.words:
+                return
+            runtime = serving_runtime(self.reactor, self.threads)
+            runtime = evolve(runtime, descriptors=runtime.descriptors // self._order["sharing"])
+            service = plugin.build(options, runtime, self.fail, self._files)
+            service.privilegedStartService()
+            self._service = service
+            service.startService()
+        except SystemExit as refusal:
+            self.fail(str(refusal.code).removeprefix(f"{self._order['plugin']}: "))
+        except Exception as error:  # noqa: BLE001 - the neighbours go on
+            _log.failure("the start failed")
+            self.fail(f"{type(error).__name__}: {error}")
+
+    def _check(self, options: Any) -> Any:
+        """Blocks. Raises SystemExit with a sentence."""
+        if (required := self._order["requires"]) and not os.path.exists(required):
+            raise SystemExit(f"{required} is missing")
+        options.parseOptions(self._order["arguments"])
+        options.try_start()
+        return options
+
+    def fail(self, sentence: str) -> None:
+        self.has_failed = True
+        self.stop(sentence.removeprefix(f"{self.name} stops: "))
+
+    def stop(self, words: str) -> None:
+        if not self.words:
+            self.words = words[:MAX_WORDS]
+            self.reactor.callLater(STOP_TIMEOUT, self._give_up)
+            self.reactor.callLater(0, self._stop)
+
+    def _stop(self) -> None:
+        stopping = maybeDeferred(self._service.stopService if self._service else lambda: None)
+        stopping = stopping.addErrback(lambda failure: _log.failure("the stop failed", failure))
+        self._stopping = stopping.addCallback(lambda _: self._on_stopped(self))
+
+    def _give_up(self) -> None:
+        self.has_failed = True
+        self._on_stopped(self)
+
+    def release(self) -> None:
+        """Wait for its threads, then close its files and last its locks. Blocks for as long as its disk hangs."""
+        self.threads.join()
+        for each in sorted(self._files, key=lambda each: each.is_lock):
+            with suppress(DiskError):  # the descriptor is closed all the same
+                each.close()
+
+
+class Host:
+    """:param orders: its connection to `dfs serve`."""
+
+    def __init__(self, orders: socket.socket, log: Log) -> None:
+        from twisted.internet import reactor
+
+        self._reactor: Any = reactor
+        self._orders, self._log = orders, log
+        self._reactors = reactors.Reactors()
+        self._guests: dict[int, Guest] = {}
+        self._releases: dict[Guest, threading.Thread] = {}
+
+    def run(self) -> NoReturn:
+        settle()
+        globalLogBeginner.beginLoggingTo([self._observe], redirectStandardIO=False, discardBuffer=True)  # type: ignore[list-item]
+        self._reactors.add(self._reactor)
+        self._reactor.addReader(self)
+        signal.signal(signal.SIGTERM, lambda *_: self._reactor.callFromThread(self._stop_all))
+        while True:
+            self._reactors.run_once()
+
+    def _observe(self, event: LogEvent) -> None:
+        guests, current = list(self._guests.values()), self._reactors.current
+        name = owner_of(threading.current_thread()) or next((g.name for g in guests if g.reactor is current), "dfs")
+        self._log.write(name, event)
+
+    # ---- the orders, as a reader of the reactor
+
+    def fileno(self) -> int:
+        return self._orders.fileno()
+
+    def logPrefix(self) -> str:
+        return "host"
+
+    def doRead(self) -> None:
+        try:
+            datagram = self._orders.recv(MAX_DATAGRAM)
+        except ConnectionError:
+            datagram = b""
+        if not datagram:
+            self._leave()
+        order = json.loads(datagram)
+        if "start" in order:
+            guest = self._guests[order["start"]] = Guest(order, self._stopped)
+            self._reactors.add(guest.reactor)
+            guest.reactor.callFromThread(lambda: Deferred.fromCoroutine(guest.start()))
+        elif (number := order["stop"]) in self._guests:
+            self._report(server=number, is_stopping=True)
+            self._guests[number].reactor.callFromThread(self._guests[number].stop, "it was asked to stop")
+
+    def connectionLost(self, reason: Any) -> None:
+        """An order could not be carried out, and the log says why. `dfs serve` starts another host."""
+        self._leave()
+
+    def _report(self, **report: Any) -> None:
+        with suppress(OSError):  # `dfs serve` is gone, which the next read shows
+            self._orders.send(json.dumps(report).encode())
+
+    # ---- the end of a server
+
+    def _stop_all(self) -> None:
+        for guest in self._guests.values():
+            guest.reactor.callFromThread(guest.stop, "its process got SIGTERM")
+
+    def _stopped(self, guest: Guest) -> None:
+        self._reactor.callFromThread(self._evict, guest)
+
+    def _evict(self, guest: Guest) -> None:
+        if guest in self._releases or guest.number not in self._guests:
+            return
+        guest.threads.stop()  # type: ignore[unused-awaitable]
+        self._reactors.remove(guest.reactor)
+        self._releases[guest] = thread = threading.Thread(target=self._release, args=(guest,), daemon=True)
+        thread.start()
+
+    def _release(self, guest: Guest) -> None:
+        guest.release()
+        self._reactor.callFromThread(self._forget, guest)
+
+    def _forget(self, guest: Guest) -> None:
+        reactors.close(guest.reactor)
+        del self._guests[guest.number], self._releases[guest]
+        self._report(server=guest.number, words=guest.words, has_failed=guest.has_failed)
+        self._reactor.callLater(1.0, gc.collect)  # frees its memory, and closes connections that it had paused
+
+    def _leave(self) -> NoReturn:
+        """`dfs serve` has ended, or needs this host no more.
+
+        One thread that hangs on a disk keeps all descriptors of the process open, even after SIGKILL. So the ports and
+        locks of the other disks are given back first.
+        """
+        for guest in list(self._guests.values()):
+            self._evict(guest)
+        end = time.monotonic() + LAST_WAIT
+        for thread in self._releases.values():
+            thread.join(max(0.0, end - time.monotonic()))
+        os._exit(1 if self._guests else 0)
