@@ -189,7 +189,8 @@ class History:
         """Give the names with this prefix the files and properties that they had at a moment.  No bytes are moved.
         It can be repeated after an interruption, and it can be undone itself.
 
-        :param delete: also delete the names that were added since.  The moment must be exact for that.
+        :param delete: also delete the names that were added since.  The moment must be exact for that.  If a file
+            cannot be restored, they are kept: one of them may be that file under a new name.
         :param partial: see :meth:`moment`.
         :param differences: undo only these, as :meth:`diff` gave them.  A name that has changed since is not touched.
         :param told: is called after each name, with the error if it failed.
@@ -204,6 +205,7 @@ class History:
         changed = [each for each in differences if each.before is not None]
         over_quota = await self._undo_all(changed, told, QuotaExceeded)
         failed = [each for each in over_quota if not isinstance(each[1], QuotaExceeded)]
+        delete = delete and not failed
         undeleted = await self._undo_all(added, told) if delete else []
         failed += await self._undo_all([each for each, error in over_quota if isinstance(error, QuotaExceeded)], told)
         deleted, kept = (len(added) - len(undeleted), 0) if delete else (0, len(added))

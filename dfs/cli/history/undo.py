@@ -117,6 +117,7 @@ async def undo(client: Client, options: argparse.Namespace, runtime: Runtime, ba
 
     result = await client.history.undo(scope, moment, delete=options.delete, partial=True, differences=steps, told=told)
     bar.end()
+    kept += result.kept
     back = undo_line(options, scope, now, "--delete") if result.restored or result.deleted else None
     if options.json:
         sums = {"restored": result.restored, "deleted": result.deleted, "kept": kept, "failed": len(result.failed)}
@@ -125,7 +126,9 @@ async def undo(client: Client, options: argparse.Namespace, runtime: Runtime, ba
     failed = f", {len(result.failed)} failed" if result.failed else ""
     sentence = f"restored {count(result.restored, 'file')}, deleted {result.deleted}{failed}"
     print(sentence if steps else f"there is nothing to restore for {title}")
-    if kept and moment.is_exact:
+    if kept and options.delete:
+        print(f"  kept {count(kept, 'file')} that had been added since, because others could not be restored")
+    elif kept and moment.is_exact:
         print(f"  kept {count(kept, 'file')} that had been added since; --delete removes such files")
     elif kept:
         print(f"  kept {count(kept, 'file')} of which no older version is left; `dfs diff` shows them as added")

@@ -111,6 +111,19 @@ class UndoTests(HistoryCase):
         self.assertEqual(self.document("undo p/ --to 5s --delete --yes")[0]["deleted"], 1)
         self.assertEqual(self.contents(), FILES)
 
+    def test_failed_restore_deletes_nothing(self):
+        """A renamed file keeps its new name if its old one cannot be restored."""
+        self.cluster.run(self.fs.rename("p/a", "p/renamed"))
+        restore = self.fs.restore
+
+        async def taken_meanwhile(file_id, **options):
+            await self.fs.upload(b"other", "p/a")
+            return await restore(file_id, **options)
+
+        self.patch(self.fs, "restore", taken_meanwhile)
+        self.assertIn("kept 1 file", self.dfs("undo p --to 5s --delete --yes", 4))
+        self.assertEqual(self.contents(), FILES | {"p/a": b"other", "p/renamed": b"a"})
+
     def test_one_file(self):
         """The name of a file does not stand for longer names, and an older file can be restored by its id."""
         self.put("p/a", b"second")
