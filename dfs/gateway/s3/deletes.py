@@ -14,7 +14,7 @@ from dfs.gateway.s3 import conditions, locks, versions
 from dfs.gateway.s3.call import MAX_PAGE, Bucket, Call
 from dfs.gateway.s3.documents import answer
 from dfs.gateway.s3.errors import S3Error, translate
-from dfs.protocol.errors import BadRequest, DeleteMarker, FileNotFound, Forbidden, PreconditionFailed
+from dfs.protocol.errors import BadRequest, DeleteMarker, FileNotFound, Forbidden, PermissionDenied, PreconditionFailed
 from dfs.protocol.messages.history import Version
 
 AT_ONCE = 128
@@ -35,8 +35,9 @@ async def _delete(call: Call, bucket: Bucket, etags: str | None) -> Version | No
             if bucket.settings.versioning:
                 raise
             raise S3Error("NoSuchVersion", "this bucket has no versions") from None
-    if bucket.settings.versioning and not call.sender.is_guest:  # the plain delete of a guest adds a marker too
-        return await call.fs.versions.delete(call.name, if_version=file_id)
+    if bucket.settings.versioning and not call.sender.is_guest:
+        with suppress(PermissionDenied):  # a public rule may still allow the plain delete, which adds a marker too
+            return await call.fs.versions.delete(call.name, if_version=file_id)
     await call.fs.delete(call.name, if_version=file_id or None)
     return None
 

@@ -96,6 +96,17 @@ class PublicTests(PublicCase):
         self.assertEqual(self.status("HEAD /box/in/large", "GET /box/in/large", "PUT /box/secret"), [403] * 3)
         self.assertEqual(outcome(guest.copy_object, Key="in/copy", CopySource="box/secret"), "AccessDenied")
 
+    def test_delete_with_versions(self):
+        """Where anyone may delete, a guest and a user without rights both leave a delete marker."""
+        self.s3.put_bucket_versioning(**BOX, VersioningConfiguration={"Status": "Enabled"})
+        self.wait(self.fs.users.set_public("box/pub/", Right.DELETE))
+        other = self.boto(self.user("other", Rule("other/", Right.ALL)))
+        self.guest.delete_object(**BOX, Key="pub/small")
+        other.delete_object(**BOX, Key="pub/large")
+        self.assertEqual(outcome(other.delete_object, Key="secret"), "AccessDenied")
+        markers = self.s3.list_object_versions(**BOX)["DeleteMarkers"]
+        self.assertEqual([marker["Key"] for marker in markers], ["pub/large", "pub/small"])
+
     def test_acl(self):
         """As in S3, public-read lets guests list and not read; the ACL and the policy do not replace each other."""
         self.s3.put_bucket_acl(**BOX, ACL="public-read")
