@@ -24,7 +24,8 @@ The last block is padded with zeros, which the 16 extra bytes have room for.  So
 length, and no ciphertext is stolen.  An empty file has no header.  Gaps are filled with encrypted zeros, not holes.
 
 Unlike a plain file, a range that was not synced before a power cut may read as noise instead of zeros.  A file whose
-header is lost reads as zeros.  Nothing here detects damage or forgery: the checksums above this layer find damage.
+header is lost reads as zeros, and gets a new one at its next write.
+Nothing here detects damage or forgery: the checksums above this layer find damage.
 Only one open file at a time may change a file's length.
 """
 
@@ -172,6 +173,9 @@ class EncryptedFile:
     def _write(self, pieces: Iterable[Piece], offset: int, end: int) -> None:
         """Write the range with the gap before it and the rest of its first and last block, and a header if needed."""
         size, key = self.size(), self.stored_key()
+        if key is None and size:  # a new header ends the old bytes for good, so ask the disk itself once more
+            self._file.forget(START, 0)
+            key = self.stored_key()
         start = min(offset, size)
         before = self.pread(start % BLOCK, start - start % BLOCK) if start % BLOCK else b""
         after = self.pread(-end % BLOCK, end) if end % BLOCK and end < size else b""

@@ -133,6 +133,21 @@ class EncryptedFileTests(SynchronousTestCase):
         self.disk.open("/f").pwrite([b"new"], 32)
         self.assertEqual(self.content()[32:], b"new")
 
+    def test_misread_headers(self):
+        """Headers that are wrong only in the cache are not replaced by a write."""
+        self.file.pwrite([b"content"], 0)
+        for offset in COPIES:
+            self.below.flip_bits("/f", offset + 10)
+        below = self.below.open("/f")
+
+        def read_from_the_disk(length, start):
+            for offset in COPIES:
+                self.below.flip_bits("/f", offset + 10)
+
+        self.patch(type(below), "forget", staticmethod(read_from_the_disk))
+        self.disk.open("/f").pwrite([b" more"], 7)
+        self.assertEqual(self.content(), b"content more")
+
     def test_first_write_fails(self):
         """A header that a full disk cut short is written again."""
         self.below.capacity = 20
