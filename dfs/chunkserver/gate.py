@@ -13,7 +13,7 @@ from dfs.chunkserver.clock import ClusterClock
 from dfs.protocol.errors import Busy, Forbidden
 from dfs.protocol.interfaces import IConnection, PeerInfo
 from dfs.protocol.messages.keys import Claim, Protection
-from dfs.protocol.security.keys import KeyRing, Spread, same_mac
+from dfs.protocol.security.keys import KeyRing, Receipt, Spread, same_mac
 from dfs.protocol.short_circuit import Question, proof_of
 from dfs.protocol.values import ChunkRef, FileId, Grant, GrantKind, ReadGrant, Role
 
@@ -86,6 +86,9 @@ class Gate:
             return
         now_ms, session = self._clock.now_ms(self._seconds()), peer.claim.session if peer.claim else b""
         self._keys.check(grant, grant.kind, ref.file_id, ref.index, ref.generation, now_ms, spread, session)
+
+    def sign_receipt(self, receipt: Receipt) -> bytes:
+        return self._keys.sign_receipt(receipt)
 
     @property
     def _read_clock(self) -> ClusterClock:

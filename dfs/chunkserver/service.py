@@ -14,6 +14,7 @@ from dfs.chunkserver.jobs.rebuild import RebuildRequests
 from dfs.chunkserver.transfer.get import SERVERS, Gets
 from dfs.chunkserver.transfer.put import ChunkPayload, Payload, Put, PutServices
 from dfs.chunkserver.transfer.put_batch import BatchPayload
+from dfs.chunkserver.transfer.put_shard import ShardPayload
 from dfs.chunkserver.transfer.targets import check_tree
 from dfs.protocol.counters import RequestCounters
 from dfs.protocol.errors import BadRequest, Busy, Forbidden, Unavailable, UnknownRequest, WrongCluster
@@ -28,9 +29,11 @@ from dfs.protocol.messages import (
     PutChunk,
     PutChunks,
     PutLabelled,
+    PutShard,
     Verified,
     VerifyChunk,
 )
+from dfs.protocol.redundancy import position_of
 from dfs.protocol.security.keys import Spread
 from dfs.protocol.security.labels import check_label, label_evidence
 from dfs.protocol.values import MAX_CHUNK_SIZE, PIECE, ChunkRef, Grant, GrantKind, Label, Role
@@ -128,19 +131,23 @@ class ChunkService:
             self._check_room(request)
             check_batch(request, connection.peer, self._gate)
             payload = BatchPayload(self._services, request, _is_chunk_server(connection))
+        elif isinstance(request, PutShard):
+            self._check_put(request)
+            self._check_shard_grant(connection, request)
+            payload = ShardPayload(self._services, request, self._gate.sign_receipt)
         else:
-            self._check_put(connection, request)
+            self._check_put(request)
+            self._check_grant(connection, request)
             payload = ChunkPayload(self._services, request, _is_chunk_server(connection))
         put = Put(self._services, payload, stream)
         self._puts.add(put)
         put.finished.addCallback(lambda _: self._put_finished(put))  # type: ignore[unused-awaitable]
         return put, put.answer
 
-    def _check_put(self, connection: IConnection, request: PutChunk) -> None:
+    def _check_put(self, request: PutChunk) -> None:
         self._check_room(request)
         if not 0 < request.limit <= MAX_CHUNK_SIZE or (request.length is not None and request.length > request.limit):
             raise BadRequest(f"a chunk may have at most {MAX_CHUNK_SIZE} bytes, and must not exceed its own limit")
-        self._check_grant(connection, request)
 
     def _check_room(self, request: PutChunk | PutChunks) -> None:
         node = self._services.node
@@ -170,6 +177,12 @@ class ChunkService:
         self._gate.check_write(connection.peer, request.grant, ref, Spread(request.targets, request.quorum))
         if isinstance(request, PutLabelled) and kind == GrantKind.PUT:
             check_label(request.grant, request.description.label)
+
+    def _check_shard_grant(self, connection: IConnection, request: PutShard) -> None:
+        if request.grant.kind != GrantKind.SHARDS:
+            raise Forbidden("this grant is not for writing shards")
+        first = ChunkRef(request.file_id, request.index - position_of(request.index), request.generation)
+        self._gate.check_write(connection.peer, request.grant, first, Spread(request.targets, request.quorum))
 
     def get_opened(self, connection: IConnection, request: object, stream: IOutgoingStream) -> Deferred[object]:
         """The head; the blocks follow."""

@@ -16,7 +16,7 @@ from __future__ import annotations
 import ctypes
 import hashlib
 from collections.abc import Callable, Mapping, Sequence
-from functools import cache, reduce
+from functools import cache, lru_cache, reduce
 from importlib.metadata import PackageNotFoundError, distribution
 
 Bytes = bytes | bytearray | memoryview
@@ -43,10 +43,11 @@ def _row(k: int, position: int) -> list[int]:
     return [int(j == position) if position < k else _inverse(position ^ j) for j in range(k)]
 
 
-def _inverted(matrix: Matrix) -> list[list[int]]:
-    """By Gauss-Jordan elimination."""
-    k = len(matrix)
-    rows = [[*row, *_row(k, at)] for at, row in enumerate(matrix)]
+@lru_cache(256)
+def _inverted(positions: tuple[int, ...]) -> Matrix:
+    """The factors by which each slice is made from the shards at these positions, by Gauss-Jordan elimination."""
+    k = len(positions)
+    rows = [[*_row(k, position), *_row(k, at)] for at, position in enumerate(positions)]
     for column in range(k):
         pivot = next(at for at in range(column, k) if rows[at][column])
         rows[column], rows[pivot] = rows[pivot], rows[column]
@@ -71,19 +72,27 @@ def portable(matrix: Matrix, inputs: Sequence[Bytes]) -> list[bytearray]:
     return [bytearray(reduce(strxor, terms)) for terms in products]
 
 
+def _address(view: memoryview) -> int | None:
+    """Of a contiguous buffer; it is valid while the view lives.  ctypes itself tells it only of writable ones."""
+    buffer = (ctypes.c_void_p * 16)()  # room for a Py_buffer, whose first field is the address
+    ctypes.pythonapi.PyObject_GetBuffer(ctypes.py_object(view), buffer, 0)
+    address: int | None = buffer[0]
+    ctypes.pythonapi.PyBuffer_Release(buffer)
+    return address
+
+
 def _isal(library: ctypes.CDLL) -> Multiply:
     def pointers(buffers: Sequence[Bytes]) -> tuple[object, object]:
         """An array of their addresses, and what keeps these valid."""
-        held = [(ctypes.c_char * len(each)).from_buffer(each) for each in buffers]
-        return (ctypes.c_void_p * len(held))(*map(ctypes.addressof, held)), held
+        held = [memoryview(each) for each in buffers]
+        return (ctypes.c_void_p * len(held))(*map(_address, held)), held
 
     def multiply(matrix: Matrix, inputs: Sequence[Bytes]) -> list[bytearray]:
         k, length = len(inputs), len(inputs[0])
         tables = ctypes.create_string_buffer(32 * k * len(matrix))
         library.ec_init_tables(k, len(matrix), bytes(factor for row in matrix for factor in row), tables)
         outputs = [bytearray(length) for _ in matrix]
-        sources = pointers([bytearray(each) if memoryview(each).readonly else each for each in inputs])
-        targets = pointers(outputs)
+        sources, targets = pointers(inputs), pointers(outputs)
         library.ec_encode_data(length, k, len(matrix), tables, sources[0], targets[0])
         return outputs
 
@@ -108,9 +117,14 @@ def encode(chunk: Bytes, k: int, positions: Sequence[int], multiply: Multiply | 
     length = -(-len(chunk) // k)
     views = [memoryview(chunk)[at * length : (at + 1) * length] for at in range(k)]
     slices: list[Bytes] = [view if len(view) == length else bytearray(view).ljust(length, b"\0") for view in views]
-    rows = [_row(k, position) for position in positions if position >= k]
-    parity = iter((multiply or fastest())(rows, slices) if rows else ())
-    return [slices[position] if position < k else next(parity) for position in positions]
+    made = iter(parity(slices, [position for position in positions if position >= k], multiply))
+    return [slices[position] if position < k else next(made) for position in positions]
+
+
+def parity(slices: Sequence[Bytes], positions: Sequence[int], multiply: Multiply | None = None) -> list[bytearray]:
+    """The parity shards at these positions.  It works as well on the same range of every slice."""
+    rows = [_row(len(slices), position) for position in positions]
+    return (multiply or fastest())(rows, slices) if rows else []
 
 
 def decode(shards: Mapping[int, Bytes], multiply: Multiply | None = None) -> list[Bytes]:
@@ -118,7 +132,7 @@ def decode(shards: Mapping[int, Bytes], multiply: Multiply | None = None) -> lis
     k = len(shards)
     if len(set(map(len, shards.values()))) != 1:
         raise ValueError("the shards of a chunk must be equally long")
-    inverse = _inverted([_row(k, position) for position in shards])
+    inverse = _inverted(tuple(shards))
     rows = [inverse[position] for position in range(k) if position not in shards]
     made = iter((multiply or fastest())(rows, list(shards.values())) if rows else ())
     return [shards[position] if position in shards else next(made) for position in range(k)]
@@ -129,6 +143,13 @@ def joined(slices: Sequence[Bytes], length: int) -> bytearray:
     chunk = bytearray().join(slices)
     del chunk[length:]
     return chunk
+
+
+def is_consistent(shards: Sequence[Bytes], k: int) -> bool:
+    """Whether the last ``k`` of these shards, which include all parity, decode to the data shards before them.  Then
+    any ``k`` give the same bytes.  It works as well on the same range of every shard."""
+    spare = len(shards) - k
+    return decode(dict(list(enumerate(shards))[spare:]))[:spare] == list(shards[:spare])
 
 
 def is_proven(shards: Sequence[Bytes], k: int, length: int, sha256: bytes) -> bool:

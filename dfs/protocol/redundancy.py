@@ -36,6 +36,7 @@ from dfs.protocol.values import (
 )
 
 FIRST_SHARD = 1 << 31  # the lowest index of a shard
+MAX_CODED_CHUNKS = 1 << 23  # the chunks of a file from this index on keep copies
 MAX_DATA, MAX_PARITY = 12, 4
 DEFAULT_COPIES = 3
 LABEL_ROOM = 1024  # bytes that the label of a shard may need besides the file's name
@@ -170,7 +171,7 @@ def piece_name(index: int) -> str:
 
 def can_be_coded(index: int, length: int, name: str) -> bool:
     """Small chunks keep their copies, because shards would save little and cost many records."""
-    return length > PIECE and index < 1 << 23 and len(name.encode()) + LABEL_ROOM <= MAX_NAME
+    return length > PIECE and index < MAX_CODED_CHUNKS and len(name.encode()) + LABEL_ROOM <= MAX_NAME
 
 
 @frozen

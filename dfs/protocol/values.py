@@ -268,6 +268,7 @@ class GrantKind(enum.IntEnum):
     PUT = 1
     COPY = 2
     DELETE = 3
+    SHARDS = 4  # to put each shard of a chunk; the grant names the index of the first
 
 
 @record

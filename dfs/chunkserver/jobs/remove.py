@@ -5,6 +5,9 @@
   It goes to the quarantine.  One that another scheme has replaced is deleted at once, because freeing its space is the
   purpose of the change.
 - RESTORE: a replica that was trimmed is served again.
+
+A writer that codes a chunk and fails leaves shards of which metadata has no record.  It only knows that this node was
+tried for the chunk.  So these shards go with any order after which metadata forgets that.
 """
 
 from __future__ import annotations
@@ -19,8 +22,9 @@ from dfs.chunkserver.upkeep.quarantine import QuarantineReview
 from dfs.protocol.errors import BadRequest, Forbidden
 from dfs.protocol.messages import Job
 from dfs.protocol.messages.removal import RemovalKind, refusal
+from dfs.protocol.redundancy import is_shard
 from dfs.protocol.security.keys import KeyRing
-from dfs.protocol.values import ChunkRef, GrantKind, NodeNumber, may_delete
+from dfs.protocol.values import ChunkRef, Generation, GrantKind, NodeNumber, may_delete
 
 
 class Remover:
@@ -48,8 +52,8 @@ class Remover:
         if grant is None or grant.evidence == 0 or grant.generation == 0:
             raise Forbidden("an order to delete needs a grant that names what ended the file, and its last generation")
         self._keys.check(grant, GrantKind.DELETE, job.file_id, job.index, job.generation, self._now_ms())
-        number = self._store.numbers.as_of
-        for held in self._store.index.generations(job.file_id, job.index):
+        number, index = self._store.numbers.as_of, self._store.index
+        for held in (*index.generations(job.file_id, job.index), *index.shards(job.file_id, job.index)):
             if may_delete(grant.generation, held.generation):
                 number = await self._store.delete(ChunkRef(held.file_id, held.index, held.generation))
         await self._quarantine.garbage(job.file_id, job.index, grant.generation)
@@ -67,6 +71,11 @@ class Remover:
         sentence = refusal(removal, self._number(), held.number if held is not None else removal.number, self._term())
         if sentence:
             raise Forbidden(sentence)
+        for shard in self._store.index.shards(job.file_id, job.index):
+            if may_delete(Generation(removal.committed - 1), shard.generation):
+                await self._store.delete(ChunkRef(shard.file_id, shard.index, shard.generation))
+        if removal.kind is RemovalKind.STALE and is_shard(job.index):  # it was never acknowledged
+            return await self._store.delete(ref, removal.number)
         if removal.kind is RemovalKind.RECODED:
             return await self._store.delete(ref, removal.number)
         return await self._store.trim(ref, removal.number, removal.kind.name.lower())

@@ -23,6 +23,7 @@ from dfs.chunkserver.files.saved_index import Block
 from dfs.chunkserver.files.segment_format import Place
 from dfs.protocol.digests import digest_of, replica_hash
 from dfs.protocol.messages import HeldReplica, RangeDigest
+from dfs.protocol.redundancy import FIRST_SHARD, MAX_CODED_CHUNKS
 from dfs.protocol.values import ChunkRef, FileId, Generation
 
 RECORD = struct.Struct(">QIQIQ32sII")
@@ -71,6 +72,14 @@ class ReplicaIndex:
         """Every generation held of a chunk, lowest first; looks at no more than these and the next record."""
         high = KEY.pack(file_id, index, (1 << 64) - 1)
         return list(takewhile(lambda held: _key(held) <= high, self._from(KEY.pack(file_id, index, 0))))
+
+    def shards(self, file_id: FileId, chunk: int) -> list[HeldReplica]:
+        """Every shard held of a chunk, of any scheme and generation."""
+        if chunk >= MAX_CODED_CHUNKS:
+            return []
+        low = FIRST_SHARD | chunk << 8
+        high = KEY.pack(file_id, low | 0xFF, (1 << 64) - 1)
+        return list(takewhile(lambda held: _key(held) <= high, self._from(KEY.pack(file_id, low, 0))))
 
     def add(self, held: HeldReplica, place: Place | None = None) -> None:
         """Add the replica, or replace the record of the same generation.

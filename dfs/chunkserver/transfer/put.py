@@ -214,7 +214,7 @@ class ChunkPayload:
         """
         self.request = request
         self.ref = ChunkRef(request.file_id, request.index, request.generation)
-        self.is_clients = request.grant.kind == GrantKind.PUT
+        self.is_clients = request.grant.kind != GrantKind.COPY
         self._services = services
         is_secondary = is_forwarded and self.is_clients
         self._vouches = self.is_clients and not is_forwarded and len(request.targets) > 1

@@ -30,16 +30,18 @@ class Policies:
         """The copies of a new file, and a spec that says who chose them where the cluster would guess it wrongly."""
         if asked is not None and not follows_policy(asked, None):
             return asked, None
-        folder = top_folder(name)
-        until, policy = self._known.get(folder, (-1.0, None))
-        if until < self._seconds():
-            policy = await locked(self._asking, lambda: self._look_up(folder))
-        if policy is None:
+        if (policy := await self.of(name)) is None:
             return asked or DEFAULT_COPIES, None
         if asked is not None:
             return asked, FileSpec(copies=CopiesChosenBy.WRITER)
         copies = policy.scheme.written_copies
         return copies, None if follows_policy(copies, None) else FileSpec(copies=CopiesChosenBy.FOLDER)
+
+    async def of(self, name: str) -> Policy | None:
+        """The policy of a file's folder."""
+        folder = top_folder(name)
+        until, policy = self._known.get(folder, (-1.0, None))
+        return await locked(self._asking, lambda: self._look_up(folder)) if until < self._seconds() else policy
 
     def forget(self) -> None:
         self._known.clear()

@@ -20,7 +20,7 @@ from dfs.client.errors import LocalFileError
 from dfs.client.progress import Meter, Progress
 from dfs.client.test.fake_servers import FakeConnection
 from dfs.client.test.fakes import CHUNK, FakeCluster, sample
-from dfs.client.upload.send import ChunkSender, GateProducer
+from dfs.client.upload.send import BodyContent, ChunkSender, GateProducer
 from dfs.client.upload.sources import READ, BufferedBody, ISource, PathSource, from_file_object, from_iterator
 from dfs.protocol import messages as m
 from dfs.protocol.blocks import cut_blocks
@@ -321,7 +321,7 @@ class SendingTests(SynchronousTestCase):
         request = m.PutChunk(FileId(1), 0, Generation(1), len(data), len(data), (target,), 0, 1, True, grant)
         cluster.run(cluster.client.upload(_one(data), "name", chunk_size=4 * READ, replication=1))
         moved: list[int] = []
-        sending = ChunkSender(connection, request, body, cluster.host.runtime.threads, 1.0, moved.append)  # type: ignore[arg-type]
+        sending = ChunkSender(connection, request, BodyContent(body, cluster.host.runtime.threads), 1.0, moved.append)  # type: ignore[arg-type]
         sending._gate.shut()
         running = Deferred.fromCoroutine(sending.send())
         cluster.world.run(1.0)

@@ -32,6 +32,7 @@ from dfs.protocol.messages import (
     Status,
     UploadGranted,
 )
+from dfs.protocol.redundancy import Scheme, can_be_coded, follows_policy
 from dfs.protocol.values import (
     ANYTHING,
     CHUNK_SIZE,
@@ -93,6 +94,7 @@ class UploadOptions:
     spec: FileSpec | None = None
     committed: Callable[[FileInfo], None] | None = None  # is told what the commit answered
     unshare: Callable[[str], Awaitable[None]] | None = None  # see dfs.client.multipart.Multipart.unshare
+    scheme: Scheme | None = None  # by which this client offers to code the chunks
 
     async def unsharing(self, work: Callable[[], Awaitable[T]]) -> T:
         """Do it; once more where it is an append that needs the file's rows copied first."""
@@ -118,6 +120,18 @@ class UploadOptions:
         return CHUNK_SIZE if size is None or size < LARGE_FILE else LARGE_CHUNK_SIZE
 
 
+async def with_scheme(context: Context, options: UploadOptions, size: int | None) -> UploadOptions:
+    """Offer to code the chunks if the folder is coded.  A client that is far away does not: its link is the slow part,
+    and shards are more bytes than the one copy that it would send."""
+    longest = options.chunk_size_for(size) if size is None else min(size, options.chunk_size_for(size))
+    is_folders = options.part is not None or follows_policy(options.replication, options.spec)
+    if not is_folders or not can_be_coded(0, longest, options.name):
+        return options
+    policy = await context.policies.of(options.name)
+    is_coded = policy is not None and policy.scheme.is_coded and not context.caller.is_far
+    return evolve(options, scheme=policy.scheme) if policy and is_coded else options
+
+
 async def create(context: Context, options: UploadOptions, size: int | None) -> UploadGranted:
     """A new upload.  Raises FileExists and all that metadata may say."""
     chunk_size = options.chunk_size_for(size)
@@ -134,6 +148,7 @@ async def create(context: Context, options: UploadOptions, size: int | None) -> 
             options.properties,
             part=options.part,
             spec=options.spec,
+            scheme=options.scheme,
         ),
         UploadGranted,
     )

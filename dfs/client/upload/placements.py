@@ -8,6 +8,7 @@ from dfs.client.concurrency import locked
 from dfs.client.context import Context
 from dfs.protocol.errors import InternalError
 from dfs.protocol.messages import AllocateChunks, Placement, Placements, Preference, ReplaceChunk, UploadGranted
+from dfs.protocol.redundancy import Scheme
 from dfs.runtime.locks import Lock
 
 AHEAD = 16  # indexes asked for at once
@@ -17,12 +18,13 @@ class PlacementsAhead:
     """Where each chunk of one upload goes.
 
     :param count: chunks in all, or None while unknown.
+    :param scheme: by which the writer offers to code them.
     """
 
-    def __init__(self, context: Context, granted: UploadGranted, count: int | None) -> None:
+    def __init__(self, context: Context, granted: UploadGranted, count: int | None, scheme: Scheme | None) -> None:
         self._context = context
         self._granted = granted
-        self._count = count
+        self._count, self._scheme = count, scheme
         self._lock = Lock()
         self._known: dict[int, Placement] = {}
         self._keep(granted.placements)
@@ -43,9 +45,9 @@ class PlacementsAhead:
         if index in self._known:
             return  # another writer asked for it meanwhile
         count = AHEAD if self._count is None else max(1, min(AHEAD, self._count - index))
-        upload = self._granted
+        upload, scheme = self._granted, self._scheme
         answer = await self._context.mutate(
-            lambda operation: AllocateChunks(operation, upload.file_id, upload.epoch, index, count), Placements
+            lambda operation: AllocateChunks(operation, upload.file_id, upload.epoch, index, count, scheme), Placements
         )
         self._keep(answer.placements)
 

@@ -10,7 +10,7 @@ from __future__ import annotations
 import hashlib
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
-from typing import Any, TypeVar
+from typing import Any, Protocol, TypeVar
 
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IPushProducer
@@ -60,8 +60,35 @@ def hash_body(body: ChunkBody) -> bytes:
     return digest.digest()
 
 
+class Content(Protocol):
+    """What one put sends."""
+
+    @property
+    def length(self) -> int: ...
+
+    def read(self, offset: int) -> Deferred[list[Block]]:
+        """The next blocks.  The offsets follow one another."""
+
+    def sha256(self) -> bytes:
+        """Of all of it, once all was read."""
+
+
+class BodyContent:
+    """A body that is read and hashed on a thread while it is sent."""
+
+    def __init__(self, body: ChunkBody, threads: IThreads) -> None:
+        self._body, self._threads, self._digest = body, threads, hashlib.sha256()
+        self.length = body.length
+
+    def read(self, offset: int) -> Deferred[list[Block]]:
+        return self._threads.run(read_batch, self._body, self._digest, offset)
+
+    def sha256(self) -> bytes:
+        return self._digest.digest()
+
+
 class ChunkSender:
-    """One try to send one chunk.
+    """One try to send one chunk or shard.
 
     :param moved: told of bytes handed to the transport, and of minus all of them if the put fails.
     """
@@ -70,23 +97,20 @@ class ChunkSender:
         self,
         connection: IConnection,
         request: PutChunk,
-        body: ChunkBody,
-        threads: IThreads,
+        content: Content,
         idle_timeout: float,
         moved: Callable[[int], None],
     ) -> None:
-        self._body = body
-        self._threads = threads
+        self._content = content
         self._moved = moved
-        self._digest = hashlib.sha256()
         self._sent = 0
         self._gate = Gate()
         self._over = False
         self._put: IPut = connection.open_put(request, idle_timeout)
-        self._node = request.targets[0].name
+        self._node = request.targets[request.position].name
         self._answer: Deferred[Any] = cancellable(self._put.answer.addBoth(self._ended))
         self._put.register_producer(GateProducer(self._gate))
-        self._ahead = self._read()
+        self._ahead = content.read(0)
 
     def _ended(self, result: R) -> R:
         """The answer came, or the put failed: whoever waits at the gate looks again."""
@@ -100,10 +124,10 @@ class ChunkSender:
         with self._aborting():
             while not self._over:
                 self._write(await self._ahead)
-                if self._sent == self._body.length:
-                    self._put.end(self._sent, self._digest.digest())
+                if self._sent == self._content.length:
+                    self._put.end(self._sent, self._content.sha256())
                     return
-                self._ahead = self._read()
+                self._ahead = self._content.read(self._sent)
                 await self._gate.passed()
             self._ahead.addErrback(_heard).cancel()
 
@@ -126,9 +150,6 @@ class ChunkSender:
             self._ahead.addErrback(_heard).cancel()
             raise
 
-    def _read(self) -> Deferred[list[Block]]:
-        return self._threads.run(read_batch, self._body, self._digest, self._sent)
-
     def _write(self, batch: list[Block]) -> None:
         for block in batch:
             self._put.write(block)
@@ -136,7 +157,7 @@ class ChunkSender:
             self._moved(block.length)
 
     def _checked(self, written: ChunkWritten) -> ChunkWritten:
-        if (written.length, written.sha256) != (self._body.length, self._digest.digest()):
+        if (written.length, written.sha256) != (self._content.length, self._content.sha256()):
             raise ReplicaCorrupt(f"{self._node} says that it stored other bytes than were sent", nodes=(self._node,))
         return written
 

@@ -31,6 +31,8 @@ class KnownServers:
         names = [target.name for target in placement.targets]
         if any(name in names for name in self._lately_failed()):
             return True
+        if placement.scheme is not None:  # it has no primary, and needs every server
+            return any(self._paths.is_silent(target.address) for target in placement.targets)
         return self._is_distant(names[0]) and not all(map(self._is_distant, names))
 
     def preference(self) -> Preference | None:

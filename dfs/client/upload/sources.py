@@ -93,9 +93,9 @@ class BufferedBody:
         first, within = divmod(offset, READ)
         if within + length <= READ:
             return memoryview(self.segments[first])[within : within + length]
-        last = (offset + length - 1) // READ
-        joined = b"".join(self.segments[first : last + 1])
-        return memoryview(joined)[within : within + length]
+        parts = [memoryview(each) for each in self.segments[first : (offset + length - 1) // READ + 1]]
+        parts[0], parts[-1] = parts[0][within:], parts[-1][: (offset + length - 1) % READ + 1]
+        return memoryview(b"".join(parts))
 
 
 def properties_of(stat: FileStat) -> Properties | None:

@@ -2,6 +2,8 @@
 
 What is durable is metadata's to say: after a lost answer the client asks, it
 never guesses (S24, S26).
+
+In a coded folder the first try sends shards (:mod:`dfs.client.upload.stripe`).  Every later try writes copies.
 """
 
 from __future__ import annotations
@@ -19,9 +21,10 @@ from dfs.client.context.patience import Patience
 from dfs.client.errors import LocalFileChanged, LocalFileError, Unavailable
 from dfs.client.progress import Meter
 from dfs.client.upload.placements import PlacementsAhead
-from dfs.client.upload.send import ChunkSender, hash_body
+from dfs.client.upload.send import BodyContent, ChunkSender, hash_body
 from dfs.client.upload.servers import KnownServers
 from dfs.client.upload.sources import ChunkBody
+from dfs.client.upload.stripe import StripeWriter, memory_to_code
 from dfs.protocol.connecting.paths import TICK
 from dfs.protocol.errors import (
     BadRequest,
@@ -37,6 +40,7 @@ from dfs.protocol.errors import (
 )
 from dfs.protocol.interfaces import IConnection
 from dfs.protocol.messages import ChunkWritten, CommittedChunk, Placement, PutLabelled, UploadGranted
+from dfs.protocol.redundancy import Scheme, can_be_coded
 from dfs.protocol.values import Description, Label
 from dfs.runtime.locks import Semaphore
 
@@ -71,6 +75,7 @@ class ChunkUploader:
     :param durable: chunks that are committed already, by index (a resumed upload): their bodies are hashed
         again and not sent (S40).
     :param senders: chunks that are sent at once; others wait for their replicas' disks meanwhile.
+    :param scheme: by which chunks are coded here, if their placements say so.
     """
 
     def __init__(
@@ -82,6 +87,7 @@ class ChunkUploader:
         durable: dict[int, CommittedChunk],
         meter: Meter,
         senders: int,
+        scheme: Scheme | None,
     ) -> None:
         self._context = context
         self._granted = granted
@@ -89,10 +95,15 @@ class ChunkUploader:
         self._durable = durable
         self._meter = meter
         self._senders = Semaphore(senders)
-        self._placements = PlacementsAhead(context, granted, count)
+        self._scheme = scheme
+        self._placements = PlacementsAhead(context, granted, count, scheme)
         self._servers = KnownServers(context)
         self._takes_preference = True  # false once the leader turned out to be older
         self._trying: dict[int, Patience] = {}  # by chunk, for those that are on their way
+
+    def memory_for(self, body: ChunkBody) -> int:
+        """The bytes that a chunk holds while it is stored.  One that is coded is held whole, with its parity."""
+        return body.memory if self._scheme is None else memory_to_code(body, self._scheme)
 
     async def store(self, body: ChunkBody) -> Stored:
         """Make one chunk durable.  Raises DFSError."""
@@ -115,12 +126,15 @@ class ChunkUploader:
 
     async def _store_new(self, body: ChunkBody, placement: Placement, patience: Patience) -> Stored:
         avoid: deque[str] = deque(maxlen=AVOIDED)
-        if body.length >= LARGE:
+        if body.length >= LARGE and placement.scheme is None:
             await self._context.find_nearest({target.address: target.name for target in placement.targets})
-        if self._takes_preference and self._servers.could_be_better(placement):
+        is_too_short = placement.scheme is not None and not can_be_coded(body.index, body.length, "")
+        if is_too_short or (self._takes_preference and self._servers.could_be_better(placement)):
             placement = await self._replace(placement, ())
         while placement.committed is None:
             try:
+                if placement.scheme is not None:
+                    return Stored(await self._put_shards(placement, body), body.length, 0, False)
                 written = await self._put(placement, body, may_leave=not avoid)
             except DFSError as error:
                 self._judge(error, placement, patience)
@@ -175,9 +189,19 @@ class ChunkUploader:
         """The nodes of a placement that an error names, else the primary.  A primary that names all the others
         may be the one that is cut off."""
         named = [target.name for target in placement.targets if target.name in error.nodes]
+        if placement.scheme is not None:
+            return named
         if len(named) == len(placement.targets) - 1 > 1:
             return [target.name for target in placement.targets]
         return named or [placement.targets[0].name]
+
+    def _description(self, placement: Placement, body: ChunkBody) -> Description:
+        return Description(evolve(self._label, name=placement.note + self._label.name), body.last, 0)
+
+    async def _put_shards(self, placement: Placement, body: ChunkBody) -> bytes:
+        """The SHA-256 of the chunk, which is committed."""
+        description, moved = self._description(placement, body), partial(self._moved, body.index)
+        return await StripeWriter(self._context, self._granted.file_id, placement, description, moved).write(body)
 
     async def _put(self, placement: Placement, body: ChunkBody, may_leave: bool) -> ChunkWritten:
         """:param may_leave: the put fails if the link to its primary turns out to be slow."""
@@ -193,7 +217,7 @@ class ChunkUploader:
             placement.quorum,
             True,
             placement.grant,
-            Description(evolve(self._label, name=placement.note + self._label.name), body.last, 0),
+            self._description(placement, body),
         )
 
         context, (primary, *others) = self._context, placement.targets
@@ -211,6 +235,7 @@ class ChunkUploader:
 
     async def _send(self, connection: IConnection, request: PutLabelled, body: ChunkBody) -> ChunkSender:
         moved, context = partial(self._moved, body.index), self._context
-        sending = ChunkSender(connection, request, body, context.runtime.threads, context.idle_timeout, moved)
+        content = BodyContent(body, context.runtime.threads)
+        sending = ChunkSender(connection, request, content, context.idle_timeout, moved)
         await sending.send()
         return sending

@@ -20,13 +20,14 @@ from dfs.client.context import Context
 from dfs.client.errors import LocalFileChanged, LocalFileError
 from dfs.client.progress import Meter, Observer
 from dfs.client.results import UploadResult
-from dfs.client.upload.begin import PARALLEL, SENDERS, UploadOptions, abort_upload, begin, create
+from dfs.client.upload.begin import PARALLEL, SENDERS, UploadOptions, abort_upload, begin, create, with_scheme
 from dfs.client.upload.manifest import Manifest, ManifestFolder
 from dfs.client.upload.sources import ChunkBody, ISource, PathSource
 from dfs.client.upload.store_chunk import ChunkUploader
 from dfs.protocol.errors import DFSError, StaleEpoch, UploadGone
 from dfs.protocol.limits import MAX_SMALL
 from dfs.protocol.messages import CommitFile, CommittedChunk, FileInfo, Lease, RenewLease, UploadGranted
+from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import MAX_CHUNK_SIZE, file_digest, label_name
 from dfs.runtime.locks import Lock
 
@@ -41,6 +42,7 @@ class Upload:
     :param durable: as for :class:`dfs.client.upload.store_chunk.ChunkUploader`.
     :param parallel: chunks in flight.  None takes PARALLEL, of which SENDERS are sent at once, and fewer while this
         process has many uploads.
+    :param scheme: by which chunks are coded here, if metadata agrees.
     """
 
     def __init__(
@@ -52,6 +54,7 @@ class Upload:
         durable: dict[int, CommittedChunk],
         meter: Meter,
         parallel: int | None,
+        scheme: Scheme | None = None,
     ) -> None:
         count = None if source.size is None else -(-source.size // granted.chunk_size)
         senders, self._workers, self._memory = SENDERS, PARALLEL, context.upload_memory
@@ -62,7 +65,7 @@ class Upload:
         self._context = context
         self._source = source
         self._granted = granted
-        self._storing = ChunkUploader(context, name, granted, count, durable, meter, senders)
+        self._storing = ChunkUploader(context, name, granted, count, durable, meter, senders, scheme)
         self._hashes: dict[int, bytes] = {}
         self._taking = Lock()
         self._first: ChunkBody | None = None  # read before the workers began
@@ -125,9 +128,9 @@ class Upload:
             try:
                 stored = await self._storing.store(body)
             except Exception:
-                memory.release(body.memory)
+                memory.release(self._storing.memory_for(body))
                 raise
-            memory.release(body.memory)
+            memory.release(self._storing.memory_for(body))
             self._hashes[body.index] = stored.sha256
             self.size += body.length
             self.sent += stored.sent
@@ -141,7 +144,7 @@ class Upload:
         body: ChunkBody | None = self._first or await self._source.next_body()
         self._first = None
         if body is not None:
-            await self._memory.acquire(body.memory)
+            await self._memory.acquire(self._storing.memory_for(body))
         return body
 
     async def _renew(self) -> None:
@@ -196,6 +199,7 @@ async def upload_path(
     try:
         await source.open()
         options = evolve(options, properties=options.properties or source.properties)
+        options = await with_scheme(context, options, source.size)
         folder = ManifestFolder(context.disk, context.runtime.threads, context.state_folder)
         start = await begin(context, options, source, path, folder)
         if start.finished is not None:
@@ -214,7 +218,9 @@ async def upload_path(
             result = await small(start.granted, options.name, bytes(content), meter)
             await _remember(folder, start.manifest)
             return evolve(result, seconds=context.runtime.reactor.seconds() - began)
-        upload = Upload(context, source, options.name, start.granted, start.durable, meter, options.parallel)
+        upload = Upload(
+            context, source, options.name, start.granted, start.durable, meter, options.parallel, options.scheme
+        )
         try:
             digest = await upload.run()
         except LocalFileChanged:  # what is durable is of a file that is no more
@@ -233,7 +239,8 @@ async def upload_stream(
     """Store what comes from a stream.  It cannot be read twice, so it has no manifest.  Where the source knows its
     size, an upload that does not fit is refused before the first byte."""
     began = context.runtime.reactor.seconds()
-    granted = await create(context, evolve(options, chunk_size=options.chunk_size_for(None)), source.size)
+    options = await with_scheme(context, evolve(options, chunk_size=options.chunk_size_for(None)), source.size)
+    granted = await create(context, options, source.size)
     return await _upload_once(context, source, granted, options, progress, began)
 
 
@@ -247,7 +254,8 @@ async def _upload_once(
 ) -> UploadResult:
     """An upload that cannot be resumed: when it fails its chunks are given up at once."""
     meter = Meter(context.runtime.reactor.seconds, source.size, progress)
-    upload = Upload(context, source, label_name(options.name, options.part), granted, {}, meter, options.parallel)
+    name = label_name(options.name, options.part)
+    upload = Upload(context, source, name, granted, {}, meter, options.parallel, options.scheme)
     try:
         digest = await upload.run()
         await options.unsharing(lambda: upload.commit(digest, options))

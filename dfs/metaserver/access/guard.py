@@ -222,6 +222,8 @@ def _without(request: Any, unknown: set[int]) -> Any:
     runs; this way the handler says that there is none, or repeats the answer that it gave to the operation before."""
     if hasattr(request, "request"):
         return evolve(request, request=_without(request.request, unknown))
+    if isinstance(request, m.CommitShards):
+        return evolve(request, chunk=_without(request.chunk, unknown))
     if hasattr(request, "files"):
         return evolve(request, files=tuple(_without(file, unknown) for file in request.files))
     return evolve(request, file_id=0) if request.file_id in unknown else request

@@ -65,17 +65,15 @@ def _commit_first(
         nodes=(),
         tried=tried,
     )
-    state.put_upload(
-        item.file_id,
-        evolve(
-            upload,
-            count=upload.count + 1,
-            bytes=upload.bytes + item.length,
-            extent=max(upload.extent, item.index + 1),
-        ),
-    )
-    state.head.chunks += 1
+    count_commit(state, item.file_id, item.index, item.length, upload)
     _record(state, item, fresh, replicas, upload.replication)
+
+
+def count_commit(state: Transaction, file_id: int, index: int, length: int, upload: UploadRecord) -> None:
+    """One more chunk of the upload is committed."""
+    extent = max(upload.extent, index + 1)
+    state.put_upload(file_id, evolve(upload, count=upload.count + 1, bytes=upload.bytes + length, extent=extent))
+    state.head.chunks += 1
 
 
 def _matches(chunk: ChunkRecord, item: ChunkCommit) -> bool:

@@ -44,6 +44,14 @@ def filled(cls: type[Made], *sources: object, **given: object) -> Made:
 
 
 @frozen
+class Striped:
+    """The first ``count`` placements of a command are for the shards of this scheme, and the others for copies."""
+
+    scheme: Scheme
+    count: U8
+
+
+@frozen
 class CreateUpload:
     """``placements[i]`` are the node numbers proposed for index i, primary first; () where none could be found."""
 
@@ -59,6 +67,7 @@ class CreateUpload:
     properties: Annotated[Properties | None, Since(3)] = None
     part: Annotated[PartKey | None, Since(4)] = None
     spec: Spec = None
+    striped: Annotated[Striped | None, Since(5)] = None
 
 
 @frozen
@@ -78,6 +87,7 @@ class AllocateChunks:
     epoch: U32
     first_index: U32
     placements: ProposedNodes
+    striped: Annotated[Striped | None, Since(5)] = None
 
 
 @frozen

@@ -20,6 +20,7 @@ from dfs.metaserver.apply.commands import (
     ReplaceChunk,
     ReservedUpload,
     ResumeUpload,
+    Striped,
     filled,
 )
 from dfs.metaserver.tables import schema
@@ -44,6 +45,7 @@ from dfs.protocol.errors import (
     UploadGone,
 )
 from dfs.protocol.messages import AbortUpload, CommittedChunk, Done, NewUpload, Placement, Placements, UploadGranted
+from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import (
     ANYTHING,
     APPEND,
@@ -154,7 +156,7 @@ def create(state: Transaction, command: CreateUpload) -> UploadGranted:
     upload = enter(state, file_id, command, command, command.wall_ms)
     if command.part is not None and command.part.number:
         open_multipart(state, command.name, command.part.owner)
-    return granted(file_id, upload, allocate_range(state, file_id, upload, 0, command.placements))
+    return granted(file_id, upload, allocate_range(state, file_id, upload, 0, command.placements, command.striped))
 
 
 def resume(state: Transaction, command: ResumeUpload) -> UploadGranted:
@@ -169,7 +171,7 @@ def resume(state: Transaction, command: ResumeUpload) -> UploadGranted:
 
 
 def granted(file_id: int, upload: UploadRecord, placements: tuple[Placement, ...]) -> UploadGranted:
-    degraded = any(p.committed is None and len(p.targets) < upload.replication for p in placements)
+    degraded = any(p.committed is None and p.scheme is None and len(p.targets) < upload.replication for p in placements)
     return filled(UploadGranted, upload, file_id=file_id, lease_ms=LEASE_MS, degraded=degraded, placements=placements)
 
 
@@ -194,37 +196,48 @@ def allocate(state: Transaction, command: AllocateChunks) -> Placements:
     upload = writer(state, command.file_id, command.epoch)
     if command.first_index + len(command.placements) > MAX_INDEX:
         raise BadRequest(f"a file has at most {MAX_INDEX} chunks")
-    return Placements(allocate_range(state, command.file_id, upload, command.first_index, command.placements))
+    first, proposed = command.first_index, command.placements
+    return Placements(allocate_range(state, command.file_id, upload, first, proposed, command.striped))
 
 
 def allocate_range(
-    state: Transaction, file_id: int, upload: UploadRecord, first: int, proposed: Sequence[Nodes]
+    state: Transaction, file_id: int, upload: UploadRecord, first: int, proposed: Sequence[Nodes],
+    striped: Striped | None = None,
 ) -> tuple[Placement, ...]:
     """One placement an index; fewer where the size is known and ends before.  What is allocated in this epoch or
     committed is answered as it is."""
     end = first + len(proposed)
     if upload.size is not None:
         end = min(end, -(-upload.size // upload.chunk_size))
-    return tuple(_allocate(state, file_id, upload, index, proposed[index - first]) for index in range(first, end))
-
-
-def _allocate(state: Transaction, file_id: int, upload: UploadRecord, index: int, proposed: Nodes) -> Placement:
-    chunk = state.chunk(file_id, index)
-    if chunk is None or (not chunk.committed and _is_void(state, upload, chunk)):
-        chunk = _issue(state, file_id, upload, index, chunk, proposed)
-    return placement(state, upload, index, chunk)
+    found = []
+    for at, index in enumerate(range(first, end)):
+        chunk = state.chunk(file_id, index)
+        if chunk is None or (not chunk.committed and _is_void(state, upload, chunk)):
+            scheme = striped.scheme if striped is not None and at < striped.count else None
+            chunk = _issue(state, file_id, upload, index, chunk, proposed[at], scheme)
+        found.append(placement(state, upload, index, chunk))
+    return tuple(found)
 
 
 def _is_void(state: Transaction, upload: UploadRecord, chunk: ChunkRecord) -> bool:
     """Whether what was allocated is no use any more: to another writer, or at nodes that were removed since."""
-    return chunk.epoch != upload.epoch or sum(state.has_node(node) for node in chunk.nodes) < upload.quorum
+    return chunk.epoch != upload.epoch or sum(map(state.has_node, chunk.nodes)) < _needed(upload, chunk)
+
+
+def _needed(upload: UploadRecord, chunk: ChunkRecord) -> int:
+    """How many of its targets must store an allocated chunk."""
+    return upload.quorum if chunk.scheme is None else chunk.scheme.pieces
 
 
 def _issue(
-    state: Transaction, file_id: int, upload: UploadRecord, index: int, former: ChunkRecord | None, proposed: Nodes
+    state: Transaction, file_id: int, upload: UploadRecord, index: int, former: ChunkRecord | None, proposed: Nodes,
+    scheme: Scheme | None = None,
 ) -> ChunkRecord:
-    """A new generation at ``proposed``; the former targets are remembered, for they may hold bytes."""
-    nodes = tuple(filter(state.has_node, dict.fromkeys(proposed)))[: upload.replication]
+    """A new generation at ``proposed``, of copies or of the shards of a scheme.  The former targets are remembered,
+    because they may hold bytes."""
+    nodes = tuple(filter(state.has_node, dict.fromkeys(proposed)))
+    if scheme is None or len(nodes) != scheme.pieces:
+        nodes, scheme = nodes[: upload.replication], None
     if len(nodes) < upload.quorum:
         raise Unavailable(
             f"{len(nodes)} chunk servers can take the chunk; the write quorum is {upload.quorum}",
@@ -232,13 +245,13 @@ def _issue(
         )
     tried: tuple[int, ...] = ()
     if former is not None:
-        tried = tuple(node for node in dict.fromkeys(former.tried + former.nodes) if node not in nodes)
+        tried = tuple(node for node in dict.fromkeys(former.tried + former.nodes) if scheme or node not in nodes)
     if len(tried) + len(nodes) > MAX_NODES_OF_A_CHUNK:
         raise Unavailable(
             "the chunk was tried at too many chunk servers", hint="look at their health, then start again"
         )
     state.head.generation += 1
-    chunk = ChunkRecord(state.head.generation, upload.epoch, False, 0, NO_HASH, nodes, tried)
+    chunk = ChunkRecord(state.head.generation, upload.epoch, False, 0, NO_HASH, nodes, tried, scheme)
     state.put_chunk(file_id, index, chunk)
     return chunk
 
@@ -254,7 +267,7 @@ def placement(state: Transaction, upload: UploadRecord, index: int, chunk: Chunk
         record = state.node(node)
         if record is not None:  # else it was removed since
             targets.append(Target(NodeNumber(node), record.name, record.address))
-    return Placement(index, generation, tuple(targets), upload.quorum, None, None)
+    return Placement(index, generation, tuple(targets), _needed(upload, chunk), None, None, scheme=chunk.scheme)
 
 
 def replace(state: Transaction, command: ReplaceChunk) -> Placements:

@@ -21,7 +21,7 @@ from dfs.metaserver.tables import queries, schema
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.digests import digest_of, replica_hash
 from dfs.protocol.messages import ChunkCommit, DurableReplica, HeldReplica, Inventory, RangeDigest
-from dfs.protocol.redundancy import is_shard
+from dfs.protocol.redundancy import chunk_of, is_shard
 from dfs.protocol.values import HISTORY_SHIFT, Generation, NodeNumber
 
 MAX_COMPARED = 1000  # records looked at by one call
@@ -71,8 +71,17 @@ def compare(store: IKeyValueStore, inventory: Inventory, after: bytes | None = N
 
 
 def _is_stale(store: IKeyValueStore, held: HeldReplica) -> bool:
-    chunk = queries.chunk(store, held.file_id, held.index)
+    chunk = queries.chunk(store, held.file_id, chunk_of(held.index))
     return chunk is not None and chunk.committed and is_stale(held.generation, chunk.generation)
+
+
+def _is_a_writers(store: IKeyValueStore, shard: HeldReplica) -> bool:
+    """Whether a shard has no record because its writer has not committed it yet, or has given it up."""
+    chunk = queries.chunk(store, shard.file_id, chunk_of(shard.index))
+    if chunk is None:
+        return False
+    is_pending = shard.generation == chunk.generation and not chunk.committed
+    return is_pending or is_stale(shard.generation, chunk.generation)
 
 
 def is_recorded(store: IKeyValueStore, node: int, after: bytes, told: RangeDigest) -> bool:
@@ -113,7 +122,7 @@ def _found(
         if chunk is None and is_shard(index):
             fitting = [told for each in replicas if unrecorded_shard(state, told := _told(node, each))]
             found += fitting
-            unknown += len(replicas) - len(fitting)
+            unknown += len(replicas) - len(fitting) - sum(_is_a_writers(store, each) for each in replicas)
             continue
         if chunk is None:
             kinds = [None if index else unused(state, file_id, each.generation) for each in replicas]

@@ -9,12 +9,15 @@ do (dfs.metaserver.placement.candidates).
 
 from __future__ import annotations
 
-from collections import deque
+from collections import Counter, deque
 from collections.abc import Callable, Collection, Iterable
 
+from dfs.metaserver.apply.commands import CreateUpload, Striped
 from dfs.metaserver.cluster.roster import Roster
 from dfs.metaserver.placement.policy import SIZES, NodePool, NodeView, has_room, size_for
+from dfs.metaserver.tables.records import UploadRecord
 from dfs.protocol.messages import Placement, Preference
+from dfs.protocol.redundancy import SHARDS_LEVEL, Policy, can_be_coded
 from dfs.protocol.values import MAX_CHUNK_SIZE, NodeState
 
 Nodes = tuple[int, ...]
@@ -37,7 +40,7 @@ class Allocation:
 
     def reserve(self) -> Reservation:
         """For the chunks of one request."""
-        return Reservation(self._roster, self._choose, self._unseen)
+        return Reservation(self._roster, self._choose, self._choose_stripe, self._unseen)
 
     def _unseen(self, placements: Iterable[Placement]) -> list[Placement]:
         """Those that no earlier answer had: a retry may draw the very nodes of its remembered answer."""
@@ -58,6 +61,24 @@ class Allocation:
         self._primaries.extend(nodes[:1])
         return nodes
 
+    def _choose_stripe(self, policy: Policy, length: int) -> Nodes:
+        """A sound node for each shard of ``length`` bytes, within the limit for a machine.  () if there are too few."""
+        self._refresh()
+        pool, seen, machines = self._pools[size_for(length)], set(self._ailing), Counter[str]()
+        nodes: list[int] = []
+        racks: list[str] = []
+        while len(nodes) < policy.scheme.pieces:
+            if not (drawn := pool.draw(1, seen, self._draw, racks)):
+                return ()
+            seen.update(drawn)
+            entry = self._roster.entry(drawn[0])
+            if entry and entry.level >= SHARDS_LEVEL and machines[entry.record.machine] < policy.per_machine:
+                machines[entry.record.machine] += 1
+                nodes += drawn
+                racks.append(self._view(drawn[0]).rack)
+        self._roster.promise(tuple(nodes), length)
+        return tuple(nodes)
+
     def _numbers(self, names: Collection[str]) -> Nodes:
         wanted = set(names)
         return tuple(number for number in self._roster.numbers() if self._roster.name(number) in wanted)
@@ -77,22 +98,37 @@ class Allocation:
 
 
 class Reservation:
-    """:param choose: count, length, nodes to avoid, what the writer prefers."""
+    """:param choose: count, length, nodes to avoid, what the writer prefers.
+    :param choose_stripe: the policy, and the length of a shard.
+    """
 
     def __init__(
         self,
         roster: Roster,
         choose: Callable[[int, int, Collection[int], Preference | None], Nodes],
+        choose_stripe: Callable[[Policy, int], Nodes],
         unseen: Callable[[Iterable[Placement]], list[Placement]],
     ) -> None:
-        self._roster, self._choose, self._unseen = roster, choose, unseen
+        self._roster, self._choose, self._choose_stripe, self._unseen = roster, choose, choose_stripe, unseen
         self._given: list[tuple[int, Nodes, int]] = []
 
-    def chunks(self, first: int, count: int, replication: int, chunk_size: int, size: int | None) -> tuple[Nodes, ...]:
-        """Nodes for ``count`` chunks from index ``first``, drawn for each; ``size`` of the file, where known."""
-        return tuple(
-            self.chunk(index, replication, _length(index, chunk_size, size)) for index in range(first, first + count)
-        )
+    def chunks(
+        self, first: int, count: int, upload: UploadRecord | CreateUpload, policy: Policy | None = None
+    ) -> tuple[tuple[Nodes, ...], Striped | None]:
+        """Nodes for ``count`` chunks from index ``first``, drawn for each.  With a policy they are for shards, up to
+        the first chunk that cannot be coded now."""
+        lengths = {index: _length(index, upload.chunk_size, upload.size) for index in range(first, first + count)}
+        found: list[Nodes] = []
+        for index, length in lengths.items():
+            if policy is None or not can_be_coded(index, length, upload.name):
+                break
+            if not (nodes := self._choose_stripe(policy, shard := -(-length // policy.scheme.data))):
+                break
+            self._given.append((index, nodes, shard))
+            found.append(nodes)
+        striped = Striped(policy.scheme, len(found)) if policy is not None and found else None
+        found += [self.chunk(index, upload.replication, lengths[index]) for index in list(lengths)[len(found) :]]
+        return tuple(found), striped
 
     def chunk(
         self, index: int, replication: int, length: int, avoid: Collection[int] = (), prefer: Preference | None = None

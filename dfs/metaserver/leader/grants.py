@@ -63,8 +63,10 @@ class Grants:
 
         def signed(each: Placement) -> Placement:
             spread = Spread(each.targets, each.quorum)
-            grant = self.sign(GrantKind.PUT, file_id, each.index, each.generation, evidence, spread)
-            return Placement(each.index, each.generation, each.targets, each.quorum, grant, each.committed, note)
+            kind, index = GrantKind.PUT, each.index
+            if each.scheme is not None:
+                kind, index = GrantKind.SHARDS, each.scheme.indexes(index)[0]
+            return evolve(each, grant=self.sign(kind, file_id, index, each.generation, evidence, spread), note=note)
 
         return tuple(signed(each) if each.targets else each for each in placements)
 

@@ -19,6 +19,7 @@ from dfs.metaserver.apply import commands
 from dfs.metaserver.apply.answers import RangeReserved
 from dfs.metaserver.apply.batches import NO_MAC
 from dfs.metaserver.apply.commands import filled
+from dfs.metaserver.apply.stripes import policy_for_writer
 from dfs.metaserver.apply.uploads import check_new, check_shape
 from dfs.metaserver.leader.allocation import Nodes, Reservation
 from dfs.metaserver.leader.grants import note_for
@@ -44,7 +45,8 @@ from dfs.protocol.messages import (
     UploadsFinished,
     UploadsGranted,
 )
-from dfs.protocol.redundancy import FIRST_SHARD
+from dfs.protocol.redundancy import FIRST_SHARD, MAX_CODED_CHUNKS, Policy, Scheme
+from dfs.protocol.security.keys import Receipt
 from dfs.protocol.values import (
     MAX_CHUNK_SIZE,
     MAX_REPLICATION,
@@ -79,12 +81,12 @@ class UploadRequests:
             leader.check()
         quorum = self._services.config.write_quorum.of(request.replication)
         count = _wanted(request.count, request.size, request.chunk_size)
+        command = filled(commands.CreateUpload, request, quorum=quorum, wall_ms=self._services.wall_ms(), placements=())
+        policy = await self._policy(leader, command, request.scheme)
         reservation = leader.allocation.reserve()
-        placements = reservation.chunks(0, count, request.replication, request.chunk_size, request.size)
-        wall_ms = self._services.wall_ms()
-        command = filled(commands.CreateUpload, request, quorum=quorum, wall_ms=wall_ms, placements=placements)
-        granted = await self._placed(reservation, command, UploadGranted)
-        return _granted(leader, peer, request, granted)
+        placements, striped = reservation.chunks(0, count, command, policy)
+        command = evolve(command, placements=placements, striped=striped)
+        return _granted(leader, peer, request, await self._placed(reservation, command, UploadGranted))
 
     async def resume(self, peer: PeerInfo, request: m.ResumeUpload) -> UploadGranted:
         leader = self._leading()
@@ -94,7 +96,7 @@ class UploadRequests:
         reservation = leader.allocation.reserve()
         placements: tuple[Nodes, ...] = ()
         if upload is not None:
-            placements = reservation.chunks(0, count, upload.replication, upload.chunk_size, upload.size)
+            placements, _ = reservation.chunks(0, count, upload)
         command = commands.ResumeUpload(request.operation, request.file_id, placements)
         granted = await self._placed(reservation, command, UploadGranted)
         return _granted(leader, peer, upload or await self._existing(request.file_id), granted)
@@ -106,11 +108,10 @@ class UploadRequests:
         count = _wanted(request.count, None, upload.chunk_size)
         if request.first_index + count > FIRST_SHARD:
             raise BadRequest(f"a file has at most {FIRST_SHARD} chunks")
+        policy = await self._policy(leader, upload, request.scheme)
         reservation = leader.allocation.reserve()
-        placements = reservation.chunks(
-            request.first_index, count, upload.replication, upload.chunk_size, upload.size
-        )  # fmt: skip
-        command = commands.AllocateChunks(request.file_id, request.epoch, request.first_index, placements)
+        placements, striped = reservation.chunks(request.first_index, count, upload, policy)
+        command = commands.AllocateChunks(request.file_id, request.epoch, request.first_index, placements, striped)
         placed = await self._placed(reservation, command, Placements)
         leader.check()
         leader.leases.granted(request.file_id, request.epoch, leader.now_ms())
@@ -130,6 +131,20 @@ class UploadRequests:
         placed = await self._placed(reservation, command, Placements)
         leader.check()
         return Placements(_signed(leader, peer, request.file_id, upload, placed))
+
+    async def commit_shards(self, request: m.CommitShards) -> m.CommitOutcomes:
+        """Raises Forbidden unless the server of each shard has signed what the writer says of it."""
+        self._leading()
+        chunk = request.chunk
+        chunk.scheme.check()
+        if not chunk.scheme.is_coded or not chunk.scheme.pieces == len(chunk.shards) == len(request.receipts):
+            raise BadRequest("a coded chunk is committed with all of its shards, and a receipt for each")
+        if chunk.index >= MAX_CODED_CHUNKS:
+            raise BadRequest(f"chunk {chunk.index} cannot be coded")
+        for index, shard, mac in zip(chunk.scheme.indexes(chunk.index), chunk.shards, request.receipts, strict=True):
+            receipt = Receipt(chunk.file_id, index, chunk.generation, chunk.length, chunk.sha256, shard)
+            self._services.keys.check_receipt(receipt, mac)
+        return await self._database.propose(chunk, m.CommitOutcomes)
 
     async def renew(self, request: m.RenewLease) -> Lease:
         """See RenewLease: from memory, unless the table knows no such upload or another epoch."""
@@ -282,6 +297,16 @@ class UploadRequests:
         return deleted
 
     # ---- parts of these
+
+    async def _policy(
+        self, leader: Leader, upload: UploadRecord | commands.CreateUpload, offered: Scheme | None
+    ) -> Policy | None:
+        """By which the writer is to code its chunks.  None if it offers no scheme, or another than its folder has."""
+        if offered is None:
+            return None
+        policy = await self._database.look(lambda store: policy_for_writer(Transaction.for_reading(store), upload))
+        leader.check()
+        return policy if policy is not None and policy.scheme == offered else None
 
     async def _placed(self, reservation: Reservation, command: commands.Command, answer: type[Placed]) -> Placed:
         """The answer of a command that carries placements; nodes that it did not take are given back."""

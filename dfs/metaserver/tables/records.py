@@ -301,7 +301,8 @@ class ChunkRecord:
     """A chunk that was allocated.  ``nodes`` are its targets until it is committed, its recorded replicas from then on;
     ``tried`` are other nodes that may hold bytes of it, of any generation: they are told when the file is garbage.
 
-    A coded chunk has a ``scheme`` and needs no replicas.  Each of its shards has a record like this one."""
+    A coded chunk has a ``scheme`` and needs no replicas.  Each of its shards has a record like this one.  If its writer
+    codes it, the chunk has the scheme from its allocation on, and the shards get their records with the commit."""
 
     generation: U64
     epoch: U32  # of the writer to whom the generation was issued

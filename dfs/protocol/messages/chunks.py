@@ -5,11 +5,12 @@ from __future__ import annotations
 import enum
 from typing import Annotated
 
-from dfs.codec.fields import U8, U16, U32, U64, AtMost, Bytes16, Since
+from dfs.codec.fields import U8, U16, U32, U64, AtMost, Bytes16, Bytes32, Since
 from dfs.codec.record import record
 from dfs.protocol.limits import MAX_COMMITS, MAX_INVENTORY, MAX_JOBS, Sentence
 from dfs.protocol.messages.keys import Protection
 from dfs.protocol.messages.removal import Removal
+from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import (
     MAX_REPLICATION,
     Address,
@@ -245,6 +246,36 @@ class CommitChunks:
     commits: Annotated[tuple[ChunkCommit, ...], AtMost(MAX_COMMITS)]
 
 
+@record
+class WrittenShard:
+    """A shard that is durable at a node, under the number of its add."""
+
+    sha256: Sha256
+    node: NodeNumber
+    number: U64
+
+
+@record
+class CodedCommit:
+    """A chunk of this length and SHA-256 is durable as these shards, by position."""
+
+    file_id: FileId
+    index: U32
+    generation: Generation
+    length: U32
+    sha256: Sha256
+    scheme: Scheme
+    shards: Annotated[tuple[WrittenShard, ...], AtMost(MAX_REPLICATION)]
+
+
+@record
+class CommitShards:
+    """A writer commits a chunk that it has coded.  It shows the receipt that each shard's server gave it."""
+
+    chunk: CodedCommit
+    receipts: Annotated[tuple[Bytes32, ...], AtMost(MAX_REPLICATION)]
+
+
 class CommitOutcome(enum.IntEnum):
     COMMITTED = 1  # also when it was committed before with the same generation and hash
     STALE = 2  # another generation is allocated or committed
@@ -293,13 +324,21 @@ class PutLabelled(PutChunk):
 
 
 @record
+class PutShard(PutLabelled):
+    """One shard from the writer that coded it.  ``targets`` are the servers of all shards of the chunk, and
+    ``position`` is that of this shard.  The receiver neither forwards nor commits it, but answers with a receipt."""
+
+
+@record
 class ChunkWritten:
-    """Durable here and at the others named.  ``dropped`` names targets that did not make it."""
+    """Durable here and at the others named.  ``dropped`` names targets that did not make it.  ``receipt`` is the
+    server's signature under this answer to a PutShard (dfs.protocol.security.keys.Receipt)."""
 
     length: U32
     sha256: Sha256
     replicas: DurableReplicas
     dropped: Annotated[tuple[NodeName, ...], AtMost(MAX_REPLICATION)]
+    receipt: Annotated[Bytes32 | None, Since(5)] = None
 
 
 @record

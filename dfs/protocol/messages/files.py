@@ -36,6 +36,7 @@ from dfs.protocol.values import (
 
 Delimiter = Annotated[str, Text(MAX_DELIMITER)]
 At = Annotated[When | None, Since(5)]
+Coded = Annotated[Scheme | None, Since(5)]
 
 
 @record
@@ -50,7 +51,9 @@ class Operation:
 
 @record
 class CreateUpload:
-    """Begin an upload; ``count`` placements are wanted at once (at most 64).  A ``part`` does not take the name."""
+    """Begin an upload; ``count`` placements are wanted at once (at most 64).  A ``part`` does not take the name.
+
+    With a ``scheme`` the writer offers to code the chunks itself.  Each placement says whether it is to do so."""
 
     operation: Operation
     name: Name
@@ -62,6 +65,7 @@ class CreateUpload:
     properties: Annotated[Properties | None, Since(3)] = None
     part: Annotated[PartKey | None, Since(4)] = None
     spec: Spec = None
+    scheme: Coded = None
 
 
 @record
@@ -87,7 +91,9 @@ class CommittedChunk:
 class Placement:
     """Where a chunk is to be written: ``targets[0]`` is the primary.  Where the chunk is committed already,
     ``committed`` says so and there are no targets and no grant.  The grant is for a label with ``note`` before the
-    file's name (dfs.protocol.values.label_note)."""
+    file's name (dfs.protocol.values.label_note).
+
+    With a ``scheme`` the targets are those of the shards, by position, and the writer sends each its own."""
 
     index: U32
     generation: Generation
@@ -96,6 +102,7 @@ class Placement:
     grant: Grant | None
     committed: CommittedChunk | None
     note: Annotated[Name, Since(5)] = ""
+    scheme: Coded = None
 
 
 @record
@@ -114,13 +121,15 @@ class UploadGranted:
 
 @record
 class AllocateChunks:
-    """Placements for ``count`` indexes from ``first_index``; asking again answers the same."""
+    """Placements for ``count`` indexes from ``first_index``; asking again answers the same.  ``scheme`` is as in
+    CreateUpload."""
 
     operation: Operation
     file_id: FileId
     epoch: U64
     first_index: U32
     count: U16
+    scheme: Coded = None
 
 
 @record

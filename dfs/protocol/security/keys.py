@@ -15,6 +15,7 @@ ticket key    cluster id                               ``dfs ticket 1``
 read key      cluster id                               ``dfs read 1``
 grant key     cluster id                               ``dfs grant 1``
 removal key   cluster id                               ``dfs removal 1``
+receipt key   cluster id                               ``dfs receipt 1``
 ============  =======================================  ==========================
 
 Proofs are for nodes of releases before Noise.  The HELLO and WELCOME bodies hold names, roles, purposes, cluster ids,
@@ -33,15 +34,16 @@ from functools import cached_property
 from attrs import evolve, frozen
 
 from dfs.codec.compile import Codec
-from dfs.codec.fields import U8
+from dfs.codec.fields import U8, U32
 from dfs.disk.errors import DiskError
 from dfs.disk.interfaces import IDisk
 from dfs.protocol.errors import Forbidden, NotReady
+from dfs.protocol.messages.chunks import WrittenShard
 from dfs.protocol.messages.keys import MAX_RING_LENGTH, Claim, ClaimKind
 from dfs.protocol.messages.removal import Removal
 from dfs.protocol.security.credentials import Credential, bound
 from dfs.protocol.security.ring import Ring
-from dfs.protocol.values import KEY_LENGTH, FileId, Generation, Grant, GrantKind, ReadGrant, Targets
+from dfs.protocol.values import KEY_LENGTH, FileId, Generation, Grant, GrantKind, ReadGrant, Sha256, Targets
 from dfs.runtime.settings import text_of
 
 MAC_LENGTH = 32
@@ -50,7 +52,7 @@ _GRANT = Codec(Grant)
 _REMOVAL = Codec(Removal)
 _CLAIM = Codec(Claim)
 _READ = struct.Struct(">16sQQ")
-_GRANTS, _READS, _REMOVALS = b"dfs grant 1", b"dfs read 1", b"dfs removal 1"
+_GRANTS, _READS, _REMOVALS, _RECEIPTS = b"dfs grant 1", b"dfs read 1", b"dfs removal 1", b"dfs receipt 1"
 
 
 def _hkdf(key: bytes, salt: bytes, context: bytes, count: int) -> list[bytes]:
@@ -174,6 +176,22 @@ NOWHERE = Spread()
 _SPREAD = Codec(Spread)
 
 
+@frozen
+class Receipt:
+    """What a chunk server signs when a writer's shard is durable.  ``length`` and ``sha256`` are those of the chunk, as
+    the shard's label gives them.  The writer carries the signature to metadata, which would not take its word."""
+
+    file_id: FileId
+    index: U32
+    generation: Generation
+    length: U32
+    sha256: Sha256
+    shard: WrittenShard
+
+
+_RECEIPT = Codec(Receipt)
+
+
 def _grant_text(grant: Grant, spread: Spread) -> bytes:
     return _GRANT.encode(grant)[:-MAC_LENGTH] + spread.digest
 
@@ -274,6 +292,14 @@ class KeyRing:
             raise Forbidden("the grant is for another operation or chunk")
         if now_ms >= grant.expires_ms:
             raise Forbidden("the grant has expired", hint="ask the metadata servers for a new one")
+
+    def sign_receipt(self, receipt: Receipt) -> bytes:
+        return self._sign(_RECEIPTS, _RECEIPT.encode(receipt))
+
+    def check_receipt(self, receipt: Receipt, mac: bytes) -> None:
+        """Raises Forbidden unless a server of this cluster signed it."""
+        if not self._is_signed(_RECEIPTS, _RECEIPT.encode(receipt), mac):
+            raise Forbidden("the receipt was not signed by this cluster, or is for another shard")
 
     def sign_removal(self, removal: Removal) -> Removal:
         """The same with its MAC."""

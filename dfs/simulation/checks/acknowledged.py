@@ -41,7 +41,7 @@ class AcknowledgedCheck:
         for index, record in queries.chunks_page(store, file_id, 0):
             found = queries.copies(store, file_id, index)
             if found is None:
-                return  # deleted before its client heard of it
+                continue  # it is coded, and its shards follow; or it was deleted before its client heard of it
             chunk = Chunk(file_id, index, record, found.wanted, found.wanted // 2 + 1)
             asked = [names.get(number, "") for number in sorted({*record.nodes, *record.tried})]
             excused = [name for name in asked if self._may_have_lost(name, chunk)]

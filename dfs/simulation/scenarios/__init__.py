@@ -22,6 +22,7 @@
     keys.py          tickets and grants expire, keys are revoked and rotated (S43)
     coding.py        erasure coding (S60 to S64)
     conversions.py   conversions that are interrupted, forgotten, or short of room (S63, S65)
+    coded_uploads.py writers that code their chunks themselves (S68)
     clients.py       clients, and strangers who pretend to be some (S40 to S48)
 """
 
@@ -29,6 +30,7 @@ from __future__ import annotations
 
 from dfs.simulation.scenarios import (
     clients,
+    coded_uploads,
     coding,
     collection,
     consensus,
@@ -72,6 +74,7 @@ ALL: tuple[Scenario, ...] = (
     *mirrors.SCENARIOS,
     *coding.SCENARIOS,
     *conversions.SCENARIOS,
+    *coded_uploads.SCENARIOS,
 )
 
 SCENARIOS: dict[str, tuple[Scenario, ...]] = {

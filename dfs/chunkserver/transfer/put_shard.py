@@ -1,0 +1,51 @@
+"""One shard that a writer has coded itself.
+
+It is stored like a chunk with a single target, and this server compares its SHA-256.  The chunk cannot be committed
+here, because no server sees all of its shards.  So the answer carries a receipt, which the writer shows to metadata.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Sequence
+
+from attrs import evolve
+
+from dfs.chunkserver.transfer.put import ChunkPayload, PutServices
+from dfs.chunkserver.transfer.targets import Quorum
+from dfs.protocol.errors import BadRequest, DFSError
+from dfs.protocol.messages import ChunkWritten, HeldReplica, PutShard, WrittenShard
+from dfs.protocol.redundancy import ShardLabel, data_of, piece_length, position_of
+from dfs.protocol.security.keys import Receipt
+from dfs.protocol.security.labels import check_label
+
+
+class ShardPayload(ChunkPayload):
+    """The caller has checked the grant's signature.  Raises BadRequest, Forbidden, DiskFailed.
+
+    :param sign: signs a receipt with the cluster's key.
+    """
+
+    def __init__(self, services: PutServices, request: PutShard, sign: Callable[[Receipt], bytes]) -> None:
+        self._label, self._sign = _checked_label(request), sign
+        alone = evolve(request, targets=(request.targets[request.position],), position=0, quorum=1, commit=False)
+        super().__init__(services, alone)
+
+    async def commit(self, own: Sequence[HeldReplica | DFSError], quorum: Quorum) -> ChunkWritten:
+        written, ref, label = await super().commit(own, quorum), self.ref, self._label
+        shard = WrittenShard(written.sha256, written.replicas[0].node, written.replicas[0].number)
+        receipt = Receipt(ref.file_id, ref.index, ref.generation, label.length, label.sha256, shard)
+        return evolve(written, receipt=self._sign(receipt))
+
+
+def _checked_label(request: PutShard) -> ShardLabel:
+    """A rebuild believes the label, so it must agree with the grant and with the shard's length."""
+    label = ShardLabel.decode(request.description)
+    if label is None or label.description is None:
+        raise BadRequest("a shard needs a label that describes its chunk")
+    check_label(request.grant, label.description.label)
+    if position_of(request.index) != request.position or label.parity != len(request.targets) - data_of(request.index):
+        raise BadRequest("the shard does not belong to this position or scheme")
+    is_possible = 0 < label.length <= label.description.label.chunk_size
+    if not is_possible or request.length != piece_length(request.index, label.length):
+        raise BadRequest(f"a chunk of {label.length} bytes has no shard of {request.length} bytes in this file")
+    return label

@@ -1,0 +1,183 @@
+"""Stores one chunk as shards: the writer codes it, and sends each shard straight to its server.
+
+The chunk is read once and stays in memory with its parity.  No server ever sees the whole chunk, so the writer proves
+the shards itself before it sends any.  It hashes the chunk and the shards first.  Then it decodes the chunk from the
+last k shards, which include all parity, and compares the result with the bytes that it has hashed.  Each server
+compares its shard with that shard's hash, so what is durable is what was proven.
+
+All k+m shards must become durable.  If anything fails, the caller writes copies under a new generation.
+"""
+
+from __future__ import annotations
+
+import hashlib
+from collections.abc import Callable, Sequence
+from functools import partial
+
+from attrs import frozen
+from twisted.internet.defer import Deferred, succeed
+
+from dfs.client.concurrency import every, gather
+from dfs.client.context import Context
+from dfs.client.upload.send import ChunkSender
+from dfs.client.upload.sources import READ, BufferedBody, ChunkBody
+from dfs.codec import erasure
+from dfs.protocol.blocks import cut_blocks
+from dfs.protocol.connecting.paths import TICK
+from dfs.protocol.errors import (
+    DeadlinePassed,
+    DFSError,
+    InternalError,
+    QuorumFailed,
+    StaleGeneration,
+    UploadGone,
+)
+from dfs.protocol.interfaces import Block, IConnection
+from dfs.protocol.messages import (
+    CodedCommit,
+    CommitOutcome,
+    CommitOutcomes,
+    CommitShards,
+    Placement,
+    PutShard,
+    WrittenShard,
+)
+from dfs.protocol.redundancy import Scheme, ShardLabel
+from dfs.protocol.values import BLOCK, Description, FileId
+
+GRACE = 5.0
+"""Seconds for which the last servers are waited for once k shards are durable, or as long again as these took."""
+
+
+@frozen
+class Shard:
+    """The content of one put, ready to be sent."""
+
+    blocks: Sequence[Block]
+    length: int
+    digest: bytes
+
+    def read(self, offset: int) -> Deferred[list[Block]]:
+        return succeed([self.blocks[offset // BLOCK]])
+
+    def sha256(self) -> bytes:
+        return self.digest
+
+
+def code(body: ChunkBody, scheme: Scheme) -> tuple[bytes, list[Shard]]:
+    """The chunk's SHA-256 and its proven shards.  Runs on a thread.  Raises LocalFileError, InternalError."""
+    k, length = scheme.data, -(-body.length // scheme.data)
+    rows = []  # each has one block of every shard
+    for at in range(0, length, BLOCK):
+        data = [_padded(body, position * length + at, min(BLOCK, length - at)) for position in range(k)]
+        rows.append([*data, *(memoryview(each) for each in erasure.parity(data, range(k, scheme.pieces)))])
+    shards, whole = [], hashlib.sha256()
+    for position, views in enumerate(zip(*rows, strict=True)):
+        blocks = [block for at, view in enumerate(views) for block in cut_blocks(view, at * BLOCK)]
+        digest = hashlib.sha256()
+        for at, view in enumerate(views):
+            if position < k:
+                whole.update(view[: max(0, body.length - position * length - at * BLOCK)])
+            if position:
+                digest.update(view)
+        shards.append(Shard(blocks, length, (digest if position else whole).digest()))  # the chunk begins with shard 0
+    if not all(erasure.is_consistent(row, k) for row in rows):
+        raise InternalError(f"the shards of chunk {body.index} do not give the chunk", "check this machine's memory")
+    return whole.digest(), shards
+
+
+def memory_to_code(body: ChunkBody, scheme: Scheme) -> int:
+    """The bytes that :func:`code` keeps.  Blocks that lie across two segments of a buffered body are copies."""
+    length = -(-body.length // scheme.data)
+    is_copied = isinstance(body, BufferedBody) and body.length > READ and length % READ and READ % length
+    return length * scheme.pieces + (body.length if is_copied else 0)
+
+
+def _padded(body: ChunkBody, offset: int, length: int) -> memoryview:
+    """A range of the chunk, with zeros for what lies behind its end."""
+    there = max(0, min(length, body.length - offset))
+    view = body.read(offset, there) if there else memoryview(b"")
+    return view if there == length else memoryview(b"".join((view, bytes(length - there))))
+
+
+class StripeWriter:
+    """One try to store a chunk at a placement that has a scheme.
+
+    :param description: what copies of the chunk would say of their file.
+    :param moved: told of the chunk's bytes as its shards are sent, and of minus all of them if the try fails.
+    """
+
+    def __init__(
+        self, context: Context, file_id: FileId, placement: Placement, description: Description,
+        moved: Callable[[int], None],
+    ) -> None:  # fmt: skip
+        assert placement.scheme is not None
+        self._context, self._file_id, self._placement, self._scheme = context, file_id, placement, placement.scheme
+        self._description, self._moved = description, moved
+        self._seconds = context.runtime.reactor.seconds
+        self._sent = self._told = 0
+        self._durable = 0
+        self._began, self._deadline = 0.0, float("inf")
+
+    async def write(self, body: ChunkBody) -> bytes:
+        """Returns the SHA-256 of the chunk once it is committed.  Raises DFSError, which names the servers to avoid."""
+        sha256: bytes
+        sha256, shards = await self._context.runtime.threads.run(code, body, self._scheme)
+        label = ShardLabel(self._scheme.parity, body.length, sha256, self._description).encode()
+        moved = partial(self._count, body.length, shards[0].length * len(shards))
+        self._began = self._seconds()
+        try:
+            puts = [self._put(position, shard, label, moved) for position, shard in enumerate(shards)]
+            written, receipts = zip(*await gather(self._context.runtime.reactor, puts), strict=True)
+            place = self._file_id, body.index, self._placement.generation
+            await self._commit(CommitShards(CodedCommit(*place, body.length, sha256, self._scheme, written), receipts))
+        except DFSError:
+            self._moved(-self._told)
+            raise
+        return sha256
+
+    def _count(self, length: int, total: int, count: int) -> None:
+        """Progress is told in bytes of the chunk, which has ``length`` of them; its shards have ``total``."""
+        self._sent += count
+        told, self._told = self._told, self._sent * length // total
+        self._moved(self._told - told)
+
+    async def _put(
+        self, position: int, shard: Shard, label: Description, moved: Callable[[int], None]
+    ) -> tuple[WrittenShard, bytes]:
+        """One shard as it is durable, and its receipt."""
+        context, placement, target = self._context, self._placement, self._placement.targets[position]
+        assert placement.grant is not None
+        request = PutShard(
+            self._file_id, self._scheme.indexes(placement.index)[position], placement.generation, shard.length,
+            shard.length, placement.targets, position, placement.quorum, False, placement.grant, label,
+        )  # fmt: skip
+
+        def leave_if_late(connection: IConnection) -> None:
+            if self._seconds() > self._deadline:
+                connection.abort(DeadlinePassed("it is far slower than the other servers"))
+
+        async def put(connection: IConnection) -> tuple[WrittenShard, bytes]:
+            with every(context.runtime.reactor, TICK, partial(leave_if_late, connection)):
+                sender = ChunkSender(connection, request, shard, context.idle_timeout, moved)
+                await sender.send()
+                written = await sender.answer()
+            if written.receipt is None or len(written.replicas) != 1:
+                raise InternalError("it gave no receipt")
+            return WrittenShard(shard.digest, target.node, written.replicas[0].number), written.receipt
+
+        try:
+            found = await context.put_at(target, put)
+        except DFSError as error:
+            raise QuorumFailed(f"{target.name} did not store a shard: {error.message}", nodes=(target.name,)) from error
+        self._durable += 1
+        if self._durable == self._scheme.data:
+            self._deadline = self._seconds() + max(GRACE, self._seconds() - self._began)
+        return found
+
+    async def _commit(self, request: CommitShards) -> None:
+        (outcome,) = (await self._context.ask(request, CommitOutcomes)).outcomes
+        if outcome is CommitOutcome.GONE:
+            raise UploadGone("the upload was deleted, aborted or has expired", hint="start it again")
+        if outcome is not CommitOutcome.COMMITTED:
+            raise StaleGeneration("the shards were not accepted, because their servers or their folder have changed")

@@ -1,0 +1,97 @@
+"""A chunk that its writer has coded is committed only in a state that is as safe as a converted one."""
+
+from attrs import evolve
+from twisted.trial.unittest import SynchronousTestCase
+
+from dfs.metaserver.apply import commands as c
+from dfs.metaserver.tables import queries
+from dfs.metaserver.test.bench import Bench, sha
+from dfs.protocol.messages import AbortUpload, CodedCommit, CommitOutcome, SetPolicy, WrittenShard
+from dfs.protocol.redundancy import Policy, Scheme
+
+CODE, LENGTH = Scheme(2, 2), 128 << 10
+
+
+class StripeTests(SynchronousTestCase):
+    """The nodes 1 to 4 are on one machine, and 5 to 8 on another."""
+
+    def setUp(self):
+        self.bench = Bench()
+        self.bench.upgrade()
+        self.store = self.bench.machine.store
+        for number in range(8):
+            name = f"disk-{number + 1}"
+            self.bench.do(c.RegisterNode(name, name.encode().ljust(16, b"."), f"m{number // 4}:{number}", ""))
+        self.set_policy(CODE)
+
+    def set_policy(self, scheme):
+        self.bench.do(SetPolicy(self.bench.operation(), "", Policy(scheme, 2)))
+
+    def written(self, nodes=(1, 2, 5, 6), scheme=CODE, quorum=2):
+        """The commit of the only chunk of a new upload."""
+        shape = "d/a", LENGTH, LENGTH, 3, quorum, 7, (nodes,)
+        granted = self.bench.do(c.CreateUpload(self.bench.operation(), *shape, striped=c.Striped(scheme, 1)))
+        shards = tuple(WrittenShard(sha(node), node, 1) for node in nodes)
+        return CodedCommit(granted.file_id, 0, granted.placements[0].generation, LENGTH, sha(0), scheme, shards)
+
+    def commit(self, command):
+        return self.bench.do(command).outcomes[0]
+
+    def assert_refused(self, command):
+        self.assertEqual(self.commit(command), CommitOutcome.STALE)
+        self.assertFalse(queries.chunk(self.store, command.file_id, 0).committed)
+
+    def test_commit(self):
+        """One entry records the chunk and all its shards, and repeating it changes nothing (S68)."""
+        command = self.written()
+        self.assertEqual([self.commit(command), self.commit(command)], [CommitOutcome.COMMITTED] * 2)
+        self.assertEqual(queries.copies(self.store, command.file_id, CODE.indexes(0)[0]).others, (2, 5, 6))
+        self.assertEqual((queries.short_page(self.store), self.bench.machine.head.chunks), ([], 1))
+        self.assertEqual(self.bench.finish(command.file_id, 1, 1, LENGTH).size, LENGTH)
+
+    def test_every_shard(self):
+        """A shard that is missing, or on another node than was allocated, stops the commit (S68)."""
+        command = self.written()
+        self.assert_refused(evolve(command, shards=command.shards[:3]))
+        self.assert_refused(evolve(command, shards=(*command.shards[:3], WrittenShard(sha(7), 7, 1))))
+
+    def test_machines(self):
+        """A machine with more shards than the policy allows stops the commit (S68)."""
+        self.assert_refused(self.written((1, 2, 3, 5)))
+
+    def test_node_leaves(self):
+        """A shard on a node that is being drained stops the commit."""
+        command = self.written()
+        self.bench.do(c.DrainNode(6))
+        self.assert_refused(command)
+
+    def test_quorum(self):
+        """One parity shard is enough for a write quorum of two copies, but not for one of three (S68)."""
+        self.set_policy(weak := Scheme(2, 1))
+        self.assert_refused(self.written((1, 2, 5), weak, quorum=3))
+        self.assertEqual(self.commit(self.written((1, 2, 5), weak)), CommitOutcome.COMMITTED)
+
+    def test_policy_changed(self):
+        """Shards of a scheme that the folder no longer has are refused."""
+        command = self.written()
+        self.set_policy(Scheme.copies(3))
+        self.assert_refused(command)
+
+    def test_fenced(self):
+        """Shards are refused once another writer has resumed the upload, or their chunk was placed again."""
+        resumed, replaced = self.written(), self.written()
+        self.bench.do(c.ResumeUpload(self.bench.operation(), resumed.file_id, ()))
+        (placement,) = self.bench.do(c.ReplaceChunk(replaced.file_id, 1, 0, replaced.generation, (1, 3, 7))).placements
+        self.assert_refused(resumed)
+        self.assert_refused(replaced)
+        self.assertEqual((placement.scheme, queries.chunk(self.store, replaced.file_id, 0).tried), (None, (2, 5, 6)))
+
+    def test_after_collection(self):
+        """Shards that were written after their upload was collected become garbage again."""
+        command = self.written()
+        self.bench.do(AbortUpload(self.bench.operation(), command.file_id, 1))
+        self.bench.do(c.CollectGarbage(command.file_id, tuple(c.Freed(0, node) for node in (1, 2, 5, 6))))
+        self.assertIsNone(queries.garbage(self.store, command.file_id))
+        self.assertEqual(self.commit(command), CommitOutcome.GONE)
+        self.assertIsNotNone(queries.garbage(self.store, command.file_id))
+        self.assertEqual(queries.chunk(self.store, command.file_id, CODE.indexes(0)[3]).tried, (6,))

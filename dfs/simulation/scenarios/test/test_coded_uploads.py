@@ -1,0 +1,61 @@
+"""Writers that code their chunks themselves, in a simulated cluster."""
+
+from attrs import evolve
+
+from dfs.client.upload import stripe
+from dfs.codec import erasure
+from dfs.simulation.scenarios.test.case import ScenarioCase
+
+
+class CodedUploadScenarios(ScenarioCase):
+    def test_every_source(self):
+        """Paths, streams, parts and appends are coded when they are acknowledged, unless copies are asked for (S68)."""
+        self.play("S68", "every source is coded by its writer")
+
+    def test_server_hangs(self):
+        """The writer falls back to copies, and its abandoned shards are removed (S68)."""
+        self.play("S68", "the server of a shard hangs")
+
+    def test_writer_killed(self):
+        """An upload is resumed after its writer died at any step (S68)."""
+        self.play("S68", "the writer of shards is killed")
+
+    def test_server_killed(self):
+        """An upload goes on when a chunk server dies at any step (S68)."""
+        self.play("S68", "the server of a shard is killed")
+
+    def test_leader_killed(self):
+        """An upload goes on when the leader dies at any step (S68)."""
+        self.play("S68", "the leader is killed under shards")
+
+    def test_rebuild(self):
+        """Files come back from a writer's shards on encrypted disks, with their properties (S68)."""
+        self.play("S68", "a rebuild from a writer's shards")
+
+    def test_writer_with_bad_memory(self):
+        """Parity that was made wrongly fails the writer's proof, and the chunk is written as copies (S68)."""
+        parity, spoilt = erasure.parity, []
+
+        def wrongly(slices, positions, multiply=None):
+            shards = parity(slices, positions, multiply)
+            if not spoilt:
+                spoilt.append(shards)
+                shards[-1][7] ^= 1
+            return shards
+
+        self.patch(erasure, "parity", wrongly)
+        self.play("S68", "a writer codes a chunk")
+        self.assertEqual(len(spoilt), 1)
+
+    def test_wrong_hash(self):
+        """Metadata refuses a commit that differs from the servers' receipts, and the chunk is written as copies."""
+        commit, sent = stripe.CommitShards, []
+
+        def altered(chunk, receipts):
+            sent.append(chunk)
+            wrong = evolve(chunk.shards[0], sha256=bytes(32))
+            return commit(evolve(chunk, shards=(wrong, *chunk.shards[1:])), receipts)
+
+        self.patch(stripe, "CommitShards", altered)
+        self.play("S68", "a writer codes a chunk")
+        self.assertEqual(len(sent), 1)
