@@ -10,6 +10,7 @@ import subprocess
 import sys
 import time
 from collections import Counter
+from collections.abc import Sequence
 from contextlib import suppress
 from http.client import HTTPConnection, HTTPException
 from pathlib import Path
@@ -17,9 +18,10 @@ from random import Random
 from typing import Any
 
 from bench.peers.processes import Peer, free_ports, wait
+from dfs.cli.serve.members import VOTERS
 from dfs.gateway.s3.signature import REGION, moment_of, presign
 
-DFS = [sys.executable, "-c", "import sys; from dfs.cli.entry import main; sys.exit(main())"]
+MAIN = "import sys; from dfs.cli.entry import main; sys.exit(main())"
 BUCKET = "bench"
 PRIVATE = "10.77.0.1"  # exists only in the namespace of enter_own_network
 
@@ -42,7 +44,7 @@ class Side(Peer):
     port = 9000
     keys = ("bench", "bench-secret")
 
-    def __init__(self, machines: list[int]) -> None:
+    def __init__(self, machines: Sequence[int]) -> None:
         super().__init__()
         draw = Random()
         network = f"127.{draw.randrange(1, 255)}.{draw.randrange(256)}"
@@ -58,12 +60,16 @@ class Side(Peer):
         self.start(is_new=True)
         self._wait("PUT", BUCKET)
 
-    def restart(self) -> None:
-        """Stop and start, so that no process remembers anything."""
+    def stop(self) -> None:
         for at in range(len(self.hosts)):
             self.processes.stop(f"m{at}")
+
+    def start_again(self) -> None:
         self.start(is_new=False)
         self._wait("PUT", f"{BUCKET}/restarted")
+
+    def settle(self) -> None:
+        """Wait until it has done the work that it put off while it stored objects."""
 
     def _wait(self, method: str, name: str) -> None:
         def succeeds() -> bool:
@@ -119,24 +125,36 @@ class Side(Peer):
 
 
 class Dfs(Side):
-    """It obeys the DFS_ settings of this process, so that one can be tried."""
+    """It obeys the DFS_ settings of this process, so that one can be tried.
+
+    :param members: of metadata.  `dfs serve` has no flag for fewer than three, because one disk could lose all names.
+    """
 
     name = "dfs"
+
+    def __init__(self, machines: Sequence[int], members: int = VOTERS) -> None:
+        super().__init__(machines)
+        self._members = members
+        self._serve = [sys.executable, "-c", f"from dfs.cli.serve import members; members.VOTERS = {members}; {MAIN}"]
+        if members == VOTERS:
+            self._serve[-1] = MAIN
 
     def start(self, is_new: bool) -> None:
         self.environment |= {name: value for name, value in os.environ.items() if name.startswith("DFS_")}
         for at, (host, disks) in enumerate(zip(self.hosts, self.disks, strict=True)):
             join = ["--join", self._dfs("invite")["invitation"]] if is_new and at else []
             words = ["serve", "--json", "--any-folder", "--address", host, "--name", f"m{at}", *join, *disks]
-            self.processes.start(f"m{at}", [*DFS, *words], self.environment)
+            self.processes.start(f"m{at}", [*self._serve, *words], self.environment)
             if is_new:
                 wait(lambda at=at: '"urls"' in self.processes.log(f"m{at}"), "dfs serve")  # type: ignore[misc]
         if is_new:
             login = self._dfs("login", "--s3")
             self.keys = login["access_key_id"], login["secret_access_key"]
         wait(self._is_whole, "every server of dfs")
-        if is_new:
-            self._dfs("redundancy", "/", "3")
+
+    def settle(self) -> None:
+        if obstacle := self._dfs("redundancy", "--wait")["obstacle"]:
+            raise RuntimeError(f"dfs cannot code its files: {obstacle}")
 
     def _is_whole(self) -> bool:
         """Whether all disks are alive, and the metadata members vote and are on different machines where possible."""
@@ -147,13 +165,13 @@ class Dfs(Side):
         voters = [
             each["address"].rpartition(":")[0] for each in status["meta"] if each["role"] in ("leader", "follower")
         ]
-        is_spread = len(voters) == len(status["meta"]) == 3 and len(set(voters)) == min(3, len(self.hosts))
+        is_spread = len(voters) == len(status["meta"]) == self._members and len(set(voters)) == len(self.hosts)
         return is_spread and sum(each["state"] == "alive" for each in status["chunk_servers"]) == sum(
             map(len, self.disks)
         )
 
     def _dfs(self, *words: str) -> Any:
-        command = [*DFS, *words, "--json", "--dir", self.disks[0][0]]
+        command = [sys.executable, "-c", MAIN, *words, "--json", "--dir", self.disks[0][0]]
         return json.loads(subprocess.run(command, env=self.environment, capture_output=True, check=True).stdout)
 
 
@@ -162,7 +180,7 @@ class Minio(Side):
 
     name = "MinIO"
 
-    def __init__(self, machines: list[int], program: str) -> None:
+    def __init__(self, machines: Sequence[int], program: str) -> None:
         super().__init__(machines)
         self._program, self._ports = program, free_ports(len(machines))
         self.port = self._ports[0]
