@@ -34,6 +34,7 @@ def append(s: State, sender: str, request: AppendRequest) -> None:
         hint_term = log.term(hint) or 0
         s.send(sender, AppendReply(s.term, False, s.needs_snapshot, request.round, previous, hint, hint_term))
         return
+    s.is_appending = bool(request.entries)
     verified = previous + len(request.entries)
     _store(s, request.entries)
     commit = min(request.commit, verified)  # not beyond what *this* message showed to be the leader's

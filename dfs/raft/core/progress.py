@@ -29,6 +29,7 @@ class Progress:
     :ivar is_late: it needed a snapshot and has not caught up since: the log is kept for it.
     :ivar silent_ticks: since it last answered in this term (check-quorum).
     :ivar acked_round: the latest round it answered.
+    :ivar is_prompt: that answer was among the first, which made the quorum.
     :ivar flights: (last index, bytes) of each append not acknowledged, in order.
     :ivar oldest: the last index of the first of them at the former heartbeat, 0 where there was none.
     :ivar paused: a probe is out; the next leaves on its answer or with a heartbeat.
@@ -43,9 +44,9 @@ class Progress:
     """
 
     __slots__ = (
-        "acked_round", "contact", "farewell_round", "flight_bytes", "flights", "heard", "is_late", "lacks_tables",
-        "leaving_index", "leaving_ticks", "match", "mode", "next", "oldest", "paused", "put_off", "reading",
-        "silent_ticks", "snapshot_index", "voter",
+        "acked_round", "contact", "farewell_round", "flight_bytes", "flights", "heard", "is_late", "is_prompt",
+        "lacks_tables", "leaving_index", "leaving_ticks", "match", "mode", "next", "oldest", "paused", "put_off",
+        "reading", "silent_ticks", "snapshot_index", "voter",
     )  # fmt: skip
 
     def __init__(self, next_index: int, voter: bool) -> None:
@@ -59,7 +60,7 @@ class Progress:
         self.flights: list[tuple[int, int]] = []
         self.oldest = 0
         self.flight_bytes = 0
-        self.paused = self.put_off = self.is_late = self.lacks_tables = False
+        self.paused = self.put_off = self.is_late = self.lacks_tables = self.is_prompt = False
         self.reading: int | None = None
         self.snapshot_index: int | None = None
         self.leaving_index = self.leaving_ticks = self.farewell_round = 0
@@ -79,7 +80,7 @@ class Progress:
             self.mode, self.match, self.next, self.heard, self.silent_ticks, self.acked_round,
             tuple(self.flights), self.oldest, self.paused, self.put_off, self.reading,
             self.snapshot_index, self.voter, self.leaving_index, self.leaving_ticks, self.farewell_round, self.is_late,
-            self.lacks_tables,
+            self.lacks_tables, self.is_prompt,
         )  # fmt: skip
 
     def probe(self, next_index: int | None = None) -> None:

@@ -12,6 +12,7 @@ time-out.
 
 from __future__ import annotations
 
+from dfs.raft.core.progress import Mode
 from dfs.raft.core.state import Forwarded, State
 from dfs.raft.core.types import ReadState, Refusal, Role
 from dfs.raft.messages import ReadReply, ReadRequest
@@ -73,6 +74,7 @@ def answered(s: State, sender: str, reply: ReadReply) -> None:
     if (reply.epoch, reply.number) == (s.epoch, s.forward_out[0]):
         s.reads.extend(ReadState(number, reply.index) for number in s.forward_out[1])
         s.forward_out = None
+        s.awaited = max(s.awaited, reply.index)
 
 
 def wants_round(s: State) -> bool:
@@ -98,15 +100,28 @@ def begin_round(s: State) -> None:
         s.waiting_reads = []
 
 
-def confirm(s: State) -> None:
-    """Let go of every read whose round a quorum answered."""
-    if not s.round_reads:
-        return
+def prompt_quorum(s: State) -> list[str]:
+    """The prompt voters, if they make a quorum with the leader; else none.  A follower's read needs a round to all,
+    because that round also tells the follower what is committed."""
+    prompt = [name for name, one in s.progress.items() if one.is_prompt and one.voter and one.mode is Mode.REPLICATE]
+    is_own = all(isinstance(one, int) for one in s.waiting_reads)
+    return prompt if is_own and len(prompt) + s.is_voter >= s.configuration.quorum else []
+
+
+def quorum_round(s: State) -> int:
+    """The latest round that a quorum has answered."""
     rounds = [progress.acked_round for progress in s.progress.values() if progress.voter]
     if s.is_voter:
         rounds.append(s.round)
     rounds.sort(reverse=True)
-    confirmed = rounds[s.configuration.quorum - 1]
+    return rounds[s.configuration.quorum - 1]
+
+
+def confirm(s: State) -> None:
+    """Let go of every read whose round a quorum answered."""
+    if not s.round_reads:
+        return
+    confirmed = quorum_round(s)
     while s.round_reads and s.round_reads[0][0] <= confirmed:
         _, index, ids = s.round_reads.pop(0)
         for one in ids:

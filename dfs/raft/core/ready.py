@@ -27,7 +27,7 @@ def _owes_more(s: State) -> bool:
     """Than messages that wait for nothing."""
     log, hard, soft_state = s.log, s.told_hard, s.told
     return (
-        s.handed_apply < s.commit
+        (s.handed_apply < s.commit and s.is_apply_due)
         or log.handed != log.last_index
         or log.truncate_from is not None
         or log.reset_to is not None
@@ -46,7 +46,7 @@ def take(s: State) -> Ready | None:
     if not owes(s):
         return None
     if s.role is Role.LEADER and read_index.wants_round(s):
-        replication.heartbeat(s)
+        replication.read_round(s)
     read_index.send_forwarded(s)
     log = s.log
     hard, soft_state = s.told_hard, s.told
@@ -118,7 +118,7 @@ def _take_committed(s: State) -> tuple[Entry, ...]:
     log over a crash."""
     if s.needs_snapshot or s.installing is not None or s.applying_read is not None:
         return ()
-    if len(s.apply_batches) >= s.config.apply_batches:
+    if len(s.apply_batches) >= s.config.apply_batches or not s.is_apply_due:
         return ()
     first, last = s.handed_apply + 1, min(s.commit, s.log.durable)
     if first > last:

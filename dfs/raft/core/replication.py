@@ -89,6 +89,17 @@ def heartbeat(s: State) -> None:
     read_index.confirm(s)
 
 
+def read_round(s: State) -> None:
+    """Begin a round for the reads that wait.  A quorum is enough, so it goes only to those who were prompt last time.
+    If one of them stays silent, the next heartbeat confirms the reads."""
+    if not (asked := read_index.prompt_quorum(s)):
+        return heartbeat(s)
+    s.round += 1
+    read_index.begin_round(s)
+    for member in asked:
+        _send_heartbeat(s, member, s.progress[member])
+
+
 def send_appends(s: State, member: str) -> None:
     """Send to one member as much as its mode and window allow."""
     progress = s.progress[member]
@@ -205,6 +216,7 @@ def answered(s: State, member: str, reply: AppendReply) -> None:
     if progress is None:
         return
     if reply.round > progress.acked_round:
+        progress.is_prompt = read_index.quorum_round(s) < reply.round
         progress.acked_round = reply.round
         read_index.confirm(s)
     progress.lacks_tables = reply.wants_snapshot

@@ -71,6 +71,8 @@ class State:
 
     :ivar durable_hard: term and vote as synced.
     :ivar handed_apply: the last committed entry given out to be applied.
+    :ivar is_appending: the leader's last message brought entries.
+    :ivar awaited: the last entry that a read waits for.
     :ivar elapsed: ticks of the election timer, which fires at ``timeout``.
     :ivar heard_ticks: since the leader was heard, for vote stickiness; not reset by elections.
     :ivar round: the number of heartbeat rounds begun in this term.
@@ -109,6 +111,8 @@ class State:
         self.commit = 0
         self.applied = 0
         self.handed_apply = 0
+        self.is_appending = False
+        self.awaited = 0
         self.apply_batches: list[int] = []
         self.applying_read: int | None = None
         self.installing: SnapshotMark | None = None
@@ -179,7 +183,8 @@ class State:
             tuple((adopted.index, adopted.payload) for adopted in self.configurations), self.membership_changed,
             self.told_removed, self.needs_snapshot, self.installing_configuration, self.reset_configuration,
             self.last_forward, tuple(self.forward_waiting), self.forward_out, self.forward_elapsed,
-            self.transferee, self.transfer_elapsed, self.commit_before, self.commit_then,
+            self.transferee, self.transfer_elapsed, self.commit_before, self.commit_then, self.is_appending,
+            max(self.awaited, self.handed_apply),
         )  # fmt: skip
 
     @property
@@ -206,6 +211,13 @@ class State:
     def serves(self) -> bool:
         """Whether this member leads, and has the tables that answers and snapshots are made of."""
         return self.role is Role.LEADER and not self.needs_snapshot
+
+    @property
+    def is_apply_due(self) -> bool:
+        """While entries keep coming a follower applies them at the next heartbeat, unless a read waits.  One batch
+        costs far less than its entries one by one, and does not hold up the syncs that the leader waits for."""
+        is_fed = self.is_appending and self.role is Role.FOLLOWER and self.heard_ticks <= self.config.heartbeat_ticks
+        return not is_fed or self.awaited > self.handed_apply
 
     @property
     def removed(self) -> bool:

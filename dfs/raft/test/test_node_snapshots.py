@@ -94,7 +94,7 @@ class SnapshotTests(SynchronousTestCase):
         cluster.world.run_until(lambda: behind.store.receiving == 1, 5.0)
         cluster.kill("a")
         self.assertEqual(len(cluster.settle(["b", "c"])), 31)
-        self.assertEqual(behind.store.receiving, 0)
+        cluster.world.run_until(lambda: behind.store.receiving == 0, 0.05)
 
     def test_bad_snapshot(self) -> None:
         """R38: a snapshot that fails its checks is refused and the former state stays."""
