@@ -7,6 +7,8 @@ and reports it to metadata.
 from __future__ import annotations
 
 from collections import Counter
+from collections.abc import Iterator
+from contextlib import contextmanager
 
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
@@ -52,6 +54,18 @@ class BatchContent:
         """There is no file."""
 
 
+@contextmanager
+def _aborting(stream: IOutgoingStream) -> Iterator[None]:
+    """Tell the reader of any failure within."""
+    try:
+        yield
+    except DFSError as error:
+        stream.abort(error)
+    except Exception:  # noqa: BLE001 - a defect of ours must not leave the reader waiting
+        _log.failure("a read failed")
+        stream.abort(InternalError("a read failed"))
+
+
 class Gets:
     """The reads in progress, and those that ended with bytes that their reader did not take yet."""
 
@@ -59,7 +73,7 @@ class Gets:
         self._clock, self._store = clock, store
         self.traffic = ClientTraffic()
         self._hosts: Counter[str] = Counter()  # places of each address
-        self._running: dict[ReadHandle | BatchContent, Deferred[None] | None] = {}
+        self._running: dict[ReadHandle, Deferred[None] | None] = {}
 
     def __len__(self) -> int:
         return self._hosts.total()
@@ -102,14 +116,24 @@ class Gets:
         except BaseException:
             self._leave(host)
             raise
-        content = BatchContent(b"".join(each for each in found if not isinstance(each, DFSError)))
-        self._clock.callLater(0, self._start, content, 0, content.length, b"", stream, host)
+        contents = [each for each in found if not isinstance(each, DFSError)]
+        self._clock.callLater(0, self._send_batch, contents, stream, host)
         return ChunksHead(
             tuple(
                 FoundChunk(0, refusal_of(each)) if isinstance(each, DFSError) else FoundChunk(len(each), None)
                 for each in found
             )
         )
+
+    def _send_batch(self, contents: list[memoryview], stream: IOutgoingStream, host: str) -> None:
+        """A batch fits into the transport's buffer, so it needs no flow control."""
+        with _aborting(stream):
+            content = contents[0] if len(contents) == 1 else memoryview(b"".join(contents))
+            for block in cut_blocks(content, 0):
+                stream.write(block)
+            self.traffic.count(len(content), host != SERVERS)
+            stream.end(len(content), b"")
+        self._ended(host, stream)
 
     def _check_room(self, host: str) -> None:
         if len(self) >= MOST_GETS:
@@ -130,7 +154,7 @@ class Gets:
             del self._hosts[host]
 
     def _start(
-        self, source: ReadHandle | BatchContent, start: int, end: int, sha256: bytes, stream: IOutgoingStream, host: str
+        self, source: ReadHandle, start: int, end: int, sha256: bytes, stream: IOutgoingStream, host: str
     ) -> None:
         """Send these bytes, then ``sha256`` with the end."""
         self._running[source] = None
@@ -140,17 +164,13 @@ class Gets:
             self._running[source] = task
 
     async def _run(
-        self, source: ReadHandle | BatchContent, start: int, end: int, sha256: bytes, stream: IOutgoingStream, host: str
+        self, source: ReadHandle, start: int, end: int, sha256: bytes, stream: IOutgoingStream, host: str
     ) -> None:
         try:
-            await Sender(self._clock, source, stream, start, end).run()
-            self.traffic.count(end - start, host != SERVERS)
-            stream.end(end - start, sha256)
-        except DFSError as error:
-            stream.abort(error)
-        except Exception:  # noqa: BLE001 - a defect of ours must not leave the reader waiting
-            _log.failure("a read failed")
-            stream.abort(InternalError("a read failed"))
+            with _aborting(stream):
+                await Sender(self._clock, source, stream, start, end).run()
+                self.traffic.count(end - start, host != SERVERS)
+                stream.end(end - start, sha256)
         finally:
             del self._running[source]
             source.close()

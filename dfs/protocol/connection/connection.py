@@ -225,7 +225,7 @@ class Connection(Protocol):
         request_id = frame.request
         if request_id % 2 == (1 if self._dialer else 0) or request_id <= self._slot.theirs:
             raise BadRequest(f"request id {request_id} after {self._slot.theirs}")
-        self._slot.theirs = request_id
+        self._slot.theirs, self._served.more_came = request_id, self._decoder.unread > 0
         try:
             timeout, request = decode_request(frame.code, frame.body)
             role = self.peer.role if self.peer.trusted else Role.CLIENT

@@ -44,7 +44,7 @@ from __future__ import annotations
 import enum
 import struct
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 
 from attrs import define
 from crc32c import crc32c
@@ -122,7 +122,7 @@ def block_frame(request: int, block: Block) -> list[bytes | memoryview]:
     return [header + head, *block.pieces]
 
 
-def seal(cipher: CipherState, pieces: list[bytes | memoryview]) -> bytes | memoryview:
+def seal(cipher: CipherState, pieces: Sequence[bytes | memoryview]) -> bytes | memoryview:
     """One frame, sealed.  It takes a nonce, so it must be sent, and before the next."""
     length = sum(map(len, pieces)) + TAG_LENGTH
     if length < _COPY_BELOW:

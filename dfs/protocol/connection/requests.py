@@ -132,7 +132,7 @@ class Asked:
         self._waiting[request_id] = _Waiting(deferred, wire.answers_of(request), opened)
         if limited:
             self._deadlines.begin(request_id, timeout)
-        self._port.write(frame)
+        self._port.write(frame, is_last=len(self._waiting) == 1)
         return deferred
 
     def _expired(self, request_id: int, timeout: float) -> None:
@@ -187,10 +187,14 @@ class _Serving:
 
 
 class Served:
-    """Requests of the peer in progress.  At the limit the connection is not read."""
+    """Requests of the peer in progress.  At the limit the connection is not read.
+
+    :ivar more_came: bytes wait behind the last request, so further answers may follow in this turn.
+    """
 
     def __init__(self, port: Port) -> None:
         self._port = port
+        self.more_came = False
         self._serving: dict[int, _Serving] = {}
         self.level = 0  # the peer's feature level, once Hello has told it
         self._deadlines = Deadlines(port.reactor, self._expired)
@@ -239,7 +243,7 @@ class Served:
             frame = encode_frame(FrameType.RESPONSE, wire.code_of(type(answer)), request_id, wire.encode(answer))
         except BadRequest as error:
             frame = encode_failure(request_id, InternalError(error.message))
-        self._port.write(frame)
+        self._port.write(frame, is_last=not self._serving and not self.more_came)
 
     def _over(self, request_id: int, serving: _Serving) -> bool:
         """It ended by itself; returns whether the peer still wants to know."""

@@ -170,7 +170,7 @@ class OutgoingStream:
     def write(self, block: Block) -> None:
         if not self._done:
             self._check_opened()
-            self._port.write_pieces(block_frame(self.stream_id, block))
+            self._port.write(*block_frame(self.stream_id, block))
 
     def end(self, length: int, sha256: bytes) -> None:
         if not self._done:
@@ -205,6 +205,7 @@ class OutgoingStream:
             self._done = True
             self._last = self._port.written
             self.unregister_producer()
+            self._port.uncork()
             self._over(self)
 
     def register_producer(self, producer: IPushProducer) -> None:
@@ -261,6 +262,7 @@ class Put(OutgoingStream):
         self._sent_all = True
         self._end = self._port.written
         self.unregister_producer()
+        self._port.uncork()
         if self._watch is not None:
             self._watch.stop()
             timeout = max(self._timeout, ANSWER_TIMEOUT)
@@ -344,6 +346,8 @@ class StreamSlot:
         put = Put(self._port, 0, self._over)
         try:
             self.check_free()
+            if isinstance(request, PutChunks):
+                self._port.cork()
             put.stream_id = self._asked.new_id()
             asked = self._asked.ask(put.stream_id, request, timeout, limited=False)
         except DFSError as error:
@@ -408,6 +412,8 @@ class StreamSlot:
         self.check_free()
         stream = OutgoingStream(self._port, request_id, self._over)
         self._outgoing = stream
+        if isinstance(request, GetChunks):
+            self._port.cork()
 
         def head_answered(head: object) -> object:
             if not isinstance(head, ChunkHead | ChunksHead):

@@ -9,6 +9,8 @@ A paused transport does not notice that its peer has disconnected.  A write or t
 Everything written to a CONTROL connection in one turn of the reactor is sent together at the end of that turn.  A turn
 may hold dozens of messages, and each send costs a system call and wakes the peer.  Raft messages are few and large, so
 they are sent at once, which lets the other members write to their disks while this one does.
+
+A BULK connection is *corked* while it carries a batch: request, bytes and end leave in one send and wake the peer once.
 """
 
 from __future__ import annotations
@@ -22,13 +24,15 @@ from twisted.internet.interfaces import IDelayedCall, IPushProducer, IReactorTim
 from twisted.internet.tcp import Connection
 from zope.interface import implementer
 
-from dfs.protocol.connection.bulk_transport import BulkTransport
+from dfs.protocol.connection.bulk_transport import PIECES, BulkTransport
 from dfs.protocol.connection.frames import FrameDecoder, seal
 from dfs.protocol.limits import CLOSE_TIMEOUT, MAX_UNSENT
 from dfs.protocol.security.noise import CipherState
 
 MAX_GATHERED = 64 << 10
 """Bytes written in one turn above which they are sent before it ends."""
+
+MAX_CORKED = 1 << 20
 
 
 def unsent(transport: Any) -> int:
@@ -88,7 +92,7 @@ class Port:
         self._full = False
         self._producer: IPushProducer | None = None
         self._close_timer: Any = None
-        self._gathers = False
+        self._gathers = self._corked = False
         self._gathered: list[bytes | memoryview] = []
         self._gathered_length = 0
         self._flush_call: IDelayedCall | None = None
@@ -154,30 +158,36 @@ class Port:
         """Bytes that the kernel has taken since the connection began; it grows while the peer makes progress."""
         return self.written - self.unsent
 
-    def write(self, data: bytes | memoryview) -> None:
-        """Send bytes; dropped once the connection is closing.  A peer that lets too much pile up is cut off."""
+    def write(self, *pieces: bytes | memoryview, is_last: bool = False) -> None:
+        """Send one frame; dropped once the connection is closing.  A peer that lets too much pile up is cut off.
+
+        :param is_last: probably no other frame follows in this turn, so it does not wait for the turn's end.
+        """
         if self.closing:
             return
         if self.cipher is not None:
-            data = seal(self.cipher, [data])
-        self.written += len(data)
-        if not self._gathers:
-            self._send([data])
-        else:
-            self._gathered.append(data)
-            self._gathered_length += len(data)
-            if self._gathered_length >= MAX_GATHERED:
+            pieces = (seal(self.cipher, pieces),)
+        length = sum(map(len, pieces))
+        self.written += length
+        self._gathered += pieces
+        self._gathered_length += length
+        if self._corked:
+            if self._gathered_length >= MAX_CORKED:
                 self._flush()
-            elif self._flush_call is None:
-                self._flush_call = self.reactor.callLater(0, self._turn_ended)
+        elif is_last or not self._gathers or self._gathered_length >= MAX_GATHERED:
+            self._flush()
+        elif self._flush_call is None:
+            self._flush_call = self.reactor.callLater(0, self._turn_ended)
 
-    def write_pieces(self, pieces: list[bytes | memoryview]) -> None:
-        """As :meth:`write` on a connection that does not gather, of bytes in pieces."""
-        if not self.closing:
-            if self.cipher is not None:
-                pieces = [seal(self.cipher, pieces)]
-            self.written += sum(map(len, pieces))
-            self._send(pieces)
+    def cork(self) -> None:
+        """Hold back what is written, up to MAX_CORKED bytes, until :meth:`uncork`."""
+        self._corked = True
+
+    def uncork(self) -> None:
+        """Idempotent."""
+        if self._corked:
+            self._corked = False
+            self._flush()
 
     def _turn_ended(self) -> None:
         self._flush_call = None
@@ -187,7 +197,7 @@ class Port:
         """Send what was gathered; the call at the end of the turn may find nothing more."""
         if self._gathered and not self.closing:
             pieces, self._gathered, self._gathered_length = self._gathered, [], 0
-            self._send([b"".join(pieces)])
+            self._send(pieces if len(pieces) <= PIECES else [b"".join(pieces)])
 
     def _send(self, pieces: list[bytes | memoryview]) -> None:
         """What the kernel has room for goes at once and uncopied, without a turn of the reactor; only the rest is

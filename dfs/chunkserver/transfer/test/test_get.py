@@ -117,11 +117,12 @@ class ReaderTests(StoreCase):
     def test_defect(self) -> None:
         """A defect of ours ends a read and gives its place back, one of many chunks too."""
 
-        async def break_down(sender: Sender) -> None:
+        def break_down(*_: object) -> None:
             raise ValueError("a defect")
 
         self.put(SMALL, b"few")
         self.patch(Sender, "run", break_down)
+        self.patch(get, "cut_blocks", break_down)
         stream: Any = SlowStream()
         many = m.GetChunks((m.WantedChunk(SMALL.file_id, SMALL.index, SMALL.generation),))
         self.successResultOf(Deferred.fromCoroutine(self.gets.open_many(many, stream, "10.0.0.1")))
