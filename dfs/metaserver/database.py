@@ -15,7 +15,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from typing import Any, Generic, Protocol, TypeVar
 
-from twisted.internet.defer import Deferred, succeed
+from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 from twisted.python.failure import Failure
 
@@ -103,9 +103,9 @@ class Database:
             raise Busy(f"{MAX_WAITING} reads are already waiting; nothing was done")
         self._waiting += 1
         try:
-            # One wait for both steps: each wait resumes every coroutine of the request.
-            found: Result = await self._confirmed().addCallback(self._query, question, arguments, by_key)
-            return found
+            if not self._raft.reads_at_once:
+                await self._confirmed()
+            return await self._query(question, arguments, by_key)
         except StoreError:
             self._failed(Failure())
             raise
@@ -119,21 +119,24 @@ class Database:
         """The last log entry known to be applied here: the tables change only when this does."""
         return self._raft.applied_index
 
-    async def look(self, question: Callable[..., Result], *arguments: Any) -> Result:
+    async def look(self, question: Callable[..., Result], *arguments: Any, by_key: bool = False) -> Result:
         """``question(store, *arguments)`` on what is applied here now, which may be old.  For the leader's own jobs:
-        the commands that follow are checked again when they are applied.  Raises RaftError."""
+        the commands that follow are checked again when they are applied.  Raises RaftError.
+
+        :param by_key: see :meth:`read`.
+        """
         try:
-            found: Result = await self._raft.query(self._ask, question, arguments)
+            return await self._query(question, arguments, by_key)
         except StoreError:
             self._failed(Failure())
             raise
-        return found
 
-    def _query(self, _: None, question: Callable[..., Any], arguments: tuple[Any, ...], by_key: bool) -> Any:
+    async def _query(self, question: Callable[..., Result], arguments: tuple[Any, ...], by_key: bool) -> Result:
         if by_key and self._raft.is_machine_idle:
             with suppress(NotRecent):
                 return question(self._machine.recent, *arguments)
-        return self._raft.query(self._ask_noting if by_key else self._ask, question, arguments)
+        found: Result = await self._raft.query(self._ask_noting if by_key else self._ask, question, arguments)
+        return found
 
     def _ask_noting(self, question: Callable[..., Any], arguments: tuple[Any, ...]) -> Any:
         return question(Noting(self._machine.store, self._machine.recent), *arguments)
@@ -143,8 +146,6 @@ class Database:
         return question(store, *arguments)
 
     def _confirmed(self) -> Deferred[None]:
-        if self._raft.reads_at_once:
-            return succeed(None)
         waiter: Deferred[None] = Deferred()
         if not self._turn:
             self._clock.callLater(0, self._ask_quorum)

@@ -222,7 +222,7 @@ class UploadRequests:
         check_shape(None, request.chunk_size, request.replication, quorum)
         outcomes = [m.UploadOutcome(None, None)] * len(request.uploads)
         most = min(MAX_MEDIUM, request.chunk_size) if leader.feature_level.has(MEDIUM_LEVEL) else MAX_SMALL
-        latest, fitting = await self._database.look(_fitting, request.uploads, most)
+        latest, fitting = await self._database.look(_fitting, request.uploads, most, by_key=True)
         leader.check()
         reservation, length = leader.allocation.reserve(), sum(request.uploads[at].size for at in fitting)
         nodes = reservation.chunk(0, request.replication, length) if fitting else ()
