@@ -16,15 +16,18 @@ import sys
 import termios
 from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable
+from functools import lru_cache
 from typing import Any, TypeVar
 from urllib.parse import unquote, unquote_plus
 
-from attrs import Factory, define, frozen
+from attrs import Factory, define
 from twisted.internet import protocol
 from twisted.internet.defer import Deferred
+from twisted.internet.interfaces import IDelayedCall
 from twisted.logger import Logger
 
 from dfs.client.concurrency import pause
+from dfs.codec.record import record
 from dfs.gateway.memory import ALLOWANCE, DEFAULT_MEMORY, Memory, Share, busy
 from dfs.gateway.wire import CONTINUE, Head, RequestParser, ResponseFramer
 from dfs.gateway.wire import HttpError as HttpError
@@ -77,7 +80,7 @@ class Exchange:
     sent: int = 0
 
 
-@frozen
+@record
 class Request:
     """``headers`` have lower-case names and Latin-1 values; ``body()`` gives the pieces of the body, once.
     ``share`` is what the request holds of the gateway's memory; take it before reading a large body."""
@@ -117,12 +120,13 @@ class Request:
 
 def parse_query(query: str) -> dict[str, str]:
     """Parameters without ``=`` are kept, and ``;`` separates nothing.  Raises UnicodeDecodeError."""
-    pairs = (pair.partition("=") for pair in query.split("&") if pair)
-    return {_unquoted(name): _unquoted(value) for name, _, value in pairs}
+    return dict(map(_parameter, filter(None, query.split("&"))))
 
 
-def _unquoted(text: str) -> str:
-    return unquote_plus(text, errors="strict") if "%" in text or "+" in text else text
+@lru_cache(32)  # one client sends mostly the same ones again
+def _parameter(text: str) -> tuple[str, str]:
+    name, _, value = text.partition("=")
+    return unquote_plus(name, errors="strict"), unquote_plus(value, errors="strict")
 
 
 def _refusal(status: int, sentence: object) -> Response:
@@ -208,6 +212,7 @@ class HttpConnection(protocol.Protocol):
         self._writable = True
         self._gone = False
         self._waiter: Deferred[None] | None = None
+        self._timer: IDelayedCall | None = None
         self.idle_since: float | None = None
         self.began = 0.0  # when it began to wait for its present request
 
@@ -241,6 +246,8 @@ class HttpConnection(protocol.Protocol):
     def connectionLost(self, reason: object = None) -> None:
         self._server.connections.discard(self)
         self._gone = True
+        if self._timer is not None and self._timer.active():
+            self._timer.cancel()
         self._wake()
 
     def resumeProducing(self) -> None:
@@ -455,14 +462,19 @@ class HttpConnection(protocol.Protocol):
         is_in_the_way = self.share.is_wanted and left <= IDLE - STALLED
         if self._gone or left <= 0 or is_in_the_way:
             raise ClientGone
-        timer = self._reactor.callLater(left if self.idle_since is not None else min(left, LOOK), self._wake)
+        self._wake_within(left if self.idle_since is not None else min(left, LOOK))
         self._waiter = Deferred()
         try:
             await self._waiter
         finally:
             self._waiter = None
-            if timer.active():
-                timer.cancel()
+
+    def _wake_within(self, seconds: float) -> None:
+        """A timer that comes too early does no harm, so one serves many requests."""
+        if self._timer is None or not self._timer.active():
+            self._timer = self._reactor.callLater(seconds, self._wake)
+        elif self._timer.getTime() > self._reactor.seconds() + seconds:
+            self._timer.reset(seconds)
 
     def _wake(self) -> None:
         if self._waiter is not None:

@@ -23,7 +23,7 @@ from dfs.client.context import UPLOAD_MEMORY
 from dfs.client.download.chunk_map import is_composed
 from dfs.client.remote_file import RemoteFile
 from dfs.protocol.errors import Busy
-from dfs.protocol.limits import MAX_BATCH, MAX_SMALL
+from dfs.protocol.limits import MAX_SMALL
 from dfs.protocol.values import CHUNK_SIZE
 from dfs.runtime.options import GATEWAY_MEMORY
 
@@ -199,6 +199,6 @@ async def stream(
         granted = share.for_download(wanted)
         step = end - offset if granted == wanted else granted - offset % granted
         # Pieces save a copy, but each keeps a whole receive buffer of 1 MiB alive, however short it is.
-        is_batched = only_chunk is not None and step == info.size <= MAX_BATCH  # then the pieces are no such buffers
-        await (file.stream_pieces if granted >= CHUNK_SIZE or is_batched else file.stream)(write, offset, step)
+        is_whole = only_chunk is not None and step == info.size  # then only the last piece can be short
+        await (file.stream_pieces if granted >= CHUNK_SIZE or is_whole else file.stream)(write, offset, step)
         offset += step

@@ -33,6 +33,7 @@ from dfs.gateway.s3.documents import answer
 from dfs.gateway.s3.errors import S3Error, translate
 from dfs.gateway.s3.headers import check_headers
 from dfs.gateway.s3.metadata import header_value
+from dfs.gateway.s3.signature import LINK_PARAMETERS
 from dfs.gateway.services import Services
 from dfs.protocol.errors import DFSError, FileNotFound, PermissionDenied
 from dfs.protocol.values import MAX_NAME
@@ -142,6 +143,8 @@ def route_of(request: Request, bucket: str, key: str) -> str:
 
 def _with_hoisted_headers(request: Request) -> Request:
     """A link carries its x-amz- headers as parameters, and one of Signature Version 2 two more."""
+    if LINK_PARAMETERS.issuperset(request.query):
+        return request
     pairs = [(name.lower(), value) for name, value in request.query.items()]
     hoisted = {pair[0]: header_value(pair[1]) for pair in pairs if pair[0].startswith("x-amz-") and pair != EMPTY_CRC32}
     if signature_v2.is_link(request):

@@ -10,6 +10,7 @@ from xml.etree.ElementTree import Element
 from attrs import frozen
 
 from dfs.client.api import Client
+from dfs.codec.record import record
 from dfs.gateway.http import Request
 from dfs.gateway.s3 import checksums, documents
 from dfs.gateway.s3.authentication import Sender
@@ -86,7 +87,7 @@ class Buckets:
         self._seen.pop(name, None)
 
 
-@frozen
+@record
 class Call:
     """``fs`` acts as the user who signed: the cluster checks the rights, not the gateway."""
 

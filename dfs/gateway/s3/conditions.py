@@ -60,6 +60,8 @@ async def replaceable(fs: Client, name: str, headers: dict[str, str]) -> int:
 
 def parse_range(header: str) -> tuple[int | None, int | None]:
     """The numbers before and behind the dash.  As in S3 a malformed header, or several ranges, count as absent."""
+    if not header:
+        return None, None
     found = re.fullmatch("bytes=([0-9]{0,30})-([0-9]{0,30})", header)
     first, last = (min(int(text), 1 << 62) if text else None for text in (found.groups() if found else ("", "")))
     return (None, None) if first is not None and last is not None and last < first else (first, last)

@@ -25,6 +25,8 @@ UNSUPPORTED = {
 }
 """Beginnings of the headers that no operation obeys, with what to do instead."""
 
+_STARTS = tuple(UNSUPPORTED)
+
 READS = ("GetObject", "HeadObject", "GetObjectAttributes")
 WRITES = ("PutObject", "CopyObject", "CreateMultipartUpload", "CompleteMultipartUpload")
 LOCKING = ("PutObject", "CopyObject", "CreateMultipartUpload")
@@ -61,10 +63,9 @@ VALUES = {
 def check_headers(request: Request, operation: str) -> None:
     """Raises S3Error for a header that the operation would not obey."""
     for name, value in request.headers.items():
-        if name.startswith("x-amz-") and value.lower() not in ("false", "off", ""):
-            for start, advice in UNSUPPORTED.items():
-                if name.startswith(start):
-                    raise S3Error("NotImplemented", f"dfs does not support the header {name}: {advice}")
+        if name.startswith(_STARTS) and value.lower() not in ("false", "off", ""):
+            advice = next(advice for start, advice in UNSUPPORTED.items() if name.startswith(start))
+            raise S3Error("NotImplemented", f"dfs does not support the header {name}: {advice}")
         if name in ONLY_FOR and operation not in ONLY_FOR[name] and request.method not in ("GET", "HEAD"):
             raise S3Error("NotImplemented", f"dfs does not support the header {name} in {operation}")
         if name in VALUES and value and value not in VALUES[name][1]:

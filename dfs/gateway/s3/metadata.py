@@ -9,6 +9,7 @@ import mimetypes
 import re
 from base64 import b64encode
 from collections.abc import Sequence
+from functools import lru_cache
 from posixpath import splitext
 from urllib.parse import parse_qsl
 
@@ -25,6 +26,8 @@ MAX_TAGS = 10
 MAX_TEXT = 255  # bytes of a key, and of the content type
 SPARE_KEYS, SPARE_BYTES = 2, 192  # for the ETag and the checksum
 
+_KEPT_BY_KEY = {S3 + name.lower(): name for name in KEPT}
+_DESCRIBING = ("content-type", "x-amz-tagging", META, *map(str.lower, KEPT))
 _TOKEN = re.compile(r"[\w!#$%&'*+.^`|~-]+", re.ASCII)
 
 
@@ -39,6 +42,12 @@ def etag_of(info: FileInfo) -> str:
 
 def from_headers(headers: dict[str, str]) -> Properties:
     """Raises S3Error."""
+    return _described(tuple([each for each in headers.items() if each[0].startswith(_DESCRIBING)]))
+
+
+@lru_cache(32)  # most uploads of a client have the same
+def _described(describing: tuple[tuple[str, str], ...]) -> Properties:
+    headers = dict(describing)
     own = {name.removeprefix(META): _text(value) for name, value in headers.items() if name.startswith(META)}
     if any(key.startswith(RESERVED) for key in own):
         raise S3Error("InvalidArgument", f"metadata keys that begin with {RESERVED} are reserved")
@@ -51,19 +60,21 @@ def from_headers(headers: dict[str, str]) -> Properties:
 
 
 def to_headers(info: FileInfo) -> dict[str, str]:
-    properties = properties_of(info)
+    properties, tags = properties_of(info), 0
     guessed = None if properties.get(ETAG) else mimetypes.types_map.get(splitext(info.name)[1].lower())
     headers = {
-        "ETag": f'"{etag_of(info)}"',
+        "ETag": header_value(f'"{etag_of(info)}"'),
         "Last-Modified": http_date(info.last_change_ms // 1000),
-        "Content-Type": properties.content_type or guessed or DEFAULT_TYPE,
+        "Content-Type": header_value(properties.content_type or guessed or DEFAULT_TYPE),
     }
-    own = {each.key: each.value for each in properties.own}
-    headers |= {name: own[S3 + name.lower()] for name in KEPT if S3 + name.lower() in own}
-    headers |= {META + key.lower(): own[key] for key in own if not key.startswith(RESERVED) and _TOKEN.fullmatch(key)}
-    if tags := tags_of(properties):
-        headers["x-amz-tagging-count"] = str(len(tags))
-    return {name: header_value(text) for name, text in headers.items()}
+    for each in properties.own:
+        if each.key in _KEPT_BY_KEY:
+            headers[_KEPT_BY_KEY[each.key]] = header_value(each.value)
+        elif each.key.startswith(TAG):
+            headers["x-amz-tagging-count"] = str(tags := tags + 1)
+        elif not each.key.startswith(RESERVED) and _TOKEN.fullmatch(each.key):
+            headers[META + each.key.lower()] = header_value(each.value)
+    return headers
 
 
 def _text(value: str) -> str:

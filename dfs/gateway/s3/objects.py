@@ -26,6 +26,7 @@ from dfs.protocol.values import ANYTHING
 CHUNKS_AHEAD = 16  # that all downloads together fetch ahead, but one each
 PARTS_AT_ONCE = 32
 ATTRIBUTES = ("ETag", "Checksum", "ObjectParts", "StorageClass", "ObjectSize")
+OVERRIDES = {f"response-{name.lower()}": name for name in ("Content-Type", *metadata.KEPT)}
 NOT_MODIFIED = ("ETag", "Last-Modified", "Cache-Control", "Expires", versions.VERSION_ID)
 
 
@@ -59,7 +60,8 @@ async def get_object(call: Call) -> Response:
     if not conditions.is_wanted(call.headers, info):
         return Response(304, {name: headers[name] for name in NOT_MODIFIED if name in headers})
     wanted = conditions.wanted_range(call.headers, info)
-    checksum = checksums.as_headers(None if wanted else checksums.stored(info.properties))
+    wants_checksum = call.headers.get("x-amz-checksum-mode", "").upper() == "ENABLED"
+    checksum = checksums.as_headers(checksums.stored(info.properties)) if wants_checksum and not wanted else {}
     if "partNumber" in call.query:
         if wanted:
             raise S3Error("InvalidRequest", "ask for a range or for a part, not both")
@@ -72,7 +74,7 @@ async def get_object(call: Call) -> Response:
             headers["x-amz-mp-parts-count"] = str(part.count)
             kind = {name: value for name, value in checksum.items() if name.endswith("-type")}
             checksum = checksums.as_headers(checksums.stored(part.properties)) | kind
-    if call.headers.get("x-amz-checksum-mode", "").upper() == "ENABLED":
+    if wants_checksum:
         headers |= checksum
     offset, length = wanted or (0, info.size)
     body = partial(stream, call.request.share, file, offset, length) if file else None
@@ -87,9 +89,9 @@ def _headers(call: Call, info: FileInfo) -> dict[str, str]:
     headers |= versions.id_header(info.version_id, call.version_id)
     if info.lock and not call.sender.is_guest:
         headers |= locks.to_headers(info.lock)
-    for name in ("Content-Type", *metadata.KEPT):
-        if override := call.query.get(f"response-{name.lower()}"):
-            headers[name] = metadata.header_value(override)
+    for parameter, value in call.query.items():
+        if parameter in OVERRIDES and value:
+            headers[OVERRIDES[parameter]] = metadata.header_value(value)
     if headers["Content-Type"] != "application/pdf":  # which browsers do not show in a sandbox
         headers["Content-Security-Policy"] = "sandbox"  # a stored page must not act in the console's origin
     return headers

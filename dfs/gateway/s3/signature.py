@@ -11,11 +11,11 @@ import time
 from collections.abc import Iterator, Mapping
 from datetime import datetime
 from email.utils import parsedate_to_datetime
+from functools import lru_cache
 from hashlib import sha256
 from urllib.parse import quote, unquote, urlsplit
 
-from attrs import frozen
-
+from dfs.codec.record import record
 from dfs.gateway.http import Request
 from dfs.gateway.s3.errors import S3Error
 
@@ -25,12 +25,15 @@ UNSIGNED = "UNSIGNED-PAYLOAD"
 EMPTY = sha256().hexdigest()
 MAX_SKEW = 900
 MAX_EXPIRES = 7 * 86400
+LINK_PARAMETERS = {
+    "X-Amz-Algorithm", "X-Amz-Credential", "X-Amz-Date", "X-Amz-Expires", "X-Amz-SignedHeaders", "X-Amz-Signature"
+}  # fmt: skip
 
-_UNRESERVED = re.compile(r"[\w.~-]*", re.ASCII)
+_EXPIRES = re.compile("[0-9]{1,6}")
 _CREDENTIAL = re.compile(r"([!-~]{1,128})/(\d{8})/([\w.-]{0,64})/s3/aws4_request", re.ASCII)
 
 
-@frozen
+@record
 class Signature:
     """What a request claims.  ``moment`` is as in X-Amz-Date; ``payload`` is the body's SHA-256 or a word for it."""
 
@@ -62,12 +65,13 @@ def _trimmed(value: str) -> str:
     return re.sub("[ \t]+", " ", value) if "  " in value or "\t" in value else value
 
 
-def _quoted(text: str) -> str:
-    return text if _UNRESERVED.fullmatch(text) else quote(text, "")
+@lru_cache(32)
+def _quoted(parameter: tuple[str, str]) -> tuple[str, str]:
+    return quote(parameter[0], ""), quote(parameter[1], "")
 
 
 def _canonical_query(query: Mapping[str, str]) -> str:
-    pairs = sorted((_quoted(name), _quoted(value)) for name, value in query.items() if name != "X-Amz-Signature")
+    pairs = sorted([_quoted(each) for each in query.items() if each[0] != "X-Amz-Signature"])
     return "&".join(map("=".join, pairs))
 
 
@@ -97,8 +101,7 @@ def read_signature(request: Request, now: float) -> Signature:
             f"The authorization mechanism you have provided is not supported. Please use {ALGORITHM}.",
             Hint='with boto3: config=Config(signature_version="s3v4")',
         )
-    signed_at = _seconds(fields.get("Date", ""))
-    moment, names = moment_of(signed_at), fields.get("SignedHeaders", "")
+    (signed_at, moment), names = _read_date(fields.get("Date", "")), fields.get("SignedHeaders", "")
     credential = _CREDENTIAL.fullmatch(fields.get("Credential", ""))
     if not credential or credential[2] != moment[:8]:
         code = "AuthorizationQueryParametersError" if is_link else "AuthorizationHeaderMalformed"
@@ -131,11 +134,14 @@ def verify_form(policy: str, signature: Signature, key: bytes) -> None:
         )
 
 
-def _seconds(date: str) -> float:
+@lru_cache(8)
+def _read_date(date: str) -> tuple[float, str]:
+    """In seconds, and as X-Amz-Date has it."""
     try:
-        return (datetime.fromisoformat(date) if date.endswith("Z") else parsedate_to_datetime(date)).timestamp()
+        seconds = (datetime.fromisoformat(date) if date.endswith("Z") else parsedate_to_datetime(date)).timestamp()
     except (ValueError, OverflowError):
         raise S3Error("AccessDenied", "a signed request needs an X-Amz-Date such as 20260131T120000Z") from None
+    return seconds, moment_of(seconds)
 
 
 def _check_time(signed_at: float, now: float, expires: str | None) -> None:
@@ -144,7 +150,7 @@ def _check_time(signed_at: float, now: float, expires: str | None) -> None:
         sentence = f"the request was signed at {theirs}, and the gateway's time is {ours}: set the clock that is wrong"
         raise S3Error("RequestTimeTooSkewed", sentence, RequestTime=theirs, ServerTime=ours)
     if expires is not None:
-        if not re.fullmatch("[0-9]{1,6}", expires) or int(expires) > MAX_EXPIRES:
+        if not _EXPIRES.fullmatch(expires) or int(expires) > MAX_EXPIRES:
             raise S3Error("AccessDenied", f"X-Amz-Expires must be from 1 to {MAX_EXPIRES} seconds")
         if now >= signed_at + int(expires):
             raise S3Error("AccessDenied", "Request has expired", Expires=moment_of(signed_at + int(expires)))
