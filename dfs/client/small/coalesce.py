@@ -1,7 +1,10 @@
 """Many callers, few requests: calls that come while a request is in flight travel together in the next one.
 
-There is no timer: the calls of one turn of the reactor are sent at its end, if fewer than ``at_once`` requests are in
-flight; else when one of these ends.  So a single caller never waits, and a hundred callers share.
+The calls of one turn of the reactor are sent at its end, if fewer than ``at_once`` requests are in flight; else when
+one of these ends.  So a single caller never waits, and a hundred callers share.
+
+Callers that come one by one to a quick server would still travel alone.  That is dear where the batch stays together
+through later steps.  So a batch may be told to gather until it has half as many parts as are in those steps.
 """
 
 from __future__ import annotations
@@ -12,6 +15,7 @@ from typing import Any, Generic, TypeVar
 
 from attrs import define
 from twisted.internet.defer import CancelledError, Deferred
+from twisted.internet.interfaces import IDelayedCall
 from twisted.python.failure import Failure
 
 from dfs.client.errors import PermissionDenied, Unavailable
@@ -22,6 +26,9 @@ Outcome = TypeVar("Outcome")
 
 WAITING = 10_000
 """Parts that may wait; above it Busy."""
+
+GATHER = 0.02
+"""Seconds for which a batch gathers at most: the parts ahead of it may be waiting for a disk that hangs."""
 
 
 @define(eq=False)
@@ -35,6 +42,7 @@ class Coalescer(Generic[Part, Outcome]):
     """:param send: does a batch, with an outcome for each part in order; what it raises each part's caller is told.
     :param key: parts travel together where their keys are equal.
     :param weigh: bytes of a part, of which ``heaviest`` fit in one batch, and ``most`` parts.
+    :param ahead: how many parts are in later steps.  Call :meth:`look` when they become fewer.
     """
 
     def __init__(
@@ -46,11 +54,14 @@ class Coalescer(Generic[Part, Outcome]):
         most: int,
         heaviest: int,
         at_once: int = 1,
+        ahead: Callable[[], int] = lambda: 0,
     ) -> None:
         self._reactor, self._send, self._key, self._weigh = reactor, send, key, weigh
         self._most, self._heaviest, self._at_once = most, heaviest, at_once
         self._waiting: deque[_Waiting[Part, Outcome]] = deque()
         self._due = False
+        self._ahead = ahead
+        self._gathering: IDelayedCall | None = None
         self._running: dict[int, Deferred[None]] = {}
         self._last = 0
         self.batches = 0
@@ -64,10 +75,14 @@ class Coalescer(Generic[Part, Outcome]):
             part, Deferred(lambda _: self._leave(waiting)), self._last
         )
         self._waiting.append(waiting)
-        if not self._due:
+        self.look()
+        return waiting.done
+
+    def look(self) -> None:
+        """At the end of this turn, send what can be sent."""
+        if not self._due and self._waiting and len(self._running) < self._at_once:
             self._due = True
             self._reactor.callLater(0, self._flush)
-        return waiting.done
 
     def _leave(self, waiting: _Waiting[Part, Outcome]) -> None:
         if waiting in self._waiting:
@@ -75,7 +90,7 @@ class Coalescer(Generic[Part, Outcome]):
 
     def _flush(self) -> None:
         self._due = False
-        while self._waiting and len(self._running) < self._at_once:
+        while self._waiting and len(self._running) < self._at_once and not self._gathers():
             self._last += 1
             self.batches += 1
             number = self._last
@@ -85,9 +100,19 @@ class Coalescer(Generic[Part, Outcome]):
 
     def _ended(self, _: object, number: int) -> None:
         del self._running[number]
-        if not self._due and self._waiting:
-            self._due = True
-            self._reactor.callLater(0, self._flush)
+        self.look()
+
+    def _gathers(self) -> bool:
+        """Whether the next batch waits for more parts."""
+        is_short = len(self._waiting) < min(self._ahead() / 2, self._most)
+        if is_short and 2 * sum(self._weigh(each.part) for each in self._waiting) < self._heaviest:
+            self._gathering = self._gathering or self._reactor.callLater(GATHER, self.look)
+            if self._gathering.active():
+                return True
+        timer, self._gathering = self._gathering, None
+        if timer is not None and timer.active():
+            timer.cancel()
+        return False
 
     def _next(self) -> list[_Waiting[Part, Outcome]]:
         """The oldest part, and what may travel with it."""

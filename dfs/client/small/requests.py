@@ -149,8 +149,10 @@ class SharedRequests:
             reactor, self._send_creates, _shape, _upload_bytes, MAX_TOGETHER, ASKED_BYTES
         )
         self._reserves: Coalescer[SmallUpload, BegunUpload | None] = Coalescer(
-            reactor, self._send_reserves, _kind, _reserved_bytes, MAX_TOGETHER, ASKED_BYTES
-        )
+            reactor, self._send_reserves, _kind, _reserved_bytes, MAX_TOGETHER, ASKED_BYTES,
+            ahead=lambda: self._putting,
+        )  # fmt: skip
+        self._putting = 0  # files
         self._to_ask: set[str] = set()  # chunk servers for which gets have gathered
         self._older_until = 0.0  # the leader does not know ReserveUploads
         self._puts: Coalescer[BatchedPut, ChunkOutcome] = Coalescer(
@@ -187,7 +189,12 @@ class SharedRequests:
 
     async def put(self, chunk: BatchedPut) -> ChunkOutcome:
         """One try to store a chunk.  Raises DFSError where it is not known to be durable and committed."""
-        outcome = await (self._puts if chunk.chunk.length <= MAX_SMALL else self._medium_puts).add(chunk)
+        self._putting += 1
+        try:
+            outcome = await (self._puts if chunk.chunk.length <= MAX_SMALL else self._medium_puts).add(chunk)
+        finally:
+            self._putting -= 1
+            self._reserves.look()
         if outcome.refusal is not None:
             raise error_of(outcome.refusal)
         return outcome

@@ -10,7 +10,7 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.client.errors import Unavailable
-from dfs.client.small.coalesce import Coalescer
+from dfs.client.small.coalesce import GATHER, Coalescer
 
 
 class CoalescerTests(SynchronousTestCase):
@@ -35,3 +35,41 @@ class CoalescerTests(SynchronousTestCase):
         self.assertEqual([parts for parts, _ in sent], [[0, 1], [5]])
         sent[1][1].callback(None)
         self.assertEqual(self.successResultOf(late), 5)
+
+
+class GatheringTests(SynchronousTestCase):
+    def setUp(self) -> None:
+        self.clock, self.ahead, self.sent = Clock(), 6, []
+
+        async def send(parts: Sequence[int]) -> Sequence[int]:
+            self.sent.append(parts)
+            return parts
+
+        self.coalescer = Coalescer(self.clock, send, lambda part: None, int, 64, 100, ahead=lambda: self.ahead)
+
+    def add(self, *parts: int) -> None:
+        for part in parts:
+            self.coalescer.add(part)
+            self.clock.advance(0)
+
+    def test_half_of_those_ahead(self) -> None:
+        """Behind six parts a batch leaves with its third, or as soon as it is half full."""
+        self.add(1, 2, 3, 4, 50)
+        self.assertEqual((self.sent, self.clock.getDelayedCalls()), ([[1, 2, 3], [4, 50]], []))
+
+    def test_those_ahead_end(self) -> None:
+        """A part does not wait for company once few are ahead of it."""
+        self.add(1)
+        self.ahead = 2
+        self.coalescer.look()
+        self.clock.advance(0)
+        self.assertEqual((self.sent, self.clock.getDelayedCalls()), ([[1]], []))
+
+    def test_those_ahead_hang(self) -> None:
+        """Parts that wait for a hanging disk hold up later ones for GATHER at most."""
+        self.add(1)
+        self.clock.advance(GATHER / 2)
+        self.add(2)
+        self.assertEqual(self.sent, [])
+        self.clock.advance(GATHER / 2)
+        self.assertEqual(self.sent, [[1, 2]])
