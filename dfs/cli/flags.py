@@ -9,7 +9,7 @@ from collections.abc import Callable
 
 from dfs.cli.command import Parser
 from dfs.cli.errors import UsageError
-from dfs.runtime.units import parse_duration, parse_size
+from dfs.runtime.units import parse_age, parse_duration, parse_size
 
 
 def size(text: str) -> int:
@@ -32,10 +32,11 @@ def duration(text: str) -> float:
 
 
 def age(text: str) -> float:
-    """A duration that decides how long files live: a bare 30 must not mean seconds where days were meant."""
-    if not text[-1:].isalpha() or text.endswith(("m", "M")):
-        raise argparse.ArgumentTypeError(f"write {text!r} with a clear unit, as in 30d, 12h or 90min")
-    return duration(text)
+    """A duration that decides how long files live, for argparse."""
+    try:
+        return parse_age(text)
+    except ValueError as error:
+        raise argparse.ArgumentTypeError(str(error)) from error
 
 
 def at_least_one(text: str) -> int:

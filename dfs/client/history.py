@@ -9,7 +9,7 @@ from datetime import UTC, datetime
 from functools import partial
 from typing import Any, Protocol, TypeVar
 
-from attrs import frozen
+from attrs import evolve, frozen
 
 from dfs.client.concurrency import gather
 from dfs.client.context import Context
@@ -17,6 +17,7 @@ from dfs.client.errors import BadTime
 from dfs.client.folders import Folders, under
 from dfs.client.names import check_name
 from dfs.client.times import FORMS, parse_time, show_time, with_zone
+from dfs.client.versions import Versions
 from dfs.protocol import messages as m
 from dfs.protocol.errors import (
     BadRequest,
@@ -51,6 +52,8 @@ class Files(Protocol):
     def at(self, moment: Moment) -> Files: ...
 
     def list(self, prefix: str) -> AsyncIterator[FileInfo]: ...
+
+    async def stat(self, name: str) -> FileInfo: ...
 
     def trash(self) -> AsyncIterator[m.TrashedFile]: ...
 
@@ -93,6 +96,18 @@ class UndoResult:
     deleted: int
     kept: int
     failed: tuple[tuple[Difference, DFSError], ...]
+
+
+@frozen
+class KeptVersion:
+    """A file that had a name from ``since_ms`` on, or without ``info`` a delete marker.  A file that has lost the name
+    did so at the stamp ``until``, at ``until_ms``.  Only an S3 version has a ``version_id``."""
+
+    since_ms: int
+    info: FileInfo | None
+    version_id: int | None
+    until: int | None = None
+    until_ms: int | None = None
 
 
 def has_same_bytes(one: FileInfo, other: FileInfo) -> bool:
@@ -159,6 +174,29 @@ class History:
             for file in files:
                 yield file
             after = files[-1].until
+
+    async def versions(self, name: str) -> list[KeptVersion]:
+        """The present file of a name and all that is kept of its past, newest first, as `dfs versions` shows it."""
+        kept = [
+            KeptVersion(each.info.last_change_ms, each.info, None, each.until, each.until_ms)
+            async for each in self.former(name)
+        ]
+        with suppress(FileNotFound):
+            info = await self._client.stat(name)
+            kept.append(KeptVersion(info.last_change_ms, info, None))
+        markers, ids = [], {}
+        if top_folder(name) and (await self._client.folders.info(top_folder(name))).settings.versioning:
+            async for version in Versions(self._context).list(name):
+                if version.name != name:
+                    break
+                if version.info is None:
+                    markers.append(KeptVersion(version.changed_ms, None, version.version_id))
+                else:
+                    ids[version.info.file_id] = version.version_id
+        files = [evolve(each, version_id=ids.get(each.info.file_id)) for each in reversed(kept) if each.info]
+        return sorted(
+            files + markers, key=lambda each: (bool(each.info and not each.until), each.since_ms), reverse=True
+        )
 
     async def diff(
         self, prefix: str, before: Past, after: Past | None = None, *, partial: bool = False

@@ -50,6 +50,16 @@ def parse_duration(text: str) -> float:
     return float(Fraction(found[1]) * DURATIONS[found[2].lower()])
 
 
+def parse_age(text: str) -> float:
+    """Seconds of a duration that decides how long files live.  It needs a clear unit, so that a bare 30 is not taken
+    for seconds where days were meant.  Raises SettingError."""
+    if not text[-1:].isalpha() or text.endswith(("m", "M")):
+        raise SettingError(f"write {text!r} with a clear unit, as in 30d, 12h or 90min")
+    if (seconds := parse_duration(text)) <= 0:
+        raise SettingError(f"{text!r} must be more than 0")
+    return seconds
+
+
 def format_size(size: int) -> str:
     """``4194304`` as ``4.0 MiB``; below a KiB the exact bytes."""
     if size < 1024:

@@ -7,9 +7,8 @@ import time
 from collections import Counter
 from collections.abc import AsyncIterator
 from contextlib import suppress
-from typing import Any
 
-from attrs import asdict, astuple, evolve
+from attrs import asdict, astuple
 
 from dfs.cli import flags
 from dfs.cli.command import Action, Command, Parser
@@ -18,7 +17,7 @@ from dfs.cli.files.find import is_file, nothing_below
 from dfs.cli.output import count, print_json, printable, table
 from dfs.client.api import Client
 from dfs.client.errors import FileExists, FileNotFound
-from dfs.client.folders import Folder, is_marker, under
+from dfs.client.folders import Folder, older_than, under, with_expiry
 from dfs.protocol.messages import ExpiryRule, FileInfo, Right, Usage
 from dfs.protocol.messages.folders import PastUsage, top_folder
 from dfs.runtime.units import format_duration, format_size
@@ -153,14 +152,10 @@ async def expire(client: Client, options: argparse.Namespace) -> int:
         return await _try_expiry(client, folder, options)
     former = await client.folders.expiry(top_folder(folder))
     rules = [rule for rule in former if rule.prefix != folder]
-    own = next((rule for rule in former if rule.prefix == folder), None)
-    if options.never and own is None:
+    if options.never and len(rules) == len(former):
         raise FileNotFound(f"{folder!r} has no rule of its own", f"`dfs expire {top_folder(folder)}` shows the rules")
-    changes: dict[str, Any] = {"after_ms": int(options.after * 1000)} if options.after else {}
-    if options.versions_after:
-        changes |= {"older_after_ms": int(options.versions_after * 1000), "lone_markers": True}
-    if changes:
-        rules.append(evolve(own or ExpiryRule(folder, 0), enabled=True, **changes))
+    if changes := options.after or options.versions_after:
+        rules = with_expiry(former, folder, options.after, options.versions_after)
     if changes or options.never:
         await client.folders.set_expiry(top_folder(folder), rules, former)
     else:
@@ -188,10 +183,7 @@ def _sentence(rule: ExpiryRule) -> str:
 async def _try_expiry(client: Client, folder: str, options: argparse.Namespace) -> int:
     if not options.after:
         raise UsageError("--dry-run needs --after")
-    before_ms, files, size = (time.time() - options.after) * 1000, 0, 0
-    async for info in client.list(folder):
-        if info.created_ms <= before_ms and not is_marker(info):
-            files, size = files + 1, size + info.size
+    files, size = await older_than(client.list(folder), (time.time() - options.after) * 1000)
     _report(options, f"{count(files, 'file')} with {format_size(size)} would be deleted now", files=files, bytes=size)
     return 0
 

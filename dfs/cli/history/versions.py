@@ -3,8 +3,6 @@
 from __future__ import annotations
 
 import argparse
-from contextlib import suppress
-from typing import NamedTuple
 
 from dfs.cli import flags
 from dfs.cli.command import Command, Parser
@@ -17,9 +15,9 @@ from dfs.cli.output import print_json, printable, table
 from dfs.cli.output import show_time as utc_time
 from dfs.client.api import Client
 from dfs.client.errors import FileNotFound
+from dfs.client.history import KeptVersion
 from dfs.client.times import show_time
-from dfs.protocol.messages import FileInfo
-from dfs.protocol.messages.folders import Versioning, top_folder
+from dfs.protocol.messages.folders import Versioning
 from dfs.runtime.units import format_size
 
 STATES = {
@@ -29,40 +27,10 @@ STATES = {
 }
 
 
-class Entry(NamedTuple):
-    """A file that had the name, or a delete marker.  Only an S3 version has a ``version_id``."""
-
-    since_ms: int
-    until_ms: int | None
-    info: FileInfo | None
-    version_id: int | None
-
-
-async def _entries(client: Client, name: str) -> list[Entry]:
-    """The newest first."""
-    files: list[tuple[FileInfo, int | None]] = [
-        (each.info, each.until_ms) async for each in client.history.former(name)
-    ]
-    with suppress(FileNotFound):
-        files.append((await client.stat(name), None))
-    markers, ids = [], {}
-    if top_folder(name) and (await client.folders.info(top_folder(name))).settings.versioning:
-        async for version in client.versions.list(name):
-            if version.name != name:
-                break
-            if version.info is None:
-                markers.append(Entry(version.changed_ms, None, None, version.version_id))
-            else:
-                ids[version.info.file_id] = version.version_id
-    entries = [Entry(info.last_change_ms, until, info, ids.get(info.file_id)) for info, until in reversed(files)]
-    return sorted(
-        entries + markers, key=lambda each: (bool(each.info and not each.until_ms), each.since_ms), reverse=True
-    )
-
-
-def _show(entries: list[Entry], as_json: bool) -> None:
+def _show(entries: list[KeptVersion], as_json: bool) -> None:
     rows: list[tuple[str, ...]] = [("file id", "version id", "size", "from", "until", "lock")]
-    for since_ms, until_ms, info, number in entries:
+    for each in entries:
+        since_ms, until_ms, info, number = each.since_ms, each.until_ms, each.info, each.version_id
         version = None if number is None else str(number or "null")
         if as_json:
             file = {"file_id": info and info.file_id, "size": info and info.size, "delete_marker": info is None}
@@ -84,7 +52,7 @@ async def versions(client: Client, options: argparse.Namespace) -> int:
         shown = str(options.erase or "null")
         await client.versions.erase(name, options.erase, bypass=options.bypass)
         return report(options, f"erased version {shown} of {printable(name)}", name=name, version_id=shown)
-    if not (entries := await _entries(client, name)):
+    if not (entries := await client.history.versions(name)):
         if await is_folder(client, name):
             raise FileNotFound(f"{name!r} is a folder", f"{line('diff', name, '--from', '1d')} shows its changes")
         raise FileNotFound(f"no file named {name!r} is there or kept", "`dfs history show` tells what is kept")

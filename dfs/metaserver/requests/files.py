@@ -50,7 +50,7 @@ class FileRequests:
 
     def list_trash(self, request: m.ListTrash) -> Awaitable[m.TrashPage]:
         self._leading()
-        return self._database.read(queries.deleted_files, request.token, request.limit)
+        return self._database.read(history.list_trash, request.token, request.limit)
 
     def list_chunks(self, request: m.ListChunks) -> Awaitable[ChunkPage]:
         """The states of nodes are this leader's opinion."""

@@ -11,6 +11,8 @@ from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from typing import Any, Protocol
 
+from attrs import evolve
+
 from dfs.kv.interfaces import IKeyValueStore, prefix_end
 from dfs.metaserver.tables import queries, schema
 from dfs.metaserver.tables.queries import AFTER_ALL, MAX_PAGE, PAGE_BYTES, ROW_BYTES, describe
@@ -190,6 +192,13 @@ def list_former(store: IKeyValueStore, request: m.ListFormer) -> m.FormerPage:
     rows = schema.FORMER.page(store, limit, name + "\0", start=(name, min(request.after + 1, NEVER)))
     files = [(describe(row.number, queries.readable_file(store, row.number), True), until) for until, row in rows]
     return m.FormerPage(tuple(m.FormerFile(info, until, wall_time(clocks, until)) for info, until in files))
+
+
+def list_trash(store: IKeyValueStore, token: bytes, limit: int) -> m.TrashPage:
+    """A page of the trash, with the wall time at which each file lost its name."""
+    page, clocks = queries.deleted_files(store, token, limit), schema.CLOCKS.page(store, MAX_CLOCKS)
+    files = [evolve(each, until_ms=wall_time(clocks, each.until)) if each.until else each for each in page.files]
+    return m.TrashPage(tuple(files), page.token)
 
 
 # ---- versions

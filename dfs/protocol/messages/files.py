@@ -434,11 +434,13 @@ class ListTrash:
 
 @record
 class TrashedFile:
-    """``ends_ms``: cluster time at which it is purged.  ``until``: the stamp at which it lost its name."""
+    """``ends_ms``: cluster time at which it is purged.  It lost its name at the stamp ``until``, at the wall time
+    ``until_ms``."""
 
     info: FileInfo
     ends_ms: U64
     until: Annotated[U64, Since(5)] = 0
+    until_ms: Annotated[U64, Since(5)] = 0
 
 
 @record
