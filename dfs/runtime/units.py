@@ -56,7 +56,7 @@ def parse_age(text: str) -> float:
     if not text[-1:].isalpha() or text.endswith(("m", "M")):
         raise SettingError(f"write {text!r} with a clear unit, as in 30d, 12h or 90min")
     if (seconds := parse_duration(text)) <= 0:
-        raise SettingError(f"{text!r} must be more than 0")
+        raise SettingError(f"{text!r} must be longer than 0 seconds")
     return seconds
 
 

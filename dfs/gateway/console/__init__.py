@@ -4,7 +4,12 @@ routes     which address leads where; errors become sentences
 health     what the first page shows, also while the cluster is away; what a loss would cost
 verdict    pure: a status in words, and what to do
 picture    pure: a status as three lines and machines
-files      folders, uploads, downloads, shared links, the trash
+files      folders, uploads, downloads, shared links
+details    one file: metadata, copies or shards, lock, versions
+archive    folders and selections as a streamed ZIP
+past       moments, what differs from now, restoring
+trash      what was deleted, as files and folders
+settings   the settings of a bucket
 access     users, keys, quotas
 metrics    counts the gateway's requests and reports them to the leader
 call       one request of a user, as a handler sees it

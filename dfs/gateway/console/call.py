@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from collections.abc import Coroutine
 from typing import Any, TypeVar
 
@@ -10,7 +11,18 @@ from attrs import frozen
 from twisted.internet.defer import Deferred
 
 from dfs.client.api import Client
-from dfs.client.errors import Unavailable
+from dfs.client.errors import (
+    BadTime,
+    DFSError,
+    FileExists,
+    FileNotFound,
+    HistoryGone,
+    PermissionDenied,
+    PreconditionFailed,
+    Unavailable,
+)
+from dfs.client.folders import under
+from dfs.client.names import check_name
 from dfs.gateway.http import HttpError, Request
 from dfs.gateway.services import Services
 from dfs.runtime.errors import DeadlineExceeded
@@ -20,6 +32,16 @@ T = TypeVar("T")
 Document = dict[str, Any]
 
 MAX_BODY = 1 << 20
+MAX_BATCH = 200  # files that one request deletes or restores
+MAX_SELECTION = 1000  # entries of a folder that one request names
+HINTS: dict[type[DFSError], str] = {  # in place of those that name commands and flags
+    PermissionDenied: "ask an admin for the right",
+    FileExists: "choose another name",
+    FileNotFound: "reload the page",
+    PreconditionFailed: "reload the page",
+    HistoryGone: "choose a later time, or reload the page to see what is left",
+    BadTime: "choose another time",
+}
 
 
 @frozen
@@ -44,13 +66,51 @@ def argument(document: object, key: str, kind: type[T]) -> T:
     return value
 
 
+def selection(call: Call) -> list[str]:
+    """The whole names of the entries of ``folder`` that ``names`` chooses.  The name "" chooses the folder itself.
+
+    In a query the list is JSON.  Raises HttpError, BadName."""
+    folder = call.text("folder")
+    names = _json(call.text("names")) if call.request.method == "GET" else argument(call.arguments, "names", list)
+    if not isinstance(names, list) or not all(isinstance(name, str) for name in names) or folder != under(folder):
+        raise HttpError(400, "The request needs a folder that ends in /, and a list of names in it.")
+    if not 1 <= len(names) <= MAX_SELECTION:
+        raise HttpError(400, f"Choose from 1 to {MAX_SELECTION:,} entries, or the whole folder.")
+    chosen = sorted({folder + name for name in names})
+    for name in filter(None, chosen):
+        check_name(name)
+    return chosen
+
+
+def versions_in(call: Call) -> list[tuple[str, int]]:
+    """The name and the file id of each of the request's ``files``.  Raises HttpError."""
+    listing = argument(call.arguments, "files", list)
+    files = [(argument(each, "name", str), argument(each, "version", str)) for each in listing]
+    if len(files) > MAX_BATCH or not all(re.fullmatch("[0-9]{1,20}", version) for _, version in files):
+        raise HttpError(400, f"Name at most {MAX_BATCH} files, each with the number of its version.")
+    return [(name, int(version)) for name, version in files]
+
+
+def sentence_of(error: Exception) -> str:
+    """What the page shows of an error."""
+    text = str(error)
+    if isinstance(error, DFSError):
+        hint = HINTS.get(type(error), error.hint)
+        text = f"{error.message}; {hint}" if hint else error.message
+    return f"{text[:1].upper()}{text[1:].removesuffix('.')}."
+
+
 async def read_json(request: Request) -> object:
     """Raises HttpError."""
+    return _json(await request.read(MAX_BODY))
+
+
+def _json(text: str | bytes) -> object:
     try:
-        document = json.loads(await request.read(MAX_BODY))
+        document = json.loads(text)
         json.dumps(document, ensure_ascii=False).encode()  # refuses lone surrogates
     except (ValueError, RecursionError):
-        raise HttpError(400, "The body must be JSON in UTF-8.") from None
+        raise HttpError(400, "The request must be JSON in UTF-8.") from None
     return document
 
 

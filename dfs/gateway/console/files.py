@@ -1,4 +1,4 @@
-"""Folders, uploads, downloads, shared links and the trash.
+"""Folders, uploads, downloads and shared links.
 
 They do not go through S3's addresses, which cannot name a file outside of every bucket.  File ids are sent as text:
 JavaScript's numbers have 53 bits.
@@ -11,15 +11,14 @@ from contextlib import suppress
 from functools import partial
 from urllib.parse import quote
 
-from dfs.client.admin.users import right_names
 from dfs.client.api import Client
 from dfs.client.concurrency import gather
 from dfs.client.errors import FileNotFound, PermissionDenied
 from dfs.client.names import is_bucket_name
 from dfs.client.remote_file import RemoteFile
-from dfs.gateway.console.call import Call, Document, argument, endpoint
+from dfs.gateway.console import past
+from dfs.gateway.console.call import Call, Document, argument, endpoint, versions_in
 from dfs.gateway.console.tokens import LIFETIMES, SCOPE, Token, day_of
-from dfs.gateway.console.verdict import listed
 from dfs.gateway.http import HttpError, Request, Response
 from dfs.gateway.memory import stream
 from dfs.gateway.s3 import conditions, metadata
@@ -27,14 +26,8 @@ from dfs.gateway.s3.errors import S3Error
 from dfs.gateway.s3.payload import Payload
 from dfs.gateway.s3.signature import UNSIGNED, Signature
 from dfs.protocol.messages import FileInfo, Right
-from dfs.protocol.redundancy import Scheme
-from dfs.protocol.values import NodeState
-from dfs.runtime.units import format_duration, format_size
+from dfs.runtime.units import format_size
 
-MAX_BATCH = 200
-MAX_DELETED = 2000
-AWAY = NodeState.DEAD, NodeState.SUSPECT
-MAX_CHUNKS = 2000  # whose copies are counted for one file
 MEDIA = {
     "png": "image/png", "jpg": "image/jpeg", "jpeg": "image/jpeg", "gif": "image/gif", "webp": "image/webp",
     "avif": "image/avif", "mp4": "video/mp4", "webm": "video/webm", "mp3": "audio/mpeg", "ogg": "audio/ogg",
@@ -43,7 +36,7 @@ MEDIA = {
 """The only types that are sent as what they are: none of them can hold a script."""
 
 
-def _media_type(name: str) -> str:
+def media_type(name: str) -> str:
     return MEDIA.get(name.rpartition(".")[2].lower(), "")
 
 
@@ -54,38 +47,11 @@ def _entry(info: FileInfo) -> Document:
 async def list_folder(call: Call) -> Document:
     """One page of one level, or with ``deep`` of all names below, markers too."""
     folder, is_deep = call.text("folder"), bool(call.text("deep"))
-    page = await call.fs.folders.page(folder, delimiter="" if is_deep else "/", after=call.text("after"))
+    fs = past.reader(call, folder)
+    page = await fs.folders.page(folder, delimiter="" if is_deep else "/", after=call.text("after"))
     entries = [*({"name": name} for name in page.folders), *map(_entry, page.files)]
     after = max((each["name"] for each in entries), default="") if page.token else ""
     return {"entries": [each for each in entries if is_deep or each["name"] != folder], "after": after}
-
-
-async def public(call: Call) -> Document:
-    """As `dfs public`."""
-    rules = await call.fs.users.public()
-    return {"rules": [{"prefix": rule.prefix, "rights": right_names(rule.rights)} for rule in rules]}
-
-
-async def details(call: Call) -> Document:
-    """A file has as many copies as its chunk with the fewest.  Shards count as the copies that survive as much."""
-    info = await call.fs.stat(call.text("name"))
-    usual = Scheme.copies(info.replication)
-    chunks: list[tuple[Scheme, int]] = []
-    nodes: set[str] = set()
-    async for chunk in call.fs.chunks(info):
-        pieces = [shard.replicas for shard in chunk.stripe.shards] if chunk.stripe else [(r,) for r in chunk.replicas]
-        held = [[each.node for each in piece if each.state not in AWAY] for piece in pieces]
-        nodes.update(*held)
-        chunks.append((chunk.stripe.scheme if chunk.stripe else usual, sum(map(bool, held))))
-        if len(chunks) == MAX_CHUNKS:
-            break
-    scheme, live = min(chunks, key=lambda each: each[0].tolerance(each[1]), default=(usual, usual.pieces))
-    copies, where = max(0, scheme.tolerance(live) + 1), f"{live} of {scheme.pieces}"
-    where += (f" shards ({scheme})" if scheme.is_coded else "") + (f", on {listed(nodes)}" if nodes else "")
-    if len(chunks) == MAX_CHUNKS:
-        where += f" (the first {MAX_CHUNKS:,} chunks)"
-    media = _media_type(info.name).partition("/")[0]
-    return {"copies": copies, "wanted": scheme.parity + 1, "where": where, "media": media}
 
 
 # ---- bytes
@@ -128,7 +94,13 @@ async def upload(call: Call) -> Document:
 
 
 async def download(call: Call) -> Response:
-    return _send(call.request, await call.fs.open(call.text("name")))
+    name = call.text("name")
+    return _send(call.request, await past.reader(call, name).open(name))
+
+
+def attachment(name: str) -> str:
+    """The Content-Disposition that makes a browser save the answer under the last part of this name."""
+    return f"attachment; filename*=UTF-8''{quote(name.rpartition('/')[2])}"
 
 
 def _send(request: Request, file: RemoteFile) -> Response:
@@ -142,8 +114,8 @@ def _send(request: Request, file: RemoteFile) -> Response:
     wanted = conditions.wanted_range(request.headers, info)
     offset, length = wanted or (0, info.size)
     headers = {
-        "Content-Type": _media_type(info.name) or "application/octet-stream",
-        "Content-Disposition": f"attachment; filename*=UTF-8''{quote(info.name.rpartition('/')[2])}",
+        "Content-Type": media_type(info.name) or "application/octet-stream",
+        "Content-Disposition": attachment(info.name),
         "Content-Security-Policy": "sandbox",
         "Accept-Ranges": "bytes",
         **etag,
@@ -209,14 +181,6 @@ async def rename(call: Call) -> Document:
     return {"left": 0}
 
 
-def _versions(call: Call) -> list[tuple[str, int]]:
-    listing = argument(call.arguments, "files", list)
-    files = [(argument(each, "name", str), argument(each, "version", str)) for each in listing]
-    if len(files) > MAX_BATCH or not all(re.fullmatch("[0-9]{1,20}", version) for _, version in files):
-        raise HttpError(400, f"Name at most {MAX_BATCH} files, each with the number of its version.")
-    return [(name, int(version)) for name, version in files]
-
-
 async def delete(call: Call) -> None:
     """Only the versions that the user saw."""
 
@@ -226,35 +190,4 @@ async def delete(call: Call) -> None:
         if re.fullmatch("[^/]+/", name) and await call.fs.folders.expiry(name):
             await call.fs.folders.set_expiry(name, ())  # they would delete the files of the next bucket of this name
 
-    await gather(call.services.runtime.reactor, [one(*each) for each in _versions(call)])
-
-
-async def restore(call: Call) -> None:
-    """As `dfs trash restore`: a file's own name needs the right to write, and any other the rights of a move."""
-
-    async def one(name: str, version: int) -> None:
-        try:
-            await call.fs.restore(version, name)
-        except PermissionDenied:
-            async for each in call.fs.trash():
-                if (each.info.name, each.info.file_id) == (name, version):
-                    await call.fs.restore(version)
-                    return
-            raise
-
-    await gather(call.services.runtime.reactor, [one(*each) for each in _versions(call)])
-
-
-async def retention(call: Call) -> Document:
-    keep_ms = (await call.fs.monitor.overview()).keep_ms
-    return {"kept": format_duration(keep_ms / 1000) if keep_ms else ""}
-
-
-async def deleted(call: Call) -> Document:
-    began_ms = int(1000 * call.services.runtime.wall_time()) - await call.fs.cluster_time_ms()
-    files = []
-    async for each in call.fs.trash():
-        files.append({**_entry(each.info), "until": began_ms + each.ends_ms})
-        if len(files) > MAX_DELETED:
-            break
-    return {"files": files[:MAX_DELETED][::-1], "more": len(files) > MAX_DELETED}
+    await gather(call.services.runtime.reactor, [one(*each) for each in versions_in(call)])

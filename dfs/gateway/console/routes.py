@@ -12,9 +12,9 @@ from typing import Any
 
 from dfs.client.admin.monitor import Snapshot
 from dfs.client.admin.prometheus import CONTENT_TYPE, exposition
-from dfs.client.errors import DFSError, FileExists, FileNotFound, PermissionDenied, PreconditionFailed, Unavailable
-from dfs.gateway.console import access, files, health
-from dfs.gateway.console.call import Call, Document, argument, endpoint, read_json, within
+from dfs.client.errors import DFSError, FileExists, HistoryGone, Unavailable
+from dfs.gateway.console import access, archive, details, files, health, past, settings, trash
+from dfs.gateway.console.call import Call, Document, argument, endpoint, read_json, sentence_of, within
 from dfs.gateway.console.sessions import Sessions, Signer, header_token
 from dfs.gateway.console.tokens import Token
 from dfs.gateway.http import HttpError, Request, Response
@@ -39,8 +39,10 @@ CALLS: dict[str, Callable[[Call], Coroutine[Any, Any, Document | Response | None
     "POST whatif": health.what_if,
     "POST node": health.change_node,
     "GET files": files.list_folder,
-    "GET public": files.public,
-    "GET details": files.details,
+    "GET details": details.details,
+    "GET versions": details.versions,
+    "GET zip-size": archive.measure,
+    "GET zip": archive.download,
     "GET file": files.download,
     "POST check-upload": files.check_upload,
     "PUT file": files.upload,
@@ -48,9 +50,28 @@ CALLS: dict[str, Callable[[Call], Coroutine[Any, Any, Document | Response | None
     "POST folder": files.make_folder,
     "POST rename": files.rename,
     "POST delete": files.delete,
-    "POST restore": files.restore,
-    "GET retention": files.retention,
-    "GET deleted": files.deleted,
+    "GET moment": past.find_moment,
+    "POST compare": past.compare,
+    "POST undo": past.undo,
+    "GET timeline": trash.timeline,
+    "GET retention": trash.retention,
+    "GET deleted": trash.deleted,
+    "POST restore": trash.restore,
+    "POST restore-folder": trash.restore_folder,
+    "GET settings": settings.overview,
+    "POST redundancy": settings.set_redundancy,
+    "POST window": settings.set_window,
+    "POST snapshot": settings.create_snapshot,
+    "POST delete-snapshot": settings.delete_snapshot,
+    "POST schedule": settings.set_schedule,
+    "POST versioning": settings.set_versioning,
+    "POST locking": settings.set_locking,
+    "POST expiry": settings.set_expiry,
+    "POST mirror": settings.add_mirror,
+    "POST remove-mirror": settings.remove_mirror,
+    "POST confirm-deletes": settings.confirm_deletes,
+    "GET public": settings.public,
+    "POST public": settings.set_public,
     "GET access": access.overview,
     "POST user": access.add_user,
     "POST remove-user": access.remove_user,
@@ -59,13 +80,8 @@ CALLS: dict[str, Callable[[Call], Coroutine[Any, Any, Document | Response | None
     "POST rights": access.change_rights,
     "POST quota": access.set_quota,
 }
-HINTS: dict[type[DFSError], str] = {  # in place of those that name commands and flags
-    PermissionDenied: "ask an admin for the right",
-    FileExists: "choose another name",
-    FileNotFound: "reload the page",
-    PreconditionFailed: "reload the page",
-}
-COUNTED = {"GET file": "ConsoleDownload", "PUT file": "ConsoleUpload"}
+STATUSES: dict[type[DFSError], int] = {FileExists: 409, HistoryGone: 410}  # where they differ from S3's
+COUNTED = {"GET file": "ConsoleDownload", "GET zip": "ConsoleDownload", "PUT file": "ConsoleUpload"}
 
 
 def is_for_console(request: Request) -> bool:
@@ -84,13 +100,11 @@ def _json(document: Document | None, headers: dict[str, str] | None = None) -> R
 
 
 def _refusal(error: Exception) -> Response:
-    status, text = error.status if isinstance(error, HttpError | S3Error) else 400, str(error)
+    status = error.status if isinstance(error, HttpError | S3Error) else 400
     if isinstance(error, DFSError):
-        status = 409 if isinstance(error, FileExists) else translate(error).status
-        hint = HINTS.get(type(error), error.hint)
-        text = f"{error.message}; {hint}" if hint else error.message
-    sentence = f"{text[:1].upper()}{text[1:].removesuffix('.')}.\n"
-    return Response(status, {"Content-Type": "text/plain; charset=utf-8", **HEADERS}, sentence.encode())
+        status = STATUSES.get(type(error)) or translate(error).status
+    headers = {"Content-Type": "text/plain; charset=utf-8", **HEADERS}
+    return Response(status, headers, f"{sentence_of(error)}\n".encode())
 
 
 class Console:

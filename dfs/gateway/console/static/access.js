@@ -1,7 +1,9 @@
 // The page of admins: users with their rights and keys, buckets with their quotas.
 
+import { newFolder } from "./actions.js";
 import { get, post, session } from "./api.js";
-import { folderLink, newFolder, publicLines } from "./files.js";
+import { folderLink, settingsLink } from "./links.js";
+import { makePublic, publicLines, publicRules, publicTag } from "./public.js";
 import {
   button, cells, choice, copyable, date, dialog, field, fill, h, meter, named, size, table, toast,
 } from "./ui.js";
@@ -16,7 +18,7 @@ export async function accessPage(element) {
 }
 
 async function load() {
-  const exposed = await publicLines("");
+  const rules = await publicRules(), exposed = publicLines(rules, "", load);
   const { users, buckets, more } = await get("access"), focused = document.activeElement.ariaLabel;
   const user = users.find((each) => each.name === current) ?? users[0];
   const open = (name) => {
@@ -30,11 +32,11 @@ async function load() {
         button(each.name, () => open(each.name), "bare"),
         role(each) || each.rules.map((rule) => h("div", {}, place(rule))))))),
       h("div.row", {}, h("h2", {}, "Buckets"), button("New bucket", () => newFolder("", load))),
-      buckets.length ? table(["Name", "Stored", "Quota"], buckets.map(bucketRow))
+      buckets.length ? table(["Name", "Stored", "Quota"], buckets.map((each) => bucketRow(each, rules)))
         : h("p.soft", {}, "There are none yet."),
       more && h("p.soft", {}, "There are more: dfs du shows all."),
-      h("h2", {}, "Without a key"),
-      exposed.length ? exposed : h("p.soft", {}, "Nothing. Share a folder with dfs public.")),
+      h("div.row", {}, h("h2", {}, "Without a key"), button("Make public", () => makePublic("", load))),
+      exposed.length ? exposed : h("p.soft", {}, "Nothing is public.")),
     user && userDetails(user)),
     h("datalist", { id: "buckets" }, buckets.map((each) => h("option", { value: each.folder }))));
   if (focused) root.querySelector(`[aria-label="${CSS.escape(focused)}"]`)?.focus();
@@ -50,13 +52,15 @@ const ruleFields = () => [
 const ruleOf = ({ folder, rights }) =>
   ({ prefix: folder.trim() && folder.trim().replace(/\/?$/, "/"), rights: Number(rights) });
 
-function bucketRow({ folder, bytes, quota, in_s3 }) {
+function bucketRow({ folder, bytes, quota, in_s3 }, rules) {
   const limit = quota === null ? "" : size(quota);
   const edit = () => dialog(["Quota of ", named(folder)],
     field("At most, as in 50 GiB; empty for no limit", { name: "quota", value: limit }),
     "Save", (values) => values.quota !== limit && change("quota", { folder, ...values }));
   return h("tr", {}, cells(
-    [h("a", { href: folderLink(folder) }, named(folder)), !in_s3 && h("div.soft", {}, "S3 does not list this name")],
+    [h("a", { href: folderLink(folder) }, named(folder)), " ", publicTag(rules, folder),
+      h("p", {}, h("small", {}, h("a", { href: settingsLink(folder) }, "Settings"))),
+      !in_s3 && h("div.soft", {}, "S3 does not list this name")],
     [size(bytes), limit && meter(bytes / (quota || 1), bytes > 0.9 * quota ? "full" : "")],
     button(limit || "Set a quota", edit, "bare")));
 }

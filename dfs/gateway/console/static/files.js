@@ -1,267 +1,230 @@
-// The pages of files: one folder with the details of one file, and what was deleted.
+// The page of one folder, as it is now or as it was at a moment.
 
-import { get, post, request, url } from "./api.js";
-import {
-  blank, button, cells, choice, copyable, count, date, dialog, facts, field, fill, glyph, h, named, printable,
-  shortened, size, sum, table, toast,
-} from "./ui.js";
+import { download, list, newFolder, remove, rename, share } from "./actions.js";
+import { get, post } from "./api.js";
+import { detailsPane } from "./details.js";
+import { bucketOf, folderLink, isFolder, parentOf, settingsLink, timeLink } from "./links.js";
+import { Listing } from "./listing.js";
+import { chooseMoment, pastBar, previewRestore, sinceTag, sinceThen } from "./past.js";
+import { makePublic, publicLines, publicRules, publicTag } from "./public.js";
+import { blank, button, count, date, fill, h, named, shortened, size } from "./ui.js";
 import { dropped, upload } from "./uploads.js";
 
-const LOADED = 10000;  // names that are fetched without asking
-const DRAWN = 200;  // rows that are added when the end of the table comes into view
-const BATCH = 200;  // files in one request
-const PREVIEW = 16384;  // bytes of a text
-const byName = new Intl.Collator(undefined, { numeric: true }).compare;
-
-export const folderLink = (folder) => `#/files/${folder.split("/").map(encodeURIComponent).join("/")}`;
-const isFolder = (entry) => entry.name.endsWith("/");
-
-/** Up to LOADED entries, and `after`, where more begin. */
-async function list(folder, after = "", deep = "") {
-  const entries = [];
-  do {
-    const page = await get("files", { folder, after, deep });
-    entries.push(...page.entries);
-    after = page.after;
-  } while (after && entries.length < LOADED);
-  return { entries, after };
+export async function filesPage(root, signal, path, query) {
+  const folder = path && path.replace(/\/?$/, "/"), when = query.get("at");
+  const page = when ? new PastFolder(folder, when, await get("moment", { folder, when })) : new PresentFolder(folder);
+  await page.load();
+  page.attach(root, (kind, listener) => addEventListener(kind, listener, { signal }));
 }
 
-/** One line for each public prefix that covers this folder or lies in it. */
-export async function publicLines(folder) {
-  const { rules } = await get("public");
-  return rules.filter(({ prefix }) => prefix.startsWith(folder) || folder.startsWith(prefix)).map(({ prefix, rights }) =>
-    h("p.public", {}, `Public: anyone may ${rights.join(", ")} in `, named(prefix)));
-}
-
-export function newFolder(parent, then) {
-  dialog(parent ? "New folder" : "New bucket", [
-    field("Name", { name: "name", required: true, dir: "auto" }),
-    !parent && h("p.soft", {}, "A bucket is a folder at the top. S3 programs see it, and it can have a quota."),
-  ], "Create", async ({ name }) => then((await post("folder", { parent, name })).folder));
-}
-
-export async function filesPage(root, signal, path) {
-  const page = new FolderPage(path && path.replace(/\/?$/, "/"));
-  [page.exposed] = await Promise.all([page.folder ? publicLines(page.folder) : [], page.load()]);
-  page.attach(root, signal);
-}
-
-class FolderPage {
-  chosen = new Set();
-  order = { key: "name", sign: 1 };
+/** What both pages have: the path, the search, the table and the pane of one file. */
+class Folder {
+  token = "";  // of the moment that is shown
+  rules = [];  // what is public
+  opened = null;  // the name of the file whose details are shown
   search = h("input",
     { type: "search", placeholder: "Find here", "aria-label": "Find here", oninput: () => this.draw() });
+  notes = h("div.stack.tight");
   selection = h("div.row.selection");
-  listing = h("div.stack");
-  split = h("div.split", {}, this.listing);
-  end = new IntersectionObserver((seen) => seen.some((each) => each.isIntersecting) && this.drawMore());
+  base = (entry) => entry.name.slice(this.folder.length);
+  listing = new Listing({
+    kind: "folder",
+    columns: [
+      { title: "Name", key: "name", cell: (entry) => h("div.entry", {}, this.opener(entry), this.mark(entry)) },
+      { title: "Size", key: "size", cell: (entry) => !isFolder(entry) && size(entry.size) },
+      { title: "Stored", key: "at", cell: (entry) => entry.at && h("span.soft", {}, date(entry.at)) },
+    ],
+    order: { key: "name", sign: 1 },
+    rank: (entry) => !isFolder(entry),
+    label: this.base,
+    onchoose: (chosen) => this.drawSelection(chosen),
+  });
+  split = h("div.split", {}, this.listing.element);
 
   constructor(folder) {
     this.folder = folder;
   }
 
-  base = (entry) => entry.name.slice(this.folder.length);
-
   async load() {
-    Object.assign(this, await list(this.folder));
+    Object.assign(this, await list(this.folder, { moment: this.token }));
     this.draw();
-  }
-
-  attach(root, signal) {
-    const store = (files) => upload(this.folder, files, new Set(this.entries.map((entry) => entry.name)));
-    const chooser = h("input", { type: "file", multiple: true, hidden: true, onchange: () => {
-      store([...chooser.files].map((file) => [file.name, file]));
-      chooser.value = "";
-    } });
-    const parts = this.folder.split("/").slice(0, -1);
-    const path = ["Files", ...parts].map((part, depth) => depth === parts.length ? named(part)
-      : [h("a", { href: folderLink(parts.slice(0, depth).map((each) => `${each}/`).join("")) }, named(part)), " / "]);
-    const create = () => newFolder(this.folder, (made) => (location.hash = folderLink(made)));
-    fill(root, h("div.row", {}, h("h1.path", {}, path), this.search, chooser,
-      button(this.folder ? "New folder" : "New bucket", create), button("Upload", () => chooser.click(), "primary")),
-      this.exposed, this.selection, this.split);
-
-    const on = (kind, listener) => addEventListener(kind, listener, { signal });
-    on("dragover", (event) => root.classList.toggle("dragging", event.dataTransfer.types.includes("Files")));
-    on("dragleave", () => root.classList.remove("dragging"));
-    on("drop", async (event) => {
-      root.classList.remove("dragging");
-      store(await dropped(event.dataTransfer));
-    });
-    on("stored", () => this.load());
-    on("keydown", (event) => this.press(event));
-  }
-
-  press(event) {
-    if (event.target.closest("dialog, [type=search]")) return;
-    const row = event.target.closest("tbody tr");
-    const next = { ArrowDown: row?.nextSibling, ArrowUp: row?.previousSibling }[event.key];
-    if (next) next.querySelector(".open").focus();
-    else if (event.key === "/") this.search.focus();
-    else if (event.key === "Escape") this.choose([]);
-    else if (event.key === "Delete" && this.chosen.size) this.remove();
-    else return;
-    event.preventDefault();
-  }
-
-  draw() {
-    const wanted = this.search.value.toLowerCase(), { key, sign } = this.order;
-    const compare = key === "name" ? byName : (a = 0, b = 0) => a - b;
-    this.shown = this.entries.filter((entry) => this.base(entry).toLowerCase().includes(wanted))
-      .sort((a, b) => isFolder(b) - isFolder(a) || sign * compare(a[key], b[key]));
-    const head = (text, by) => h(by === "name" ? "div" : "div.number", {},
-      button(by === key ? `${text} ${sign > 0 ? "↑" : "↓"}` : text, () => {
-        this.order = { key: by, sign: by === key ? -sign : 1 };
-        this.draw();
-      }, "bare"));
-    const onchange = () => this.choose(this.all.checked ? this.shown : []);
-    this.all = h("input", { type: "checkbox", "aria-label": "Choose all", onchange });
-    const entries = table([this.all, head("Name", "name"), head("Size", "size"), head("Stored", "at")], [], "entries");
-    const empty = wanted ? blank("No such name here.", "The search looks at the names in this list only.")
-      : blank("Nothing is here yet.", "Drop files or folders anywhere on this page, or press Upload.");
-    this.rows = entries.tBodies[0];
-    fill(this.listing, this.shown.length ? entries : empty);
-    this.drawMore();
-    const versions = new Set([...this.chosen].map((entry) => entry.version));
-    this.choose(this.shown.filter((entry) => entry.version && versions.has(entry.version)), this.split.children[1]);
-  }
-
-  drawMore() {
-    const from = this.rows.children.length;
-    this.rows.append(...this.shown.slice(from, from + DRAWN).map((entry) => this.row(entry)));
-    this.end.disconnect();
-    if (from + DRAWN < this.shown.length) this.end.observe(this.rows.lastChild);
-  }
-
-  row(entry) {
-    const checked = this.chosen.has(entry), name = shortened(this.base(entry));
-    const onchange = () => this.choose(this.chosen.delete(entry) ? [...this.chosen] : [...this.chosen, entry]);
-    return h(checked ? "tr.chosen" : "tr", {},
-      cells(h("input", { type: "checkbox", checked, onchange, "aria-label": `Choose ${printable(this.base(entry))}` }),
-        isFolder(entry) ? h("a.open", { href: folderLink(entry.name) }, name)
-          : h("button.bare.open", { onclick: () => this.choose([entry], true) }, name)),
-      h("td.number", {}, !isFolder(entry) && size(entry.size)), h("td.number.soft", {}, entry.at && date(entry.at)));
-  }
-
-  choose(entries, withDetails = false) {
-    this.chosen = new Set(entries);
-    this.all.checked = entries.length === this.shown.length;
-    [...this.rows.children].forEach((row, index) => {
-      row.querySelector("input").checked = row.classList.toggle("chosen", this.chosen.has(this.shown[index]));
-    });
-    const one = entries.length === 1 && entries[0];
-    const actions = [one && button("Rename", () => this.rename(one)), button("Delete", () => this.remove())];
-    const total = `${count(this.shown.length, "entry", "entries")}${this.after ? " so far" : ""}`;
-    this.split.children[1]?.remove();
-    if (one && withDetails) this.split.append(details(one, this.base(one), actions, () => this.choose([])));
-    fill(this.selection, entries.length && !withDetails ? [h("b", {}, `${entries.length} chosen`), actions]
-      : [h("span.soft", {}, total), this.after && button("Load more", (event) => this.loadMore(event), "bare")]);
   }
 
   async loadMore(event) {
     event.target.disabled = true;
-    const { entries, after } = await list(this.folder, this.after);
+    const { entries, after } = await list(this.folder, { after: this.after, moment: this.token });
     Object.assign(this, { entries: this.entries.concat(entries), after });
     this.draw();
   }
 
-  rename(entry) {
-    const value = this.base(entry).replace(/\/$/, "");
-    const input = field("New name", { name: "name", value, required: true, dir: "auto" });
-    dialog("Rename", input, "Rename", async ({ name }) => {
-      if (name === value) return;
-      const { left } = await post("rename", { source: entry.name, parent: this.folder, name });
-      if (left) toast(`${count(left, "file")} kept the old name: the new one is taken, too long or over a quota.`);
-      await this.load();
+  /** `on` adds a listener to the window for as long as this page is shown. */
+  attach(root, on) {
+    fill(root, h("div.row", {}, h("h1.path", {}, this.path()), this.search, this.mainButtons()),
+      this.notes, this.selection, this.split);
+    on("keydown", (event) => {
+      const action = !event.target.closest("dialog, [type=search]") && this.keys()[event.key];
+      if (!action) return;
+      event.preventDefault();
+      action();
     });
   }
 
-  /** Files go at once where that can be undone; else, and for folders, after a question. */
-  async remove() {
-    const chosen = [...this.chosen], files = chosen.filter((entry) => !isFolder(entry));
-    for (const folder of chosen.filter(isFolder)) {
-      const { entries, after } = await list(folder.name, "", "yes");
-      if (after) return toast([named(folder.name), " has too many files for this page. Use dfs rm -r."]);
-      files.push(...entries.reverse());  // a folder's marker goes last
-    }
-    const { kept } = await get("retention");
-    const what = () => (chosen.length > 1 ? count(chosen.length, "entry", "entries") : named(this.base(chosen[0])));
-    const run = async () => {
-      await inBatches("delete", files);
-      toast([what(), " deleted"], kept && (() => inBatches("restore", files)));
-    };
-    if (kept && !chosen.some(isFolder)) return run();
-    const sizes = files.filter((file) => !isFolder(file)).map((file) => file.size);
-    const amount = `${count(sizes.length, "file")}, ${size(sum(sizes))}`;
-    dialog(["Delete ", what(), "?"],
-      h("p", {}, `${amount}. ${kept ? `You can restore them for ${kept}.` : "This cannot be undone."}`), "Delete", run);
+  keys() {
+    return { "/": () => this.search.focus(), Escape: () => this.listing.choose([]) };
+  }
+
+  path() {
+    const parts = this.folder.split("/").slice(0, -1);
+    const upTo = (depth) => parts.slice(0, depth).map((part) => `${part}/`).join("");
+    return ["Files", ...parts].map((part, depth) =>
+      (depth === parts.length ? named(part) : [h("a", { href: this.link(upTo(depth)) }, named(part)), " / "]));
+  }
+
+  draw() {
+    const wanted = this.search.value.toLowerCase();
+    if (this.opened) this.listing.chosen = new Set(this.entries.filter(({ name }) => name === this.opened));
+    this.listing.show(this.entries.filter((entry) => this.base(entry).toLowerCase().includes(wanted)),
+      wanted ? blank("No such name here.", "The search looks at the names in this list only.") : this.empty());
+  }
+
+  opener(entry) {
+    const name = shortened(this.base(entry));
+    if (isFolder(entry)) return h("a.open", { href: this.link(entry.name) }, name);
+    return h("button.bare.open", { onclick: () => {
+      this.opened = entry.name;
+      this.listing.choose([entry]);
+    } }, name);
+  }
+
+  drawSelection(chosen) {
+    if (chosen.length !== 1 || chosen[0].name !== this.opened) this.opened = null;
+    const save = () => download(this.folder, this.namesOf(chosen), this.token), close = () => this.listing.choose([]);
+    const actions = chosen.length > 0 && [button("Download", save, this.opened ? "primary" : ""), this.actions(chosen)];
+    fill(this.selection, actions && !this.opened ? [h("b", {}, `${chosen.length} chosen`), actions] : this.summary());
+    this.split.children[1]?.remove();
+    if (!this.opened) return;
+    this.split.append(detailsPane(chosen[0], { moment: this.token, rules: this.rules, actions, close }));
+  }
+
+  /** Relative to the folder. All entries together are the folder itself, "". */
+  namesOf(chosen) {
+    return chosen.length > 1 && chosen.length === this.entries.length && !this.after ? [""] : chosen.map(this.base);
+  }
+
+  summary() {
+    const parent = parentOf(this.folder), all = () => download(parent, [this.folder.slice(parent.length)], this.token);
+    return [
+      h("span.soft", {}, count(this.listing.entries.length, "entry", "entries"), this.after && " so far"),
+      this.after && button("Load more", (event) => this.loadMore(event), "bare"),
+      h("div.row.tools", {},
+        this.folder && this.entries.length && button("Download as ZIP", all, "bare"), this.tools()),
+    ];
   }
 }
 
-async function inBatches(action, files) {
-  try {
-    for (let at = 0; at < files.length; at += BATCH) await post(action, { files: files.slice(at, at + BATCH) });
-  } finally {
-    dispatchEvent(new Event("stored"));
+class PresentFolder extends Folder {
+  link = (folder) => folderLink(folder);
+  mark = (entry) => publicTag(this.rules, entry.name);
+  empty = () => blank("Nothing is here yet.", "Drop files or folders anywhere on this page, or press Upload.");
+  reload = () => this.load();
+
+  async load() {
+    this.rules = await publicRules();
+    await super.load();
+    fill(this.notes, this.folder && publicLines(this.rules, this.folder, this.reload));
+  }
+
+  attach(root, on) {
+    super.attach(root, on);
+    on("stored", this.reload);
+    on("dragover", (event) => root.classList.toggle("dragging", event.dataTransfer.types.includes("Files")));
+    on("dragleave", () => root.classList.remove("dragging"));
+    on("drop", async (event) => {
+      root.classList.remove("dragging");
+      this.store(await dropped(event.dataTransfer));
+    });
+  }
+
+  keys() {
+    const chosen = [...this.listing.chosen];
+    return { ...super.keys(), Delete: chosen.length && (() => remove(this.folder, chosen)) };
+  }
+
+  store(files) {
+    upload(this.folder, files, new Set(this.entries.map((entry) => entry.name)));
+  }
+
+  mainButtons() {
+    const chooser = h("input", { type: "file", multiple: true, hidden: true, onchange: () => {
+      this.store([...chooser.files].map((file) => [file.name, file]));
+      chooser.value = "";
+    } });
+    const create = () => newFolder(this.folder, (made) => (location.hash = folderLink(made)));
+    return [
+      chooser,
+      button(this.folder ? "New folder" : "New bucket", create),
+      button("Upload", () => chooser.click(), "primary"),
+    ];
+  }
+
+  publisher(folder, kind) {
+    const isPublic = this.rules.some(({ prefix }) => folder.startsWith(prefix));
+    return !isPublic && button("Make public", () => makePublic(folder, this.reload), kind);
+  }
+
+  tools() {
+    return [
+      button("Go back in time", () => chooseMoment(this.folder), "bare"),
+      this.folder && this.publisher(this.folder, "bare"),
+      this.folder && h("a", { href: settingsLink(bucketOf(this.folder)) }, "Bucket settings"),
+    ];
+  }
+
+  actions(chosen) {
+    const [first] = chosen;
+    return [
+      chosen.length === 1 && [
+        isFolder(first) ? this.publisher(first.name) : button("Share", () => share(first.name, this.base(first))),
+        button("Rename", () => rename(this.folder, first)),
+      ],
+      button("Delete", () => remove(this.folder, chosen)),
+    ];
   }
 }
 
-function details(file, base, actions, close) {
-  const shown = h("div"), copies = h("span", {}, "…");
-  get("details", { name: file.name }).then(async (found) => {
-    fill(copies, glyph(found.copies, found.copies < found.wanted ? "missing" : "unwanted"), found.where);
-    fill(shown, await preview(file, found.media));
-  }).catch((error) => fill(shown, h("p.error", {}, error.message)));
-  return h("aside.pane.stack", { "aria-label": "The chosen file" },
-    h("div.row", {}, h("h2", {}, named(base)), button("Close", close, "bare")),
-    h("div.row", {}, h("a.button.primary", { href: url("file", { name: file.name }), download: true }, "Download"),
-      button("Share", () => share(file, base)), actions),
-    facts([["Size", size(file.size)], ["Stored", date(file.at)], ["Copies", copies]]), shown);
-}
+class PastFolder extends Folder {
+  differing = new Map();  // the kinds of change in each entry
+  mark = (entry) => sinceTag(entry, this.differing.get(entry.name));
+  empty = () => blank(this.moment.complete ? "Nothing was here at that time." : "Nothing of that time is kept here.",
+    "Choose another time, or go back to now.");
+  tools = () => null;
 
-async function preview(file, media) {
-  const src = url("file", { name: file.name, version: file.version });
-  if (!file.size) return null;
-  if (media) return h(media === "image" ? "img" : media, { src, alt: "Preview", controls: true, preload: "metadata" });
-  const head = await request(src, { headers: { Range: `bytes=0-${PREVIEW - 1}` } });
-  const bytes = new Uint8Array(await head.arrayBuffer());
-  const encoding = { "255,254": "utf-16le", "254,255": "utf-16be" }[bytes.slice(0, 2)] ?? "utf-8";
-  const text = new TextDecoder(encoding).decode(bytes, { stream: true });
-  return /[\0-\x08]/.test(text) ? h("p.soft", {}, "No preview for this kind of file.")
-    : h("pre", { tabindex: 0 }, text);
-}
-
-function share({ name }, base) {
-  const spans = choice("The link ends after", "seconds", [[86400, "1 day"], [3600, "1 hour"], [604800, "7 days"]]);
-  dialog(["Share ", named(base)], spans, "Make link", async ({ seconds }) => {
-    const { link, until } = await post("share", { name, seconds: Number(seconds) });
-    dialog(["Link to ", named(base)], [
-      copyable(link),
-      h("p", {}, `Whoever has it can download this file until ${date(until)}.`),
-      h("p.soft", {}, "It ends sooner if the file is deleted or replaced, or your key is revoked."),
-      /^(127\.|localhost$|\[::1)/.test(new URL(link).hostname) &&
-        h("p.soft", {}, "This address works on this machine only. For others, run a gateway with --https or --listen."),
-    ]);
-  });
-}
-
-export async function deletedPage(root) {
-  const [{ files, more }, { kept }] = await Promise.all([get("deleted"), get("retention")]);
-  async function restore(file, name = file.name) {
-    await post("restore", { files: [{ ...file, name }] });
-    toast([named(name), " restored"]);
-    await deletedPage(root);
+  constructor(folder, when, moment) {
+    super(folder);
+    Object.assign(this, { when, moment, token: moment.token });
   }
-  const restoreOrAsk = (file) => restore(file).catch((error) => {
-    if (error.status !== 409) throw error;
-    const input = field("Restore it as", { name: "name", value: file.name, required: true });
-    dialog("Another file has this name now", input, "Restore", ({ name }) => restore(file, name));
-  });
-  fill(root, h("h1", {}, "Deleted and replaced files"),
-    h("p.soft", {}, kept ? `They are kept for ${kept}.` : "They are not kept.", " The setting DFS_TRASH changes that.",
-      more && " There are more than these: dfs trash list shows all."),
-    files.length ? table(["Name", "Size", "Kept until", h("span.unseen", {}, "Action")], files.map((file) =>
-      h("tr", {}, cells(named(file.name), size(file.size), date(file.until),
-        button("Restore", () => restoreOrAsk(file), "bare")))), "deleted") : blank("Nothing to restore."));
+
+  /** A snapshot belongs to its bucket, so above the bucket only its time is kept. */
+  link = (folder) =>
+    (folder && this.moment.snapshot ? folderLink(folder, this.when) : timeLink(folder, this.moment.at));
+
+  attach(root, on) {
+    super.attach(root, on);
+    const since = h("p", { role: "status" }, "Comparing with now…");
+    fill(this.notes, pastBar(this.folder, this.moment, since));
+    post("compare", { folder: this.folder, names: [""], moment: this.token }).then((found) => {
+      this.differing = new Map(Object.entries(found.entries));
+      fill(since, sinceThen(found, this.moment));
+      this.draw();
+    }, (error) => fill(since, error.message));
+  }
+
+  mainButtons() {
+    const restore = () => previewRestore(this.folder, [""], this.moment);
+    return button(this.folder ? "Restore this folder" : "Restore everything", restore, "primary");
+  }
+
+  actions(chosen) {
+    return button("Restore", () => previewRestore(this.folder, this.namesOf(chosen), this.moment));
+  }
 }

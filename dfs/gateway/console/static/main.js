@@ -2,32 +2,36 @@
 
 import { accessPage } from "./access.js";
 import { get, post, session } from "./api.js";
-import { deletedPage, filesPage } from "./files.js";
+import { deletedPage } from "./deleted.js";
+import { filesPage } from "./files.js";
 import { safetyPage, watchHealth } from "./safety.js";
+import { settingsPage } from "./settings.js";
 import { $, blank, button, copyable, field, fill, form, glyph, h, toast } from "./ui.js";
 
 const PAGES = new Map([
   ["", ["Safety", safetyPage]],
   ["files", ["Files", filesPage]],
+  ["settings", ["Settings", settingsPage, "files"]],  // it has no link of its own, and lies within Files
   ["deleted", ["Deleted", deletedPage]],
   ["access", ["Access", accessPage]],
 ]);
 let leaving = new AbortController();
 
-/** A page gets its element, a signal for when it is left, and the rest of the address. */
+/** A page gets its element, a signal for when it is left, and the path and query of the address. */
 async function route() {
   if (location.hash.startsWith("#login=")) return location.reload();
   if (!session.name) return;
-  const [, wanted, ...rest] = location.hash.split("/");
-  const current = PAGES.has(wanted) ? wanted : "", [title, page] = PAGES.get(current), root = h("div.stack");
+  const [address, query] = location.hash.split("?"), [, wanted, ...rest] = address.split("/");
+  const known = PAGES.has(wanted) ? wanted : "", [title, page, current = known] = PAGES.get(known);
+  const root = h("div.stack");
   leaving.abort();
   leaving = new AbortController();
   document.title = `${title} · dfs`;
-  fill($("pages"), [...PAGES].map(([key, [text]]) => (key !== "access" || session.admin) &&
+  fill($("pages"), [...PAGES].map(([key, [text, , within]]) => !within && (key !== "access" || session.admin) &&
     h("a", { href: `#/${key}`, "aria-current": key === current && "page" }, text)));
   fill($("main"), fill(root, h("h1", {}, "Asking the cluster…")));
   try {
-    await page(root, leaving.signal, decodeURIComponent(rest.join("/")));
+    await page(root, leaving.signal, decodeURIComponent(rest.join("/")), new URLSearchParams(query));
   } catch (error) {
     const away = error.status === 503 && h("a", { href: "#/" }, "See what to do");
     fill(root, blank("This page cannot be shown.", error.message, " ", away));

@@ -46,6 +46,19 @@ export const sum = (values) => values.reduce((total, value) => total + value, 0)
 const DATES = new Intl.DateTimeFormat("en-GB", { dateStyle: "medium", timeStyle: "short" });
 export const date = (ms) => DATES.format(ms);
 
+const TIMES = new Intl.DateTimeFormat("en-GB", { dateStyle: "medium", timeStyle: "medium" });
+export const exactDate = (ms) => TIMES.format(ms);
+
+/** The units of a length of time: the word, how the gateway reads it, and its milliseconds. */
+export const UNITS = [["day", "d", 86400000], ["hour", "h", 3600000], ["minute", "min", 60000], ["second", "s", 1000]];
+export const unitOf = (ms) => UNITS.find(([, , length]) => ms % length === 0) ?? UNITS.at(-1);
+
+/** A length of time in the largest unit that gives it exactly, as in "36 hours". */
+export function duration(ms) {
+  const [word, , length] = unitOf(ms);
+  return count(ms / length, word);
+}
+
 export function size(bytes) {
   const power = Math.floor(Math.log2(Math.max(1, bytes)) / 10);
   return `${(bytes / 1024 ** power).toFixed(power ? 1 : 0)}\u00a0${power ? `${"KMGTPE"[power - 1]}iB` : "B"}`;
@@ -67,9 +80,17 @@ export function shortened(text) {
 export const button = (text, onclick, kind = "") => h(`button.${kind}`, { type: "button", name: text, onclick }, text);
 export const field = (label, attributes) =>
   h("label", {}, label, h("input", { type: "text", autocomplete: "off", spellcheck: "false", ...attributes }));
-export const choice = (label, name, options) =>
-  h("label", {}, label, h("select", { name }, options.map(([value, text]) => h("option", { value }, text))));
-export const facts = (pairs) => h("dl", {}, pairs.map(([term, value]) => [h("dt", {}, term), h("dd", {}, value)]));
+export const choice = (label, name, options, chosen) => h("label", {}, label,
+  h("select", { name }, options.map(([value, text]) => h("option", { value, selected: value === chosen }, text))));
+
+/** A checkbox or a radio button, with its label and a line that explains it. */
+export const option = (attributes, label, note) =>
+  h("label.option", {}, h("input", attributes), h("span", {}, label, note && h("small", {}, note)));
+export const tag = (text, kind = "") => h(`span.tag.${kind}`, {}, text);
+
+/** Terms and their values. A pair without a value is left out. */
+export const facts = (pairs) =>
+  h("dl", {}, pairs.map(([term, value]) => value && [h("dt", {}, term), h("dd", {}, value)]));
 export const cells = (...values) => values.map((value) => h("td", {}, value));
 export const table = (heads, rows, kind = "") =>
   h(`table.${kind}`, {}, h("thead", {}, h("tr", {}, heads.map((head) => h("th", {}, head)))), h("tbody", {}, rows));
@@ -115,15 +136,22 @@ export function form(content, verb, submit, ...otherButtons) {
   return h("form.stack", { onsubmit }, content, error, h("div.row.end", {}, otherButtons, send));
 }
 
-/** A modal form. Without `submit` it only shows something. */
+/** A modal form. Without `submit` it only shows something. It stays open if `submit` returns false. */
 export function dialog(title, content, verb = "Done", submit = null) {
   const heading = h("h2", {}, title);
   const box = h("dialog", { "aria-label": heading.textContent, onclose: () => box.remove() });
   async function done(values) {
-    await submit?.(values);
-    box.close();
+    if ((await submit?.(values)) !== false) box.close();
   }
   document.body.append(fill(box, form([heading, content], verb, done, submit && button("Cancel", () => box.close()))));
   box.showModal();
-  box.querySelector("input")?.select();
+  box.querySelector("[type=text], [type=number]")?.select();
+  return box;
+}
+
+/** Resolves to whether the user agrees. The focus is on Cancel. */
+export function agree(title, content, verb) {
+  return new Promise((resolve) => {
+    dialog(title, content, verb, () => resolve(true)).addEventListener("close", () => resolve(false));
+  });
 }

@@ -55,12 +55,12 @@ class FilesTests(BrowserCase):
             self.assertTrue(response.read() == content)
         self.dfs("mkdir", "Pictures")
         self.press("Access", "link")
-        self.sees("main", "Public: anyone may read in media/up/")
+        self.sees("main", "Anyone may read in media/up/")
         self.sees("main", "S3 does not list this name")
         self.look("public")
         self.press("media/", "link")
         self.sees("h1", "Files / media")
-        self.sees("main", "Public: anyone may read in media/up/")
+        self.sees("main", "Anyone may read in media/up/")
         self.look("public-folder")
 
     def test_first_visit(self):
@@ -103,7 +103,7 @@ class FilesTests(BrowserCase):
         self.page.get_by_title(MARKUP).click()
         self.sees(".pane pre", "<u>not underlined</u>")
         with self.page.expect_download() as download:
-            self.press("Download", "link")
+            self.press("Download")
         self.assertEqual(download.value.path().read_bytes(), FILES[MARKUP])
         self.press("Share")
         self.press("Make link")
@@ -127,9 +127,9 @@ class FilesTests(BrowserCase):
         self.sees("dialog", "1 file, 4\xa0B")
         self.press("Delete")
         self.press("Deleted", "link")
-        self.sees("table", f"family/{MARKUP}/day 1/notes.txt")
+        self.sees("table", f"family/{MARKUP}/")
         self.look("deleted")
-        self.page.get_by_role("row", name="notes.txt").get_by_role("button").click()
+        self.page.get_by_role("row", name="1 file").get_by_role("button").click()
         self.sees("#toast", "restored")
         for link in ("Files", "family/", f"{MARKUP}/"):
             self.press(link, "link")

@@ -1,0 +1,202 @@
+"""Folders and selections as one ZIP, which is sent while it is made.
+
+The files are those of one moment.  They are not compressed, and are read only as fast as the browser takes them.  What
+stays in memory is the ZIP's index; it is counted against the gateway's memory before the first byte is sent.
+
+If a file cannot be read, the connection is cut before the index is written.  The browser then reports a failed
+download, and unzip refuses what has arrived.
+"""
+
+from __future__ import annotations
+
+import re
+import struct
+import time
+from collections.abc import AsyncIterator, Iterable
+from functools import partial
+from posixpath import splitext
+from stat import S_IFDIR, S_IFREG
+from typing import IO, Any, cast
+from zipfile import ZipFile, ZipInfo
+
+from attrs import evolve, frozen
+
+from dfs.client.api import Client
+from dfs.client.concurrency import gather, pause
+from dfs.client.folders import is_marker
+from dfs.client.remote_file import RemoteFile
+from dfs.gateway.console import past
+from dfs.gateway.console.call import Call, Document, selection
+from dfs.gateway.console.files import attachment
+from dfs.gateway.http import HttpError, Response, Write
+from dfs.gateway.memory import Share, busy, stream
+from dfs.gateway.s3.metadata import properties_of
+from dfs.protocol.errors import UnknownRequest
+from dfs.protocol.messages import FileInfo, Right
+
+MAX_INDEX = 48 << 20  # bytes of memory for one archive: about 50,000 files
+ENTRY = 750  # bytes of memory that one file takes beside its name
+AHEAD = 16  # files that are opened at once
+IN_THREAD = 256 << 10  # bytes from which a checksum is computed outside the reactor
+EARLIEST, LATEST = 315_619_200, (1 << 31) - 1  # the times that a ZIP can hold
+
+
+@frozen
+class Contents:
+    """The names that go into an archive, the client that reads them, their bytes, and the memory of their index."""
+
+    fs: Client
+    names: list[str]
+    size: int
+    memory: int
+
+
+def safe_path(name: str) -> str:
+    """A relative path that stays in the folder where it is unpacked, on any system.  A folder keeps its last ``/``."""
+    parts = [re.sub(r"[\x00-\x1f\\]|(?<=^[A-Za-z]):", "_", part) for part in name.removesuffix("/").split("/")]
+    return "/".join(part if part.strip(". ") else "_" for part in parts) + "/" * name.endswith("/")
+
+
+def unique_paths(names: Iterable[str]) -> list[str]:
+    """The safe path of each name.  A file gets a number if its path is that of a folder or of another file."""
+    paths = [safe_path(name) for name in names]
+    taken = {path[: slash.start()] for path in paths for slash in re.finditer("/", path)}
+    numbers: dict[str, int] = {}
+    for index, path in enumerate(paths):
+        stem, extension = splitext(path)
+        while paths[index] in taken and not path.endswith("/"):
+            numbers[path] = numbers.get(path, 1) + 1
+            paths[index] = f"{stem} ({numbers[path]}){extension}"
+        taken.add(paths[index])
+    return paths
+
+
+def header_of(path: str, info: FileInfo) -> ZipInfo:
+    """The size that is given here makes zipfile choose ZIP64 where that is needed."""
+    properties = properties_of(info)
+    seconds = min(max(properties.modified_ns // 10**9 or info.created_ms // 1000, EARLIEST), LATEST)
+    header = ZipInfo(path, time.localtime(seconds)[:6])
+    header.extra = struct.pack("<HHBl", 0x5455, 5, 1, seconds)  # the "extended timestamp", which is in UTC
+    mode = S_IFDIR | 0o755 if path.endswith("/") else S_IFREG | (properties.mode & 0o777 or 0o644)
+    header.external_attr, header.file_size = mode << 16, info.size
+    return header
+
+
+class Outbox:
+    """The file that zipfile writes to.  It cannot seek, so sizes and checksums follow each file's bytes."""
+
+    def __init__(self, send: Write) -> None:
+        self._send = send
+        self._pieces: list[Any] = []
+
+    def write(self, piece: Any) -> int:
+        self._pieces.append(piece)
+        return len(piece)
+
+    def flush(self) -> None:
+        """Only :meth:`send` sends."""
+
+    async def send(self, reactor: Any) -> None:
+        """Return when the client has taken all that was written."""
+        pieces, self._pieces = self._pieces, []
+        for start in range(0, len(pieces), 1000):
+            if start:
+                await pause(reactor, 0.0)  # the index has several pieces for each file
+            await self._send(*pieces[start : start + 1000])
+
+
+async def _readers(call: Call, folder: str) -> tuple[Client, Client]:
+    """The client that lists the files, and the one that reads them.
+
+    The present is taken as a moment too, so a rename during the download leaves no file out.  Only the listing needs
+    the moment to stay complete: later it is enough that the listed files are still kept."""
+    if token := call.request.query.get("moment"):
+        moment = past.moment_of(token, folder)
+    else:
+        try:
+            moment = await call.fs.history.moment(folder)
+        except UnknownRequest:  # older servers know no moments
+            return call.fs, call.fs
+    return call.fs.at(moment), call.fs.at(evolve(moment, is_exact=False))
+
+
+async def _files(fs: Client, chosen: list[str]) -> AsyncIterator[FileInfo]:
+    for name in chosen:
+        if name and not name.endswith("/"):
+            yield await fs.stat(name)
+        else:
+            async for info in fs.list(name):
+                yield info
+
+
+async def _contents(call: Call) -> Contents:
+    """Raises HttpError for whatever can be refused before the first byte."""
+    chosen, folder = selection(call), call.text("folder")
+    (lister, reader), user = await _readers(call, folder), (await call.fs.users.whoami()).user
+    names, size, memory = [], 0, 0
+    async for info in _files(lister, chosen):
+        if not user.may(Right.READ, info.name):
+            raise HttpError(403, f"You may not read {info.name}. Leave it out, or ask an admin for the right.")
+        if info.name != folder or info.size:
+            names.append(info.name)
+            size, memory = size + info.size, memory + ENTRY + 4 * len(info.name.encode())
+        if memory > MAX_INDEX:
+            hint = "Choose a smaller folder, or use the command dfs get -r."
+            raise HttpError(400, f"More than {len(names):,} files are too many for one ZIP. {hint}")
+    if not names:
+        raise HttpError(404, "There is nothing to download here.")
+    return Contents(reader, names, size, memory)
+
+
+async def measure(call: Call) -> Document:
+    """The page asks this first, because a browser does not show why a download was refused."""
+    contents = await _contents(call)
+    return {"files": sum(not name.endswith("/") for name in contents.names), "size": contents.size}
+
+
+async def download(call: Call) -> Response:
+    contents, chosen = await _contents(call), selection(call)
+    title = (chosen[0] if len(chosen) == 1 else call.text("folder")).removesuffix("/") or "files"
+    headers = {"Content-Type": "application/zip", "Content-Disposition": attachment(f"{title}.zip")}
+    return Response(200, headers, partial(_send, call, contents))
+
+
+async def _send(call: Call, contents: Contents, send: Write) -> None:
+    index = Share(call.services.http.memory)
+    index.trust()
+    if not index.for_answer(contents.memory):
+        raise busy()
+    try:
+        await _write_archive(call, contents, Outbox(send))
+    finally:
+        index.release()
+
+
+async def _write_archive(call: Call, contents: Contents, outbox: Outbox) -> None:
+    runtime, folder = call.services.runtime, call.text("folder")
+    paths = await runtime.threads.run(unique_paths, [name.removeprefix(folder) for name in contents.names])
+    archive = ZipFile(cast(IO[bytes], outbox), "w")
+    try:
+        for start in range(0, len(paths), AHEAD):
+            files = await gather(runtime.reactor, map(contents.fs.open, contents.names[start : start + AHEAD]))
+            for path, file in zip(paths[start : start + AHEAD], files, strict=True):
+                path += "_" if path.endswith("/") and not is_marker(file.info) else ""  # it has bytes, so it is a file
+                with archive.open(header_of(path, file.info), "w") as entry:
+                    await _write_file(call, file, entry, outbox)
+            await outbox.send(runtime.reactor)
+    finally:
+        await runtime.threads.run(archive.close)  # writes the index, which is sent only if all went well
+    await outbox.send(runtime.reactor)
+
+
+async def _write_file(call: Call, file: RemoteFile, entry: IO[bytes], outbox: Outbox) -> None:
+    runtime = call.services.runtime
+
+    async def write(*pieces: Any) -> None:
+        if sum(map(len, pieces)) < IN_THREAD:
+            entry.writelines(pieces)
+        else:
+            await runtime.threads.run(entry.writelines, pieces)
+        await outbox.send(runtime.reactor)
+
+    await stream(call.request.share, file, 0, file.size, write)

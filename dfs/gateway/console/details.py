@@ -1,0 +1,102 @@
+"""All about one file: its type, metadata and tags, how it is stored, its lock and its versions."""
+
+from __future__ import annotations
+
+import mimetypes
+from posixpath import splitext
+
+from attrs import Factory, define
+
+from dfs.client.api import Client
+from dfs.client.history import KeptVersion
+from dfs.gateway.console import past
+from dfs.gateway.console.call import Call, Document
+from dfs.gateway.console.files import media_type
+from dfs.gateway.console.verdict import listed
+from dfs.gateway.s3 import metadata
+from dfs.protocol.messages import FileInfo
+from dfs.protocol.redundancy import Scheme
+from dfs.protocol.values import LINK, NodeState
+
+AWAY = NodeState.DEAD, NodeState.SUSPECT
+MAX_CHUNKS = 2000  # whose pieces are counted for one file
+MAX_VERSIONS = 50  # that are shown
+
+
+@define
+class Stored:
+    """The chunks of a file that have one scheme.  ``live`` counts the pieces of the chunk with the fewest."""
+
+    live: int
+    chunks: int = 0
+    nodes: set[str] = Factory(set)
+
+
+async def _storage(fs: Client, info: FileInfo) -> dict[Scheme, Stored]:
+    """A file has several schemes while it is converted, or if its last chunk is too short for a code."""
+    found: dict[Scheme, Stored] = {}
+    async for chunk in fs.chunks(info):
+        scheme = chunk.stripe.scheme if chunk.stripe else Scheme.copies(info.replication)
+        pieces = [shard.replicas for shard in chunk.stripe.shards] if chunk.stripe else [(r,) for r in chunk.replicas]
+        held = [[each.node for each in piece if each.state not in AWAY] for piece in pieces]
+        stored = found.setdefault(scheme, Stored(scheme.pieces))
+        stored.live, stored.chunks = min(stored.live, sum(map(bool, held))), stored.chunks + 1
+        stored.nodes.update(*held)
+        if sum(each.chunks for each in found.values()) == MAX_CHUNKS:
+            break
+    return found
+
+
+def _stored_document(scheme: Scheme, stored: Stored) -> Document:
+    return {
+        "scheme": str(scheme),
+        "coded": scheme.is_coded,
+        "pieces": scheme.pieces,
+        "live": stored.live,
+        "spare": scheme.tolerance(stored.live),
+        "chunks": stored.chunks,
+        "where": listed(stored.nodes) if stored.nodes else "",
+    }
+
+
+def _metadata(info: FileInfo) -> list[tuple[str, str]]:
+    """The user's own keys, after the HTTP headers that S3 keeps with a file."""
+    properties = metadata.properties_of(info)
+    headers = [(name, properties.get(metadata.S3 + name.lower())) for name in metadata.KEPT]
+    own = [(each.key, each.value) for each in properties.own if not each.key.startswith(metadata.RESERVED)]
+    return [*((name, value) for name, value in headers if value), *sorted(own)]
+
+
+async def details(call: Call) -> Document:
+    name = call.text("name")
+    fs = past.reader(call, name)
+    info = await fs.stat(name)
+    properties, storage = metadata.properties_of(info), await _storage(fs, info)
+    return {
+        "type": properties.content_type or mimetypes.types_map.get(splitext(name)[1].lower(), ""),
+        "media": media_type(name).partition("/")[0],
+        "modified": properties.modified_ns // 1_000_000,
+        "link": properties.get(LINK),
+        "metadata": _metadata(info),
+        "tags": metadata.tags_of(properties),
+        "lock": past.lock_document(info.lock),
+        "storage": [_stored_document(*each) for each in storage.items()],
+        "sampled": sum(each.chunks for each in storage.values()) == MAX_CHUNKS,
+    }
+
+
+def _version_document(version: KeptVersion) -> Document:
+    """A former file is read at the last moment at which it had the name."""
+    info = version.info
+    return {
+        "at": version.since_ms,
+        "size": info and info.size,
+        "lock": past.lock_document(info.lock if info else None),
+        "moment": version.until and past.token_of(version.until - 1, False),
+    }
+
+
+async def versions(call: Call) -> Document:
+    """As `dfs versions`."""
+    kept = await call.fs.history.versions(call.text("name"))
+    return {"versions": [_version_document(each) for each in kept[:MAX_VERSIONS]], "count": len(kept)}

@@ -1,0 +1,268 @@
+"""The settings of a bucket.  Each change makes the calls of its command, and the cluster checks the rights.
+
+A change that a command would ask about answers ``{"ask": sentence}`` and does nothing.  The page shows the sentence,
+and sends the change again with ``confirmed``.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+
+from attrs import asdict, evolve
+
+from dfs.client.admin.users import parse_rule, right_names
+from dfs.client.errors import PermissionDenied
+from dfs.client.folders import older_than, with_expiry
+from dfs.client.history import milliseconds
+from dfs.gateway.console import past
+from dfs.gateway.console.call import Call, Document, argument
+from dfs.gateway.http import HttpError
+from dfs.protocol.messages import Right, Rule, Usage
+from dfs.protocol.messages.folders import Locking, Schedule, top_folder
+from dfs.protocol.messages.history import MAX_SNAPSHOTS
+from dfs.protocol.redundancy import (
+    DEFAULT_COPIES,
+    Policy,
+    Scheme,
+    best_scheme,
+    crowding,
+    is_weaker,
+    machines_survived,
+    policy_for,
+)
+from dfs.protocol.values import LockMode
+from dfs.runtime.units import format_duration, format_size, parse_age
+
+OFFERED = [Scheme.parse(word) for word in ("4+2", "3+2", "2+2", "2+1", "3", "2", "1")]
+MAX_SCHEDULES = 4
+
+
+def _bucket(call: Call) -> str:
+    folder = call.text("folder")
+    if not folder.strip("/") or folder != top_folder(folder):
+        raise HttpError(400, "Only a bucket has settings. A bucket is a folder at the top.")
+    return folder
+
+
+def _age(call: Call, key: str) -> float:
+    """Seconds.  An empty field is 0, which turns the setting off."""
+    text = call.text(key)
+    return parse_age(text) if text else 0.0
+
+
+def _is_confirmed(call: Call) -> bool:
+    return isinstance(call.arguments, dict) and call.arguments.get("confirmed") is True
+
+
+# ---- showing
+
+
+def _rule_documents(rules: Sequence[Rule]) -> list[Document]:
+    return [{"prefix": rule.prefix, "rights": right_names(rule.rights)} for rule in rules]
+
+
+def _scheme_of(policy: Policy | None) -> Scheme:
+    return policy.scheme if policy else Scheme.copies(DEFAULT_COPIES)
+
+
+def _scheme_document(scheme: Scheme, machines: Sequence[int] | None) -> Document:
+    return {
+        "word": scheme.word,
+        "name": str(scheme),
+        "coded": scheme.is_coded,
+        "pieces": scheme.pieces,
+        "overhead": scheme.overhead,
+        "disks": scheme.parity,
+        "machines": machines_survived(scheme, machines) if machines else 0,
+    }
+
+
+async def _redundancy(call: Call, folder: str, is_admin: bool) -> Document:
+    """Only admins learn of the disks, and so of the schemes that fit."""
+    own, default = [await call.fs.folders.redundancy(each) for each in (folder, "")]
+    scheme, is_own = _scheme_of(own.policy), own.policy is not None and own.folder == folder
+    if not is_admin:
+        return {"scheme": _scheme_document(scheme, None), "own": is_own}
+    coding = await call.fs.folders.coding()
+    machines = coding.machines
+    offered = dict.fromkeys([*OFFERED, best_scheme(machines), scheme])
+    return {
+        "scheme": _scheme_document(scheme, machines),
+        "own": is_own,
+        "default": _scheme_document(_scheme_of(default.policy), machines),
+        "offered": [_scheme_document(each, machines) for each in offered if crowding(each, machines)],
+        "disks": sum(machines),
+        "waiting": coding.waiting_bytes,
+        "obstacle": coding.obstacle,
+    }
+
+
+async def overview(call: Call) -> Document:
+    """All settings, and in ``may`` the rights of the user.  What the user may not see is None."""
+    fs, folder = call.fs, _bucket(call)
+    info, user = await fs.folders.info(folder), (await fs.users.whoami()).user
+    snapshots, settings = await past.snapshots_of(fs, folder), info.settings
+    if not (info.exists or snapshots or settings.history.window_ms):
+        raise HttpError(404, "There is no such bucket. If it was deleted, look for it under Deleted.")
+    usage = expiry = None
+    if user.may(Right.LIST, folder):
+        usage = await anext(fs.folders.usage(folder), Usage(folder, 0, 0, None))
+    with suppress(PermissionDenied):
+        expiry = [asdict(rule) for rule in await fs.folders.expiry(folder)]
+    locking, may = settings.locking, {name: user.may(Right[name.upper()], folder) for name in ("manage", "delete")}
+    return {
+        "may": {"admin": user.admin, **may},
+        "usage": usage and {"files": usage.files, "bytes": usage.bytes, "quota": usage.quota},
+        "past": asdict(info.past),
+        "public": _rule_documents(settings.public.rules(folder)),
+        "redundancy": await _redundancy(call, folder, user.admin),
+        "trash_ms": (await fs.monitor.overview()).keep_ms,
+        "window_ms": settings.history.window_ms,
+        "complete_from": (await fs.history.moment(folder)).exact_from_ms + 999,
+        "schedules": [asdict(each) for each in settings.history.schedules],
+        "snapshots": snapshots,
+        "versioning": settings.versioning.name.lower(),
+        "locking": locking and {"mode": locking.mode.name.lower(), "default_ms": locking.default_ms},
+        "expiry": expiry,
+        "mirrors": [asdict(each) for each in await fs.mirrors.list() if each.folder == folder],
+    }
+
+
+# ---- changing
+
+
+def _survives(scheme: Scheme, machines: Sequence[int]) -> str:
+    disks, lost = scheme.parity, machines_survived(scheme, machines)
+    said = f"the loss of {disks} disk{'s' * (disks > 1)}" if disks else "no lost disk"
+    return said + (f" or {lost} machine{'s' * (lost > 1)}" if lost else "")
+
+
+async def set_redundancy(call: Call) -> Document | None:
+    """As `dfs redundancy`.  An empty scheme follows the cluster's default."""
+    folder, word, folders = _bucket(call), call.text("scheme").strip(), call.fs.folders
+    chosen, machines = Scheme.parse(word) if word else None, (await folders.coding()).machines
+    if chosen:
+        policy_for(chosen, machines)
+    former = _scheme_of((await folders.redundancy(folder)).policy)
+    scheme = chosen or _scheme_of((await folders.redundancy("")).policy)
+    if is_weaker(scheme, former, machines) and not _is_confirmed(call):
+        now, then = _survives(former, machines), _survives(scheme, machines)
+        return {"ask": f"This lowers safety. The files survive {now} now. With {scheme} they survive {then}."}
+    await folders.set_redundancy(folder, chosen)
+    return None
+
+
+async def set_window(call: Call) -> Document | None:
+    """As `dfs history set --keep`."""
+    folder, keep = _bucket(call), _age(call, "keep")
+    window = (await call.fs.folders.info(folder)).settings.history.window_ms / 1000
+    if keep < window and not _is_confirmed(call):
+        return {"ask": f"The window is {format_duration(window)} now. A shorter one ends older files for good."}
+    await call.fs.history.configure(folder, keep=keep)
+    return None
+
+
+async def create_snapshot(call: Call) -> None:
+    folder, label = _bucket(call), call.text("label").strip()
+    if not 0 < len(label.encode()) < 256:
+        raise HttpError(400, "The name of a snapshot has 1 to 255 bytes.")
+    await call.fs.history.create_snapshot(folder, label)
+
+
+async def delete_snapshot(call: Call) -> Document | None:
+    folder, label = _bucket(call), call.text("label")
+    if not _is_confirmed(call):
+        return {"ask": "The files that only this snapshot holds end for good."}
+    await call.fs.history.delete_snapshot(folder, label)
+    return None
+
+
+async def set_schedule(call: Call) -> None:
+    """As `dfs snapshot schedule`.  A count of 0 ends the schedule with this period."""
+    folder, every_ms = _bucket(call), milliseconds(parse_age(call.text("every")))
+    if not 0 <= (count := argument(call.arguments, "count", int)) <= MAX_SNAPSHOTS:
+        raise HttpError(400, f"A bucket has at most {MAX_SNAPSHOTS:,} snapshots.")
+    former = (await call.fs.folders.info(folder)).settings.history.schedules
+    schedules = [each for each in former if each.every_ms != every_ms] + [Schedule(every_ms, count)] * (count > 0)
+    if len(schedules) > MAX_SCHEDULES:
+        raise HttpError(400, f"A bucket has at most {MAX_SCHEDULES} schedules. End one first.")
+    await call.fs.history.configure(folder, schedules=sorted(schedules, key=lambda each: each.every_ms))
+
+
+async def set_versioning(call: Call) -> None:
+    change = call.fs.versions.enable if argument(call.arguments, "on", bool) else call.fs.versions.suspend
+    await change(_bucket(call))
+
+
+async def set_locking(call: Call) -> Document | None:
+    """As `dfs lock enable`.  With the mode "none" new versions are locked only on request."""
+    folder, mode = _bucket(call), LockMode.__members__.get(call.text("mode").upper())
+    if mode is None:
+        raise HttpError(400, "The mode of a lock is governance, compliance or none.")
+    length = parse_age(call.text("length")) if mode else 0.0
+    former = (await call.fs.folders.info(folder)).settings.locking
+    locking = evolve(former or Locking(), mode=mode, default_ms=milliseconds(length))
+    if mode is LockMode.COMPLIANCE and locking.default_ms > locking.longest_ms:  # before versioning is turned on
+        raise HttpError(400, f"A lock in compliance mode lasts at most {format_duration(locking.longest_ms / 1000)}.")
+    consequences = [] if former else ["This bucket will have versioning and locks for good."]
+    if mode is LockMode.COMPLIANCE:
+        consequences.append(f"Nobody can remove a new version for {format_duration(length)}, not even an admin.")
+    if consequences and not _is_confirmed(call):
+        return {"ask": " ".join(consequences)}
+    await call.fs.versions.enable(folder)
+    await call.fs.versions.set_locking(folder, locking)
+    return None
+
+
+async def set_expiry(call: Call) -> Document | None:
+    """As `dfs expire`.  Without either age the rule of the prefix is removed."""
+    folder, prefix = _bucket(call), call.text("prefix")
+    after, versions_after = _age(call, "after"), _age(call, "versions_after")
+    former = await call.fs.folders.expiry(folder)
+    rules = [rule for rule in former if rule.prefix != prefix]
+    if after or versions_after:
+        rules = with_expiry(former, prefix, after, versions_after)
+    if after and not _is_confirmed(call):
+        files, size = await older_than(call.fs.list(prefix), 1000 * (call.services.runtime.wall_time() - after))
+        if files:
+            return {"ask": f"This deletes {files:,} file{'s' * (files > 1)} with {format_size(size)} right away."}
+    await call.fs.folders.set_expiry(folder, rules, former)
+    return None
+
+
+async def add_mirror(call: Call) -> None:
+    """As `dfs mirror add`.  The cluster never talks to a target, so the page then shows the command that copies."""
+    await call.fs.mirrors.add(call.text("name").strip(), _bucket(call), user=call.text("user").strip())
+
+
+async def remove_mirror(call: Call) -> Document | None:
+    name = call.text("name")
+    if not _is_confirmed(call):
+        return {"ask": "Changes are no longer copied. The files at its target stay."}
+    await call.fs.mirrors.remove(name)
+    return None
+
+
+async def confirm_deletes(call: Call) -> Document | None:
+    """As `dfs mirror confirm`."""
+    name = call.text("name")
+    if not _is_confirmed(call):
+        return {"ask": "The target may hold the last copy of these files. If they went by mistake, restore them here."}
+    await call.fs.mirrors.confirm(name)
+    return None
+
+
+async def public(call: Call) -> Document:
+    """As `dfs public`."""
+    return {"rules": _rule_documents(await call.fs.users.public())}
+
+
+async def set_public(call: Call) -> Document | None:
+    """As `dfs public --allow`, or without rights as `dfs public --off`."""
+    prefix, words = call.text("prefix"), call.text("rights")
+    rights = parse_rule(f":{words}").rights if words else 0
+    if rights & (Right.WRITE | Right.DELETE) and not _is_confirmed(call):
+        return {"ask": "Anyone who reaches the gateway can then change files here and fill the disks. Set a quota too."}
+    await call.fs.users.set_public(prefix, rights)
+    return None

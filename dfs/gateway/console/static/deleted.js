@@ -1,0 +1,140 @@
+// The page of what was deleted or replaced. A deleted folder is one row, and is restored in one step.
+
+import { get, post } from "./api.js";
+import { bucketOf, folderLink, isFolder, parentOf, settingsLink, timeLink } from "./links.js";
+import { Listing } from "./listing.js";
+import { report } from "./past.js";
+import { publicRules, publicTag } from "./public.js";
+import { blank, button, count, date, dialog, duration, field, fill, h, named, size, sum, tag, toast } from "./ui.js";
+
+const TYPING = 250;  // milliseconds after the last key until the search is sent
+const SHOWN_FAILURES = 20;
+
+export async function deletedPage(root, signal, path, query) {
+  const page = new DeletedPage(query.get("find") ?? "");
+  const [{ keep_ms }] = await Promise.all([get("retention"), page.load()]);
+  fill(root,
+    h("div.row", {}, h("h1.path", {}, "Deleted and replaced files"), page.search),
+    h("p.soft", {},
+      keep_ms ? `The trash keeps them for ${duration(keep_ms)}.` : "The trash is off. DFS_TRASH turns it on.",
+      " To undo many changes at once, or older ones, open the folder under ", h("a", { href: "#/files/" }, "Files"),
+      " and go back in time."),
+    page.selection, page.listing.element);
+  addEventListener("stored", () => page.load(), { signal });
+  signal.addEventListener("abort", () => clearTimeout(page.timer));
+}
+
+class DeletedPage {
+  selection = h("div.row.selection");
+  listing = new Listing({
+    kind: "deleted",
+    columns: [
+      { title: "Name", key: "name", cell: (entry) => this.describe(entry) },
+      { title: "Size", key: "size", cell: (entry) => size(entry.size) },
+      { title: "Deleted", key: "at", cell: (entry) => entry.at && h("span.soft", {}, date(entry.at)) },
+      { title: "Action", cell: (entry) => button("Restore", (event) => this.restore([entry], event.target), "bare") },
+    ],
+    order: { key: "at", sign: -1 },
+    label: (entry) => entry.name,
+    onchoose: (chosen) => this.drawSelection(chosen),
+  });
+
+  constructor(value) {
+    const oninput = () => {
+      clearTimeout(this.timer);
+      this.timer = setTimeout(() => this.find(), TYPING);
+    };
+    const label = "Find a name";
+    this.search = h("input", { type: "search", placeholder: label, "aria-label": label, value, oninput });
+  }
+
+  find() {
+    history.replaceState(null, "", `#/deleted?${new URLSearchParams({ find: this.search.value })}`);
+    return this.load();
+  }
+
+  async load() {
+    const search = this.search.value;
+    const [{ entries, more }, rules] = await Promise.all([get("deleted", { search }), publicRules()]);
+    if (search !== this.search.value) return;  // a later search is on its way
+    Object.assign(this, { more, rules });
+    this.listing.show(entries, blank(search ? "No deleted name contains this." : "Nothing to restore."));
+  }
+
+  describe(entry) {
+    const before = timeLink(isFolder(entry) ? entry.name : parentOf(entry.name), (entry.first ?? entry.at) - 1);
+    return [
+      h("p", {}, h(isFolder(entry) ? "b" : "span", {}, named(entry.name)), " ",
+        entry.replaced_by && [tag("replaced"), " "], publicTag(this.rules, entry.name)),
+      h("small", {}, isFolder(entry) && `${count(entry.files, "file")} · `,
+        entry.until ? `kept until ${date(entry.until)}` : "kept as a version",
+        entry.at && [" · ", h("a", { href: before }, isFolder(entry) ? "Look inside" : "See the folder before")]),
+    ];
+  }
+
+  drawSelection(chosen) {
+    const { length } = this.listing.entries;
+    const total = this.more ? `The newest ${length}. Search to find older ones.` : count(length, "entry", "entries");
+    const restore = button("Restore all chosen", (event) => this.restore(chosen, event.target), "primary");
+    fill(this.selection,
+      chosen.length ? [h("b", {}, `${chosen.length} chosen`), restore] : length && h("span.soft", {}, total));
+  }
+
+  async restore(entries, pressed) {
+    pressed.disabled = true;
+    if (entries.length > 1 || isFolder(entries[0])) toast("Restoring…");
+    try {
+      await (entries.length > 1 ? restoreMany(entries) : restoreOne(entries[0], () => this.load()));
+    } finally {
+      pressed.disabled = false;
+      await this.load();
+    }
+  }
+}
+
+const restoreFile = ({ name, version }) => post("restore", { files: [{ name, version }] });
+const restoreFolder = ({ name, first, at }) => post("restore-folder", { folder: name, first, last: at });
+
+async function restoreOne(entry, then) {
+  if (isFolder(entry)) {
+    const settings = entry.name === bucketOf(entry.name) &&
+      [". ", h("a", { href: settingsLink(entry.name) }, "Check its settings")];
+    const where = [" in ", h("a", { href: folderLink(entry.name) }, named(entry.name)), settings];
+    return report(entry.name, [""], await restoreFolder(entry), where);
+  }
+  async function restoreAs({ name }) {
+    await restoreFile({ ...entry, name });
+    toast([named(name), " restored"]);
+  }
+  if (!entry.replaced_by) return restoreAs(entry);
+  const value = entry.name.replace(/(\.[^./]*)?$/, " (restored)$1");
+  dialog("Another file has this name now", [
+    field("Restore it as", { name: "name", value, required: true }),
+    h("p.soft", {}, "To replace the present file instead, open it under Files and choose from its versions."),
+  ], "Restore", (values) => restoreAs(values).then(then));
+}
+
+/** Restores one row as it is named, and answers as the gateway does for a folder. */
+async function tryToRestore(entry) {
+  try {
+    if (isFolder(entry)) return await restoreFolder(entry);
+    await restoreFile(entry);
+    return { restored: 1, failed: 0, failures: [] };
+  } catch (error) {
+    if (!error.status || error.status === 503) throw error;  // the next one would fail too
+    const taken = error.status === 409 && "Another file has this name now. Restore it alone to choose a name.";
+    return { restored: 0, failed: 1, failures: [{ name: entry.name, reason: taken || error.message }] };
+  }
+}
+
+/** The newest come first, so of several files with one name the last one gets it. No present file is replaced. */
+async function restoreMany(entries) {
+  const results = [];
+  for (const entry of entries.toSorted((a, b) => b.at - a.at)) results.push(await tryToRestore(entry));
+  const total = (key) => sum(results.map((result) => result[key]));
+  report("", [], {
+    restored: total("restored"),
+    failed: total("failed"),
+    failures: results.flatMap((result) => result.failures).slice(0, SHOWN_FAILURES),
+  });
+}

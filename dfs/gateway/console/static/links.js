@@ -1,0 +1,14 @@
+// The addresses of the pages for files. They hold all that Back and a reload need.
+
+const encoded = (name) => name.split("/").map(encodeURIComponent).join("/");
+
+export const isFolder = (entry) => entry.name.endsWith("/");
+export const bucketOf = (name) => name.slice(0, name.indexOf("/") + 1);
+export const parentOf = (name) => name.replace(/[^/]*\/?$/, "");
+
+/** A folder now, or at a time or snapshot. */
+export const folderLink = (folder, when) =>
+  `#/files/${encoded(folder)}${when ? `?at=${encodeURIComponent(when)}` : ""}`;
+export const timeLink = (folder, ms) => folderLink(folder, new Date(ms).toISOString());
+export const settingsLink = (bucket) => `#/settings/${encoded(bucket)}`;
+export const publicAddress = (endpoint, name) => `${endpoint}/${encoded(name)}`;

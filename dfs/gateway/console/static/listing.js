@@ -1,0 +1,82 @@
+// A table of files and folders that can be sorted and chosen. Its rows are drawn as they come into view.
+
+import { button, fill, h, printable, table } from "./ui.js";
+
+const DRAWN = 200;  // rows that are added when the end of the table comes into view
+const byText = new Intl.Collator(undefined, { numeric: true }).compare;
+const byNumber = (a = 0, b = 0) => a - b;
+
+export class Listing {
+  element = h("div.stack");
+  entries = [];
+  chosen = new Set();
+  #end = new IntersectionObserver((seen) => seen.some((each) => each.isIntersecting) && this.#drawMore());
+
+  /**
+   * Each of `columns` has a `title`, the `key` of the entries by which it sorts, and a function that gives its `cell`.
+   * `label` gives an entry's name for screen readers, and `rank` sorts before any column does.
+   */
+  constructor({ kind, columns, order, label, onchoose, rank = () => 0 }) {
+    Object.assign(this, { kind, columns, order, label, onchoose, rank });
+    this.element.addEventListener("keydown", (event) => this.#press(event));
+  }
+
+  /** Show these entries, or `empty` if there are none. Those that were chosen stay chosen. */
+  show(entries, empty) {
+    const { key, sign } = this.order, compare = key === "name" ? byText : byNumber;
+    const identity = (entry) => `${entry.version ?? entry.at} ${entry.name}`;
+    const chosen = new Set([...this.chosen].map(identity));
+    this.entries = entries.toSorted((a, b) => this.rank(a) - this.rank(b) || sign * compare(a[key], b[key]));
+    const onchange = () => this.choose(this.all.checked ? this.entries : []);
+    this.all = h("input", { type: "checkbox", "aria-label": "Choose all", onchange });
+    const first = [this.all, h("span.unseen", {}, "Chosen")];
+    const drawn = table([first, ...this.columns.map((each) => this.#head(each))], [], `entries.${this.kind}`);
+    this.rows = drawn.tBodies[0];
+    fill(this.element, entries.length ? drawn : empty);
+    this.#drawMore();
+    this.choose(this.entries.filter((entry) => chosen.has(identity(entry))));
+  }
+
+  choose(entries) {
+    this.chosen = new Set(entries);
+    this.all.checked = entries.length === this.entries.length;
+    [...this.rows.children].forEach((row, index) => {
+      row.querySelector("input").checked = row.classList.toggle("chosen", this.chosen.has(this.entries[index]));
+    });
+    this.onchoose([...this.chosen]);
+  }
+
+  #head({ title, key }) {
+    if (!key) return h("span.unseen", {}, title);
+    const { sign } = this.order, sorts = key === this.order.key;
+    const sort = () => {
+      this.order = { key, sign: sorts ? -sign : 1 };
+      this.show(this.entries);
+    };
+    const text = sorts ? `${title} ${sign > 0 ? "↑" : "↓"}` : title;
+    return h(key === "name" ? "div" : "div.number", {}, button(text, sort, "bare"));
+  }
+
+  #drawMore() {
+    const from = this.rows.children.length;
+    this.rows.append(...this.entries.slice(from, from + DRAWN).map((entry) => this.#row(entry)));
+    this.#end.disconnect();
+    if (from + DRAWN < this.entries.length) this.#end.observe(this.rows.lastChild);
+  }
+
+  #row(entry) {
+    const checked = this.chosen.has(entry), label = `Choose ${printable(this.label(entry))}`;
+    const onchange = () => this.choose(this.chosen.delete(entry) ? [...this.chosen] : [...this.chosen, entry]);
+    return h(checked ? "tr.chosen" : "tr", {},
+      h("td", {}, h("input", { type: "checkbox", checked, onchange, "aria-label": label })),
+      this.columns.map(({ key, cell }) => h(key === "name" ? "td" : "td.number", {}, cell(entry))));
+  }
+
+  #press(event) {
+    const row = event.target.closest("tbody tr");
+    const next = { ArrowDown: row?.nextSibling, ArrowUp: row?.previousSibling }[event.key];
+    if (!next) return;
+    next.querySelector("a, button").focus();
+    event.preventDefault();
+  }
+}

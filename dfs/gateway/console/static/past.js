@@ -1,0 +1,119 @@
+// Going back in time: choosing a moment, what differs from now, and restoring after a preview.
+
+import { changed } from "./actions.js";
+import { get, post } from "./api.js";
+import { folderLink, timeLink } from "./links.js";
+import { publicLines, publicRules } from "./public.js";
+import { button, count, dialog, exactDate, field, h, named, option, shortened, sum, tag, toast } from "./ui.js";
+
+const SNAPSHOTS = 8;  // that are offered; the settings list all
+const STEPS = { deleted: "comes back", replaced: "gets its old content", properties: "gets its old metadata" };
+const SINCE = { deleted: "deleted", replaced: "replaced", properties: "with new metadata", added: "added" };
+const words = new Intl.ListFormat("en-GB");
+
+/** The value of a datetime-local input. */
+const localTime = (ms) => new Date(ms - 60000 * new Date(ms).getTimezoneOffset()).toISOString().slice(0, 19);
+
+export async function chooseMoment(folder, current = Date.now() - 600000) {
+  const { changes, snapshots, complete_from } = await get("timeline", { folder });
+  const moments = (title, links) => links.length > 0 && h("section.stack.tight", {}, h("h3", {}, title),
+    h("ul.moments", { onclick: () => box.close() }, links));
+  const link = (href, text, ms) => h("li", {}, h("a", { href }, h("span", {}, text), h("small", {}, exactDate(ms))));
+  const what = ({ files, name }) => (files > 1 ? count(files, "file") : named(name.slice(folder.length) || name));
+  const box = dialog("Go back in time", [
+    moments("Just before a deletion or replacement", changes.map((each) =>
+      link(timeLink(folder, each.before), what(each), each.before))),
+    moments("A snapshot", snapshots.slice(0, SNAPSHOTS).map(({ label, at }) =>
+      link(folderLink(folder, label), named(label), at))),
+    field("Any time", { type: "datetime-local", name: "time", step: 1, required: true,
+      value: localTime(Math.max(current, complete_from)) }),
+    h("p.soft", {}, `Every moment since ${exactDate(complete_from)} is complete. Looking changes nothing.`),
+  ], "Show", async ({ time }) => {
+    const ms = new Date(time).getTime();
+    await get("moment", { folder, when: new Date(ms).toISOString() });  // a refusal is shown in this dialog
+    location.hash = timeLink(folder, ms);
+  });
+}
+
+const gapNote = ({ complete, complete_from }) => complete === false && h("p.error", {},
+  `Some files of this time may no longer be there. History is complete since ${exactDate(complete_from)}.`);
+
+/** The bar above a folder of the past. `since` is an element that says what differs from now. */
+export function pastBar(folder, moment, since) {
+  const snapshot = moment.snapshot && [", in the snapshot ", named(moment.snapshot)];
+  return h("section.past.row", { "aria-label": "The time that is shown" },
+    h("div.grow", {}, h("h2", {}, `As it was on ${exactDate(moment.at)}`, snapshot), since, gapNote(moment)),
+    button("Another time", () => chooseMoment(folder, moment.at)),
+    h("a.button", { href: folderLink(folder) }, "Back to now"));
+}
+
+/** What differs, as a sentence. Where files of that time are gone, a replaced file looks like an added one. */
+export function sinceThen({ files }, moment) {
+  const kinds = Object.keys(SINCE).filter((kind) => files[kind]);
+  if (!kinds.length) return moment.complete === false ? "What is left has not changed." : "No file has changed since.";
+  const word = (kind) => (kind === "added" && moment.complete === false ? "added or replaced" : SINCE[kind]);
+  const said = kinds.map((kind, index) => `${index ? files[kind] : count(files[kind], "file")} ${word(kind)}`);
+  return `Since then: ${words.format(said)}.`;
+}
+
+/** The mark of an entry that differs from now. `kinds` counts the changes in it. */
+export function sinceTag(entry, kinds) {
+  if (!kinds) return null;
+  const [kind, ...others] = Object.keys(kinds);
+  if (entry.name.endsWith("/")) return tag(others.length || kind !== "deleted" ? "changes since" : "deletions since");
+  return tag(`${kind === "properties" ? "metadata changed" : kind} since`);
+}
+
+/** Show what restoring these names of a folder would do, and do it if the user agrees. The name "" is the folder. */
+export async function previewRestore(folder, names, moment) {
+  const request = { folder, names, moment: moment.token }, only = names.length === 1 ? names[0] : null;
+  const [found, rules] = await Promise.all([post("compare", request), publicRules()]);
+  const what = only === null ? count(names.length, "entry", "entries") : named(only || folder || "everything");
+  const title = ["Restore ", what, ` to ${exactDate(moment.at)}`];
+  const preview = [h("p", {}, sinceThen(found, moment)), gapNote(moment), steps(folder, found)];
+  if (!found.first.length) return dialog(title, preview);
+  if (!found.may_restore) {
+    return dialog(title, [preview, h("p.error", {}, "You may not write here. Ask an admin to restore it.")]);
+  }
+  dialog(title, [preview, publicLines(rules, folder + (only ?? "")), choices(found, moment)], "Restore",
+    async (values) => {
+      report(folder, names, await post("undo", { ...request, seen: found.seen, delete: "delete" in values }));
+      changed();
+      location.hash = folderLink(folder);
+    });
+}
+
+/** The first names that differ, each with what a restore does to it. */
+function steps(folder, { first, files, folders }) {
+  const others = sum([files, folders].flatMap(Object.values)) - first.length;
+  const step = (kind) => (kind === "added" ? [h("small.stays", {}, "stays"), h("small.goes", {}, "is deleted")]
+    : h("small", {}, STEPS[kind]));
+  return first.length > 0 && h("ul.steps", { tabindex: 0, "aria-label": "What differs" },
+    first.map(({ name, kind }) => h("li", {}, shortened(name.slice(folder.length) || name), step(kind))),
+    others > 0 && h("li.soft", {}, `and ${count(others, "other")}`));
+}
+
+function choices({ files, has_trash }, moment) {
+  return [
+    files.added && moment.complete &&
+      option({ type: "checkbox", name: "delete" }, `Also delete the ${count(files.added, "file")} added since`),
+    has_trash ? h("p.soft", {}, "What this replaces or deletes goes to the trash, so you can undo it.")
+      : h("p.error", {}, "The trash is off, so it will not keep what this replaces or deletes."),
+  ];
+}
+
+/** Tell what a restore has done, and offer to take it back. `where` ends the sentence. */
+export function report(folder, names, { restored, deleted, spared, failed, failures, back }, where) {
+  const said = [restored && `${count(restored, "file")} restored`, deleted && `${count(deleted, "file")} deleted`];
+  const done = said.filter(Boolean).join(", ") || (back ? "Done" : "Nothing was changed");
+  toast([done, where], back && (async () => {
+    report(folder, names, await post("undo", { folder, names, ...back }));
+    changed();
+  }));
+  if (!failed) return;
+  dialog(`${count(failed, "file")} could not be restored`, [
+    h("ul.stack.tight", {}, failures.map(({ name, reason }) => h("li", {}, named(name), h("p.error", {}, reason)))),
+    failed > failures.length && h("p.soft", {}, `And ${count(failed - failures.length, "other")}.`),
+    spared && h("p", {}, "Because of this, the files that were added since were not deleted."),
+  ]);
+}

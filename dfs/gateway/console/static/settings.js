@@ -1,0 +1,305 @@
+// The settings of a bucket, on one page. Each section says what is set, and lets those who have the right change it.
+
+import { get } from "./api.js";
+import { lockText } from "./details.js";
+import { folderLink } from "./links.js";
+import { makePublic, postAgreed, publicLines } from "./public.js";
+import {
+  UNITS, button, copyable, count, dialog, duration, exactDate, field, fill, h, meter, named, number, option, size,
+  unitOf,
+} from "./ui.js";
+
+const SECTIONS = [access, redundancy, history, snapshots, versioning, locks, quota, expiry, mirrors];
+const WHO = {
+  admin: "Ask an admin to change this.",
+  manage: "Ask an admin to change this, or for the right manage.",
+  delete: "Ask an admin to change this, or for the right delete.",
+};
+
+export async function settingsPage(root, signal, path) {
+  const folder = path.replace(/\/?$/, "/");
+  async function reload() {
+    const bucket = { folder, reload, ...(await get("settings", { folder })) }, { usage } = bucket;
+    fill(root, h("div.stack.settings", {},
+      h("h1.path", {}, h("a", { href: folderLink("") }, "Files"), " / ",
+        h("a", { href: folderLink(folder) }, named(folder.slice(0, -1))), " / Settings"),
+      usage && h("p.soft", {}, `This bucket holds ${size(usage.bytes)}.`),
+      h("div", {}, SECTIONS.map((describe) => section(describe(bucket), bucket.may)))));
+  }
+  await reload();
+}
+
+function section({ title, right, content, actions }, may) {
+  return h("section", { "aria-label": title }, h("h2", {}, title),
+    h("div.stack.tight", {}, content, right && !may[right] && h("small", {}, WHO[right])),
+    h("div.row", {}, may[right] && actions));
+}
+
+const note = (...text) => h("p.soft", {}, text);
+const value = (...text) => h("p", {}, text);
+
+/** Make a change and show the page anew. `title` and `verb` are for the gateway's question, if it has one. */
+async function change(bucket, route, body, title = "", verb = "") {
+  const isMade = await postAgreed(route, { folder: bucket.folder, ...body }, title, verb);
+  if (isMade) await bucket.reload();
+  return isMade;
+}
+
+/** A number and its unit. */
+function ageField(label, name, ms, required = false) {
+  const [, chosen, length] = unitOf(ms);
+  return h("div.age", {},
+    field(label, { type: "number", name, min: 0, step: "any", value: ms ? ms / length : "", required }),
+    h("select", { name: `${name}-unit`, "aria-label": `Unit of: ${label}` },
+      UNITS.map(([word, unit]) => h("option", { value: unit, selected: unit === chosen }, `${word}s`))));
+}
+
+/** What was entered in an ageField, as in "30d", or "" for nothing. */
+const ageOf = (values, name) => (Number(values[name]) ? Number(values[name]) + values[`${name}-unit`] : "");
+
+// ---- the sections
+
+function access(bucket) {
+  const lines = publicLines(bucket.public, bucket.folder, bucket.may.manage && bucket.reload);
+  return {
+    title: "Public access", right: "manage",
+    content: lines.length ? [lines, note("All else needs a key.")] : value("Private. Every file needs a key."),
+    actions: button("Make public", () => makePublic(bucket.folder, bucket.reload)),
+  };
+}
+
+const schemeName = ({ name, coded }) => (coded ? `Erasure code ${name}` : name);
+
+/** With a code the total is a lower bound, because small files keep whole copies. */
+function schemeCost({ overhead, coded, disks, machines }, bytes) {
+  const total = bytes ? `, ${coded ? "at least " : ""}${size(Math.round(bytes * overhead))}` : "";
+  const space = `${Number(overhead.toFixed(2))}× the space${total}`;
+  const lost = count(disks, "disk") + (machines ? ` or ${count(machines, "machine")}` : "");
+  return `${disks ? `Survives the loss of ${lost}` : "Survives no lost disk"}. Takes ${space}.`;
+}
+
+function redundancy(bucket) {
+  const { scheme, own, disks, waiting, obstacle } = bucket.redundancy;
+  return {
+    title: "Redundancy", right: "admin",
+    content: [
+      value(schemeName(scheme), !own && ", the cluster's default"),
+      note(schemeCost(scheme, bucket.usage?.bytes)),
+      disks < scheme.pieces && h("p.error", {}, `That needs ${scheme.pieces} disks, and only ${disks} are in service. `,
+        h("a", { href: "#/" }, "See how safe the files are now")),
+      waiting > 0 &&
+        note(`In the whole cluster ${size(waiting)} wait for their conversion`, obstacle && `: ${obstacle}`, "."),
+    ],
+    actions: button("Change", () => chooseScheme(bucket)),
+  };
+}
+
+function chooseScheme(bucket) {
+  const { scheme, own, offered, default: usual } = bucket.redundancy;
+  const radio = (each, word, checked, label) =>
+    option({ type: "radio", name: "scheme", value: word, checked, required: true }, label,
+      schemeCost(each, bucket.usage.bytes));
+  dialog("Redundancy", [
+    h("fieldset", {}, h("legend.unseen", {}, "Scheme"),
+      radio(usual, "", !own, `The cluster's default, now ${usual.name}`),
+      offered.map((each) => radio(each, each.word, own && each.word === scheme.word, schemeName(each)))),
+    note("Stored files are converted in the background. With an erasure code, small files keep whole copies."),
+  ], "Save", (values) => change(bucket, "redundancy", values, "Lower the redundancy?", "Lower it"));
+}
+
+function history(bucket) {
+  const { window_ms, trash_ms, complete_from, past } = bucket;
+  const edit = () => dialog("History", [
+    ageField("Keep every change for", "keep", window_ms),
+    note("Leave it empty to rely on the trash alone. Unlike the trash, this never yields to a full disk."),
+  ], "Save", (values) => change(bucket, "window", { keep: ageOf(values, "keep") }, "Keep less?", "Keep less"));
+  const trash = trash_ms ? `The trash keeps deleted and replaced files for ${duration(trash_ms)}.`
+    : "The trash is off.";
+  return {
+    title: "History", right: "admin",
+    content: [
+      value(window_ms ? `Every change is kept for ${duration(window_ms)}.` : trash),
+      note(`You can go back to any moment since ${exactDate(complete_from)}.`,
+        past.held > 0 && ` History and snapshots hold ${size(past.held_bytes)}.`),
+    ],
+    actions: button("Change", edit),
+  };
+}
+
+function snapshots(bucket) {
+  const end = (every_ms) => change(bucket, "schedule", { every: `${every_ms}ms`, count: 0 });
+  const schedules = bucket.schedules.map(({ every_ms, count: kept }) => h("p.row", {},
+    `One every ${duration(every_ms).replace(/^1 /, "")}; the last ${number(kept)} are kept.`,
+    bucket.may.admin && button("End", () => end(every_ms), "bare")));
+  return {
+    title: "Snapshots", right: "admin",
+    content: [
+      schedules,
+      bucket.snapshots.length
+        ? h("ul.versions.scrolling", {}, bucket.snapshots.map((each) => snapshotRow(bucket, each)))
+        : [!schedules.length && value("None."), note("A snapshot keeps one moment of the bucket. It copies nothing.")],
+    ],
+    actions: [button("Take one", () => takeSnapshot(bucket)), button("Schedule", () => addSchedule(bucket))],
+  };
+}
+
+function snapshotRow(bucket, { label, at, lock }) {
+  const remove = () =>
+    change(bucket, "delete-snapshot", { label }, ["Delete the snapshot ", named(label), "?"], "Delete");
+  return h("li.row", {},
+    h("div.grow", {}, h("p", {}, h("a", { href: folderLink(bucket.folder, label) }, named(label))),
+      h("small", {}, exactDate(at), lock && ` · ${lockText(lock)}`)),
+    bucket.may.admin && button("Delete", remove, "bare"));
+}
+
+function takeSnapshot(bucket) {
+  const label = `snap-${new Date().toISOString().slice(0, 19).replace(/[-:]/g, "").replace("T", "-")}`;
+  dialog("Take a snapshot", field("Name", { name: "label", value: label, required: true, dir: "auto" }), "Take it",
+    (values) => change(bucket, "snapshot", values));
+}
+
+function addSchedule(bucket) {
+  dialog("Take snapshots regularly", [
+    ageField("One every", "every", 86400000, true),
+    field("Keep the last", { type: "number", name: "count", min: 1, value: 30, required: true }),
+  ], "Save", (values) => change(bucket, "schedule", { every: ageOf(values, "every"), count: Number(values.count) }));
+}
+
+function versioning(bucket) {
+  const isOn = bucket.versioning === "enabled", { versions, version_bytes } = bucket.past;
+  const explained = "S3 versions keep each replaced and deleted file until it is erased. They count for the quota.";
+  const verb = isOn ? "Suspend" : "Turn on";
+  const edit = () => dialog(`${verb} versioning?`,
+    value(isOn ? "The versions that are there stay, but no new ones are made."
+      : `${explained} Versioning can be suspended later, but not turned off.`),
+    verb, () => change(bucket, "versioning", { on: !isOn }));
+  return {
+    title: "Versioning", right: bucket.locking ? "" : "manage",
+    content: [
+      value({ off: "Off.", enabled: "On.", suspended: "Suspended. No new versions are made." }[bucket.versioning],
+        bucket.locking && " It stays on, because this bucket allows locks."),
+      note(versions ? `Older versions and delete markers: ${number(versions)}, with ${size(version_bytes)}.`
+        : explained),
+    ],
+    actions: button(verb, edit),
+  };
+}
+
+function locks(bucket) {
+  const { locking } = bucket;
+  const state = !locking ? "Off." : locking.default_ms
+    ? `Each new version is locked in ${locking.mode} mode for ${duration(locking.default_ms)}.`
+    : "Allowed. A version is locked only if its writer asks for that.";
+  return {
+    title: "Lock", right: "manage",
+    content: [value(state), note("A locked version cannot be erased before its date.")],
+    actions: button(locking ? "Change" : "Turn on", () => chooseLock(bucket)),
+  };
+}
+
+function chooseLock(bucket) {
+  const { mode = "governance", default_ms } = bucket.locking ?? {};
+  const radio = (word, ...text) =>
+    option({ type: "radio", name: "mode", value: word, checked: word === mode }, ...text);
+  dialog("Lock new versions", [
+    h("fieldset", {}, h("legend.unseen", {}, "Mode"),
+      radio("governance", "Governance", "Whoever has the right manage can end a lock early."),
+      radio("compliance", "Compliance", "Nobody can end a lock early, not even an admin."),
+      radio("none", "Only on request", "Programs can lock the versions that they write.")),
+    ageField("Lock each for", "length", default_ms || 30 * 86400000),
+  ], "Save", (values) =>
+    change(bucket, "locking", { mode: values.mode, length: ageOf(values, "length") }, "This cannot be undone", "Lock"));
+}
+
+function quota(bucket) {
+  const { usage } = bucket, limit = usage?.quota == null ? "" : size(usage.quota);
+  const used = usage && usage.bytes + bucket.past.version_bytes;
+  const edit = () => dialog("Quota",
+    field("At most, as in 50 GiB; empty for no limit", { name: "quota", value: limit }),
+    "Save", (values) => values.quota === limit || change(bucket, "quota", values));
+  return {
+    title: "Quota", right: "admin",
+    content: !usage ? note("Only those who may list the whole bucket see it.") : !limit ? value("No limit.")
+      : h("div", {}, `${size(used)} of ${limit} used`,
+        meter(used / (usage.quota || 1), used > 0.9 * usage.quota ? "full" : "")),
+    actions: button("Change", edit),
+  };
+}
+
+function expiry(bucket) {
+  const rules = bucket.expiry?.map((rule) => h("p.row", {},
+    h("span", {}, "In ", named(rule.prefix), ` ${expiryText(rule)}`, !rule.enabled && " (switched off)", "."),
+    bucket.may.delete && [
+      button("Change", () => editExpiry(bucket, rule), "bare"),
+      button("Remove", () => change(bucket, "expiry", { prefix: rule.prefix, after: "", versions_after: "" }), "bare"),
+    ]));
+  return {
+    title: "Expiry", right: "delete",
+    content: !rules ? note("Only those who may list the whole bucket see it.")
+      : rules.length ? rules : value("Files stay until someone deletes them."),
+    actions: button("Add a rule", () => editExpiry(bucket)),
+  };
+}
+
+function expiryText({ after_ms, uploads_after_ms, older_after_ms, keep_older, lone_markers }) {
+  return [
+    after_ms && `files are deleted after ${duration(after_ms)}`,
+    uploads_after_ms && `unfinished uploads are aborted after ${duration(uploads_after_ms)}`,
+    older_after_ms && `older versions are erased after ${duration(older_after_ms)}`,
+    keep_older && `the newest ${keep_older} older versions stay`,
+    lone_markers && !older_after_ms && "delete markers go with the last version",
+  ].filter(Boolean).join(", ");
+}
+
+function editExpiry(bucket, rule) {
+  const hasVersions = bucket.versioning !== "off" || rule?.older_after_ms > 0;
+  dialog("Delete old files", [
+    field("In the folder",
+      { name: "prefix", value: rule?.prefix ?? bucket.folder, readonly: !!rule, required: true, dir: "auto" }),
+    ageField("Delete files that are older than", "after", rule?.after_ms ?? 0, !hasVersions),
+    hasVersions && ageField("Erase older versions after", "versions", rule?.older_after_ms ?? 0),
+  ], "Save", (values) => {
+    const prefix = rule?.prefix ?? values.prefix.replace(/\/?$/, "/");
+    const body = { prefix, after: ageOf(values, "after"), versions_after: ageOf(values, "versions") };
+    if (!body.after && !body.versions_after) throw new Error("Enter an age above 0.");
+    return change(bucket, "expiry", body, "Delete old files now?", "Delete them");
+  });
+}
+
+function mirrors(bucket) {
+  const add = () => dialog("Add a mirror", [
+    field("Name", { name: "name", value: "offsite", required: true }),
+    field("User who may run it besides admins (optional)", { name: "user" }),
+    note("Next you get the command that does the copying. It names the target, so no key of the target is kept here."),
+  ], "Add", (values) => change(bucket, "mirror", values));
+  return {
+    title: "Mirror", right: "admin",
+    content: bucket.mirrors.length ? bucket.mirrors.map((mirror) => mirrorLines(bucket, mirror))
+      : [value("None."), note("A mirror keeps a copy at another site: in a second cluster, or at any S3 service.")],
+    actions: button("Add a mirror", add),
+  };
+}
+
+function mirrorLines(bucket, mirror) {
+  const { name, target, problem, refused, held_deletes } = mirror;
+  const act = (text, route, title) => bucket.may.admin &&
+    button(text, () => change(bucket, route, { name }, title, text), "bare");
+  return h("div.stack.tight", {},
+    h("p.row", {}, h("span", {}, named(name), target && [" to ", named(target)]),
+      act("Remove", "remove-mirror", ["Remove the mirror ", named(name), "?"])),
+    h(mirror.state === "behind" ? "p.error" : "p.soft", {}, mirrorState(mirror)),
+    !target && copyable(`dfs mirror run ${name} s3://BUCKET/PREFIX`),
+    problem && h("p.error", {}, "Its last round failed: ", named(problem)),
+    refused > 0 && h("p.error", {}, `The target refuses ${count(refused, "name")}.`),
+    held_deletes > 0 && h("p.row", {},
+      h("span.error", {}, `Most of the bucket is gone, so it holds back ${count(held_deletes, "delete")}.`),
+      act("Delete there too", "confirm-deletes", `Delete ${count(held_deletes, "file")} at the target?`)));
+}
+
+function mirrorState({ target, state, copied_up_to_ms }) {
+  if (!target) return "Nothing is copied yet. Run this on a machine that reaches both sides, and keep it running:";
+  if (state === "current") return "The target has all changes.";
+  const has = copied_up_to_ms ? `The target has the bucket as it was on ${exactDate(copied_up_to_ms)}.`
+    : "The first copy is not complete yet.";
+  return state === "behind" ? `It is behind. ${has} Check that dfs mirror run is running.` : has;
+}

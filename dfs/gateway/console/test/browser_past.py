@@ -1,0 +1,304 @@
+"""Time, deleted folders, ZIPs and the settings of a bucket, in Chromium."""
+
+import re
+import zipfile
+from urllib.error import HTTPError
+from urllib.request import ProxyHandler, build_opener
+
+from playwright.sync_api import expect
+
+from dfs.gateway.console.test.chromium import MARKUP, BrowserCase
+
+SNAPSHOT = "<u>before?&at=#"
+FAMILY = {
+    "family/budget 2026.csv": b"month,spent\njanuary,1200\n",
+    "family/recipes.md": b"# Bread\n",
+    f"family/{MARKUP}": b"<u>first</u>",
+    "family/photos/beach.raw": bytes(range(256)) * 5000,
+    f"family/photos/{MARKUP}/été.txt": b"summer",
+}
+
+
+class FamilyCase(BrowserCase):
+    """A cluster with the bucket ``family``."""
+
+    def open_family(self, servers):
+        self.open_cluster(servers, DFS_TRASH="7d")
+        self.client = self.s3(self.url)
+        self.client.create_bucket(Bucket="family")
+        for name, content in FAMILY.items():
+            self.put(name, content)
+
+    def put(self, name, content, **options):
+        bucket, _, key = name.partition("/")
+        self.client.put_object(Bucket=bucket, Key=key, Body=content, **options)
+
+    def stored(self, bucket="family"):
+        keys = [each["Key"] for each in self.client.list_objects_v2(Bucket=bucket).get("Contents", ())]
+        return {f"{bucket}/{key}": self.client.get_object(Bucket=bucket, Key=key)["Body"].read() for key in keys}
+
+    def visit(self, address):
+        self.page.goto(f"{self.url}/_console/#/{address}")
+
+    def open_file(self, title):
+        self.page.get_by_title(title, exact=True).click()
+
+    def saved(self, name, role="button"):
+        """The download that this button begins."""
+        with self.page.expect_download() as download:
+            self.press(name, role)
+        return download.value
+
+    def unzipped(self, name):
+        with zipfile.ZipFile(self.saved(name).path()) as archive:
+            return {each: archive.read(each) for each in archive.namelist()}
+
+
+class PastTests(FamilyCase):
+    def test_time(self):
+        """A folder is seen, downloaded and restored as it was; deleted folders come back in one step."""
+        self.open_family(3)
+        self.dfs("snapshot", "create", "family", SNAPSHOT)
+        self.put(f"family/{MARKUP}", b"<u>second</u>", Metadata={"by": "<u>anna"}, Tagging="%3Cu%3Eyear=2026")
+        self.put("family/new.txt", b"new")
+        self.client.delete_object(Bucket="family", Key="recipes.md")
+        self.client.delete_object(Bucket="family", Key="photos/beach.raw")
+        self.look_back()
+        self.restore_and_undo()
+        self.versions()
+        self.deleted_bucket()
+        self.as_reader()
+
+    def look_back(self):
+        self.visit("files/family/")
+        self.press("Go back in time")
+        self.sees("dialog", "Just before a deletion")
+        self.look("moments")
+        self.page.get_by_role("link", name=SNAPSHOT).click()
+        self.sees(".past", "Since then: 2 files deleted, 1 replaced and 1 added.")
+        self.page.reload()
+        self.sees(".past", f"in the snapshot {SNAPSHOT}")
+        self.sees("table", "recipes.mddeleted since")
+        self.look("past")
+        self.open_file(MARKUP)
+        self.sees(".pane pre", "<u>first</u>")
+        self.look("past-file")
+        self.press("Close")
+        self.assertTrue(self.unzipped("Download as ZIP") == {"family/": b"", **FAMILY})
+        self.press("photos/", "link")
+        self.sees("table", "beach.raw")
+        self.page.go_back()
+        self.sees("table", "recipes.md")
+
+    def restore_and_undo(self):
+        before = self.stored()
+        self.press("Restore this folder")
+        self.sees("dialog", "photos/beach.rawcomes back")
+        self.page.get_by_label("Also delete the 1 file added since").check()
+        self.look("restore")
+        self.press("Restore")
+        self.sees("#toast", "3 files restored, 1 file deleted")
+        self.assertTrue(self.stored() == FAMILY)
+        self.press("Undo")
+        self.sees("table", "new.txt")
+        self.sees("#toast", "2 files restored, 2 files deleted")
+        self.assertTrue(self.stored() == before)
+
+        self.press("Go back in time")
+        self.answer("Any time", "2999-01-01T00:00", "Show")
+        self.sees("dialog", "lies in the future")
+        self.answer("Any time", "2020-01-01T00:00", "Show")
+        self.sees(".past", "may no longer be there")
+        self.sees("main", "Nothing of that time is kept here.")
+        self.look("too-early")
+        self.press("Back to now", "link")
+
+    def versions(self):
+        self.open_file(MARKUP)
+        self.sees(".pane dl", "by: <u>anna")
+        self.sees(".pane dl", "<u>year: 2026")
+        self.sees(".versions", "current")
+        self.look("versions")
+        self.assertEqual(self.saved("Download", "link").path().read_bytes(), b"<u>first</u>")
+        self.press("Restore")
+        self.sees("dialog", "1 file replaced")
+        self.press("Restore")
+        self.sees(".pane pre", "<u>first</u>")
+
+    def deleted_bucket(self):
+        self.put("family/one.txt", b"1")
+        before = self.stored()
+        self.press("Deleted", "link")
+        self.page.get_by_label("Find a name").fill("RECIPES")
+        expect(self.page.locator("tbody")).not_to_contain_text("beach")
+        self.page.get_by_label("Find a name").fill("")
+        self.sees("tbody", "beach")
+        self.look("deleted-files")
+        for name in ("family/recipes.md", "family/photos/beach.raw"):
+            self.page.get_by_label(f"Choose {name}").first.check()
+        self.press("Restore all chosen")
+        self.sees("#toast", "2 files restored")
+        before = FAMILY | before
+        self.assertTrue(self.stored() == before)
+
+        self.dfs("rm", "-r", "family/")
+        self.page.reload()
+        self.sees("tbody", "7 files")
+        self.look("deleted-bucket")
+        self.press("Restore")
+        self.sees("#toast", "7 files restored")
+        self.assertTrue(self.stored() == before)
+
+    def as_reader(self):
+        self.client.delete_object(Bucket="family", Key="recipes.md")
+        self.sign_in_as("anna", "family/:read,list")
+        self.page.get_by_role("row", name="recipes.md").first.get_by_role("link").click()
+        self.sees("table", "recipes.mddeleted since")
+        self.press("Choose recipes.md", "checkbox")
+        self.press("Choose photos/", "checkbox")
+        chosen = {name.removeprefix("family/"): FAMILY[name] for name in FAMILY if re.search("photos|recipes", name)}
+        self.assertTrue(self.unzipped("Download") == chosen)
+        self.press("Restore")
+        self.sees("dialog", "You may not write here. Ask an admin")
+        self.look("restore-refused")
+        self.press("Done")
+
+
+class SettingsTests(FamilyCase):
+    def test_settings(self):
+        """Each setting is changed on the page and seen by the commands; a user without the rights only sees them."""
+        self.open_family(6)
+        self.make_public()
+        self.press("Bucket settings", "link")
+        self.sees("h1", "Files / family / Settings")
+        self.look("settings-new")
+        self.redundancy()
+        self.history()
+        self.protection()
+        self.look("settings")
+        self.shards()
+        self.as_reader()
+
+    def press_in(self, section, name):
+        self.page.get_by_role("region", name=section).get_by_role("button", name=name, exact=True).click()
+
+    def says(self, section, text):
+        expect(self.page.get_by_role("region", name=section)).to_contain_text(text)
+
+    def fetch(self, address):
+        try:
+            with build_opener(ProxyHandler({})).open(address) as response:
+                return response.read()
+        except HTTPError as error:
+            error.close()
+            return error.code
+
+    def make_public(self):
+        self.visit("files/family/photos/")
+        self.press(f"{MARKUP}/", "link")
+        self.sees("table", "été.txt")
+        self.press("Make public")
+        self.sees("dialog", "Download files")
+        self.press("Make public")
+        self.sees("dialog", "cannot be made public")
+        self.page.get_by_role("textbox").fill("family/photos")
+        self.press("Make public")
+        self.sees("dialog", "family/photos/ is public")
+        self.look("made-public")
+        self.press("Done")
+        self.open_file("été.txt")
+        address = self.page.inner_text(".pane code")
+        self.assertEqual(self.fetch(address), b"summer")
+        self.look("public-file")
+        self.press("Make private")
+        self.sees("#toast", "private again")
+        self.assertEqual(self.fetch(address), 403)
+        self.press("family", "link")
+        self.press("Choose photos/", "checkbox")
+        self.press("Make public")
+        self.look("make-public")
+        self.press("Make public")
+        self.press("Done")
+        self.sees("table", "photos/public")
+        self.page.keyboard.press("Escape")
+        self.look("partly-public")
+
+    def redundancy(self):
+        self.press_in("Redundancy", "Change")
+        self.page.get_by_label("1 copy").check()
+        self.look("schemes")
+        self.press("Save")
+        self.sees("dialog", "With 1 copy they survive no lost disk.")
+        self.look("lower")
+        self.press("Cancel")
+        self.assertIsNone(self.document("redundancy", "family")["folders"][0]["scheme"])
+        self.page.get_by_label("Erasure code 4+2").check()
+        self.press("Save")
+        self.says("Redundancy", "Erasure code 4+2Survives the loss of 2 disks")
+        self.says("Redundancy", "1.5× the space")
+
+    def history(self):
+        self.press_in("History", "Change")
+        self.page.get_by_role("spinbutton").fill("30")
+        self.look("window")
+        self.press("Save")
+        self.says("History", "Every change is kept for 30 days.")
+        self.press_in("Snapshots", "Take one")
+        self.answer("Name", SNAPSHOT, "Take it")
+        self.says("Snapshots", SNAPSHOT)
+        self.press_in("Snapshots", "Schedule")
+        self.press("Save")
+        self.says("Snapshots", "One every day; the last 30 are kept.")
+        shown = self.document("history", "show", "family")
+        self.assertEqual((shown["keep_seconds"], len(shown["schedules"])), (30 * 86400, 1))
+
+    def protection(self):
+        self.press_in("Versioning", "Turn on")
+        self.press("Turn on")
+        self.says("Versioning", "On.")
+        self.press_in("Lock", "Turn on")
+        self.look("lock")
+        self.press("Save")
+        self.sees("dialog", "for good")
+        self.press("Lock")
+        self.says("Lock", "in governance mode for 30 days")
+        self.press_in("Quota", "Change")
+        self.answer("At most", "lots", "Save")
+        self.sees("dialog", "is not a size")
+        self.answer("At most", "10 MiB", "Save")
+        self.says("Quota", "of 10.0\xa0MiB used")
+        self.press_in("Expiry", "Add a rule")
+        self.page.get_by_label("In the folder").fill("family/<u>logs")
+        self.page.get_by_role("spinbutton").first.fill("14")
+        self.look("expiry")
+        self.press("Save")
+        self.says("Expiry", "In family/<u>logs/ files are deleted after 14 days.")
+        self.assertEqual(self.document("expire", "family")["after_ms"], 14 * 86_400_000)
+        self.press_in("Mirror", "Add a mirror")
+        self.press("Add")
+        self.says("Mirror", "dfs mirror run offsite")
+
+    def shards(self):
+        self.put("family/photos/beach.raw", FAMILY["family/photos/beach.raw"])
+        self.dfs("redundancy", "--wait")
+        self.visit("files/family/photos/")
+        self.open_file("beach.raw")
+        self.sees(".pane dl", "6 of 6 (4+2), on 6 serversSurvives the loss of 2 disks.")
+        self.sees(".pane dl", "governance until")
+        self.look("shards")
+        self.kill("chunk-2")
+        self.until(lambda: "dead" in self.dfs("node", "list"), "a dead disk")
+        self.open_file("beach.raw")
+        self.sees(".pane dl", "5 of 6 (4+2), on 5 serversSurvives the loss of 1 more disk.")
+        self.look("shards-dead")
+        self.press("Close")
+        self.press("Bucket settings", "link")
+        self.says("Redundancy", "only 5 are in service")
+        self.look("settings-dead")
+
+    def as_reader(self):
+        self.sign_in_as("anna", "family/:read,list")
+        self.says("Redundancy", "Erasure code 4+2")
+        self.says("Public access", "Ask an admin to change this, or for the right manage.")
+        self.assertEqual(self.page.locator("main button").all_inner_texts(), ["Copy"])
+        self.look("settings-reader")

@@ -1,0 +1,268 @@
+"""The console's calls for the past, ZIPs and settings, on a simulated cluster: their rights, limits and bad input."""
+
+import io
+import json
+import zipfile
+from http.client import IncompleteRead
+from urllib.parse import urlencode
+
+from attrs import evolve
+from twisted.trial.unittest import SynchronousTestCase
+
+from dfs.gateway.console import archive, past
+from dfs.gateway.console.routes import API, CALLS
+from dfs.gateway.test.simulated import GatewayCase
+from dfs.protocol.messages import FileInfo, Right, Rule
+
+BOX = {"folder": "box/"}
+
+
+class ConsoleCase(GatewayCase):
+    def setUp(self):
+        super().setUp()
+        self.admin = self.console(self.keys)
+
+    def call(self, route, status=200, by=None, **arguments):
+        """The document of the answer, or its sentence."""
+        console = by or self.admin
+        if route.startswith("GET"):
+            query = {key: json.dumps(value) if key == "names" else value for key, value in arguments.items()}
+            answer = console(f"{route}?{urlencode(query)}")
+        else:
+            answer = console(route, arguments)
+        self.assertEqual(answer.status, status, f"{route}: {answer.content[:300]}")
+        return json.loads(answer.content) if answer.getheader("Content-Type") == "application/json" else answer.content
+
+    def store(self, *names, content=None):
+        for name in names:
+            self.cluster.run(self.fs.upload(name.encode() if content is None else content, name, replace=True))
+
+    def delete(self, *names):
+        for name in names:
+            self.cluster.run(self.fs.delete(name))
+
+    def wait(self, seconds):
+        self.cluster.world.clock.advance(seconds)
+
+    def contents(self, prefix="box/"):
+        async def read():
+            return {info.name: await self.fs.read(info.name) async for info in self.fs.list(prefix) if info.size}
+
+        return self.cluster.run(read())
+
+    def moment(self):
+        return self.call("GET moment", **BOX, when="now")["token"]
+
+    def user_with(self, rights, prefix="box/"):
+        return self.console(self.user(f"user{rights}", Rule(prefix, rights)))
+
+
+class PastTests(ConsoleCase):
+    def test_restore(self):
+        """A restore changes only what its preview showed, needs the right to write, and can be taken back."""
+        self.store("box/a", "box/ab", "box/c")
+        request = {**BOX, "names": [""], "moment": self.moment()}
+        self.store("box/a", "box/ab", "box/c", "box/new", content=b"2")
+        one = self.call("POST compare", **request | {"names": ["a"]})
+        self.assertEqual(one["first"], [{"name": "box/a", "kind": "replaced"}])
+        reader = self.user_with(Right.READ | Right.LIST)
+        preview = self.call("POST compare", by=reader, **request)
+        self.assertEqual((preview["files"], preview["may_restore"]), ({"replaced": 3, "added": 1}, False))
+        request |= {"seen": preview["seen"], "delete": True}
+        refused = self.call("POST undo", by=reader, **request)
+        self.assertEqual((refused["restored"], refused["failed"], refused["spared"]), (0, 3, True))
+
+        self.store("box/c", "box/later", content=b"3")
+        before = self.contents()
+        done = self.call("POST undo", **request)
+        self.assertEqual((done["restored"], done["deleted"], done["failures"][0]["name"]), (2, 0, "box/c"))
+        self.assertEqual(self.contents(), before | {"box/a": b"box/a", "box/ab": b"box/ab"})
+        self.call("POST undo", **request | done["back"])
+        self.assertEqual(self.contents(), before)
+        self.patch(past, "MAX_CHANGES", 2)
+        self.assertIn(b"dfs undo", self.call("POST compare", 400, **request))
+
+    def test_incomplete(self):
+        """A moment of which a file has ended says so, and a token that claims otherwise deletes nothing."""
+        self.store("box/a")
+        token, when = self.moment(), self.call("GET moment", **BOX, when="now")["at"]
+        self.store("box/a", content=b"2")
+        self.cluster.run(self.fs.history.drop("box/"))
+        self.assertGreater(self.call("GET timeline", **BOX)["complete_from"], when)
+        self.assertFalse(self.call("GET moment", **BOX, when="1d")["complete"])
+        for claimed in (token, f"{token}~"):
+            answer = self.admin(
+                "POST undo", {**BOX, "names": [""], "moment": claimed, "seen": self.moment(), "delete": True}
+            )
+            self.assertIn(answer.status, (400, 410))
+        self.assertEqual(self.contents(), {"box/a": b"2"})
+
+    def test_deleted_folder(self):
+        """A deleted folder is one row, and comes back with its last files but without those deleted long before."""
+        self.store("top/old", "top/a/1", "top/a/2", "top/b", "box/kept")
+        self.delete("top/old")
+        self.wait(40)
+        self.store("top/b", "box/kept", content=b"2")
+        before = self.contents("top/")
+        self.delete(*before)
+        rows = self.call("GET deleted", search="")["entries"]
+        self.assertEqual(
+            [(row["name"], row.get("files")) for row in rows], [("top/", 3), ("box/kept", None), ("top/", 1)]
+        )
+        self.assertIn("replaced_by", rows[1])
+        self.assertEqual([row["name"] for row in self.call("GET deleted", search="A/")["entries"]], ["top/a/"])
+        stranger, span = self.user_with(Right.ALL), {"folder": "top/", "first": rows[0]["first"], "last": rows[0]["at"]}
+        self.assertEqual(
+            [row["name"] for row in self.call("GET deleted", by=stranger, search="")["entries"]], ["box/kept"]
+        )
+        self.assertNotEqual(stranger("POST restore-folder", span).status, 200)
+        self.assertEqual(self.call("POST restore-folder", **span)["restored"], 3)
+        self.assertEqual(self.contents("top/"), before)
+
+    def test_deleted_versions(self):
+        """What is deleted in a bucket with versions is listed and restored too, although it is not in the trash."""
+        self.call("POST versioning", **BOX, on=True)
+        self.store("box/a/1", "box/a/2", "box/b")
+        before = self.contents()
+        self.delete(*before)
+        file, folder = self.call("GET deleted", search="")["entries"]
+        self.assertEqual([each["size"] for each in self.call("GET versions", name="box/b")["versions"]], [None, 5])
+        writer = self.user_with(Right.WRITE | Right.LIST)
+        self.call("POST restore", by=writer, files=[file])
+        self.call("POST restore-folder", by=writer, folder=folder["name"], first=folder["first"], last=folder["at"])
+        self.assertEqual(self.contents(), before)
+
+
+class ArchiveTests(ConsoleCase):
+    def unzipped(self, **request):
+        with zipfile.ZipFile(io.BytesIO(self.call("GET zip", **request))) as opened:
+            return {name: opened.read(name) for name in opened.namelist()}
+
+    def test_names(self):
+        """Every file arrives, also from the past, under a name that stays in its folder; rights are checked first."""
+        names = {"../up": "_/up", "/root": "_/root", "a": "a (2)", "a/é": "a/é", "C:\\x": "C__x", "C__x": "C__x (2)"}
+        self.store(*(f"box/{name}" for name in names), "box/full/")
+        self.store("box/empty/", content=b"")
+        wanted = {path: f"box/{name}".encode() for name, path in names.items()} | {
+            "empty/": b"",
+            "full/_": b"box/full/",
+        }
+        token = self.moment()
+        self.assertEqual(self.unzipped(**BOX, names=[""]), wanted)
+        self.delete("box/a/é")
+        self.assertEqual(self.unzipped(**BOX, names=["a/"], moment=token), {"a/é": wanted["a/é"]})
+        self.call("GET zip", 404, **BOX, names=["a/"])
+        self.assertIn(b"may not read", self.call("GET zip", 403, self.user_with(Right.LIST), **BOX, names=[""]))
+        self.patch(archive, "MAX_INDEX", 2 * archive.ENTRY)
+        self.assertIn(b"too many", self.call("GET zip-size", 400, **BOX, names=[""]))
+
+    def test_slow_reader_and_failure(self):
+        """The gateway reads no faster than the client, and a file that ends meanwhile cuts the archive."""
+        self.store("box/a", content=bytes(300_000))
+        self.store(*(f"box/b{number:02}" for number in range(archive.AHEAD)))
+        login = self.ask(
+            "POST",
+            API + "login",
+            json.dumps(dict(zip(("key", "secret"), self.keys, strict=True))).encode(),
+            {"X-Dfs-Token": "x"},
+        )
+        query = urlencode({**BOX, "names": '[""]'})
+        socket = self.begin("GET", f"{API}zip?{query}", headers={"Cookie": login.getheader("Set-Cookie")}, room=1000)
+        self.wait(3)
+        self.assertTrue(socket.connected)
+        self.delete(f"box/b{archive.AHEAD - 1}")
+        self.cluster.run(self.fs.history.drop("box/"))
+        socket.room = 1 << 30
+        socket.protocol.resumeProducing()
+        self.assertRaises(IncompleteRead, self.answer, socket)
+        self.assertGreater(len(socket.value()), 300_000)
+        self.assertFalse(zipfile.is_zipfile(io.BytesIO(socket.value())))
+        pool = self.gateway.services.http.memory.users
+        self.assertEqual(pool.free, pool.size)
+
+
+class HeaderTests(SynchronousTestCase):
+    def test_zip64(self):
+        """A file of 4 GiB gets a ZIP64 header, and a time that a ZIP cannot hold is no error."""
+        info = FileInfo("a", 1, 1, bytes(32), 1, 1, 1, 0)
+        for size, version in ((1, 20), (4 << 30, zipfile.ZIP64_VERSION)):
+            out = io.BytesIO()
+            with zipfile.ZipFile(out, "w") as opened, opened.open(archive.header_of("a", evolve(info, size=size)), "w"):
+                self.assertEqual(out.getvalue()[4], version)
+
+
+CHANGES = {
+    "redundancy": {"scheme": "1"},
+    "window": {"keep": "30d"},
+    "snapshot": {"label": "first"},
+    "delete-snapshot": {"label": "first"},
+    "schedule": {"every": "1d", "count": 3},
+    "versioning": {"on": True},
+    "locking": {"mode": "compliance", "length": "1d"},
+    "expiry": {"prefix": "box/", "after": "1s", "versions_after": ""},
+    "mirror": {"name": "offsite", "user": ""},
+    "remove-mirror": {"name": "offsite"},
+    "public": {"prefix": "box/up/", "rights": "read,write"},
+}
+
+
+class SettingsTests(ConsoleCase):
+    def shown(self, by=None):
+        return self.call("GET settings", by=by, **BOX) | {"complete_from": None}
+
+    def test_rights_and_questions(self):
+        """A reader changes nothing.  What lowers safety or cannot be undone is made only after a question."""
+        self.store("box/old")
+        self.wait(2)
+        reader, before = self.user_with(Right.READ | Right.LIST), self.shown()
+        for route, change in CHANGES.items():
+            self.call(f"POST {route}", 403, reader, **BOX, **change, confirmed=True)
+        asking = ("redundancy", "delete-snapshot", "locking", "expiry", "remove-mirror", "public")
+        for route in asking:
+            self.assertIn("ask", self.call(f"POST {route}", **BOX, **CHANGES[route]))
+        self.assertEqual(self.shown(), before)
+        for route, change in CHANGES.items():
+            self.assertEqual(self.call(f"POST {route}", **BOX, **change, confirmed=route in asking), {})
+        self.assertIn("ask", self.call("POST window", **BOX, keep=""))
+        seen = self.shown(reader)
+        self.assertEqual(seen["may"], {"admin": False, "manage": False, "delete": False})
+        self.assertEqual((seen["redundancy"]["scheme"]["word"], seen["window_ms"]), ("1", 30 * 86_400_000))
+        self.assertEqual(seen["locking"], {"mode": "compliance", "default_ms": 86_400_000})
+        self.assertIsNone(self.shown(self.user_with(Right.ALL, "box/up/"))["usage"])
+        self.call("GET settings", 403, self.user_with(Right.READ, "other/"), **BOX)
+
+    def test_bad_input(self):
+        """Each is refused with a sentence, and nothing changes."""
+        before, moment = self.shown(), {"names": [""], "moment": "1"}
+        for route, change in (
+            ("POST redundancy", {"scheme": "12+4"}),
+            ("POST redundancy", {"scheme": "many"}),
+            ("POST window", {"keep": "30"}),
+            ("POST window", {"keep": "9" * 18 + "w"}),
+            ("POST window", {"folder": "box/deep/", "keep": "1d"}),
+            ("POST snapshot", {"label": "10m"}),
+            ("POST snapshot", {"label": "x" * 256}),
+            ("POST schedule", {"every": "1d", "count": 1001}),
+            ("POST locking", {"mode": "strict", "length": "1d"}),
+            ("POST locking", {"mode": "compliance", "length": "4000d"}),
+            ("POST expiry", {"prefix": "other/", "after": "1d", "versions_after": ""}),
+            ("POST expiry", {"prefix": "box/", "after": "9" * 18 + "w", "versions_after": ""}),
+            ("POST expiry", {"prefix": "box/" + "x" * 5000, "after": "1d", "versions_after": ""}),
+            ("POST public", {"prefix": "box/", "rights": "manage"}),
+            ("POST mirror", {"name": "a; b", "user": ""}),
+            ("POST public", {"prefix": "box", "rights": "read"}),
+            ("POST compare", moment | {"moment": "soon"}),
+            ("POST compare", moment | {"names": [1]}),
+            ("POST compare", moment | {"folder": "x" * 5000 + "/"}),
+            ("GET zip", {"names": {}}),
+            ("GET zip", {"names": ["\ud800"]}),
+            ("GET moment", {"when": "2999-01-01"}),
+            ("GET moment", {"when": "no such snapshot"}),
+            ("GET timeline", {"folder": "x" * 5000 + "/"}),
+            ("GET settings", {"folder": "x" * 5000 + "/"}),
+        ):
+            self.assertRegex(self.call(route, 400, **BOX | change, confirmed=True), rb"\.\n$")
+        for route in CALLS:
+            if route.startswith("POST"):
+                self.call(route, 400, name=1)
+        self.assertEqual(self.shown(), before)
