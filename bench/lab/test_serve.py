@@ -202,9 +202,9 @@ class StoryTests(ServeCase):
         disks = [self.disk(f"disk{number}") for number in range(1, 5)]
         self.dir = str(disks[3].path)
         served = self.serving(self.start(["--processes", "2", *(str(disk.path) for disk in disks)], self.on(1)))
-        storage, traffic = served.pid_of("storage-1"), Traffic(self.s3(f"http://{address(1)}:9000"), pause=0.5)
+        storage, traffic = served.pid_of("storage"), Traffic(self.s3(f"http://{address(1)}:9000"), pause=0.5)
         self.addCleanup(traffic.stop)
         disks[0].shut_down()
         self.until(disks[0].unmount_if_free, "an ordinary umount", 120)
-        self.assertEqual(served.pid_of("storage-1"), storage)
+        self.assertEqual(served.pid_of("storage"), storage)
         self.verify(traffic, 1)

@@ -33,7 +33,7 @@ from __future__ import annotations
 
 import ctypes
 from collections.abc import Generator, Iterator
-from contextlib import closing, contextmanager
+from contextlib import closing, contextmanager, suppress
 from errno import EIO
 from itertools import islice
 from struct import Struct
@@ -124,8 +124,18 @@ class BerkeleyStore:
                 self._count = self._load_count()
                 self._settle()  # what recovery shows is what the caller builds on
             except BaseException:
+                self._abandon()
                 self._witness.close()
                 raise
+
+    def _abandon(self) -> None:
+        """Close the engine's files without a write, so that a process that goes on does not keep the disk mounted.
+
+        An environment that is told to panic does nothing else when it is closed, and raises DBRunRecoveryError.
+        """
+        with suppress(bdb.DBError):
+            self._environment.set_flags(bdb.DB_PANIC_ENVIRONMENT, True)
+            self._environment.close()
 
     def _settle(self) -> None:
         """Make durable what a killed process left in the page cache.  Recovery takes the log that it reads for
@@ -268,6 +278,8 @@ class BerkeleyStore:
                     self._environment.close()
                 let_go(self)
         finally:
+            if self._guard.failure is not None:
+                self._abandon()
             self._guard.is_closed = True
             self._witness.close()
 

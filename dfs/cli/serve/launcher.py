@@ -10,14 +10,13 @@ from __future__ import annotations
 import ctypes
 import gc
 import json
-import math
 import os
 import select
 import signal
 import socket
 import sys
 import traceback
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from importlib import import_module
 from typing import Any, NoReturn
@@ -40,15 +39,21 @@ def default_processes() -> int:
     return max(2, len(os.sched_getaffinity(0)) // 2)
 
 
-def choose_host(plugin: str, processes: int, hosts: Mapping[str, Sequence[str]]) -> str:
-    """The name of the shared host for a further server.
+def hosts_for(plugin: str, processes: int, disks: int) -> list[str]:
+    """The names of the hosts that the servers of a kind share.
 
-    :param hosts: the plugins that each host runs now.
+    The gateway is the first to get its own host, and the members are next. Servers of one kind stay together for as
+    long as possible, because code that has just run for one of them is still in the processor's cache.
     """
-    if plugin == "dfs-s3" and processes > 1:
-        return "gateway"
-    names = [f"storage-{number}" for number in range(1, max(2, processes))]
-    return min(names, key=lambda name: (len(hosts.get(name, ())), list(hosts.get(name, ())).count(plugin)))
+    if processes == 1:
+        return ["servers"]
+    if plugin not in ("dfs-meta", "dfs-chunk"):
+        return ["gateway"]
+    if processes == 2:
+        return ["storage"]
+    for_members = max(1, processes - 1 - disks)
+    kind, count = ("metadata", for_members) if plugin == "dfs-meta" else ("disks", processes - 1 - for_members)
+    return [f"{kind}-{number}" for number in range(1, count + 1)]
 
 
 @define
@@ -60,7 +65,6 @@ class Start:
 
     number: int
     name: str
-    plugin: str
     host: str
     is_stopping: bool = False
     has_ended: bool = False
@@ -90,8 +94,7 @@ class Launcher:
         gc.collect()
         gc.freeze()  # a collection would write to every shared page
         self._socket, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)
-        self._processes = processes
-        self._sharing = math.ceil((disks + min(disks, VOTERS)) / max(1, processes - 1)) + (processes == 1)
+        self._processes, self._disks = processes, disks
         self._links: dict[str, _Link] = {}
         self._failed: set[str] = set()
         self._count = 0
@@ -114,13 +117,12 @@ class Launcher:
 
         :param requires: a path that must exist, or the server does not start.
         """
-        hosts = {host: [each.plugin for each in link.starts.values()] for host, link in self._links.items()}
-        host = choose_host(plugin, self._processes, hosts)
-        host = name if name in self._failed else host
+        hosts = [name] if name in self._failed else hosts_for(plugin, self._processes, self._disks)
+        host = min(hosts, key=lambda host: len(self._links[host].starts) if host in self._links else 0)
         link = self._links.get(host) or self._fork(host)
         self._count += 1
-        start = link.starts[self._count] = Start(self._count, name, plugin, host)
-        sharing = 1 if host == name else self._sharing
+        start = link.starts[self._count] = Start(self._count, name, host)
+        sharing = 1 if host == name else 1 + (self._disks + VOTERS) // len(hosts)  # servers, for its descriptors
         self._order(
             link, start=start.number, name=name, plugin=plugin, arguments=arguments, requires=requires, sharing=sharing
         )

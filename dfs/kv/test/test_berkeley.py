@@ -40,6 +40,9 @@ except StoreError:
     print("failed")
 store.close()
 del store
+for name in os.listdir("/proc/self/fd"):
+    if sys.argv[1] in os.path.realpath(f"/proc/self/fd/{name}"):
+        print("a file is still open")
 sys.stdout.flush()
 if sys.argv[2] == "at once":
     os._exit(0)  # as a daemon ends that cannot go on
@@ -165,6 +168,7 @@ class BerkeleyStoreTests(StoreContract, SynchronousTestCase):
     def test_failed_write_of_the_log(self) -> None:
         """A log that could not be written (a full disk) costs nothing that was synced: closing the failed environment
         writes no page whose log records are missing, however the process ends, so the next start recovers (S21, S31).
+        It leaves no file open.
         """
         for ending in ("at once", "in the ordinary way"):
             words = [sys.executable, "-c", FAILING, self.base, ending]

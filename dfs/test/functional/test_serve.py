@@ -189,19 +189,19 @@ class MoreTests(TrafficCase):
         served = self.serve(1, disks, "--processes", "2", "--verbose")
         self.assertEqual(sorted(served.family().values())[:2], ["dfs launcher", "gateway"])
         self.assertEqual(len(served.family()), 4)
-        storage, traffic = served.pid_of("storage-1"), self.traffic(1)
+        storage, traffic = served.pid_of("storage"), self.traffic(1)
         for name in ("chunks", "metadata"):
             os.rename(f"{one}/{name}", f"{one}/{name}-old")
             shutil.copytree(f"{one}/{name}-old", f"{one}/{name}")
         self.until(lambda: {"m1-1", "m1-1.m1"} <= set(served.family().values()), "their own processes")
-        self.assertEqual([path for path in served.open_files("storage-1") if path.startswith(one)], [])
-        self.assertEqual(served.pid_of("storage-1"), storage)
+        self.assertEqual([path for path in served.open_files("storage") if path.startswith(one)], [])
+        self.assertEqual(served.pid_of("storage"), storage)
         self.assertEqual(set(re.findall(r"(\S+) is started again", served.errors)), {"m1-1", "m1-1.m1"})
         self.assertEqual(re.findall(r"(\S+): m1-2 holds", served.errors), ["m1-2"])
         self.assert_whole(traffic, 1)
 
         for number in (signal.SIGKILL, signal.SIGSTOP):
-            os.kill(served.pid_of("storage-1"), number)
+            os.kill(served.pid_of("storage"), number)
             if number == signal.SIGKILL:
                 self.until(lambda: "m1-4 is started again: it was killed" in served.errors, "the restart")
                 self.until(lambda: len(self.seats()) == 3, "three members")
@@ -221,7 +221,7 @@ class MoreTests(TrafficCase):
         self.until(lambda: len(self.seats()) == 3, "three members")
         self.dfs("put", "-", "a", data=b"while a disk hangs")
         self.assertEqual(len(served.family()), 3)
-        self.assertIn(f"{four}/chunks/lock", served.open_files("storage-1"))
+        self.assertIn(f"{four}/chunks/lock", served.open_files("servers"))
         self.assertEqual(served.stop(), 0)
 
     def test_container(self):
