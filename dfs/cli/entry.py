@@ -3,9 +3,12 @@
 from __future__ import annotations
 
 import gc
+import http
 import json
 import os
 import sys
+from importlib import import_module
+from types import ModuleType
 
 INTERRUPTED = 130
 
@@ -15,6 +18,7 @@ def main() -> int:
     try:
         open_missing_streams()
         gc.disable()  # imports make many objects and no garbage; dfs.cli.main turns the collector on again
+        avoid_imports()
         from dfs.cli.main import main as command
 
         code = command()
@@ -25,6 +29,39 @@ def main() -> int:
         error = {"error": {"code": INTERRUPTED, "message": "interrupted", "hint": ""}}
         print(json.dumps(error) if "--json" in sys.argv else "dfs: interrupted", file=sys.stderr)
         return INTERRUPTED
+
+
+def avoid_imports() -> None:
+    """Two libraries import much that no command uses, which would take a seventh of its time.
+
+    Twisted imports http.cookiejar only to give it another name.  crc32c searches the installed packages for its own
+    version number.
+    """
+    if "http.cookiejar" not in sys.modules:
+        vars(http)["cookiejar"] = _stand_in("http.cookiejar")
+    if "importlib.metadata" not in sys.modules:
+        sys.modules["importlib.metadata"] = stand_in = _stand_in("importlib.metadata")
+        vars(stand_in)["version"] = lambda package: "unknown"
+        try:
+            import_module("crc32c")
+        finally:
+            if sys.modules.get("importlib.metadata") is stand_in:
+                del sys.modules["importlib.metadata"]
+
+
+def _stand_in(name: str) -> ModuleType:
+    """A module that imports the real one when it is asked for anything that it lacks."""
+    module = ModuleType(name)
+
+    def get(attribute: str) -> object:
+        if attribute.startswith("__"):
+            raise AttributeError(attribute)
+        if sys.modules.get(name) is module:
+            del sys.modules[name]
+        return getattr(import_module(name), attribute)
+
+    vars(module)["__getattr__"] = get
+    return module
 
 
 def open_missing_streams() -> None:

@@ -33,8 +33,6 @@ from collections.abc import Callable, Iterator
 from functools import cache, cached_property
 from typing import Any, Generic, NoReturn, TypeVar
 
-from attrs import frozen
-
 from dfs.codec.fields import (
     Absent,
     Bits,
@@ -51,6 +49,7 @@ from dfs.codec.fields import (
     Text,
     layout_of,
 )
+from dfs.codec.record import record
 
 T = TypeVar("T")
 
@@ -189,7 +188,7 @@ def _members(members: type[enum.IntEnum]) -> _Members:
 # ---- writing source --------------------------------------------------------------------------------
 
 
-@frozen
+@record
 class _Late:
     """An object with fields that later versions added: its local name, whether there is just one, and the line that
     puts it into the list of those of its level."""

@@ -17,7 +17,6 @@ import ctypes
 import hashlib
 from collections.abc import Callable, Mapping, Sequence
 from functools import cache, lru_cache, reduce
-from importlib.metadata import PackageNotFoundError, distribution
 
 Bytes = bytes | bytearray | memoryview
 Matrix = Sequence[Sequence[int]]
@@ -102,6 +101,8 @@ def _isal(library: ctypes.CDLL) -> Multiply:
 @cache
 def fastest() -> Multiply:
     """ISA-L if it is installed and gives the same bytes as :func:`portable`, and else that."""
+    from importlib.metadata import PackageNotFoundError, distribution  # here, because it delays every command
+
     matrix = [_row(5, position) for position in range(5, 9)]
     samples = [[bytes((7 * at + 31 * j) % 256 for at in range(length)) for j in range(5)] for length in (1, 333)]
     try:

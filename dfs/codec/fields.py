@@ -46,50 +46,52 @@ from types import NoneType, UnionType
 from typing import Annotated, Any, Union, get_args, get_origin
 
 import attrs
-from attrs import evolve, frozen
+from attrs import evolve
+
+from dfs.codec.record import record
 
 
-@frozen
+@record
 class Number:
     """An unsigned integer; ``code`` is its letter in ``struct``."""
 
     code: str
 
 
-@frozen
+@record
 class Raw:
     """Exactly ``length`` bytes."""
 
     length: int
 
 
-@frozen
+@record
 class Text:
     """A str of at most ``limit`` bytes of UTF-8."""
 
     limit: int
 
 
-@frozen
+@record
 class Blob:
     """At most ``limit`` bytes."""
 
     limit: int
 
 
-@frozen
+@record
 class AtMost:
     """The largest number of items of a tuple."""
 
     limit: int
 
 
-@frozen
+@record
 class _Bit:
     """Marks a flag that shares its byte with its neighbours."""
 
 
-@frozen
+@record
 class Since:
     """Marks a field that a later version added, by a number that only rises."""
 
@@ -108,12 +110,12 @@ Bytes32 = Annotated[bytes, Raw(32)]
 # ---- what follows from the annotations ------------------------------------------------------------
 
 
-@frozen
+@record
 class Flag:
     """0 or 1."""
 
 
-@frozen
+@record
 class Bits:
     """Flag number ``place`` of the ``count`` that share a byte."""
 
@@ -121,21 +123,21 @@ class Bits:
     count: int
 
 
-@frozen
+@record
 class Choice:
     """A member of an enum."""
 
     members: type[enum.IntEnum]
 
 
-@frozen
+@record
 class Maybe:
     """None, or a value of ``kind``."""
 
     kind: Any
 
 
-@frozen
+@record
 class Items:
     """A tuple of at most ``limit`` values of ``kind``."""
 
@@ -143,14 +145,14 @@ class Items:
     limit: int
 
 
-@frozen
+@record
 class Absent:
     """Not written: the field always has this value where the class is read."""
 
     value: Any
 
 
-@frozen
+@record
 class Field:
     """One field of a layout.  ``since`` is 0 for what was there from the beginning."""
 
@@ -160,7 +162,7 @@ class Field:
     default: Any
 
 
-@frozen
+@record
 class Layout:
     """The fields of ``cls`` in the order of their bytes."""
 

@@ -1,16 +1,20 @@
 """Values of which there are many: ``@record`` in place of attrs' ``@frozen``.
 
 They are frozen for type checkers, which see attrs' own decorator, but not at run time: that guard makes ``__init__``
-several times slower, and took a tenth of the CPU time of a small file.  Their other methods are not compiled for each
-class, which took a tenth of the time in which a command starts.
+several times slower, and took a tenth of the CPU time of a small file.
+
+A command imports some hundred of these classes and uses a dozen.  So attrs sees a class only when it is first used, and
+the methods other than ``__init__`` are not compiled for each class.  A record has only annotated fields, and its methods
+cannot use ``super()``.
 """
 
 from __future__ import annotations
 
 from operator import attrgetter
+from threading import RLock
 from typing import TYPE_CHECKING, Any
 
-from attrs import define, fields, setters
+from attrs import define, setters
 
 if TYPE_CHECKING:
     from attrs import frozen as record
@@ -18,8 +22,13 @@ else:
 
     def record(cls: type) -> type:
         """An attrs class that is compared and hashed by its fields."""
-        made = define(eq=False, repr=False, on_setattr=setters.NO_OP)(cls)
-        names = [field.name for field in fields(made)]
+        own = tuple(vars(cls).get("__annotations__", ()))
+        names = (*(name for name in getattr(cls, "__match_args__", ()) if name not in own), *own)
+        body = {name: value for name, value in vars(cls).items() if name not in (*own, "__dict__", "__weakref__")}
+        body["__slots__"] = (*own, "__weakref__") if "__weakref__" in vars(cls) else own
+        made = type(cls.__name__, cls.__bases__, {**body, "__qualname__": cls.__qualname__, "__match_args__": names})
+        for name in FROM_ATTRS:
+            setattr(made, name, _Later(name, cls, made))
         values = attrgetter(*names) if names else lambda _: ()
 
         def is_equal(self: Any, other: object) -> bool:
@@ -30,6 +39,25 @@ else:
 
 
 __all__ = ["record"]
+
+FROM_ATTRS = ("__init__", "__attrs_attrs__")
+_completing = RLock()
+
+
+class _Later:
+    """Stands for an attribute of the record ``made`` until attrs has made it from the class as it was ``declared``."""
+
+    def __init__(self, name: str, declared: type, made: type) -> None:
+        self._name, self._declared, self._made = name, declared, made
+
+    def __get__(self, instance: object, owner: type) -> Any:
+        with _completing:
+            if vars(self._made)[self._name] is self:
+                model = define(slots=False, eq=False, repr=False, on_setattr=setters.NO_OP)(self._declared)
+                for name in FROM_ATTRS:
+                    setattr(self._made, name, vars(model)[name])
+        found = vars(self._made)[self._name]
+        return found.__get__(instance, owner) if callable(found) else found
 
 
 def _repr(self: Any) -> str:

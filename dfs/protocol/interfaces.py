@@ -14,6 +14,7 @@ from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IPushProducer
 from zope.interface import Attribute, Interface
 
+from dfs.codec.record import record
 from dfs.protocol.errors import DFSError
 from dfs.protocol.messages.keys import Claim
 from dfs.protocol.security.credentials import Credential
@@ -28,7 +29,7 @@ LEVEL = 5
 """The highest ``Since`` in this program's messages."""
 
 
-@frozen
+@record
 class PeerInfo:
     """Who is at the other end, as Hello established it.  ``trusted``: it proved the cluster key.
     ``name`` of an untrusted peer is only what it says of itself."""
@@ -66,7 +67,7 @@ class Identity:
     level: int = LEVEL
 
 
-@frozen
+@record
 class Block:
     """A run of a chunk's bytes on its way.  ``offset`` is a multiple of PIECE; ``pieces`` are memoryviews in
     order with ``length`` bytes together (at most BLOCK), cut anywhere; ``crcs`` has one CRC-32C for each PIECE

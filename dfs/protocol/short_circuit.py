@@ -24,10 +24,9 @@ import hashlib
 import hmac
 import struct
 
-from attrs import frozen
-
 from dfs.codec.compile import Codec, Malformed
 from dfs.codec.fields import Bytes32
+from dfs.codec.record import record
 from dfs.protocol.errors import BadRequest
 from dfs.protocol.messages.keys import Claim
 from dfs.protocol.values import ChunkRef, FileId, Generation, ReadGrant
@@ -47,14 +46,14 @@ def socket_name(cluster: bytes, node: str) -> str:
     return "\0dfs-" + hashlib.sha256(cluster + node.encode()).hexdigest()
 
 
-@frozen
+@record
 class ReaderProof:
     ticket: Claim
     grant: ReadGrant
     mac: Bytes32
 
 
-@frozen
+@record
 class Question:
     ref: ChunkRef
     proof: ReaderProof | None

@@ -5,7 +5,6 @@ from __future__ import annotations
 import fcntl
 import os
 import socket
-import tomllib
 from collections.abc import Mapping
 from typing import Any
 
@@ -26,10 +25,12 @@ def read_cluster_file(folder: str) -> dict[str, Any] | None:
     path = os.path.join(folder, CLUSTER_FILE)
     try:
         with open(path, "rb") as file:
+            import tomllib  # here, because most commands find no such file
+
             return tomllib.loads(text_of(file.read()))
     except FileNotFoundError:
         return None
-    except (OSError, UnicodeDecodeError, tomllib.TOMLDecodeError) as error:
+    except (OSError, ValueError) as error:  # not UTF-8, or not TOML
         raise SettingError(f"cannot read {path}: {error}") from error
 
 

@@ -9,8 +9,6 @@ the flags, the environment and the file's text, and remembers where each value c
 from __future__ import annotations
 
 import codecs
-import difflib
-import tomllib
 from collections.abc import Callable, Iterable, Mapping
 from typing import Any, Generic, TypeVar
 
@@ -160,6 +158,9 @@ def text_of(content: bytes) -> str:
 
 def parse_file(table: Iterable[Setting[Any]], text: str, name: str) -> dict[str, str]:
     """The TOML file as text by key.  An unknown key is refused: a misspelt setting must not be silently inert."""
+    import difflib  # here, because few commands read a file
+    import tomllib
+
     try:
         document = tomllib.loads(text)
     except tomllib.TOMLDecodeError as error:

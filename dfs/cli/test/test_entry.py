@@ -5,12 +5,27 @@ from __future__ import annotations
 import gc
 import io
 import json
+import subprocess
 import sys
 
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.cli import entry
 from dfs.cli import main as command
+
+LIST = """
+import os, sys
+from dfs.cli.entry import main
+leave = os._exit
+os._exit = lambda code: (print(*sys.modules, flush=True), leave(code))
+sys.argv = ["dfs", "ls", "--dir", "no-such-cluster"]
+main()
+"""
+HEAVY = {
+    "construct", "Crypto", "h11", "difflib", "tomllib", "email", "http.client", "urllib.request", "importlib.metadata",
+    "cryptography.x509", "twisted.web", "twisted.application", "dfs.metaserver", "dfs.chunkserver", "dfs.gateway",
+    "dfs.raft", "dfs.kv", "dfs.cli.serve", "dfs.cli.sync",
+}  # fmt: skip
 
 
 class EntryTests(SynchronousTestCase):
@@ -32,6 +47,17 @@ class EntryTests(SynchronousTestCase):
         """Ctrl-C is a word and exit code 130 from the first moment on, never a traceback (S48)."""
         self.assertEqual(self.interrupt("list"), "dfs: interrupted\n")
         self.assertEqual(json.loads(self.interrupt("list", "--json"))["error"]["code"], 130)
+
+    def test_light_start(self) -> None:
+        """`dfs ls` imports the client, but no server and none of the libraries that take long to import."""
+        done = subprocess.run([sys.executable, "-c", LIST], capture_output=True, text=True, check=False)
+        modules = set(done.stdout.split())
+        self.assertIn("dfs.client.api", modules, done.stderr)
+        self.assertEqual(modules & HEAVY, set())
+
+    def test_stand_in(self) -> None:
+        """Whoever uses a module whose import was avoided gets the real one."""
+        self.assertIs(entry._stand_in("json").loads, json.loads)
 
     def test_closed_streams(self) -> None:
         """With a closed output (`>&-`) a command fails where it writes to it, and complains to nobody where there is

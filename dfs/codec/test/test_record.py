@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import copy
+import pickle
 
 import attrs
 from attrs import frozen
@@ -40,3 +41,21 @@ class RecordTests(SynchronousTestCase):
         self.assertEqual(repr(one), repr(Plain(1, (2,))).replace("Plain", "Point"))
         self.assertEqual(attrs.evolve(one, x=3), Point(3, (2,)))
         self.assertEqual(copy.deepcopy(one), one)
+        self.assertEqual(pickle.loads(pickle.dumps(one)), one)
+
+    def test_completed_at_first_use(self) -> None:
+        """attrs works on a record when it is first used, also through a subclass, and instances have only slots."""
+
+        @record
+        class Base:
+            x: int
+
+        @record
+        class Derived(Base):
+            y: int = 2
+
+        self.assertFalse(callable(vars(Base)["__init__"]))
+        self.assertEqual(attrs.asdict(Derived(1)), {"x": 1, "y": 2})
+        self.assertEqual([field.name for field in attrs.fields(Base)], ["x"])
+        self.assertNotEqual(Derived(1), Derived(2))
+        self.assertRaises(AttributeError, setattr, Derived(1), "z", 3)

@@ -48,10 +48,11 @@ import hashlib
 from collections.abc import Callable
 from typing import Annotated
 
-from attrs import evolve, frozen
+from attrs import evolve
 
 from dfs.codec.compile import Codec, Malformed
 from dfs.codec.fields import U8, U64, Bytes16, Bytes32, Raw, Text
+from dfs.codec.record import record
 from dfs.protocol.connection.frames import Frame, FrameType, encode_frame
 from dfs.protocol.errors import BadRequest, DFSError, Forbidden, PermissionDenied, VersionMismatch, WrongCluster
 from dfs.protocol.interfaces import Identity
@@ -72,7 +73,7 @@ _SECOND_LENGTH = _FIRST_LENGTH + 32
 _CLIENTS_PROVE = {Role.META: ClaimKind.USER, Role.CHUNK: ClaimKind.TICKET}
 
 
-@frozen
+@record
 class Hello:
     """What one side says of itself."""
 
@@ -90,7 +91,7 @@ class Hello:
     expect: NodeName
 
 
-@frozen
+@record
 class Terms:
     """``loopback``: both ends of the connection as the sender sees them, if it would leave it unsealed."""
 
@@ -103,7 +104,7 @@ _CODEC = Codec(Hello)
 _TERMS = Codec(Terms)
 
 
-@frozen
+@record
 class Established:
     """What Hello found out.  ``founding`` is the peer's, UNKNOWN where it does not know.  ``ciphers`` are for
     sending and for receiving, None where frames are not sealed."""

@@ -27,7 +27,7 @@ class ClaimKind(enum.IntEnum):
     TICKET = 3  # a ticket's secret, to a chunk server
 
 
-@frozen
+@record
 class Claim:
     """Names a secret, so that the listener can find or derive it.  It travels in the clear.
 

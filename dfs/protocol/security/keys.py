@@ -4,9 +4,7 @@ Everything stands on a 32-byte key that all nodes of a cluster share and no clie
 several (dfs.protocol.security.ring).  It never signs anything itself: HKDF-SHA256 (RFC 5869) derives a key
 for each use, so no MAC made for one use is valid for another.
 
-============  =======================================  ==========================
 derived key   salt                                     context
-============  =======================================  ==========================
 proof keys    dialer's nonce, listener's nonce         ``dfs hello 1`` + SHA-256 of
 (one each                                              the HELLO and WELCOME bodies
 direction)
@@ -16,7 +14,6 @@ read key      cluster id                               ``dfs read 1``
 grant key     cluster id                               ``dfs grant 1``
 removal key   cluster id                               ``dfs removal 1``
 receipt key   cluster id                               ``dfs receipt 1``
-============  =======================================  ==========================
 
 Proofs are for nodes of releases before Noise.  The HELLO and WELCOME bodies hold names, roles, purposes, cluster ids,
 incarnations and version ranges, so a proof vouches for all of them and a replayed one
@@ -35,6 +32,7 @@ from attrs import evolve, frozen
 
 from dfs.codec.compile import Codec
 from dfs.codec.fields import U8, U32
+from dfs.codec.record import record
 from dfs.disk.errors import DiskError
 from dfs.disk.interfaces import IDisk
 from dfs.protocol.errors import Forbidden, NotReady
@@ -133,7 +131,7 @@ def read_key_file(disk: IDisk, path: str) -> bytes:
 # ---- proofs of Hello -----------------------------------------------------------------------------
 
 
-@frozen
+@record
 class Proofs:
     """The MACs that each side of one connection must show."""
 
