@@ -32,7 +32,7 @@ class FileStat:
     for noticing a changed local file; never for decisions between nodes).  ``is_stream``: a pipe, socket or device,
     which has no bytes at an offset and may keep whoever opens it waiting.  ``modified_ns`` is exact; ``mode`` are the
     permission bits; both are 0 where the disk has none.  ``device`` and ``inode`` together tell one folder from
-    another."""
+    another.  ``links`` counts the names of a file."""
 
     length: int
     modified: float
@@ -42,6 +42,7 @@ class FileStat:
     mode: int = 0
     device: int = field(default=0, eq=False)
     inode: int = field(default=0, eq=False)
+    links: int = field(default=1, eq=False)
 
 
 class IDiskFile(Interface):

@@ -311,7 +311,7 @@ class RealDisk:
         is_folder = modes.S_ISDIR(found.st_mode)
         return FileStat(
             found.st_size, found.st_mtime, is_folder, not is_folder and not modes.S_ISREG(found.st_mode),
-            found.st_mtime_ns, modes.S_IMODE(found.st_mode), found.st_dev, found.st_ino,
+            found.st_mtime_ns, modes.S_IMODE(found.st_mode), found.st_dev, found.st_ino, found.st_nlink,
         )  # fmt: skip
 
     def exists(self, path: str) -> bool:

@@ -66,14 +66,16 @@ def claim(
 def seal_again(disk: IDisk, root: str, identity: FolderIdentity, keys: DiskKeys, entropy: Entropy) -> FolderIdentity:
     """Seal the folder key with the current disk key.  After a crash either key opens the folder, and the key file has
     both.  The former identity is then overwritten, so that the former key finds nothing in the disk's free space.
-    Raises RefusedStart."""
+    If it has another name, such as a hard link in a backup, it is left as it is.  Raises RefusedStart."""
     sealed = keys.seal(_purpose(identity), folder_key(root, identity, keys), entropy)
     identity = evolve(identity, sealed_key=sealed)
     try:
         with closing(disk.open(f"{root}/identity")) as former:
+            is_shared = disk.stat(former.path).links > 1
             identities.write(disk, root, identity)
-            former.pwrite([bytes(former.size())], 0)
-            former.sync()
+            if not is_shared:
+                former.pwrite([bytes(former.size())], 0)
+                former.sync()
     except DiskError as error:
         raise RefusedStart(identities.explain(root, error)) from error
     return identity

@@ -2,6 +2,7 @@
 
 import hashlib
 import os
+from pathlib import Path
 from random import Random
 
 from twisted.internet.defer import Deferred
@@ -13,6 +14,7 @@ from dfs.chunkserver.files.inspect import inspect_folder, layout_of, open_files
 from dfs.chunkserver.test.fakes import DISK_KEYS, blocks_of, content_of, encrypted_disk, formatted
 from dfs.chunkserver.test.packed import ROOT, open_packed, ref
 from dfs.disk.keys import DiskKeys
+from dfs.disk.real import RealDisk
 from dfs.protocol.values import Description, Label
 from dfs.simulation.cluster.disk_view import paths
 from dfs.simulation.world.disk import SimulatedCrash, SimulatedDisk
@@ -52,6 +54,21 @@ class EncryptionTests(SynchronousTestCase):
         self.assertFalse(self.key(disk, DISK_KEYS) in image(disk) or DISK_KEYS.keys[0] in image(disk))
         found = inspect_folder(open_files(disk, ROOT, DISK_KEYS), layout_of(disk, ROOT), verify=True)
         self.assertEqual([(each.length, each.problem) for each in found], [(200_000, ""), (1000, "")])
+
+    def test_former_identity(self):
+        """A new disk key overwrites the former identity, unless a backup has a hard link to it."""
+        content = encrypted_disk(ROOT).open(f"{ROOT}/identity").pread(4096, 0)
+        for is_linked in (True, False):
+            path = Path(self.mktemp(), "identity").absolute()
+            path.parent.mkdir()
+            path.write_bytes(content)
+            if is_linked:
+                path.with_name("backup").hardlink_to(path)
+            with path.open("rb") as former:
+                root = str(path.parent)
+                encryption.seal_again(RealDisk(), root, identity.read(RealDisk(), root), ROTATED, os.urandom)
+                self.assertEqual(former.read(), content if is_linked else bytes(len(content)))
+            self.assertNotEqual(path.read_bytes(), content)
 
     def test_refusals(self):
         """A missing key, a wrong key, and a key for a plain folder are each refused with what to do."""
