@@ -127,7 +127,6 @@ class Disk:
     :ivar record: what the disk should say, None while it is not in use.
     :ivar saved: what it is known to say. Servers run as this says.
     :ivar failure: why the last attempt to lock or write it failed.
-    :ivar sets_member_aside: a member that is dropped from the record keeps its folder, under another name.
     """
 
     def __init__(
@@ -138,7 +137,6 @@ class Disk:
         self.record: DiskRecord | None = None
         self.saved: DiskRecord | None = None
         self.failure = ""
-        self.sets_member_aside = False
         self.lane = runtime.threads.lane(f"disk {path}")
         self._runtime, self._secrets = runtime, secrets
         self._saved_secrets: Mapping[str, bytes] = {}
@@ -220,18 +218,18 @@ class Disk:
         # A look that failed, or that saw another folder at the path, says nothing about the folder that is locked.
         former = seen.record if seen.record is not None and seen.inode == self._inode else self.saved
         if record.member and (former is None or not former.member):
-            self._clear_member(folder)  # what a crash left of an earlier member
+            self._clear_member(folder, record)  # what a crash left of an earlier member
         records.write_files(folder, record, {} if record.is_retired else secrets)
         if not record.member:
-            self._clear_member(folder)
+            self._clear_member(folder, record)
         for name in secrets if record.is_retired else ():
             with suppress(FileNotFoundError):
                 os.unlink(name, dir_fd=folder)
 
-    def _clear_member(self, folder: int) -> None:
+    def _clear_member(self, folder: int, record: DiskRecord) -> None:
         with suppress(FileNotFoundError):
             os.stat(METADATA, dir_fd=folder)
-            if self.sets_member_aside:
+            if record.sets_member_aside:
                 shutil.rmtree(SET_ASIDE, ignore_errors=True, dir_fd=folder)
                 os.rename(METADATA, SET_ASIDE, src_dir_fd=folder, dst_dir_fd=folder)
             else:

@@ -250,16 +250,17 @@ class Machine:
         assert disk.record is not None
         number = disk.record.member_number + 1
         disk.record = evolve(disk.record, member_number=number, member_port=self._member_port())
-        disk.sets_member_aside = False
 
     def drop_member(self, disk: Disk, keeps_folder: bool = False) -> None:
         assert disk.record is not None
-        disk.record, disk.sets_member_aside = evolve(disk.record, member_port=0), keeps_folder
+        disk.record = evolve(disk.record, member_port=0, sets_member_aside=keeps_folder)
 
     def retire(self, disk: Disk) -> None:
         """The cluster has forgotten this disk."""
         assert disk.record is not None
-        disk.record = evolve(disk.record, member_port=0, is_retired=True)
+        if disk.record.member:
+            self.drop_member(disk)
+        disk.record = evolve(disk.record, is_retired=True)
         self.forget(disk.record.name)
 
     def forget(self, name: str) -> None:

@@ -69,6 +69,8 @@ class DiskRecord:
     :ivar member_number: counts the members that were ever made on this disk.
     :ivar member_port: of its member, or 0 if it has none.
     :ivar is_retired: the cluster has forgotten this disk.
+    :ivar sets_member_aside: its last member was dropped by a recovery, so that member's folder is renamed and not
+        deleted. The folder is cleared after the record is saved, and a crash may come in between.
     """
 
     cluster: str
@@ -78,6 +80,7 @@ class DiskRecord:
     member_number: int = 0
     member_port: int = 0
     is_retired: bool = False
+    sets_member_aside: bool = False
 
     @property
     def member(self) -> str:

@@ -255,7 +255,8 @@ class Steward:
         assert disk.record is not None
         record = disk.record
         if not record.member:
-            self._machine.add_member(disk)
+            if disk.saved is not None and not disk.saved.member:  # or the new one would get the former one's folder
+                self._machine.add_member(disk)
         elif disk.saved is not None and disk.saved.member == record.member:
             try:
                 await client.membership.let_in(record.member, str(Address(self._machine.host, record.member_port)))

@@ -16,6 +16,7 @@ from dfs.cli.connect import KEY_FILE
 from dfs.cli.errors import CommandFailed, UsageError
 from dfs.cli.parse import parse
 from dfs.cli.serve import install, record
+from dfs.cli.serve.disk import SET_ASIDE, Disk
 from dfs.cli.serve.invite import parse_invitation
 from dfs.cli.serve.machine import RELEASE_AFTER, Machine, Wishes
 from dfs.cli.serve.retire import meant
@@ -171,6 +172,20 @@ class MachineTests(SynchronousTestCase):
         self.run_for(1)
         self.assertFalse(Path(self.b, record.METADATA).exists())
 
+    def test_crash_in_a_recovery(self):
+        """A member that a recovery dropped is set aside even if a crash comes between the record and the rename."""
+        machine = self.start(self.a, self.b)
+        Path(self.a, record.METADATA).mkdir()
+        Path(self.a, record.METADATA, "log").touch()
+        crash = self.patch(Disk, "_clear_member", lambda *_: None)
+        machine.drop_member(machine.disks[0], keeps_folder=True)
+        self.run_for(1)
+        self.stop()
+        crash.restore()
+        self.start(self.a, self.b)
+        self.assertEqual(os.listdir(Path(self.a, SET_ASIDE)), ["log"])
+        self.assertFalse(Path(self.a, record.METADATA).exists())
+
     def test_hanging_disk(self):
         """A disk that hangs keeps no other from starting or from being written, and is named."""
         self.start(self.a, self.b)
@@ -212,6 +227,7 @@ class CommandTests(SynchronousTestCase):
             "--gateway 70000 a",
             "--name Big_Box a",
             "--recover --install a",
+            "--processes 0 a",
             "--https off --cert c.pem a",
         ):
             self.assertRaises(UsageError, parse, ["serve", *words.split()])
