@@ -48,6 +48,8 @@ from dfs.metaserver.startup import (
 from dfs.protocol.connecting.listen import ServerFactory, server_factory
 from dfs.protocol.counters import CountedService
 from dfs.protocol.interfaces import Identity
+from dfs.protocol.limits import MAX_SENTENCE
+from dfs.protocol.messages import Done, ReportStop
 from dfs.protocol.security.ring_store import RingStore
 from dfs.protocol.values import Role
 from dfs.raft.errors import RaftError, StorageCorrupt
@@ -96,6 +98,7 @@ class MetaServer(Service):
         self._alarms = Alarms()
         self._own_disk = OwnDisk(config, runtime, self._alarms, self._disk_unsound)
         self._handing_over: Deferred[None] | None = None
+        self._last_words: Deferred[Any] | None = None
         self._audit = AuditLog(runtime, disk, config.folder, config.audit_size)
         self._identities = MemberIdentities(self._members, self._founding_learnt)
         self._transport = RaftTransport(
@@ -228,6 +231,7 @@ class MetaServer(Service):
         if self._raft is not None:
             await self._raft.stop()
         self._transport.stop()
+        await _when(self._last_words)
         await _when(self._peers.stop())
         await self._audit.stop()
         if self._lane is not None:
@@ -305,6 +309,10 @@ class MetaServer(Service):
         if self._factory is not None:
             self._factory.stop()
         self._transport.stop()
+        if self.ready.called and not failure.check(Removed, OtherFolder):  # the others know of these two
+            told = fatal_sentence(self.config.node, self.config.folder, failure, "has stopped")
+            report = ReportStop(told.encode(errors="backslashreplace")[:MAX_SENTENCE].decode(errors="ignore"))
+            self._last_words = Deferred.fromCoroutine(self._peers.ask_all(report, Done))
         if self.ready.called and failure.check(StoreCorrupt):  # what a start finds, the next one finds again
             noting = self._runtime.threads.run(note_damage, self.config, self._disk)
             self._noting = noting.addBoth(lambda _: self._on_fatal(sentence))

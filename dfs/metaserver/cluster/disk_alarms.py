@@ -9,7 +9,8 @@ from dfs.protocol.messages import ReportHealth
 AVOIDED = "It gets no new chunks: check the disk, or replace it"
 FAILED = (
     "If that lasts {seconds:g} s, its replicas count as lost and are copied from other servers. Check the disk, its"
-    " cable and its mount; to replace it, stop {name}, mount an empty disk there and start {name}"
+    " cable and its mount; to replace it, mount an empty disk there. Unless `dfs serve` runs {name}, stop it first"
+    " and start it afterwards"
 )
 READ_ONLY = (
     "Its replicas can still be read, and are copied to other servers that have room. When nothing is left to repair,"

@@ -49,6 +49,7 @@ from dfs.protocol.messages import CommitOutcomes, Done
 from dfs.protocol.messages.users import ADMIN
 from dfs.protocol.redundancy import SHARDS_LEVEL
 from dfs.protocol.security.ring_store import RingStore
+from dfs.protocol.values import Role
 from dfs.raft.errors import RaftError
 from dfs.raft.node import RaftNode
 
@@ -144,6 +145,8 @@ class MetaService:
         peer = connection.peer
         if peer.user:
             self.guard.note_login(peer.user, peer.key, peer.address)
+        elif peer.trusted and peer.role is Role.META:
+            self.status.member_connected(peer.name)
 
     def disconnected(self, connection: IConnection) -> None:
         self._transport.disconnected(connection)

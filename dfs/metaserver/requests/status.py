@@ -22,15 +22,18 @@ from dfs.metaserver.requests.members import role_of
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables import queries
 from dfs.metaserver.tables.records import Head, NodeRecord
+from dfs.protocol.interfaces import PeerInfo
 from dfs.protocol.limits import MAX_CHECKPOINTS, MAX_CHUNK_SERVERS
 from dfs.protocol.messages import (
     Checkpoint,
     Checkpoints,
     ChunkServerInfo,
+    Done,
     GatewayInfo,
     GetCheckpoints,
     GetStatus,
     MetaMember,
+    ReportStop,
     Status,
 )
 from dfs.raft.errors import RaftError
@@ -84,6 +87,7 @@ class StatusRequests:
         self._waiting: list[Deferred[None]] = []
         self._debt = NO_DEBT
         self._led_at: float | None = None
+        self._stopped: dict[str, str] = {}  # why, by member
         self._ticker = Ticker(services.runtime.reactor, REFRESH, self._tick, "status")
 
     def start(self) -> None:
@@ -103,6 +107,7 @@ class StatusRequests:
         self._debt = leader.copies.debt() if leader is not None else NO_DEBT
         self._tell_unserved()
         self._tell_unled()
+        self._tell_stopped()
         self._gateways()
         review_paths(self._services.roster, self._services.alarms, self._services.seconds())
         self._refresh()
@@ -132,6 +137,20 @@ class StatusRequests:
                 f"{raft.node}: no metadata server leads, so nothing can be stored: check that a majority of "
                 f"{', '.join(sorted(raft.members))} are running and can reach one another",
             )
+
+    async def report_stop(self, peer: PeerInfo, report: ReportStop) -> Done:
+        self._stopped[peer.name] = report.sentence
+        self._tell_stopped()
+        return Done()
+
+    def member_connected(self, name: str) -> None:
+        self._stopped.pop(name, None)
+
+    def _tell_stopped(self) -> None:
+        """A member that stopped on an error is an alarm until it runs again or is removed."""
+        raft = self._raft()
+        self._stopped = {name: why for name, why in self._stopped.items() if name in (*raft.members, *raft.learners)}
+        self._services.alarms.replace("stopped", {f"stopped {name}": why for name, why in self._stopped.items()})
 
     def _refresh(self) -> None:
         if self._reading is None:

@@ -175,6 +175,24 @@ class LifeTests(SynchronousTestCase):
         new = cluster.leader(others=(leader,))
         self.assertEqual(cluster.ask(new, m.ListFiles("", b"", 1)).files, ())
 
+    def test_a_failed_log_is_an_alarm_of_the_others(self) -> None:
+        """A member that stops on a failed log write tells the others why, and they show that until it runs again."""
+        cluster = self.cluster(3)
+        leader = cluster.leader()
+        leader.host.disk.inject("sync", "/data/raft/log-")
+        lost = cluster.asking(leader, m.DeleteFile(cluster.operation(), "nothing", None))
+        self.assertRaises(DFSError, cluster.world.run_until, lost)
+        cluster.world.run_until(leader.server.stopService())
+        new = cluster.leader(others=(leader,))
+        cluster.world.run(5.0)
+        (alarm,) = cluster.status(new).alarms
+        self.assertRegex(alarm, rf"^{leader.server.config.node} has stopped: .*/data/raft/log-.*check the disk")
+        leader.host.disk.recover()
+        leader.host.crash()
+        leader.restart()
+        cluster.world.run(5.0)
+        self.assertEqual(cluster.status(new).alarms, ())
+
     def test_a_wiped_member_is_not_listened_to(self) -> None:
         """R35, S28: a member that comes back without its folder has another incarnation: the others do not speak with
         it, so it cannot vote a second time in a term.  It says why and ends, and so does an alarm of the others,

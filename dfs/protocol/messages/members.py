@@ -31,6 +31,13 @@ class Understood:
 
 
 @record
+class ReportStop:
+    """A member tells the others why it stops on an error.  It is their alarm until it connects again."""
+
+    sentence: Sentence
+
+
+@record
 class GetRoom:
     """The leader asks whether a member's disk has room (R32)."""
 

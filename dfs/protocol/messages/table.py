@@ -246,6 +246,7 @@ REQUESTS: dict[int, Entry] = {
     0x30: _server(m.GetCheckpoints, m.Checkpoints, META_SERVERS),
     0x34: _server(m.GetUnderstood, m.Understood, META_SERVERS),
     0x35: _server(m.GetRoom, m.RoomFound, META_SERVERS),
+    0xFD: _server(m.ReportStop, m.Done, META_SERVERS),
     0x3C: _server(m.BeginRebuild, m.Done, META_SERVERS),
     0x3D: _server(m.RecoverFile, m.Recovered, META_SERVERS),
     0x3E: _server(m.RecoverRecipe, m.Recovered, META_SERVERS),
