@@ -5,13 +5,12 @@ several times slower, and took a tenth of the CPU time of a small file.
 
 A command imports some hundred of these classes and uses a dozen.  So attrs sees a class only when it is first used, and
 the methods other than ``__init__`` are not compiled for each class.  A record has only annotated fields, and its methods
-cannot use ``super()``.
+use neither ``super()`` nor ``cached_property``.
 """
 
 from __future__ import annotations
 
 from operator import attrgetter
-from threading import RLock
 from typing import TYPE_CHECKING, Any
 
 from attrs import define, setters
@@ -24,11 +23,12 @@ else:
         """An attrs class that is compared and hashed by its fields."""
         own = tuple(vars(cls).get("__annotations__", ()))
         names = (*(name for name in getattr(cls, "__match_args__", ()) if name not in own), *own)
-        body = {name: value for name, value in vars(cls).items() if name not in (*own, "__dict__", "__weakref__")}
+        declared = {name: value for name, value in vars(cls).items() if name not in ("__dict__", "__weakref__")}
+        body = {name: value for name, value in declared.items() if name not in own}
         body["__slots__"] = (*own, "__weakref__") if "__weakref__" in vars(cls) else own
         made = type(cls.__name__, cls.__bases__, {**body, "__qualname__": cls.__qualname__, "__match_args__": names})
         for name in FROM_ATTRS:
-            setattr(made, name, _Later(name, cls, made))
+            setattr(made, name, _Later(name, declared, made))
         values = attrgetter(*names) if names else lambda _: ()
 
         def is_equal(self: Any, other: object) -> bool:
@@ -41,21 +41,22 @@ else:
 __all__ = ["record"]
 
 FROM_ATTRS = ("__init__", "__attrs_attrs__")
-_completing = RLock()
 
 
 class _Later:
-    """Stands for an attribute of the record ``made`` until attrs has made it from the class as it was ``declared``."""
+    """Stands for an attribute of the record ``made`` until attrs has made it from the ``declared`` body of the class.
 
-    def __init__(self, name: str, declared: type, made: type) -> None:
+    Two threads may do that at once, and get equal results.
+    """
+
+    def __init__(self, name: str, declared: dict[str, Any], made: type) -> None:
         self._name, self._declared, self._made = name, declared, made
 
     def __get__(self, instance: object, owner: type) -> Any:
-        with _completing:
-            if vars(self._made)[self._name] is self:
-                model = define(slots=False, eq=False, repr=False, on_setattr=setters.NO_OP)(self._declared)
-                for name in FROM_ATTRS:
-                    setattr(self._made, name, vars(model)[name])
+        model = type(self._made.__name__, self._made.__bases__, self._declared)
+        model = define(slots=False, eq=False, repr=False, on_setattr=setters.NO_OP)(model)
+        for name in FROM_ATTRS:
+            setattr(self._made, name, vars(model)[name])
         found = vars(self._made)[self._name]
         return found.__get__(instance, owner) if callable(found) else found
 
