@@ -10,19 +10,21 @@ import os
 import resource
 import signal
 import subprocess
+import sys
 import time
 from statistics import median
 
 from bench.peers.processes import pause
-from bench.s3.sides import DFS, Dfs
+from bench.s3.sides import Dfs
 
+DFS = os.path.join(os.path.dirname(sys.executable), "dfs")
 SETTLE = 3.0
 
 
 def time_ls(side: Dfs) -> tuple[float, float]:
     """Seconds by the clock and of the CPU, with the login that `dfs serve` saved."""
     before, began = resource.getrusage(resource.RUSAGE_CHILDREN), time.monotonic()
-    subprocess.run([*DFS, "ls"], env=side.environment, cwd=side.processes.folder, check=True, capture_output=True)
+    subprocess.run([DFS, "ls"], env=side.environment, cwd=side.processes.folder, check=True, capture_output=True)
     took, after = time.monotonic() - began, resource.getrusage(resource.RUSAGE_CHILDREN)
     return took, after.ru_utime + after.ru_stime - before.ru_utime - before.ru_stime
 

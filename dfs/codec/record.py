@@ -4,8 +4,8 @@ They are frozen for type checkers, which see attrs' own decorator, but not at ru
 several times slower, and took a tenth of the CPU time of a small file.
 
 A command imports some hundred of these classes and uses a dozen.  So attrs sees a class only when it is first used, and
-the methods other than ``__init__`` are not compiled for each class.  A record has only annotated fields, and its methods
-use neither ``super()`` nor ``cached_property``.
+the methods other than ``__init__`` are not compiled for each class.  A record has only annotated fields, and its
+methods use neither ``super()`` nor ``cached_property``.
 """
 
 from __future__ import annotations

@@ -41,7 +41,7 @@ class RecordTests(SynchronousTestCase):
         self.assertEqual(repr(one), repr(Plain(1, (2,))).replace("Plain", "Point"))
         self.assertEqual(attrs.evolve(one, x=3), Point(3, (2,)))
         self.assertEqual(copy.deepcopy(one), one)
-        self.assertEqual(pickle.loads(pickle.dumps(one)), one)
+        self.assertEqual(pickle.loads(pickle.dumps(one)), one)  # noqa: S301 - our own bytes
 
     def test_completed_at_first_use(self) -> None:
         """attrs works on a record when it is first used, also through a subclass, and instances have only slots."""
