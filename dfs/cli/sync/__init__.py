@@ -7,6 +7,7 @@ exclude   the patterns of --exclude
 route     what a run needs of its two sides
 disk      the routes to and from a folder of this machine
 s3        the routes to and from a bucket
+cluster   the route to another cluster, which `dfs mirror` takes
 bucket    the calls to an S3 service, and their errors
 bucket_settings
           what a bucket has beside its objects

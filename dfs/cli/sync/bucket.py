@@ -21,7 +21,7 @@ from botocore.session import Session
 
 from dfs.cli.errors import CommandFailed
 from dfs.cli.sync.compare import Entry
-from dfs.client.errors import ChunkUnreadable, DFSError, FileNotFound, PermissionDenied, Unavailable
+from dfs.client.errors import BadRequest, ChunkUnreadable, DFSError, FileNotFound, PermissionDenied, Unavailable
 from dfs.runtime.interfaces import IThreads
 
 T = TypeVar("T")
@@ -39,14 +39,14 @@ HINTS = {
     "InvalidAccessKeyId": f"{ADDRESS}, and {KEYS}",
     "SignatureDoesNotMatch": KEYS,
     "RequestTimeTooSkewed": "correct the clock of this machine",
-    "NoSuchBucket": "check its name; `dfs sync` does not create buckets",
+    "NoSuchBucket": "check its name; dfs does not create buckets",
     "NoSuchKey": "it was deleted during the run; run the same command again",
     "PreconditionFailed": "it was replaced during the run; run the same command again",
     "InvalidObjectState": "it is archived; restore it first",
 }
 
 
-class Refused(DFSError):
+class Refused(BadRequest):
     """The service refused one request.  Others may succeed."""
 
 
@@ -124,6 +124,7 @@ class Service:
             code = found.get("Code") or str(status)
             kinds: dict[int, type[DFSError]] = {401: PermissionDenied, 403: PermissionDenied, 404: FileNotFound}
             kind = kinds.get(status, ServiceFailed if status >= 500 or status == 429 else Refused)
+            kind = ServiceFailed if "Quota" in code else kind  # it is full, whether it says so by 400 or by 403
             message = f"{self.url} answered {code} to {error.operation_name}: {found.get('Message') or 'no reason'}"
             raise kind(message, HINTS.get(code, "")) from error
         except boto.SSLError as error:
@@ -173,6 +174,12 @@ class Bucket:
                 time = round(found["LastModified"].timestamp() * 1000) * 10**6
                 entry = Entry(found["Size"], time, etag=found.get("ETag", "").strip('"'))
                 yield found["Key"].removeprefix(self.prefix), entry
+
+    async def head(self, path: str) -> Entry:
+        """One object, with its headers.  Raises FileNotFound."""
+        found = await self.service.call("head_object", **self.at(path))
+        headers, etag = found["ResponseMetadata"]["HTTPHeaders"], found.get("ETag", "").strip('"')
+        return Entry(found.get("ContentLength", 0), etag=etag, headers=headers)
 
     async def send(self, operation: str, path: str, body: bytes, **parameters: Any) -> str:
         """Send an object or a part, which the service compares with its MD5; the ETag."""

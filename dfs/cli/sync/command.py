@@ -5,7 +5,8 @@ from __future__ import annotations
 import argparse
 import os
 import re
-from contextlib import nullcontext, suppress
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager, nullcontext, suppress
 from functools import partial
 from typing import TYPE_CHECKING
 
@@ -22,6 +23,7 @@ from dfs.cli.sync.compare import (
     Comparison,
     FlatComparison,
     TreeComparison,
+    always,
     stored_listing,
 )
 from dfs.cli.sync.disk import FromDisk, ToDisk
@@ -31,15 +33,19 @@ from dfs.client.api import Client
 from dfs.client.errors import DFSError, FileExists, FileNotFound, LocalFileError, Unavailable
 from dfs.client.folders import under
 from dfs.client.names import check_name
+from dfs.protocol.errors import UnknownRequest
+from dfs.protocol.messages import Right
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.options import PATIENCE
 from dfs.runtime.settings import Settings
 from dfs.runtime.threads import PoolThreads
 
 if TYPE_CHECKING:
+    from dfs.cli.sync.bucket import Service
     from dfs.cli.sync.s3 import BucketRoute
 
 SCHEME, S3 = "dfs:", "s3://"
+BUCKET = re.compile(r"[\w.-]+(/[^\ud800-\udfff]*)?", re.ASCII)
 S3_FLAGS = ("endpoint_url", "profile", "ignore_etags")
 
 
@@ -68,7 +74,7 @@ def parse_paths(options: argparse.Namespace) -> None:
         for name in S3_FLAGS:
             if getattr(options, name):
                 raise UsageError(f"--{name.replace('_', '-')} needs a side that begins with {S3}", "")
-    elif not re.fullmatch(r"[\w.-]+(/[^\ud800-\udfff]*)?", other.removeprefix(S3), re.ASCII):
+    elif not BUCKET.fullmatch(other.removeprefix(S3)):
         if other != S3 or options.fetches:
             raise UsageError(f"{other!r} does not name a bucket", f"write {S3}BUCKET/PREFIX, and --endpoint-url URL")
     options.other, options.stored, options.excludes = other, prefix, Excludes(options.exclude)
@@ -104,6 +110,15 @@ async def _check_source(comparison: Comparison, options: argparse.Namespace, top
         )
 
 
+async def _visibility(client: Client, options: argparse.Namespace) -> Callable[[str], bool]:
+    """Which paths the source would list.  A name that the login may not list is no proof that a file is gone."""
+    if options.fetches and options.delete:
+        with suppress(UnknownRequest):  # such servers have no users
+            user = (await client.users.whoami()).user
+            return lambda path: user.may(Right.LIST, options.stored + path)
+    return always
+
+
 async def _with_disk(
     client: Client, options: argparse.Namespace, settings: Settings, runtime: Runtime, tally: Tally, bar: Bar
 ) -> str:
@@ -117,8 +132,10 @@ async def _with_disk(
     below = frozenset(mounts) - {folder}
     route = (ToDisk if fetches else FromDisk)(client, options, settings, runtime, options.stored, folder, below)
     source, target = (route.stored, route.local) if fetches else (route.local, route.stored)
-    copies = options.replication or 0
-    comparison = TreeComparison(source, target, fetches, options.delete, options.checksum, options.excludes, copies)
+    comparison = TreeComparison(
+        source, target, fetches, options.delete, options.checksum, options.excludes, options.replication or 0,
+        await _visibility(client, options), route.exists if fetches else None,
+    )  # fmt: skip
     await _check_source(comparison, options)
     if not kind and not options.dry_run:
         try:
@@ -139,20 +156,30 @@ def _check_apart(given: str, folder: str, prefix: str, mounts: dict[str, str | N
                 raise UsageError(message, "choose folders that lie side by side")
 
 
-async def _with_service(
-    client: Client, options: argparse.Namespace, settings: Settings, runtime: Runtime, tally: Tally, bar: Bar
-) -> str:
-    """Sync one bucket, or all; returns the words that name the service."""
+@asynccontextmanager
+async def open_service(options: argparse.Namespace, settings: Settings, runtime: Runtime) -> AsyncIterator[Service]:
+    """The S3 service that the flags name, with threads of its own.  Raises CommandFailed."""
     try:
-        from dfs.cli.sync.bucket import Bucket, Service
-        from dfs.cli.sync.s3 import FromBucket, ToBucket
+        from dfs.cli.sync.bucket import Service
     except ModuleNotFoundError as error:
         hint = "install dfs with its extra [s3], or run `pip install 'boto3>=1.36'` where dfs is installed"
         raise CommandFailed(f"{S3} needs the Python package boto3: {error}", hint) from error
     size = 2 * at_once(options, settings)
     threads = PoolThreads(runtime.reactor, size)
     try:
-        service = await threads.run(Service, threads, options.endpoint_url, options.profile, settings[PATIENCE], size)
+        yield await threads.run(Service, threads, options.endpoint_url, options.profile, settings[PATIENCE], size)
+    finally:
+        threads.stop()  # type: ignore[unused-awaitable]  # after a failure, one may still wait for the service
+
+
+async def _with_service(
+    client: Client, options: argparse.Namespace, settings: Settings, runtime: Runtime, tally: Tally, bar: Bar
+) -> str:
+    """Sync one bucket, or all; returns the words that name the service."""
+    async with open_service(options, settings, runtime) as service:
+        from dfs.cli.sync.bucket import Bucket
+        from dfs.cli.sync.s3 import FromBucket, ToBucket
+
         kind = partial(ToBucket if options.fetches else FromBucket, client, options, settings, runtime)
         name, _, key = options.other.removeprefix(S3).partition("/")
         if await service.host_id(name) == (await client.status()).cluster_id.hex()[:16]:
@@ -165,8 +192,6 @@ async def _with_service(
             if not options.excludes.match(top := f"{each}/"):
                 await _move_bucket(kind(options.stored + top, Bucket(service, each, "")), tally, bar, top)
         return f" at {service.url}"
-    finally:
-        threads.stop()  # type: ignore[unused-awaitable]  # after a failure, one may still wait for the service
 
 
 def _check_same_cluster(options: argparse.Namespace, url: str, prefix: str) -> None:
@@ -186,8 +211,9 @@ async def _with_bucket(route: BucketRoute, tally: Tally, bar: Bar, top: str = ""
     source, target = (stored, bucket.entries) if options.fetches else (bucket.entries, stored)
     parallel = at_once(options, route.settings)
     comparison = FlatComparison(
-        source, target, route.is_same, options.delete, options.excludes, top, route.runtime.reactor, parallel
-    )
+        source, target, route.is_same, options.delete, options.excludes, top, route.runtime.reactor, parallel,
+        await _visibility(route.client, options),
+    )  # fmt: skip
     await _check_source(comparison, options, top)
     await Sync(route, comparison, tally, bar, top).run()
     if unverified := route.counts["unverified"]:
@@ -237,6 +263,11 @@ def _sync_flags(parser: Parser) -> None:
         "--parallel", type=flags.at_least_one, metavar="N", help="how many chunks or small files to transfer at once"
     )
     at_flags(parser)
+    service_flags(parser)
+
+
+def service_flags(parser: Parser) -> None:
+    """The flags that choose an S3 service."""
     s3 = parser.add_argument_group("with s3://")
     s3.add_argument("--endpoint-url", metavar="URL", help="the S3 service (AWS_ENDPOINT_URL; default: Amazon)")
     s3.add_argument("--profile", metavar="NAME", help="take keys and endpoint from this AWS profile (AWS_PROFILE)")

@@ -9,7 +9,8 @@ from __future__ import annotations
 
 import os
 import stat as modes
-from collections.abc import AsyncIterator, Awaitable, Callable, Collection
+import unicodedata
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Mapping
 from typing import Any, Literal
 
 from attrs import define, evolve, frozen
@@ -40,7 +41,7 @@ USUAL = (0o055, 0o075)
 class Entry:
     """A file, a link to ``link``, or a folder.  What is ``skipped`` is left alone on both sides.
 
-    A file of the cluster has ``info``, and an object has an ``etag``.
+    A file of the cluster has ``info``, and an object has an ``etag``, and ``headers`` if they were asked for.
     """
 
     size: int = 0
@@ -50,6 +51,7 @@ class Entry:
     info: FileInfo | None = None
     skipped: Skipped | None = None
     etag: str = ""
+    headers: Mapping[str, str] | None = None
 
 
 Level = dict[str, Entry]
@@ -140,12 +142,23 @@ async def stored_level(client: Client, folder: str) -> Level:
         after = max(found)
 
 
+def always(path: str) -> bool:
+    return True
+
+
+def _folded(name: str) -> str:
+    """What the spellings of a name have in common on a disk that ignores case."""
+    return unicodedata.normalize("NFC", name.removesuffix("/")).casefold()
+
+
 @frozen
 class TreeComparison:
     """:ivar source, target: give the level of a relative path.
     :ivar makes_folders: the target needs each folder made, not just the empty ones.
     :ivar checksum: size and time do not prove that files are the same.
     :ivar copies: a file of the cluster that has fewer is stored again.
+    :ivar is_visible: whether the source would list a path if it had it.  Only such paths are deleted.
+    :ivar exists: whether the target finds a path.  It is given for a disk, which may ignore case.
     """
 
     source: Callable[[str], Awaitable[Level]]
@@ -155,6 +168,8 @@ class TreeComparison:
     checksum: bool
     exclude: Excludes
     copies: int = 0
+    is_visible: Callable[[str], bool] = always
+    exists: Callable[[str], Awaitable[bool]] | None = None
 
     async def changes(self, folder: str = "", is_new: bool = False, replaces: bool = False) -> AsyncIterator[Step]:
         """What makes the target like the source, in an order in which it can be done.  A folder that ``replaces`` a
@@ -165,6 +180,7 @@ class TreeComparison:
         if skipped := itself.skipped or (made.skipped if made else None):
             yield skipped
             return
+        await self._respell(folder, source, target)
         is_unusual = itself.mode & OTHERS not in USUAL  # only a marker can say so
         if folder and not is_made and (self.makes_folders or replaces or is_unusual or not source):
             yield Change("copy", folder, Entry(mode=itself.mode))
@@ -207,6 +223,20 @@ class TreeComparison:
 
         return not has_any(await self.source("")) and has_any(await self.target(""))
 
+    async def _respell(self, folder: str, source: Level, target: Level) -> None:
+        """Where the disk takes a name of the source for one that it spells otherwise, they are the same file.  Without
+        this the file would be written under one spelling, and then deleted under the other."""
+        missing = [name for name in source if name not in target and _twin(name) not in target]
+        spelled = {_folded(name): name for name in target} if missing and self.exists else {}
+        for name in missing:
+            other = spelled.get(_folded(name))
+            if other and self.exists and await self.exists(folder + name.removesuffix("/")):
+                if other in source or _twin(other) in source or other not in target:
+                    why = f"differs from {other!r} only in case, and this disk cannot hold both"
+                    source[name] = Entry(skipped=Skipped(folder + name, why, True, "rename one of them"))
+                else:
+                    target[name if name.endswith("/") == other.endswith("/") else _twin(name)] = target.pop(other)
+
     async def _copies(
         self, path: str, entry: Entry, former: Entry | None, replaces: bool = False
     ) -> AsyncIterator[Step]:
@@ -218,7 +248,7 @@ class TreeComparison:
 
     async def _is_spared(self, path: str, entry: Entry) -> bool:
         """Whether it, or something in it, is never deleted."""
-        if entry.skipped or self.exclude.match(path):
+        if entry.skipped or self.exclude.match(path) or not self.is_visible(path):
             return True
         for name, each in (await self.target(path)).items() if path.endswith("/") else ():
             if each.skipped or (name and await self._is_spared(path + name, each)):
@@ -230,14 +260,15 @@ class TreeComparison:
         if entry.skipped or self.exclude.match(path):
             return
         if not path.endswith("/"):
-            yield Change("delete", path, entry)
+            if self.is_visible(path):
+                yield Change("delete", path, entry)
             return
         level = await self.target(path)
         itself = level.pop("", None)
         for name, each in sorted(level.items()):
             async for change in self._removals(path + name, each):
                 yield change
-        if itself is not None and not itself.skipped:
+        if itself is not None and not itself.skipped and self.is_visible(path):
             yield Change("delete", path, itself)
 
     def _is_same(self, one: Entry, other: Entry) -> bool:
@@ -268,6 +299,7 @@ async def stored_listing(client: Client, prefix: str) -> Listing:
 class FlatComparison:
     """:ivar is_same: judges two entries of one size, which may take a request.  Only the first pass asks it.
     :ivar top: stands before each path when it is matched with ``exclude``.
+    :ivar is_visible: as in TreeComparison.
     """
 
     source: Callable[[], Listing]
@@ -278,6 +310,7 @@ class FlatComparison:
     top: str
     reactor: Any
     parallel: int
+    is_visible: Callable[[str], bool] = always
     _differing: set[int] | None = None  # hashes of the paths for which is_same said no
 
     async def changes(self, is_new: bool = False) -> AsyncIterator[Step]:
@@ -315,7 +348,7 @@ class FlatComparison:
                 batch.append(Change("copy", *new))
                 new = await anext(source, None)
             elif old:
-                batch += [Change("delete", *old)] * self.delete
+                batch += [Change("delete", *old)] * (self.delete and self.is_visible(old[0]))
                 old = await anext(target, None)
             if len(batch) == BATCH:
                 yield batch

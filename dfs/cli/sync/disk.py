@@ -36,6 +36,9 @@ class DiskRoute(Route):
         level: Level = await self.runtime.threads.run(local_level, os.path.join(self.folder, path), self.mounts)
         return level
 
+    async def exists(self, path: str) -> bool:
+        return bool(await self.runtime.threads.run(os.path.lexists, os.path.join(self.folder, path)))
+
     async def stored(self, path: str) -> Level:
         return await stored_level(self.client, self.prefix + path)
 

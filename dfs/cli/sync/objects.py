@@ -21,12 +21,13 @@ from urllib.parse import parse_qsl, quote, urlencode
 from attrs import evolve
 
 from dfs.cli.sync.compare import Entry
+from dfs.client.download.chunk_map import is_composed
 from dfs.client.errors import BadRequest
 from dfs.gateway.s3 import metadata
 from dfs.gateway.s3.errors import S3Error
 from dfs.gateway.s3.metadata import KEPT, META, properties_of
 from dfs.protocol.messages import FileInfo
-from dfs.protocol.values import CHECKSUM, ETAG, S3_TIME, TAG, Properties
+from dfs.protocol.values import CHECKSUM, ETAG, S3_TIME, TAG, Properties, check_properties
 
 RECEIPT = "dfs.receipt"
 EXTRA = f"{META}dfs-sync"
@@ -70,6 +71,26 @@ def is_copy_of_object(info: FileInfo, listed: Entry) -> bool:
 def is_copy_of_file(headers: Mapping[str, str], info: FileInfo) -> bool:
     """Whether the object was copied from this file as it is now."""
     return dict(parse_qsl(headers.get(EXTRA, ""))).get("stamp") == _stamp(info)
+
+
+def for_other_cluster(info: FileInfo) -> Properties:
+    """The properties of a file's copy in another cluster.
+
+    Copies have the same digest, unless the file is composed of others.  Then a receipt stands for the digest."""
+    given = properties_of(info)
+    properties = evolve(given, modified_ns=given.modified_ns or info.created_ms * 10**6)
+    if is_composed(info):
+        with suppress(BadRequest):  # there is no room for it, so the file may be copied once too often
+            check_properties(marked := properties.changed({RECEIPT: _hash(info.digest)}))
+            return marked
+    return properties
+
+
+def has_bytes_of(copy: FileInfo, info: FileInfo) -> bool:
+    """Whether a file of another cluster is known to have the bytes and the checksums of this one."""
+    ours, theirs = properties_of(info), properties_of(copy)
+    is_marked = copy.digest == info.digest or theirs.get(RECEIPT) == _hash(info.digest)
+    return is_marked and copy.size == info.size and all(ours.get(key) == theirs.get(key) for key in (ETAG, CHECKSUM))
 
 
 def to_headers(info: FileInfo) -> dict[str, str]:

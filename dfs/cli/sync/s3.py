@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from abc import abstractmethod
 from collections import Counter
 from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager, suppress
@@ -11,25 +10,18 @@ from functools import partial
 
 from attrs import Factory, frozen
 
-from dfs.cli.files.tally import at_once
 from dfs.cli.sync import objects
 from dfs.cli.sync.bucket import Bucket, Download, Refused, ServiceFailed
 from dfs.cli.sync.compare import Change, Entry
-from dfs.cli.sync.route import Route
-from dfs.client.concurrency import ByteSemaphore, gather, locked
+from dfs.cli.sync.route import PIECE, FlatRoute
+from dfs.client.concurrency import ByteSemaphore, gather
 from dfs.client.errors import DFSError, Unavailable
-from dfs.client.many import Ended, OnFileDone
-from dfs.client.progress import Meter, Observer
 from dfs.client.remote_file import RemoteFile
 from dfs.client.upload.begin import LARGE_CHUNK_SIZE, LARGE_FILE
 from dfs.gateway.s3.metadata import properties_of
 from dfs.protocol.messages import FileInfo
 from dfs.protocol.values import Properties
-from dfs.runtime.locks import Lock
 from dfs.runtime.options import CHUNK_SIZE, REPLICATION
-
-PIECE = 4 << 20
-"""Bytes of an object that are read by one call on a thread."""
 
 PART = 16 << 20
 MAX_PART, MAX_PARTS = 5 << 30, 10_000  # the limits of S3
@@ -49,39 +41,13 @@ def part_size(size: int) -> int:
 
 
 @frozen
-class BucketRoute(Route):
+class BucketRoute(FlatRoute):
     """:ivar counts: how many objects were ``unverified``."""
 
     bucket: Bucket
     counts: Counter[str] = Factory(Counter)
 
-    @abstractmethod
-    async def _copy(self, change: Change, advance: Callable[[int], None]) -> int:
-        """Copy one file; its size."""
-
-    async def transfer(self, changes: AsyncIterator[Change], told: OnFileDone, progress: Observer) -> None:
-        reactor, feeding = self.runtime.reactor, Lock()
-        meter = Meter(reactor.seconds, None, progress)
-
-        async def take() -> Change | None:
-            return await anext(changes, None)
-
-        async def work() -> None:
-            while (change := await locked(feeding, take)) is not None:
-                size, error = 0, None
-                try:
-                    size = await self._copy(change, meter.advance)
-                except Unavailable:
-                    raise
-                except DFSError as failure:
-                    error = failure
-                told(Ended(self.prefix + change.path, "", size, False, error))
-
-        await gather(reactor, (work() for _ in range(at_once(self.options, self.settings))))
-
     async def is_same(self, path: str, one: Entry, other: Entry) -> bool:
-        """Whether a file and an object of one size are copies of each other.  If in doubt they are not, and the attempt
-        to copy reports what is wrong."""
         info, listed = (one.info, other) if one.info else (other.info, one)
         assert info is not None
         if other.info and info.replication < (self.options.replication or 0):
@@ -91,8 +57,7 @@ class BucketRoute(Route):
                 return await self._has_same_content(path, info, listed)
             if objects.is_copy_of_object(info, listed):
                 return True
-            answer = await self.bucket.service.call("head_object", **self.bucket.at(path))
-            return objects.is_copy_of_file(answer["ResponseMetadata"]["HTTPHeaders"], info)
+            return objects.is_copy_of_file(listed.headers or (await self.bucket.head(path)).headers or {}, info)
         except Unavailable:
             raise
         except DFSError:
@@ -191,7 +156,7 @@ class ToBucket(BucketRoute):
     ) -> str:  # fmt: skip
         await self._memory.acquire(length)
         try:
-            body = await file.read_range(offset, length)
+            body = await self._read(file, offset, length)
             etag = await self.bucket.send(operation, path, body, **parameters)
         finally:
             self._memory.release(length)

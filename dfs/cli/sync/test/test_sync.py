@@ -37,7 +37,7 @@ class SyncTests(RealClusterCase):
         self.a, self.b, self.outside = (Path(self.folder, name) for name in ("a", "b", "outside"))
         for step in (self.there_and_back, self.changes, self.refusals, self.obstacles, self.spared, self.ends_of_files):
             step()
-        for step in (self.modes_and_zeros, self.moved_meanwhile, self.own_mount):
+        for step in (self.modes_and_zeros, self.moved_meanwhile, self.own_mount, self.hidden_names):
             step()
 
     def both_ways(self, *flags):
@@ -95,6 +95,15 @@ class SyncTests(RealClusterCase):
         (self.b / "extra").touch()
         self.assertIn("was not deleted", self.dfs("sync", "dfs:t", "b", "--delete", code=1))
         self.assertEqual(((self.outside / "kept").read_text(), (self.b / "extra").exists()), ("text", True))
+
+    def hidden_names(self):
+        for name in ("h/open/kept", "h/secret", "h/closed/too"):
+            self.dfs("put", "-", name, data=b"text")
+        self.dfs("sync", "dfs:h", "h")
+        Path(self.folder, "h/open/extra").touch()
+        login = self.document("user", "add", "ann", "--allow", "h/open/:read,list")["login"]
+        self.assertEqual(self.document("sync", "dfs:h", "h", "--delete", DFS_LOGIN=login)["deleted"], 1)
+        self.assertEqual(set(contents(Path(self.folder, "h"))), {"open", "open/kept", "secret", "closed", "closed/too"})
 
     def spared(self):
         source, transfer = Path(self.folder, "c"), FromDisk.transfer
