@@ -61,6 +61,11 @@ class Command:
             self._peak = peak
             self._ended.wait(self.LOOK_EVERY)
 
+    def kill(self) -> None:
+        """By SIGKILL."""
+        self._process.kill()
+        self._process.communicate()
+
     def end(self) -> tuple[dict[str, Any], Used]:
         """Its document, and what it used.  Raises RuntimeError."""
         before = children_cpu()

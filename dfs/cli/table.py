@@ -67,6 +67,7 @@ GROUPS: dict[str, tuple[Row, ...]] = {
         Row("snapshot", "history.snapshots:SNAPSHOT", "Create, list, delete or schedule snapshots of a top folder."),
         Row("versioning", "history.versions:VERSIONING", "Show, enable or suspend the S3 versioning of a top folder."),
         Row("lock", "history.locks:LOCK", "Protect versions and snapshots from being removed."),
+        Row("mirror", "mirror.command:MIRROR", "Keep a top folder current on another cluster or in an S3 bucket."),
     ),
     "look after a cluster": (
         Row(

@@ -62,7 +62,7 @@ class MinioTests(RealClusterCase):
         return done.stdout, done.stderr
 
     def test_guides(self):
-        """All buckets move in with their settings named, are backed up, and come back after the cluster is lost."""
+        """All buckets move in with their settings named, are mirrored, and come back twice after a cluster is lost."""
         minio = self.start_minio()
         self.environment = {name: value for name, value in self.environment.items() if not name.startswith("AWS_")}
         self.environment |= {**aws_environment(self.folder, self.url, KEYS), "DFS_REPLICATION": "1"}
@@ -97,17 +97,46 @@ class MinioTests(RealClusterCase):
         minio.create_bucket(Bucket="backup")
         own = {"AWS_ENDPOINT_URL": ours.meta.endpoint_url, "AWS_ACCESS_KEY_ID": "of-the-cluster"}
         self.environment |= own  # the profile counts before them
-        first, users, check, folder, everything = self.blocks("offsite-backup.md")
-        for block in (first, users):
-            self.assertEqual(self.type(block)[1], "")
-        self.assertEqual(self.type(check), ("", ""))
-        self.type(folder)
-        self.dfs("cluster", "down")
-        shutil.rmtree(self.dir)
+        ours.put_bucket_tagging(Bucket="photos", Tagging={"TagSet": [{"Key": "site", "Value": "first"}]})
+        profile, first, check, restore, take_over, *second_site, users = self.blocks("offsite-backup.md")
+        self.assertIn("): current", self.type(profile + first)[0])
+        self.assertEqual(self.type(check), ("4 same\n", ""))
+        self.refused_name()
+        self.lose_cluster()
         ours = self.start_cluster()
-        self.assertEqual(self.type(everything)[1], "")
+        self.assertEqual(self.type(restore)[1], "")
         restored = bucket_contents(ours, "photos")
         self.assertEqual(restored, photos | {"film": photos["film"] | {"ETag": restored["film"]["ETag"]}})
-        self.assertEqual(
-            [each["Name"] for each in ours.list_buckets()["Buckets"]], ["admin", "empty", "logs", "photos"]
-        )
+        self.assertEqual(ours.get_bucket_tagging(Bucket="photos")["TagSet"], [{"Key": "site", "Value": "first"}])
+        self.assertIn("copied 0 files", self.type(take_over)[0])
+        self.second_site(*second_site, restored)
+        self.type(users)
+
+    def refused_name(self):
+        """MinIO takes no name with an empty part.  That holds up no other."""
+        run = "mirror", "run", "cloud", "s3://backup/photos", "--profile", "offsite", "--once"
+        self.dfs("put", "-", "--name", "photos/a//b", data=b"odd")
+        self.dfs("put", "-", "photos/new", data=b"new")
+        self.assertIn("photos/a//b: ", self.dfs(*run, code=1))
+        self.assertEqual(self.document("status")["mirrors"][0]["refused"], 1)
+        self.dfs("rm", "--name", "photos/a//b", "--name", "photos/new")
+        self.assertIn("1 deleted", self.dfs(*run))
+
+    def lose_cluster(self):
+        self.dfs("cluster", "down")
+        shutil.rmtree(self.dir)
+
+    def second_site(self, add, run, promote, photos):
+        self.type(add)
+        first, second = self.dir, self.dir + "2"
+        self.addCleanup(self.run_dfs, "cluster", "down", "--dir", first)
+        self.dir = second
+        theirs = self.start_cluster()
+        self.assertEqual(self.type(run)[1], "")
+        self.dir = first
+        self.lose_cluster()
+        self.dir = second
+        self.assertEqual(self.type(promote)[1], "")
+        promoted = bucket_contents(theirs, "photos")
+        del promoted[".dfs-mirror.json"]
+        self.assertEqual(promoted, photos)

@@ -1,0 +1,196 @@
+"""Where a copy lies: in a bucket, or in a folder of another cluster."""
+
+from __future__ import annotations
+
+import argparse
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager
+from typing import TYPE_CHECKING, NamedTuple
+from urllib.parse import urlsplit
+
+from attrs import frozen
+
+from dfs.cli.connect import folder_login, meta_addresses, open_client
+from dfs.cli.errors import CommandFailed
+from dfs.cli.files.tally import at_once
+from dfs.cli.mirror.state import STATE, State, decode
+from dfs.cli.sync.cluster import ToCluster
+from dfs.cli.sync.command import S3, SCHEME, open_service
+from dfs.cli.sync.compare import Entry, FlatComparison, Listing, stored_listing
+from dfs.cli.sync.exclude import Excludes
+from dfs.cli.sync.route import FlatRoute, RateLimit
+from dfs.client import logins
+from dfs.client.api import Client
+from dfs.client.errors import BadName, DFSError, FileNotFound, Unavailable
+from dfs.client.folders import under
+from dfs.protocol.messages.folders import top_folder
+from dfs.protocol.values import Properties
+from dfs.runtime.interfaces import Runtime
+from dfs.runtime.options import META, REPLICATION
+from dfs.runtime.settings import Settings
+
+if TYPE_CHECKING:
+    from dfs.cli.sync.bucket import Bucket
+
+JSON = "application/json"
+
+
+class Site(NamedTuple):
+    """Where a place is.  If it is in a dfs cluster, ``cluster`` has the first 16 digits of that cluster's id."""
+
+    cluster: str
+    top_folder: str
+    title: str
+
+
+@frozen
+class Setup:
+    """What all parts of one command share.  ``login`` gives that for its own cluster, if the flags do not."""
+
+    options: argparse.Namespace
+    settings: Settings
+    runtime: Runtime
+    login: Callable[[], logins.Login] | None = None
+    limit: RateLimit | None = None
+
+    @property
+    def parallel(self) -> int:
+        return at_once(self.options, self.settings)
+
+    def comparison(
+        self, route: FlatRoute, source: Callable[[], Listing], target: Callable[[], Listing], delete: bool
+    ) -> FlatComparison:
+        excludes = Excludes([f"/{STATE}"])
+        return FlatComparison(source, target, route.is_same, delete, excludes, "", self.runtime.reactor, self.parallel)
+
+    def client(self, login_file: str | None) -> Client:
+        """For the cluster of this login, or else for the command's own.  Raises CommandFailed, SettingError."""
+        if not login_file and self.login is None:
+            addresses = meta_addresses(self.options, self.settings, META)
+            return open_client(addresses, self.settings, self.runtime, folder_login(self.options, addresses))
+        if (login := logins.read(login_file) if login_file else self.login and self.login()) is None:
+            raise CommandFailed(f"cannot read {login_file}", "it should hold the login that `dfs user add` printed", 2)
+        return open_client(list(login.meta), self.settings, self.runtime, login)
+
+
+async def stored_entry(client: Client, prefix: str, path: str) -> Entry | None:
+    """By ``open``, because many of those share one request."""
+    try:
+        info = (await client.open(prefix + path)).info
+    except (FileNotFound, BadName):  # the second: no file can have so long a name
+        return None
+    return Entry(info.size, info=info)
+
+
+@frozen
+class FolderPlace:
+    """A folder of a cluster."""
+
+    setup: Setup
+    client: Client
+    prefix: str
+    title: str
+
+    def listing(self) -> Listing:
+        return stored_listing(self.client, self.prefix)
+
+    async def lookup(self, path: str) -> Entry | None:
+        return await stored_entry(self.client, self.prefix, path)
+
+    async def load(self) -> State | None:
+        try:
+            return decode(await self.client.read(self.prefix + STATE), self.title)
+        except FileNotFound:
+            return None
+
+    async def save(self, state: State) -> None:
+        copies, properties = self.setup.settings.chosen(REPLICATION), Properties(content_type=JSON)
+        name = self.prefix + STATE
+        await self.client.upload(state.encode(), name, replace=True, replication=copies, properties=properties)
+
+    async def own_stamp(self) -> int:
+        return (await self.client.history.moment(self.prefix, partial=True)).stamp
+
+    async def site(self) -> Site:
+        status = await self.client.status()
+        address = min((member.address for member in status.members), default="")
+        return Site(status.cluster_id.hex()[:16], top_folder(self.prefix), f"{self.title} at {address}")
+
+    def route_from(self, client: Client, prefix: str) -> FlatRoute:
+        use = self.setup
+        return ToCluster(
+            client, use.options, use.settings, use.runtime, prefix, self.client, self.prefix, limit=use.limit
+        )
+
+    def route_to(self, client: Client, prefix: str) -> FlatRoute:
+        return FolderPlace(self.setup, client, prefix, "").route_from(self.client, self.prefix)
+
+
+@frozen
+class BucketPlace:
+    """The objects of a bucket below a prefix.  It has the calls of FolderPlace."""
+
+    setup: Setup
+    bucket: Bucket
+    title: str
+
+    def listing(self) -> Listing:
+        return self.bucket.entries()
+
+    async def lookup(self, path: str) -> Entry | None:
+        from dfs.cli.sync.bucket import Refused
+
+        try:
+            return await self.bucket.head(path)
+        except (FileNotFound, Refused):  # the second: no object can have this name
+            return None
+        except Unavailable:
+            raise
+        except DFSError:
+            return Entry(-1)  # like no file, so the copy or the delete is tried, and fails for this name alone
+
+    async def load(self) -> State | None:
+        service, at = self.bucket.service, self.bucket.at(STATE)
+        try:
+            return decode(await service.run(lambda: service.client.get_object(**at)["Body"].read()), self.title)
+        except FileNotFound:
+            return None
+
+    async def save(self, state: State) -> None:
+        await self.bucket.send("put_object", STATE, state.encode(), Headers={"Content-Type": JSON})
+
+    async def own_stamp(self) -> int:
+        return 0
+
+    async def site(self) -> Site:
+        service, url = self.bucket.service, urlsplit(self.bucket.service.url)
+        host = url.netloc.rpartition("@")[2]  # without a password
+        return Site(await service.host_id(self.bucket.name), f"{self.bucket.name}/", f"{self.title} at {host}")
+
+    def route_from(self, client: Client, prefix: str) -> FlatRoute:
+        from dfs.cli.sync.s3 import ToBucket
+
+        use = self.setup
+        return ToBucket(client, use.options, use.settings, use.runtime, prefix, self.bucket, limit=use.limit)
+
+    def route_to(self, client: Client, prefix: str) -> FlatRoute:
+        from dfs.cli.sync.s3 import FromBucket
+
+        return FromBucket(client, self.setup.options, self.setup.settings, self.setup.runtime, prefix, self.bucket)
+
+
+Place = FolderPlace | BucketPlace
+
+
+@asynccontextmanager
+async def open_place(setup: Setup, text: str, login_file: str | None) -> AsyncIterator[Place]:
+    """The place that was typed as ``text``.  Raises CommandFailed, Unavailable."""
+    if text.startswith(S3):
+        async with open_service(setup.options, setup.settings, setup.runtime) as service:
+            from dfs.cli.sync.bucket import Bucket
+
+            name, _, key = text.removeprefix(S3).partition("/")
+            yield BucketPlace(setup, Bucket(service, name, under(key)), under(text))
+    else:
+        async with setup.client(login_file) as client:
+            yield FolderPlace(setup, client, text.removeprefix(SCHEME), text)

@@ -1,0 +1,109 @@
+"""When the first site is gone: `dfs mirror promote` puts a copy to use, and `dfs mirror restore` fetches it."""
+
+from __future__ import annotations
+
+import argparse
+from collections.abc import AsyncIterator
+from contextlib import suppress
+from functools import partial
+
+from attrs import evolve
+
+from dfs.cli.errors import CommandFailed, UsageError
+from dfs.cli.files.tally import Tally
+from dfs.cli.history.shared import confirm, report
+from dfs.cli.mirror.places import FolderPlace, Place, Setup, open_place
+from dfs.cli.mirror.settings import apply_settings
+from dfs.cli.mirror.state import STATE, State
+from dfs.cli.output import Bar, count, print_error, printable, show_time
+from dfs.cli.sync.command import SCHEME
+from dfs.cli.sync.compare import Change, Step, stored_listing
+from dfs.client.api import Client
+from dfs.client.errors import FileExists, FileNotFound, HistoryGone
+from dfs.client.many import Ended
+from dfs.protocol.messages import Moment
+from dfs.protocol.messages.folders import top_folder
+from dfs.runtime.interfaces import Runtime
+from dfs.runtime.settings import Settings
+
+
+async def _state_of(place: Place, as_json: bool) -> State:
+    """It warns of what the copy lacks.  Raises FileNotFound."""
+    if (state := await place.load()) is None:
+        raise FileNotFound(f"no mirror has written to {place.title}", "check the name; `dfs sync` copies any folder")
+    if not state.position:
+        print_error(0, "the mirror never finished its first round, so files are missing", "", as_json)
+    for path in (path for path, size in state.owed.items() if size >= 0):
+        print_error(0, f"{state.folder}{path} could not be copied, so it is missing or outdated", "", as_json)
+    return state
+
+
+async def _put_to_use(client: Client, prefix: str, state: State, as_json: bool) -> None:
+    with suppress(FileExists):
+        await client.folders.make(prefix)  # a bucket stays while it is empty
+    if prefix != top_folder(prefix):
+        print_error(0, f"{prefix} is not a top folder, so it does not get the settings of {state.folder}", "", as_json)
+    elif others := await apply_settings(client, prefix, state.settings):
+        print_error(0, f"{state.folder} had settings that you must set yourself: {', '.join(others)}", "", as_json)
+
+
+async def _undo_torn_round(place: FolderPlace, state: State, options: argparse.Namespace, runtime: Runtime) -> int:
+    """Returns how many names it has put back.  The target is marked first, so that a mirror stops writing."""
+    client, prefix = place.client, place.prefix
+    moment = Moment(top_folder(prefix), state.own_stamp, state.position_ms, True, 0)
+    try:
+        torn = [each async for each in client.history.diff(prefix, moment) if each.name != prefix + STATE]
+    except HistoryGone:
+        saved_ms = (await client.stat(prefix + STATE)).last_change_ms
+        if newer := sum([info.last_change_ms > saved_ms async for info in client.list(prefix)]):
+            message = f"{count(newer, 'file')} of a round that did not finish stay, because the history is too short"
+            print_error(0, message, "each of them is whole", options.json)
+        return 0
+    if torn:
+        changed = f"{count(len(torn), 'name')} changed after the last finished round"
+        await confirm(options, runtime, f"{changed}, and without --keep-newer that is undone")
+        await place.save(evolve(state, is_promoted=True))
+        if failed := (await client.history.undo(prefix, moment, delete=True, differences=torn)).failed:
+            raise CommandFailed(f"{failed[0][0].name}: {failed[0][1].message}", "stop the mirror, and try again")
+    return len(torn)
+
+
+async def promote(client: Client, options: argparse.Namespace, settings: Settings, runtime: Runtime) -> int:
+    """`dfs mirror promote`.  It can be repeated."""
+    prefix = options.folder.removeprefix(SCHEME)
+    place = FolderPlace(Setup(options, settings, runtime), client, prefix, options.folder)
+    state = await _state_of(place, options.json)
+    undone = await _undo_torn_round(place, state, options, runtime) if state.own_stamp and not options.keep_newer else 0
+    await place.save(evolve(state, is_promoted=True, own_stamp=0))  # from now on, changes are those of users
+    await _put_to_use(client, prefix, state, options.json)
+    time = show_time(state.position_ms) if state.position else None
+    text = f"{prefix} is ready for use" + (f"; it holds {state.folder} as of {time}" if time else "")
+    return report(options, printable(text), folder=prefix, time=time, undone=undone)
+
+
+async def restore(options: argparse.Namespace, settings: Settings, runtime: Runtime, bar: Bar) -> int:
+    """`dfs mirror restore`.  It can be repeated, and deletes nothing."""
+    setup, prefix = Setup(options, settings, runtime), options.folder.removeprefix(SCHEME)
+    tally = Tally(options.json, bar)
+
+    async def wanted(steps: AsyncIterator[Step]) -> AsyncIterator[Change]:
+        async for step in steps:
+            assert isinstance(step, Change)
+            if step.action == "same":
+                tally.ended(Ended(step.path, "", step.entry.size, True, None))
+            elif step.former and not options.force:
+                tally.failed(prefix + step.path, FileExists("another file has this name", "--force replaces it"))
+            else:
+                yield step
+
+    async with setup.client(None) as client, open_place(setup, options.target, options.source_login) as place:
+        state, site = await _state_of(place, options.json), await place.site()
+        if (site.cluster, site.top_folder) == ((await client.status()).cluster_id.hex()[:16], top_folder(prefix)):
+            raise UsageError(f"{site.title} lies in the same top folder", "`dfs mirror promote` uses a copy in place")
+        route = place.route_to(client, prefix)
+        comparison = setup.comparison(route, place.listing, partial(stored_listing, client, prefix), False)
+        await route.transfer(wanted(comparison.changes()), tally.ended, bar)
+        if not tally.counts["failed"]:  # a quota or a rule of expiry could hinder the next try
+            await _put_to_use(client, prefix, state, options.json)
+    time = f" as of {show_time(state.position_ms)}" if state.position else ""
+    return tally.finish(printable(f"{state.folder}{time} to {options.folder}"))

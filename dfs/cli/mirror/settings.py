@@ -1,0 +1,53 @@
+"""The settings of a top folder as the state of a mirror keeps them, and how another folder gets them."""
+
+from __future__ import annotations
+
+from typing import Any
+
+from attrs import asdict
+
+from dfs.client.api import Client
+from dfs.protocol import messages as m
+from dfs.protocol.values import Properties
+
+
+async def settings_of(client: Client, folder: str) -> dict[str, Any]:
+    """As JSON has them.  This needs only the rights to read and list."""
+    found = (await client.folders.info(folder)).settings
+    quotas = [each.quota async for each in client.folders.usage(folder) if each.folder == folder]
+    others = {"object lock": found.locking, "public access": found.public != m.Public(), "redundancy": found.policy}
+    return {
+        "quota": next(iter(quotas), None),
+        "expiry": [asdict(rule) for rule in await client.folders.expiry(folder)],
+        "versioning": found.versioning is m.Versioning.ENABLED,
+        "window_ms": found.history.window_ms,
+        "schedules": [asdict(schedule) for schedule in found.history.schedules],
+        "properties": {each.key: each.value for each in (found.properties or Properties()).own},
+        "others": [title for title, is_set in others.items() if is_set],
+    }
+
+
+async def apply_settings(client: Client, folder: str, saved: dict[str, Any]) -> list[str]:
+    """Give a top folder those of the saved settings that it does not have yet.
+
+    Returns the titles of those that are left to an admin.  A lock cannot be taken back, public access must be meant,
+    and the redundancy depends on the disks."""
+    own = await settings_of(client, folder)
+    wanted = {key: value for key, value in saved.items() if value and not own.get(key)}
+    if own["quota"] is None and saved.get("quota") is not None:
+        await client.folders.set_quota(folder, saved["quota"])
+    if "expiry" in wanted:
+        rules = [
+            m.ExpiryRule(**rule | {"prefix": folder + rule["prefix"].partition("/")[2]}) for rule in wanted["expiry"]
+        ]
+        await client.folders.set_expiry(folder, rules)
+    if "versioning" in wanted:
+        await client.versions.enable(folder)
+    if "window_ms" in wanted:
+        await client.history.configure(folder, keep=wanted["window_ms"] / 1000)
+    if "schedules" in wanted:
+        await client.history.configure(folder, schedules=[m.Schedule(**each) for each in wanted["schedules"]])
+    if "properties" in wanted:
+        former = (await client.folders.info(folder)).settings.properties or Properties()
+        await client.folders.set_properties(folder, former.changed(wanted["properties"]), former)
+    return [title for title in saved.get("others", ()) if title not in own["others"]]

@@ -1,0 +1,267 @@
+"""The commands of `dfs mirror` on a simulated cluster, from its folder a/ to its folder b/."""
+
+import io
+import json
+from collections import Counter
+from contextlib import redirect_stderr, redirect_stdout
+
+from twisted.internet.defer import CancelledError, Deferred
+from twisted.trial.unittest import SynchronousTestCase
+
+from dfs.cli.errors import CommandFailed, UsageError
+from dfs.cli.main import call
+from dfs.cli.mirror import rounds
+from dfs.cli.mirror.places import Setup
+from dfs.cli.mirror.state import STATE
+from dfs.cli.output import Bar
+from dfs.cli.parse import parse
+from dfs.cli.sync.cluster import ToCluster
+from dfs.client.api import ClientOptions, connect
+from dfs.client.context import Context
+from dfs.client.errors import BadRequest, QuotaExceeded
+from dfs.metaserver.apply import feed
+from dfs.protocol.messages import ExpiryRule
+from dfs.protocol.values import ETAG, TAG, Properties
+from dfs.runtime.options import SHARED
+from dfs.runtime.settings import resolve
+from dfs.simulation.cluster.cluster import ClusterSettings, SimulatedCluster
+from dfs.simulation.world.host import World
+
+RUN = "run m dfs:b --from reader --interval 1"
+CHECK = "check m dfs:b --from reader"
+SETTINGS = resolve(SHARED, {}, {"DFS_REPLICATION": "1"}, "", "")
+
+
+class MirrorCase(SynchronousTestCase):
+    def setUp(self):
+        self.world = World(1)
+        slow = {"tick": 0.5, "heartbeat_interval": 2.0, "suspect_after": 6.0, "dead_after": 12.0}
+        self.cluster = SimulatedCluster(self.world, ClusterSettings(1, 1, **slow))
+        self.cluster.start()
+        self.do(self.cluster.wait_ready())
+        self.host = self.world.host("laptop")
+        self.fs = self.do(self.client(self.cluster.login).__aenter__())
+        self.world.run(2.0)
+        self.put("kept", "old", "gone")
+        logins = {None: self.cluster.login, "reader": self.do(self.fs.users.add("reader", ["a/:read,list"]))}
+        self.patch(Setup, "client", lambda setup, name: self.client(logins[name]))
+        self.do(self.fs.mirrors.add("m", "a", user="reader"))
+        self.out = self.enterContext(redirect_stdout(io.StringIO()))
+        self.errors = self.enterContext(redirect_stderr(io.StringIO()))
+
+    def client(self, login):
+        options = ClientOptions(login=login, state_folder="/state")
+        return connect(self.cluster.meta_addresses, runtime=self.host.runtime, disk=self.host.disk, options=options)
+
+    def do(self, work):
+        return self.cluster.run(work)
+
+    def put(self, *paths, content=None, folder="a/", **more):
+        for path in paths:
+            self.do(self.fs.upload(content or path.encode(), folder + path, replace=True, replication=1, **more))
+
+    def delete(self, *paths):
+        for path in paths:
+            self.do(self.fs.delete("a/" + path))
+
+    def tree(self, folder):
+        async def read():
+            names = [info.name async for info in self.fs.list(folder)]
+            return {name[2:]: await self.fs.read(name) for name in names if name[2:] not in ("", STATE)}
+
+        return self.do(read())
+
+    def begin(self, words):
+        options, bar = parse(["mirror", *words.split(), "--json"]), Bar("", self.errors, False)
+        work = call(options, client=self.fs, settings=SETTINGS, runtime=self.host.runtime, bar=bar)
+        return Deferred.fromCoroutine(work)
+
+    def mirror(self, words, code=0):
+        """The last document that the command prints."""
+        self.assertEqual(self.world.run_until(self.begin(words), 300), code, self.errors.getvalue())
+        return json.loads(self.out.getvalue().splitlines()[-1])
+
+    def round(self, code=0):
+        return self.mirror(f"{RUN} --once", code)
+
+    def status(self):
+        return self.do(self.fs.mirrors.list())[0]
+
+    def assert_mirrored(self):
+        self.assertEqual(self.tree("b/"), self.tree("a/"))
+        self.mirror(CHECK)
+        self.assertEqual(self.status().state, "current")
+
+    def hang_after(self, path):
+        """Start the mirror.  It hangs once it has copied this path."""
+        copy, copied = ToCluster._copy, []
+
+        async def copy_and_hang(route, change, advance):
+            size = await copy(route, change, advance)
+            if change.path == path:
+                copied.append(path)
+                await Deferred()
+            return size
+
+        patch = self.patch(ToCluster, "_copy", copy_and_hang)
+        running = self.begin(RUN)
+        self.world.run_until(lambda: copied)
+        patch.restore()
+        return running
+
+    def stop(self, running):
+        running.cancel()
+        self.assertRaises(CancelledError, self.world.run_until, running)
+
+
+class RoundTests(MirrorCase):
+    def test_changes(self):
+        """Each kind of change arrives, and a round that deletes nothing lists neither side."""
+        self.put("theirs", folder="b/")
+        self.put("large", content=bytes(range(256)) * 600, chunk_size=1 << 16)
+        self.put("tagged", properties=lambda: Properties(5, 0o640).changed({ETAG: "e", f"{TAG}k": "v"}))
+        self.assertEqual(self.round()["files"], 5)
+        self.assertEqual(self.mirror(CHECK, 1)["extra"], 1)
+        self.do(self.fs.delete("b/theirs"))
+        self.assertEqual(*(self.do(self.fs.stat(name)).properties for name in ("a/tagged", "b/tagged")))
+        self.do(self.fs.rename("a/gone", "a/d/moved"))
+        self.do(self.fs.upload(b"more", "a/old", append=True, replication=1))
+        self.assertEqual(self.mirror(CHECK)["pending"], 3)
+        self.assertEqual(self.round()["deleted"], 1)
+        self.mirror(f"{CHECK} --quick")
+        self.do(self.fs.set_properties("a/large", Properties(mode=0o600)))
+        asked, ask = Counter(), Context._ask
+        self.patch(Context, "_ask", lambda *given: asked.update([type(given[1]).__name__]) or ask(*given))
+        self.assertEqual((self.round()["bytes"], asked["ListChanges"], asked["ListFiles"]), (0, 1, 0))
+        self.assert_mirrored()
+
+    def test_killed_and_gap(self):
+        """A round that was cut short goes on after a gap in the feed, and leaves no file that the source has lost."""
+        self.round()
+        self.put("brief")
+        self.stop(self.hang_after("brief"))
+        self.patch(feed, "FEED_ROWS", 1)
+        self.delete("brief", "gone")
+        tags = Properties().changed({f"{TAG}k": "v"})
+        self.do(self.fs.set_properties("a/kept", tags))
+        self.put("old", "new", content=b"new")
+        self.world.run(6.0)
+        self.assertTrue(self.round()["compared_all"])
+        self.assert_mirrored()
+
+    def test_emptied_source(self):
+        """A folder that is made anew does not empty the target until that is confirmed.  New files still arrive."""
+        self.round()
+        before = self.tree("b/")
+        self.delete(*before)
+        self.put("fresh")
+        self.assertEqual(self.round(1)["held_deletes"], 3)
+        self.assertEqual(self.tree("b/"), before | {"fresh": b"fresh"})
+        self.mirror("confirm m")
+        self.assertEqual(self.round()["deleted"], 3)
+        self.delete("fresh")
+        self.round(1)
+        self.put("fresh")
+        self.round()
+        self.assert_mirrored()
+
+    def test_slow_mass_delete(self):
+        """Deletes are held back once half of the folder is gone, however many rounds that takes."""
+        self.patch(rounds, "MASS_DELETE", 2)
+        self.put("4", "5")
+        self.round()
+        for path, code in (("4", 0), ("5", 0), ("old", 1)):
+            self.delete(path)
+            self.round(code)
+        self.assertEqual(set(self.tree("b/")), {"kept", "old", "gone"})
+
+    def test_refused_name(self):
+        """A refused name blocks no other, keeps the file under its former name, and is tried again by itself."""
+        self.round()
+        copy, refused = ToCluster._copy, {"bad"}
+
+        async def picky(route, change, advance):
+            if change.path in refused:
+                raise BadRequest("no such name here")
+            return await copy(route, change, advance)
+
+        self.patch(ToCluster, "_copy", picky)
+        self.do(self.fs.rename("a/gone", "a/bad"))
+        self.delete("old")
+        self.put("new")
+        running = self.begin(RUN)
+        self.world.run(6.0)
+        self.assertEqual((set(self.tree("b/")), self.status().refused), ({"kept", "gone", "new"}, 2))
+        self.assertIn("cannot copy or delete some", self.do(self.fs.status()).alarms[0])
+        refused.clear()
+        self.world.run(10.0)
+        self.stop(running)
+        self.assert_mirrored()
+
+    def test_full_target(self):
+        """While a file does not fit nothing is deleted, but later files that fit still arrive."""
+        self.round()
+        self.do(self.fs.folders.set_quota("b", 3000))
+        self.put("large", content=bytes(4000))
+        self.delete("gone")
+        self.assertRaises(QuotaExceeded, self.round)
+        self.put("small")
+        self.assertRaises(QuotaExceeded, self.round)
+        self.assertEqual(set(self.tree("b/")), {"kept", "old", "gone", "small"})
+        self.assertIn("quota", self.status().problem)
+        self.do(self.fs.folders.set_quota("b", None))
+        self.round()
+        self.assert_mirrored()
+
+    def test_wrong_target(self):
+        """A target that is another mirror's is left alone, and one that was wiped is filled again."""
+        self.round()
+        state = json.loads(self.do(self.fs.read("b/" + STATE)))
+        for content in (json.dumps(state | {"cluster": "00" * 16}), json.dumps(state | {"owed": 1}), "{"):
+            self.put(STATE, content=content.encode(), folder="b/")
+            self.assertRaises(CommandFailed, self.round)
+        self.assertRaises(UsageError, self.mirror, "run m dfs:a/inside --from reader --once")
+        self.mirror(f"{RUN} --once --take-over")
+        self.do(self.fs.folders.rename("b", "c"))
+        self.assertEqual(self.round()["files"], 3)
+        self.put("kept", content=b"KEPT", folder="b/")
+        self.assertEqual(self.mirror(CHECK, 1)["different"], 1)
+        self.assertEqual(self.mirror(f"{CHECK} --repair")["repaired"], 1)
+        self.assert_mirrored()
+
+    def test_second_process(self):
+        """The process that loses the mirror stops, and has everything compared in case it wrote late."""
+        self.round()
+        self.put("new")
+        first = self.hang_after("new")
+        self.round()
+        self.assertIn("taken over", self.assertRaises(CommandFailed, self.world.run_until, first).message)
+        self.assertEqual([self.round()["compared_all"] for _ in range(2)], [True, False])
+
+    def test_promote(self):
+        """Promotion undoes a torn round, applies the settings, and stops the mirror."""
+        self.do(self.fs.history.configure("b", keep=3600))
+        self.do(self.fs.folders.set_quota("a", 10**6))
+        self.do(self.fs.folders.set_expiry("a", [ExpiryRule("a/tmp/", 10**9)]))
+        self.round()
+        before = self.tree("a/")
+        self.put("old", "z", content=b"torn")
+        running = self.hang_after("z")
+        self.world.run(1.0)
+        self.assertRaises(UsageError, self.mirror, "promote dfs:b")
+        self.assertEqual(self.mirror("promote dfs:b --yes")["undone"], 2)
+        self.assertIn("promoted", self.assertRaises(CommandFailed, self.world.run_until, running).message)
+        self.put("mine", folder="b/")
+        self.mirror("promote dfs:b")
+        self.assertEqual(self.tree("b/"), before | {"mine": b"mine"})
+        self.assertEqual(self.do(self.fs.folders.expiry("b")), (ExpiryRule("b/tmp/", 10**9),))
+        self.assertIn(10**6, [each.quota for each in self.do(self.usage("b/"))])
+
+    async def usage(self, folder):
+        return [each async for each in self.fs.folders.usage(folder)]
+
+    def test_limit(self):
+        """All transfers together stay within the rate limit, and use it."""
+        self.put("1", "2", "3", "4", content=bytes(1 << 18))
+        seconds = self.mirror(f"{RUN} --once --limit 2Mbit")["seconds"]
+        self.assertTrue(0.9 < seconds / ((1 << 20) / 250_000) < 1.1, seconds)
