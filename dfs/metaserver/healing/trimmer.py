@@ -121,6 +121,7 @@ class Trim:
     evidence: int
     deadline: float
     step: Step = Step.VERIFYING
+    is_offered_again: bool = False
     jobs: dict[int, int] = field(factory=dict)  # job -> node
     read: set[int] = field(factory=set)
 
@@ -163,7 +164,9 @@ class Trimmer:
 
     def offer(self, key: Key) -> None:
         """The chunk has more replicas than wanted."""
-        if key not in self._work and len(self._waiting) < MAX_WAITING:
+        if key in self._work:
+            self._work[key].is_offered_again = True
+        elif len(self._waiting) < MAX_WAITING:
             self._waiting[key] = None
 
     def busy(self) -> int:
@@ -258,6 +261,8 @@ class Trimmer:
         self._drop(key)
         if not succeeded:
             return None
+        if len(trim.survivors) > trim.copies.wanted:  # one replica goes at a time
+            self.offer(key)
         self._trimmed.append(Trimmed(trim.goes, *key, trim.number))
         return trim
 
@@ -282,6 +287,8 @@ class Trimmer:
         if trim is not None:
             for job in trim.jobs:
                 self._jobs.pop(job, None)
+            if trim.is_offered_again:
+                self.offer(key)
 
 
 def _new(

@@ -70,6 +70,13 @@ class TrimmerTests(RetiringCase):
         self.assertEqual(self.bench.do(commands.TrimmedReplicas(self.trimmer.reports())).count, 1)
         self.assertEqual((self.trimmer.busy(), self.chunk.nodes), (0, (1, 3, 4)))
 
+    def test_offered_meanwhile(self) -> None:
+        """A chunk that gets another surplus replica during its trim is looked at again at once."""
+        order = self.order()
+        self.trimmer.offer((self.file_id, 0))
+        self.trimmer.trimmed(order.job, True)
+        self.assertEqual(self.trimmer.busy(), 1)
+
     def test_bad_survivor(self) -> None:
         """One survivor that is not whole, and nothing goes (S16)."""
         verifies = self.begin()
