@@ -4,6 +4,9 @@ A node is *overfull* where it is filled by more than the threshold above the mea
 mean.  Chunks of overfull nodes get a copy on an underfull one; then the surplus replica is removed from the fullest
 node.  The views change with each heartbeat, so a node stops being overfull by itself, and copies under way are never
 cancelled.
+
+A new disk among many hardly lowers the mean, so no node may be overfull.  Then all nodes above the mean give to those
+that are more than the threshold below it.
 """
 
 from __future__ import annotations
@@ -59,6 +62,10 @@ class Balance:
         self.overfull = {number: distance for number, distance in apart.items() if distance > threshold}
         self.underfull = frozenset(number for number, distance in apart.items() if distance < 0)
         self.left_bytes = sum(fill.surplus for fill in self.fills if fill.number in self.overfull)
+        if not self.overfull and (empty := [fill for fill in self.fills if -apart[fill.number] > threshold + 1]):
+            self.overfull = {fill.number: apart[fill.number] for fill in self.fills if fill.surplus}
+            self.underfull = frozenset(fill.number for fill in empty)
+            self.left_bytes = sum(fill.lack for fill in empty)
 
     def source(self, chunk: ChunkCopies) -> int | None:
         """The fullest of its nodes, None where none is overfull."""

@@ -1,8 +1,8 @@
 """The placement policy: which nodes get the replicas of a chunk.  Pure.
 
-A node is drawn by weight, which is free space over load: chunks spread, empty nodes fill first, and no node is
-overloaded.  It is a draw because leaders that all take the emptiest node fill it in a burst (Mitzenmacher 2001 on stale
-load).  The rules are strict:
+A node is drawn by weight, which grows with free space and falls with load: chunks spread, empty nodes fill first, and
+no node is overloaded.  It is a draw because leaders that all take the emptiest node fill it in a burst (Mitzenmacher
+2001 on stale load).  The rules are strict:
 
 - never two replicas on one node, never a node without room;
 - a suspect node only where the alive ones do not suffice;
@@ -34,9 +34,9 @@ _PLACEABLE = (NodeState.ALIVE, NodeState.SUSPECT)
 @frozen
 class NodeView:
     """A node as the leader sees it now.  ``rack``: its place, see dfs.metaserver.placement.racks.
-    ``streams``: transfers that run there or were promised lately.  ``weight``:
-    free space in thousandths, halved by a stream, thirded by two, and so on; at least 1.  ``settled``: it did not come
-    back from the dead only a moment ago.  ``clients``: transfers of clients there, ``client_rate`` their bytes/s.
+    ``streams``: transfers that run there or were promised lately.  ``weight``: see :func:`weigh`.
+    ``settled``: it did not come back from the dead only a moment ago.
+    ``clients``: transfers of clients there, ``client_rate`` their bytes/s.
     ``held``: bytes of the replicas that are recorded there, without what waits in quarantine; what is used where nobody
     says.  ``is_slow``: other nodes say so of its link."""
 
@@ -63,8 +63,12 @@ class NodeView:
 
 
 def weigh(view: NodeView, streams: int) -> int:
-    """What the node would weigh with so many transfers."""
-    return max(1, view.free * 1000 // max(view.total, 1) * 16 // (1 + streams))
+    """What the node would weigh with so many transfers: its free bytes times its free share, halved by one transfer,
+    thirded by two, and so on; at least 1.
+
+    So disks of different size fill at the same pace.  If the small ones filled first, space would be left that no chunk
+    can use, because a chunk needs several different disks."""
+    return max(1, (view.free >> 16) ** 2 // max(view.total >> 16, 1) * 16 // (1 + streams))
 
 
 def has_room(view: NodeView, need: int) -> bool:

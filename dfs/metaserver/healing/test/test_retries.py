@@ -256,6 +256,8 @@ class BalanceTests(MoveCase):
         them."""
         balance = Balance([Load(1, 100, 90), Load(2, 100, 50), Load(3, 100, 40), Load(4, 0, 0)], 200)
         self.assertEqual((set(balance.overfull), set(balance.underfull), balance.left_bytes), ({1}, {2, 3}, 30))
+        balance = Balance([Load(node, 1000, 500 * (node < 13)) for node in range(1, 14)], 50)
+        self.assertEqual((set(balance.overfull), set(balance.underfull)), (set(range(1, 13)), {13}))
 
     def test_moves_from_fat_to_lean(self) -> None:
         """A chunk of a overfull node is copied to a underfull one; one that already has too many is not."""

@@ -119,10 +119,10 @@ class PlacementTests(SynchronousTestCase):
         self.assertEqual(set(place(nodes, 3, (), draw)), {1, 2, 3})
 
 
-VECTORS = [(5, 4, 6), (5, 6, 7), (5, 7, 6), (6, 7, 5), (6, 4, 5), (4, 6, 2)]
-RACK_VECTORS = [(5, 6), (2, 4)]
-DEEP_VECTORS = [(7, 8, 6, 1), (6, 5, 8, 7), (8, 7, 6, 5), (6, 7, 1, 8), (8, 5, 7, 6), (6, 7, 4, 5)]
-DEEP_RACK_VECTORS = [(6, 5), (8, 4), (6, 7)]
+VECTORS = [(5, 4, 6), (5, 6, 7), (5, 7, 6), (6, 7, 5), (6, 7, 5), (4, 6, 5)]
+RACK_VECTORS = [(5, 6), (5, 6)]
+DEEP_VECTORS = [(7, 8, 6, 5), (6, 5, 8, 7), (8, 7, 6, 5), (6, 7, 5, 8), (8, 5, 7, 6), (6, 7, 4, 5)]
+DEEP_RACK_VECTORS = [(6, 5), (8, 5), (6, 7)]
 
 
 class SlowNodeTests(SynchronousTestCase):
