@@ -208,6 +208,7 @@ class AsyncioClient:
     level = _listing(api.Client.level)
     matching = _listing(api.Client.matching)
     chunks = _listing(api.Client.chunks)
+    explain_file = _listing(api.Client.explain_file)
     trash = _listing(api.Client.trash)
     survey = _listing(api.Client.survey)
     watch = _listing(api.Client.watch, together=1)

@@ -68,7 +68,7 @@ from dfs.disk.interfaces import IDisk, IFilePassing
 from dfs.disk.real import RealDisk
 from dfs.protocol.connecting.leader import LeaderCaller
 from dfs.protocol.connecting.tickets import TicketPool
-from dfs.protocol.errors import UnknownRequest
+from dfs.protocol.errors import FileNotFound, UnknownRequest
 from dfs.protocol.interfaces import Identity
 from dfs.protocol.messages import (
     ChunkInfo,
@@ -528,6 +528,16 @@ class Client:
     async def explain(self, file_id: int, index: int) -> Explanation:
         """Explain where a chunk is stored and why, and the state of its repair.  Raises FileNotFound."""
         return await self._context.ask(Explain(FileId(file_id), index), Explanation)
+
+    async def explain_file(self, info: FileInfo, index: int | None = None) -> AsyncIterator[Explanation]:
+        """Explain each chunk of a file, or one.  They are counted as :meth:`chunks` lists them."""
+        chunks, number = ChunkMap(self._context, info).walk(), 0
+        while (index is None or number <= index) and (part := await chunks.take()) is not None:
+            if index in (None, number):
+                yield evolve(await self.explain(part[1].file_id, part[1].chunk.index), name=info.name, index=number)
+            number += 1
+        if index is not None and number <= index:
+            raise FileNotFound(f"{info.name!r} has no chunk {index}", hint="`dfs stat` lists its chunks")
 
     async def status(self) -> Status:
         """The state of the cluster, as seen by the metadata server that answers."""

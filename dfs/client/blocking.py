@@ -244,6 +244,7 @@ class BlockingClient:
     level = _listing(api.Client.level)
     matching = _listing(api.Client.matching)
     chunks = _listing(api.Client.chunks)
+    explain_file = _listing(api.Client.explain_file)
     trash = _listing(api.Client.trash)
     survey = _listing(api.Client.survey)
 

@@ -19,8 +19,9 @@ from dfs.client.names import check_name
 from dfs.protocol import messages as m
 from dfs.protocol.errors import FileExists, UnknownRequest
 from dfs.protocol.messages import ExpiryRule, FileInfo, FilePage, FolderRename, ListFiles, Usage
+from dfs.protocol.messages.policies import MAX_SCHEMES
 from dfs.protocol.redundancy import Scheme, best_scheme, policy_for
-from dfs.protocol.values import Properties
+from dfs.protocol.values import PIECE, Properties
 
 PAGE = 1000
 POLL = 0.1  # seconds between two questions how far a rename is
@@ -218,7 +219,7 @@ class Folders:
 
         :param scheme: such as ``"4+2"`` for an erasure code, ``"3"`` for copies, or ``"auto"``.  None unsets it.
         :param automatic: for ``dfs serve``, which may then choose again when the cluster grows.
-        :raises BadRequest: the scheme is not possible, or the cluster has too few disks for it.
+        :raises BadRequest: the scheme is not possible, or the cluster has too few disks or too little room for it.
         """
         policy = None
         if scheme is not None:
@@ -230,9 +231,23 @@ class Folders:
         await self._change(m.SetPolicy, under(folder), policy)
         self._context.policies.forget()
 
-    async def coding(self) -> m.Coding:
-        """All policies, the disks of each machine, and how many bytes wait for their conversion."""
-        return await self._context.ask(m.GetCoding(), m.Coding)
+    async def coding(self, folder: str = "", scheme: Scheme | None = None) -> m.Coding:
+        """All policies, the disks of each machine, and how many bytes wait for their conversion.
+
+        :param scheme: also estimate whether the files of ``folder`` would fit in it.
+        """
+        return await self._context.ask(m.GetCoding(under(folder), scheme), m.Coding)
+
+    async def schemes(self, files: Sequence[m.FileInfo]) -> list[Scheme]:
+        """How each file is stored now.  During a conversion this holds for its first chunk."""
+        found = {info.file_id: Scheme.copies(info.replication) for info in files}
+        asked = [info.file_id for info in files if info.size > PIECE or (info.size and not info.count)]
+        with suppress(UnknownRequest):  # older servers store only copies
+            for first in range(0, len(asked), MAX_SCHEMES):
+                some = tuple(asked[first : first + MAX_SCHEMES])
+                answer = await self._context.ask(m.GetSchemes(some), m.Schemes)
+                found |= {file_id: scheme for file_id, scheme in zip(some, answer.schemes, strict=True) if scheme}
+        return [found[info.file_id] for info in files]
 
     async def expiry(self, folder: str) -> tuple[ExpiryRule, ...]:
         """The rules by which files of a top folder are deleted when they are old."""

@@ -23,7 +23,7 @@ from dfs.mount.listing import Listing
 from dfs.protocol.errors import UnknownRequest
 from dfs.protocol.messages import FileInfo
 from dfs.protocol.messages.folders import top_folder
-from dfs.protocol.redundancy import DEFAULT_COPIES
+from dfs.protocol.redundancy import DEFAULT_COPIES, Scheme, room
 from dfs.protocol.values import LINK, NodeState, Properties
 
 NEIGHBOURS = 4  # names asked for in a look-up: "a.txt" lies between "a" and "a/"
@@ -248,10 +248,14 @@ class Namespace:
     async def space(self) -> tuple[int, int]:
         """Bytes in all and free, for files with the mount's redundancy."""
         servers = [each for each in (await self._client.status()).chunk_servers if each.state == NodeState.ALIVE]
-        copies: float = self._files.options.replication or DEFAULT_COPIES
+        scheme = Scheme.copies(self._files.options.replication or DEFAULT_COPIES)
         with suppress(UnknownRequest):  # older servers have no policies
             policy = (await self._client.folders.redundancy(top_folder(self._inodes.root.name))).policy
-            copies = policy.scheme.overhead if policy and self._files.options.replication is None else copies
-        copies = max(1, min(copies, len(servers)))
-        used, free = sum(each.used for each in servers), sum(each.free for each in servers)
-        return int((used + free) / copies), int(free / copies)
+            scheme = policy.scheme if policy and self._files.options.replication is None else scheme
+        if len(servers) < scheme.pieces:
+            scheme = Scheme.copies(max(1, min(scheme.written_copies, len(servers))))
+        machines: dict[str, list[int]] = {}
+        for each in servers:
+            machines.setdefault(each.address.rpartition(":")[0], []).append(each.free)
+        free = room(scheme, list(machines.values()))
+        return int(sum(each.used for each in servers) / scheme.overhead) + free, free

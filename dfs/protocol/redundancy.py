@@ -18,6 +18,7 @@ So an index always means the same bytes, and two schemes can exist side by side 
 from __future__ import annotations
 
 import re
+from bisect import bisect_left
 from collections.abc import Sequence
 
 from attrs import evolve, frozen
@@ -34,12 +35,14 @@ from dfs.protocol.values import (
     FileSpec,
     Label,
 )
+from dfs.runtime.units import format_size
 
 FIRST_SHARD = 1 << 31  # the lowest index of a shard
 MAX_CODED_CHUNKS = 1 << 23  # the chunks of a file from this index on keep copies
 MAX_DATA, MAX_PARITY = 12, 4
 DEFAULT_COPIES = 3
 LABEL_ROOM = 1024  # bytes that the label of a shard may need besides the file's name
+PACKING = 0.95  # placement is a draw, and reaches from 86 to 100 % of what perfect packing would
 SHARDS_LEVEL = 5  # the feature level from which a peer knows shards
 
 
@@ -253,3 +256,27 @@ def policy_for(scheme: Scheme, machines: Sequence[int], automatic: bool = False)
         hint = f"these fit: {fitting}" if disks else "start chunk servers first"
         raise BadRequest(f"{scheme} would need {scheme.pieces} disks, and the cluster has {disks} in service", hint)
     return Policy(scheme, max(most, scheme.parity), automatic)
+
+
+def room(scheme: Scheme, free: Sequence[Sequence[int]]) -> int:
+    """The bytes of large files that fit, given the free bytes of each disk of each machine.
+
+    No disk takes two pieces of a chunk, and no machine more shards than :func:`policy_for` allows.  So a disk that is
+    much larger than the others cannot be filled."""
+    if (most := crowding(scheme, [len(disks) for disks in free])) is None:
+        return 0
+    most = max(most, scheme.parity) if scheme.is_coded else scheme.pieces
+
+    def is_too_much(each: int) -> bool:
+        """Whether all pieces of one position cannot take so many bytes."""
+        return sum(min(most * each, sum(min(each, disk) for disk in disks)) for disks in free) < scheme.pieces * each
+
+    best = bisect_left(range(sum(map(sum, free)) // scheme.pieces + 1), True, key=is_too_much) - 1
+    return int(PACKING * scheme.data * best)
+
+
+def does_not_fit(scheme: Scheme, excess: int) -> BadRequest:
+    return BadRequest(
+        f"as {scheme}, about {format_size(excess)} of the stored files would find no room; nothing was changed",
+        "add a disk or delete files first, or set it for a smaller folder",
+    )

@@ -42,9 +42,8 @@ async def _explanations(client: Client, options: argparse.Namespace) -> AsyncIte
         yield await client.explain(file_id, index)
         return
     for name in named(options):
-        info = await client.stat(name)
-        for index in range(info.count) if options.index is None else [options.index]:
-            yield await client.explain(info.file_id, index)
+        async for explanation in client.explain_file(await client.stat(name), options.index):
+            yield explanation
 
 
 async def _find(client: Client, text: str) -> tuple[int, int]:
@@ -76,6 +75,7 @@ def document(each: Explanation) -> dict[str, Any]:
         "generation": each.generation,
         "length": each.length,
         "wanted": each.wanted,
+        "scheme": str(each.scheme or each.wanted),
         "counting": each.counting,
         "need": each.need,
         "healing": each.healing.name.lower().replace("_", "-"),
@@ -91,9 +91,10 @@ def document(each: Explanation) -> dict[str, Any]:
 
 def show(each: Explanation, all_nodes: bool) -> str:
     """For people: a whole chunk in two lines with the nodes that have it, one with missing copies with every node."""
+    pieces = f"shards of {each.scheme}" if each.scheme else "replicas"
     lines = [
         f"{printable(each.name)}  chunk {each.index}, {format_size(each.length)}, generation {each.generation}",
-        f"  has {each.counting} of {each.wanted} replicas" + ("" if each.need == "nothing" else f": {each.need}"),
+        f"  has {each.counting} of {each.wanted} {pieces}" + ("" if each.need == "nothing" else f": {each.need}"),
     ]
     if each.need != "nothing":
         after = f"; next step in {format_duration(each.next_ms / 1000)} at the latest" if each.next_ms else ""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+from collections.abc import Sequence
 from typing import Any
 
 from dfs.cli.command import Command, Parser
@@ -13,7 +14,7 @@ from dfs.client.admin.problems import problems
 from dfs.client.admin.status import disk_state, folder_schemes, has_shards
 from dfs.client.admin.status import status as status
 from dfs.client.logins import Login
-from dfs.protocol.redundancy import DEFAULT_COPIES, Scheme
+from dfs.protocol.redundancy import DEFAULT_COPIES, Scheme, is_weaker, machines_survived
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.units import format_duration, format_size
 
@@ -58,11 +59,22 @@ def redundancy_lines(document: dict[str, Any]) -> list[str]:
     if found["waiting_bytes"]:
         why = f" ({printable(found['obstacle'])})" if found["obstacle"] else ""
         parts.append(f"{format_size(found['waiting_bytes'])} wait for their conversion{why}")
-    is_cheaper = advised.overhead < default.overhead and advised.parity >= default.parity
-    if is_better := advised.is_coded and (is_cheaper or (default.is_coded and advised.parity > default.parity)):
-        gain = f"take {1 - advised.overhead / default.overhead:.0%} less space" if is_cheaper else "be safer"
-        parts.append(f"`dfs redundancy / {advised}` would {gain}")
-    return [f"stored  {'; '.join(parts)}"] if schemes or is_better else []
+    if found["exposed_bytes"]:
+        parts.append(f"{format_size(found['exposed_bytes'])} of them are less safe than their folder asks for")
+    if gain := _gain(default, advised, found["machines"]):
+        parts.append(f"`dfs redundancy / {advised.word}` would {gain}")
+    return [f"stored  {'; '.join(parts)}"] if schemes or gain else []
+
+
+def _gain(default: Scheme, advised: Scheme, machines: Sequence[int]) -> str:
+    """Why the advised scheme is better, or "".  It must not be less safe in any way."""
+    if is_weaker(advised, default, machines):
+        return ""
+    if (survived := machines_survived(advised, machines)) > machines_survived(default, machines):
+        return f"survive the loss of {count(survived, 'machine')}, at {advised.overhead:.2f} times the files' size"
+    if advised.overhead < default.overhead and advised.is_coded:
+        return f"take {1 - advised.overhead / default.overhead:.0%} less space"
+    return "be safer" if advised.parity > default.parity else ""
 
 
 def mirror_line(mirror: dict[str, Any]) -> str:

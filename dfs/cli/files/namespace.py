@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import sys
 from collections.abc import AsyncIterator
+from contextlib import suppress
 from fnmatch import fnmatchcase
 from stat import S_IMODE
 from typing import Any
@@ -26,6 +27,7 @@ from dfs.client.upload.upload import show_digest
 from dfs.protocol.errors import UnknownRequest
 from dfs.protocol.messages import ChunkInfo, FileInfo, Replica
 from dfs.protocol.messages.folders import top_folder
+from dfs.protocol.messages.policies import MAX_SCHEMES
 from dfs.protocol.redundancy import Scheme
 from dfs.runtime.units import format_size
 
@@ -45,11 +47,19 @@ async def list_files(client: Client, options: argparse.Namespace) -> int:
     tally, shown = counting_tally(options), 0
     if options.table and not options.json:
         print(COLUMNS.format("size", "copies", "created (UTC)", "name"))
-    async for found in listing(client, options, tally):
-        if shown == options.limit:
-            break
-        shown += 1
-        show_entry(found, options)
+    batch: list[FileInfo | Folder] = []
+    try:
+        async for found in listing(client, options, tally):
+            if shown == options.limit:
+                break
+            shown += 1
+            batch.append(found)
+            if len(batch) == MAX_SCHEMES:
+                await show_entries(client, batch, options)
+    except DFSError:
+        await show_entries(None, batch, options)
+        raise
+    await show_entries(client, batch, options)
     if not shown and is_pattern(options.prefix):
         hint = f"--prefix takes no pattern: try {line('ls', options.prefix)}"
         print_error(0, f"no name begins with {options.prefix!r}", hint, options.json)
@@ -95,7 +105,20 @@ async def named_entries(client: Client, name: str, recursive: bool) -> AsyncIter
             yield found
 
 
-def show_entry(found: FileInfo | Folder, options: argparse.Namespace) -> None:
+async def show_entries(client: Client | None, batch: list[FileInfo | Folder], options: argparse.Namespace) -> None:
+    """Print the entries, and empty the list.  ``client`` is asked how the files are stored, if that is shown."""
+    entries, batch[:] = list(batch), []
+    files = [each for each in entries if isinstance(each, FileInfo)]
+    words: dict[str, str] = {}
+    if client is not None and (options.table or options.long) and not options.json:
+        with suppress(PermissionDenied):  # a user who may only list sees the copies that were written
+            schemes = await client.folders.schemes(files)
+            words = {info.name: scheme.word for info, scheme in zip(files, schemes, strict=True)}
+    for each in entries:
+        show_entry(each, options, words.get(each.name))
+
+
+def show_entry(found: FileInfo | Folder, options: argparse.Namespace, scheme: str | None = None) -> None:
     """One line."""
     if isinstance(found, Folder):
         if options.json:
@@ -107,13 +130,13 @@ def show_entry(found: FileInfo | Folder, options: argparse.Namespace) -> None:
         else:
             print(printable(found.name))
         return
-    created = show_time(found.created_ms)
+    created, scheme = show_time(found.created_ms), scheme or str(found.replication)
     if options.json:
         print_json({"name": found.name, "file_id": found.file_id, "size": found.size, "created": created})
     elif options.table:
-        print(COLUMNS.format(format_size(found.size), found.replication, created, printable(found.name)))
+        print(COLUMNS.format(format_size(found.size), scheme, created, printable(found.name)))
     elif options.long:
-        print(f"{found.file_id:>20}  {found.size:>14}  {found.replication}  {created}  {printable(found.name)}")
+        print(f"{found.file_id:>20}  {found.size:>14}  {scheme}  {created}  {printable(found.name)}")
     else:
         print(printable(found.name))
 
@@ -293,6 +316,8 @@ async def show_file(client: Client, info: FileInfo, options: argparse.Namespace)
         }
         async for chunk in client.chunks(info)
     ]
+    (first,) = await client.folders.schemes([info])
+    copies = Scheme.copies(info.replication) if first.is_coded else first
     if options.json:
         print_json(
             {
@@ -300,7 +325,8 @@ async def show_file(client: Client, info: FileInfo, options: argparse.Namespace)
                 "file_id": info.file_id,
                 "size": info.size,
                 "digest": show_digest(info.digest, is_composed(info)),
-                "replication": info.replication,
+                "replication": copies.pieces,
+                "scheme": first.word,
                 "chunk_size": info.chunk_size,
                 "created": show_time(info.created_ms),
                 "changed": show_time(info.last_change_ms),
@@ -313,9 +339,8 @@ async def show_file(client: Client, info: FileInfo, options: argparse.Namespace)
     print(f"file id      {info.file_id}")
     print(f"size         {info.size} ({format_size(info.size)})")
     print(f"digest       {show_digest(info.digest, is_composed(info))}")
-    copies = str(Scheme.copies(info.replication))
     schemes = dict.fromkeys(str(each.get("scheme", copies)) for each in chunks)
-    print(f"replication  {', '.join(schemes) if set(schemes) - {copies} else info.replication}")
+    print(f"replication  {', '.join(schemes) if set(schemes) - {str(copies)} else copies.pieces}")
     print(f"created      {show_time(info.created_ms)}")
     print(f"changed      {show_time(info.last_change_ms)}")
     for key, value in properties_of(info).items():

@@ -24,6 +24,7 @@ from dfs.protocol.redundancy import (
     Policy,
     Scheme,
     best_scheme,
+    does_not_fit,
     is_weaker,
     machines_survived,
     policy_for,
@@ -67,6 +68,9 @@ async def _change(
         chosen = scheme = best_scheme(machines) if options.scheme == "auto" else Scheme.parse(options.scheme)
         policy_for(scheme, machines)
     name, is_lower = printable(folder or "/"), scheme is not None and is_weaker(scheme, former, machines)
+    plan = await client.folders.coding(folder, scheme)
+    if scheme is not None and plan.excess_bytes and scheme.overhead > former.overhead:
+        raise does_not_fit(scheme, plan.excess_bytes)
     if scheme is not None and is_lower and not (options.yes or options.dry_run):
         change = f"{name} survives {_survives(former, machines)} now, and {_survives(scheme, machines)} with {scheme}"
         if options.json or not sys.stdin.isatty():
@@ -76,12 +80,18 @@ async def _change(
     if not options.dry_run:
         await client.folders.set_redundancy(folder, chosen)
     if options.json:
-        print_json({**_document(folder, scheme, machines), "lower": is_lower, "changed": not options.dry_run})
+        outcome = {"lower": is_lower, "changed": not options.dry_run}
+        warnings = {"excess_bytes": plan.excess_bytes, "advice": plan.advice}
+        print_json(_document(folder, scheme, machines) | outcome | warnings)
     elif scheme is None:
         print(f"{name} {'would have' if options.dry_run else 'has'} no setting.")
         print(f"Stored files stay as they are, and new files get {USUAL}.")
     else:
         print(*_sentences(name, scheme, machines, options.dry_run), sep="\n")
+        if plan.excess_bytes:
+            print(f"About {format_size(plan.excess_bytes)} will stay as they are, because some disks are too small.")
+        if plan.advice:
+            print(f"{printable(plan.advice)}.")
 
 
 def _sentences(name: str, scheme: Scheme, machines: Sequence[int], is_dry: bool) -> list[str]:
@@ -130,6 +140,7 @@ def _show(found: Sequence[tuple[str, FolderPolicy]], coding: Coding, options: ar
     if options.json:
         folders = [_document(name, each.policy.scheme if each.policy else None, machines) for name, each in found]
         progress = {"waiting_bytes": coding.waiting_bytes, "counting": coding.is_counting, "obstacle": coding.obstacle}
+        progress["exposed_bytes"] = coding.exposed_bytes
         print_json({"folders": folders, "auto": best_scheme(machines).word, **progress})
         return
     rows: list[tuple[str, ...]] = [("folder", "scheme", "space", "survives")]
@@ -148,7 +159,9 @@ def _progress(coding: Coding) -> str:
     if not coding.waiting_bytes:
         return "Stored files are being looked at." if coding.is_counting else "No file waits for a conversion."
     said = f"{'At least ' if coding.is_counting else ''}{format_size(coding.waiting_bytes)} wait for their conversion"
-    return f"{said}: {printable(coding.obstacle)}." if coding.obstacle else f"{said}."
+    said = f"{said}: {printable(coding.obstacle)}." if coding.obstacle else f"{said}."
+    exposed = f" Until then {format_size(coding.exposed_bytes)} survive fewer lost disks than their folder asks for."
+    return said + exposed if coding.exposed_bytes else said
 
 
 async def _wait(client: Client, reactor: IReactorTime) -> Coding:

@@ -10,7 +10,8 @@ from dfs.protocol.redundancy import DEFAULT_COPIES, Policy, Scheme, crowding, is
 def next_scheme(policy: Policy | None, machines: Sequence[int], is_empty: bool, is_whole: bool) -> Scheme | None:
     """What to set now, or None. It never survives less than the present one.
 
-    A new cluster gets an erasure code if that survives as much as copies. A cluster with copies keeps copies.
+    An empty cluster gets an erasure code if that survives as much as copies. Once files are stored, a code changes only
+    when a person says so, and copies only rise to three.
 
     :param machines: the number of disks in service on each.
     :param is_empty: nothing is stored yet.
@@ -24,7 +25,7 @@ def next_scheme(policy: Policy | None, machines: Sequence[int], is_empty: bool, 
     scheme = policy.scheme
     if not policy.automatic or (scheme.is_coded and not is_whole):
         return None
-    if is_weaker(scheme, copies, machines):
+    if is_weaker(scheme, copies, machines) and (is_empty or not scheme.is_coded):
         better = safe_scheme(machines) if scheme.is_coded else copies
         return None if is_weaker(better, scheme, machines) else better
     fits = crowding(scheme, machines) is not None

@@ -70,6 +70,7 @@ class Steward:
         self.view: View | None = None
         self._machine, self._servers, self._runtime, self._tell = machine, servers, runtime, tell
         self._dead_after = dead_after
+        self._too_large: Scheme | None = None
         self._client: Client | None = None
         self._silent_since: dict[str, float] = {}
         self._alive_since: dict[str, float] = {}  # of disks that are absent here
@@ -208,12 +209,24 @@ class Steward:
         is_empty = not any(node.chunks for node in nodes.values())
         is_whole = all(node.state is NodeState.ALIVE for node in nodes.values())
         scheme = next_scheme(policy, coding.machines, is_empty, is_whole) if may_change else None
+        if policy is not None and scheme is not None and scheme.overhead > policy.scheme.overhead:
+            scheme = await self._most_that_fits(client, policy.scheme, scheme)
         if scheme is None:
             return policy.scheme if policy else Scheme.copies(DEFAULT_COPIES)
         await client.folders.set_redundancy("", scheme, automatic=True)
         if policy is not None and scheme != policy.scheme:
             self._tell(f"files now get {scheme} instead of {policy.scheme}, those that are stored too")
         return scheme
+
+    async def _most_that_fits(self, client: Client, present: Scheme, wanted: Scheme) -> Scheme | None:
+        """``wanted`` if the stored files have room in it, or else fewer copies that are still more than now."""
+        for scheme in (wanted, *map(Scheme.copies, range(wanted.parity, present.parity + 1, -1))):
+            if not (await client.folders.coding("", scheme)).excess_bytes:
+                return scheme
+        if self._too_large != wanted:
+            self._too_large = wanted
+            self._tell(f"files keep {present}, because the disks have too little room for {wanted}; add a disk")
+        return None
 
     async def _spread(self, client: Client, nodes: Mapping[str, NodeInfo]) -> None:
         """Let stored data move to a new disk. Rebalancing yields to clients and to healing."""

@@ -118,6 +118,10 @@ def _cluster(document: Mapping[str, Any]) -> Iterable[Family]:
         yield from (one(f"debt_{name}", text, debt[key]) for key, name, text in DEBT_FIGURES if key in debt)
     if healing is not None:
         yield one("healing_bytes_per_second", "How fast replicas are copied.", healing["rate"])
+    if (coding := document.get("redundancy")) is not None:
+        yield one("coding_waiting_bytes", "Bytes that wait for another scheme.", coding["waiting_bytes"])
+        yield one("coding_exposed_bytes", "Those that are less safe than their folder asks.", coding["exposed_bytes"])
+        yield one("coding_blocked", "Whether some cannot be converted now.", bool(coding["obstacle"]))
 
 
 def _members(members: Iterable[Mapping[str, Any]]) -> Iterable[Family]:

@@ -261,7 +261,9 @@ def schemes(coding: Coding) -> dict[str, Any]:
     return {
         "folders": {each.folder or "/": each.policy.scheme.word for each in coding.policies if each.policy},
         "advised": safe_scheme(coding.machines).word,
+        "machines": list(coding.machines),
         "waiting_bytes": coding.waiting_bytes,
+        "exposed_bytes": coding.exposed_bytes,
         "obstacle": coding.obstacle,
     }
 

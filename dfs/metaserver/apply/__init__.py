@@ -17,6 +17,7 @@ The rules, by what they are about; each gets a Transaction and a command, and re
     snapshots versions locks feed             the past of a folder
     mirrors                                   how far a copy in another place is
     quota settings                            what holds for a top folder
+    following                                 whose redundancy moved and shared bytes have
     chunks shards stripes trims garbage       replicas, and the shards of coded chunks
     nodes users events clock history rebuild  the cluster
     notify space                              who is told of problems; how much space was used when

@@ -369,6 +369,14 @@ class SwitchScheme:
 
 
 @frozen
+class FollowFolder:
+    """The content that this file shows from a row on is to follow the policy of the file's folder too."""
+
+    file_id: U64
+    first_row: U32
+
+
+@frozen
 class AdoptScheme:
     """The scheme in force cannot be read.  These pieces of another one were read and give the committed bytes."""
 

@@ -9,7 +9,7 @@ from attrs import evolve
 
 from dfs.metaserver.apply import extents, names
 from dfs.metaserver.apply.commands import CommitFile
-from dfs.metaserver.apply.files import Stored, changed_bytes, new_file, take_name
+from dfs.metaserver.apply.files import Stored, changed_bytes, new_file, take_name, with_copies_of
 from dfs.metaserver.apply.uploads import check_version, named_file, writer
 from dfs.metaserver.tables.queries import describe
 from dfs.metaserver.tables.quoting import quoted
@@ -92,7 +92,8 @@ def _append(state: Transaction, command: CommitFile, upload: UploadRecord) -> Fi
         extents.release(state, command.file_id, content)
     given_ns = upload.properties.modified_ns if upload.properties else 0
     properties = changed_bytes(state, file.properties, given_ns or command.wall_ms * 1_000_000)
-    return take_name(state, new_file(evolve(upload, properties=properties), Stored.of(grown), command.wall_ms))
+    described = evolve(upload, properties=properties, spec=with_copies_of(file, upload.spec))
+    return take_name(state, new_file(described, Stored.of(grown), command.wall_ms))
 
 
 def _check_whole(state: Transaction, command: CommitFile, upload: UploadRecord) -> None:

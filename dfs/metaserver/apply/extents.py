@@ -236,6 +236,8 @@ def release(state: Transaction, file_id: int, file: FileRecord) -> None:
 def _mark_garbage(state: Transaction, file_id: int, file: FileRecord) -> None:
     """Nothing shows these bytes any more: the chunks are garbage."""
     state.put_file(file_id, None)
+    if state.has(schema.FOLLOWED, file_id):
+        state.put(schema.FOLLOWED, file_id, None)
     if file.epoch == RECOVERED:
         state.put(schema.DELETED, file_id, NumberRecord(state.index))
     mark_garbage(state, file_id, was_committed=True)

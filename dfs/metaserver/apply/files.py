@@ -13,9 +13,10 @@ from dfs.metaserver.tables.history import version_file
 from dfs.metaserver.tables.queries import describe
 from dfs.metaserver.tables.quoting import quoted
 from dfs.metaserver.tables.records import FileRecord
-from dfs.metaserver.tables.transaction import Transaction
+from dfs.metaserver.tables.transaction import FileMoved, Transaction
 from dfs.protocol.errors import BadRequest, FileExists, PreconditionFailed
 from dfs.protocol.messages import FileInfo, SetProperties
+from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.values import (
     APPEND,
     NOTHING,
@@ -102,8 +103,16 @@ def compose(state: Transaction, command: ComposeFile) -> FileInfo:
     is_copy = former is None and len(command.sources) == 1 and source.size == file.size
     inherited = file.properties if is_copy else changed_bytes(state, file.properties, command.wall_ms * 10**6)
     properties = _with_checksums(state, command.properties or inherited, source.properties if is_copy else None)
-    described = evolve(file, name=command.target, properties=properties, spec=command.spec)
-    return take_name(state, new_file(described, Stored.of(file), command.wall_ms))
+    described = evolve(file, name=command.target, properties=properties, spec=with_copies_of(file, command.spec))
+    info = take_name(state, new_file(described, Stored.of(file), command.wall_ms))
+    if any(top_folder(each.name) != top_folder(command.target) for each in command.sources):
+        state.tell(FileMoved(info.file_id))
+    return info
+
+
+def with_copies_of(file: FileRecord, spec: FileSpec | None) -> FileSpec | None:
+    """A new file that takes the number of copies of another one also takes over who chose that number."""
+    return evolve(spec or FileSpec(), copies=file.spec.copies) if file.spec and file.spec.copies else spec
 
 
 def take_name(state: Transaction, file: FileRecord) -> FileInfo:

@@ -16,7 +16,7 @@ from dfs.metaserver.apply.uploads import check_shape, new_id, open_multipart
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.multipart import describe, describe_part, known
 from dfs.metaserver.tables.records import Assembly, MultipartRecord, PartRecord
-from dfs.metaserver.tables.transaction import Transaction
+from dfs.metaserver.tables.transaction import FileMoved, Transaction
 from dfs.protocol.errors import BadRequest, PreconditionFailed
 from dfs.protocol.messages import AbortMultipart, Completion, Done, MultipartUpload, Part
 from dfs.protocol.messages.multipart import MAX_PARTS
@@ -81,6 +81,7 @@ def _step(state: Transaction, command: CompleteMultipart, record: MultipartRecor
     described = evolve(record, properties=command.properties or record.properties)
     file_id = files.take_name(state, files.new_file(described, stored, command.wall_ms)).file_id
     file = state.file(file_id)
+    state.tell(FileMoved(file_id))  # its parts may be copied from other folders
     return evolve(record, is_open=False, active_ms=0, assembly=None, file_id=file_id, file=file)
 
 

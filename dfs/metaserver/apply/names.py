@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from dfs.metaserver.apply import feed, locks, past, quota, settings, versions
+from dfs.metaserver.apply import feed, following, locks, past, quota, settings, versions
 from dfs.metaserver.tables.records import KEPT, FileRecord, FileState, History, Holder, NumberRecord
 from dfs.metaserver.tables.schema import NAMES
 from dfs.metaserver.tables.transaction import MOST_MS, Transaction
@@ -49,6 +49,7 @@ def relink(state: Transaction, file_id: int, file: FileRecord, new: FileRecord, 
         quota.check(state, new.name, 0)  # it counts twice now
     if is_live and new.name != file.name:
         vacate(state, file.name, file)
+    following.moved(state, file_id, file.name, new)
     return new
 
 

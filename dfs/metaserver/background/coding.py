@@ -1,6 +1,6 @@
 """Stored files follow the policy of their folder: they are coded, recoded, or get another number of copies.
 
-A walk over all files finds the chunks that differ, and new files are looked at soon after their commit.  Each chunk
+A walk over all files finds the chunks that differ, and new and moved files are looked at soon.  Each chunk
 then goes through these steps, of which any may be the last (dfs.metaserver.apply.shards):
 
 1. The targets of the new pieces are recorded.
@@ -20,10 +20,13 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Callable, Sequence
+from functools import partial
+from itertools import islice
+from statistics import median_low
 from typing import Any
 
 from attrs import evolve
-from twisted.internet.defer import Deferred, DeferredList
+from twisted.internet.defer import Deferred, DeferredList, FirstError, gatherResults
 from twisted.logger import Logger
 
 from dfs.metaserver.apply.answers import Changed
@@ -31,6 +34,7 @@ from dfs.metaserver.apply.commands import (
     MAX_MOVES,
     AdoptScheme,
     BeginPieces,
+    FollowFolder,
     Place,
     PlacedPiece,
     SetCopies,
@@ -87,7 +91,7 @@ async def round(leader: Leader) -> bool:
         state.round(services.seconds(), set(filter(leader.is_alive, services.roster.numbers())))
     state.begin_walk_if_due(now := services.seconds())
     alive = filter(leader.is_alive, services.roster.numbers())
-    has_work = state.walk or state.waiting or state.new_files or state.doubtful or state.urgent
+    has_work = state.walk or state.waiting or state.new_files or state.moved or state.doubtful or state.urgent
     if not has_work or not leader.inventories.is_settled(alive, now):
         return False
     await _settle_doubts(leader)
@@ -111,34 +115,78 @@ async def _settle_doubts(leader: Leader) -> None:
 
 
 async def _find(leader: Leader) -> bool:
-    """Read what is due of new files, and a page of the walk.  Returns whether to go on at once."""
+    """Read what is due of moved and new files, and a page of the walk.  Returns whether to go on at once."""
+    state, services = leader.conversions, leader.services
+    if not state.is_tracing and (await _find_moved(leader) or await _find_new(leader)):
+        return True
+    if (walk := state.walk) is None:
+        return False
+    began, traced = services.seconds(), walk.traced
+    try:
+        if traced is None:
+            found = await services.database.look(conversions.walk, walk.at, False)
+        else:
+            found = await services.database.look(conversions.trace, walk.at, False, traced)
+        walk.seconds += services.seconds() - began
+        await _take(leader, found)
+    except (DFSError, RaftError):
+        walk.traced = traced and {}  # the page is read again, with all its rows
+        raise
+    if found.next is not None:
+        walk.at = found.next
+    elif traced is not None:
+        walk.at, walk.traced = (0, 0), None
+    elif state.walk is walk:
+        state.end_walk(services.seconds())
+    return traced is not None or bool(found.due or found.recounted)
+
+
+async def _find_moved(leader: Leader) -> bool:
+    """Returns whether more are due."""
+    state, look = leader.conversions, leader.services.database.look
+    file_ids = list(islice(state.moved, NEW_FILES))
+    for file_id in file_ids:
+        state.moved.pop(file_id, None)
+    reads: list[Callable[..., Walked]] = [partial(conversions.trace, traced={}), conversions.walk]
+
+    async def look_at(file_id: int) -> None:
+        for read in reads:
+            at: Key | None = (file_id, 0)
+            while at is not None:
+                found = await look(read, at, True)
+                await _take(leader, found, is_moved=True)
+                at = found.next
+
+    state.is_looking = True
+    try:  # together, so that their commands share syncs of the log
+        await gatherResults([Deferred.fromCoroutine(look_at(each)) for each in file_ids], consumeErrors=True)
+    except FirstError as error:
+        state.walk_again()
+        error.subFailure.raiseException()
+    finally:
+        state.is_looking = False
+    return bool(state.moved)
+
+
+async def _find_new(leader: Leader) -> bool:
+    """Returns whether more are due."""
     state, services = leader.conversions, leader.services
     for _ in range(NEW_FILES):
         if not state.new_files or state.new_files[0][0] > services.seconds():
-            break
+            return False
         found = await services.database.look(conversions.walk, state.new_files[0][1], True)
         await _take(leader, found)
         state.new_files.popleft()
         if found.next is not None:
             state.new_files.appendleft((0.0, found.next))
-    else:
-        return True
-    if (walk := state.walk) is None:
-        return False
-    began = services.seconds()
-    found = await services.database.look(conversions.walk, walk.at, False)
-    walk.seconds += services.seconds() - began
-    await _take(leader, found)
-    if found.next is not None:
-        walk.at = found.next
-    elif state.walk is walk:
-        state.end_walk(services.seconds())
-    return bool(found.due or found.recounted)
+    return True
 
 
-async def _take(leader: Leader, found: Walked) -> None:
+async def _take(leader: Leader, found: Walked, is_moved: bool = False) -> None:
     """Queue the chunks, and give the files their number of copies."""
     state = leader.conversions
+    for file_id, first_row in found.shared:
+        await leader.services.database.propose(FollowFolder(file_id, first_row), Changed)
     for copies in sorted({copies for _, _, copies in found.recounted}):
         places: list[Place] = []
         for file_id, count, _ in (each for each in found.recounted if each[2] == copies):
@@ -153,9 +201,11 @@ async def _take(leader: Leader, found: Walked) -> None:
     for due in found.due:
         if due.has_spare_pieces:
             state.doubt(due.key)
+        if due.is_exposed:
+            state.expose(due.key)
         if due.length and due.goal in blocked:
             state.failed(due.key, due.length, _too_few(due.goal))
-        elif not state.offer(due.key, due.length):
+        elif not state.offer(due.key, due.length, is_moved and due.is_exposed):
             state.failed(due.key, due.length, "")
 
 
@@ -164,6 +214,9 @@ def _begin(leader: Leader) -> None:
     is_short = sum(view.free for view in views) < SHORT_OF_SPACE * sum(view.total for view in views)
     share = len(views) / (YIELD if any(view.clients for view in views) and not is_short else 1)
     room = share * BYTES_A_NODE - sum(state.running.values())
+    room = min(room, median_low(view.free for view in views) - sum(state.running.values())) if views else 0
+    if room <= 0 and state.running:
+        return
     is_repairing = leader.copies.is_short()
     for _ in range(min(MOST_CHUNKS, int(share * CHUNKS_A_NODE)) - len(state.running)):
         if (key := state.take(is_repairing)) is None:
@@ -220,6 +273,8 @@ class Conversion:
                 if conversion.has_leftovers(chunk, self._leader.may_delete):
                     await self._switch(chunk, Policy(chunk.scheme, chunk.scheme.pieces))
                 return
+            if self._state.is_tracing and chunk.goal.scheme.parity < chunk.scheme.parity:
+                raise Blocked("")  # a file of a safer folder may yet be found to show it
             if not conversion.present(chunk, chunk.goal, _nodes(self._leader))[1]:
                 await self._switch(chunk, chunk.goal)
                 return
@@ -340,7 +395,11 @@ class Conversion:
         return self._leader.pieces_to_read((index, node, chunk.by_index[index].record.sha256) for index, node in held)
 
     def _recode(self, node: int, chunk: Pieces, recode: Recode) -> Deferred[JobResult | None]:
-        record = chunk.chunk
+        record, now = chunk.chunk, self._leader.services.seconds()
+        read = sorted(recode.sources, key=lambda each: each.target.node != node)
+        for source in read[: chunk.scheme.data] if recode.outputs else read:
+            if source.target.node != node:
+                self._leader.rate_limit.began(source.target.node, node, piece_length(source.index, record.length), now)
         fields = JobKind.RECODE, chunk.file_id, chunk.index, record.generation, record.length, record.sha256
         return self._order(node, make_job(0, *fields, recode=recode))
 

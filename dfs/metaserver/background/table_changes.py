@@ -10,6 +10,7 @@ from dfs.metaserver.tables.records import NodeAdminRecord, NodeRecord, Standing
 from dfs.metaserver.tables.transaction import (
     Event,
     FileEnded,
+    FileMoved,
     NodeChanged,
     ShortChunk,
     SparePiece,
@@ -36,7 +37,7 @@ async def round(leader: Leader) -> bool:
         return False
     if overflowed or not was_current:
         await load(leader)
-        leader.conversions.is_incomplete = True  # a walk finds the new files
+        leader.conversions.walk_again()
     for event in events:
         await _happened(leader, event)
     leader.followed, leader.is_current = applied, True
@@ -75,6 +76,8 @@ async def _happened(leader: Leader, event: Event) -> None:
             leader.leases.began(event.file_id, event.epoch, leader.now_ms())
         case SparePiece():
             leader.conversions.doubt((event.file_id, event.index))
+        case FileMoved():
+            leader.conversions.file_moved(event.file_id)
         case UploadCommitted():
             leader.conversions.file_committed(event.file_id, leader.services.seconds())
             leader.leases.ended(event.file_id)

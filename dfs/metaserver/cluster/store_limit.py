@@ -16,6 +16,7 @@ from dfs.kv.engines import AUTO, BERKELEYDB, SEMIDBM, is_installed
 from dfs.kv.errors import StoreError
 from dfs.kv.folder import read_marker
 from dfs.kv.interfaces import IKeyValueStore
+from dfs.metaserver.tables import queries
 
 WARN_ABOVE = 600_000
 """Records. A small file takes six, and semidbm suits about a million."""
@@ -30,6 +31,19 @@ def warning(node: str, store: IKeyValueStore) -> str:
     return (
         f"{node}: its metadata is outgrowing semidbm, which needs more memory and starts more slowly with each file. "
         f"Run `{_install_line()}` on its machine, then restart it: it converts to Berkeley DB by itself"
+    )
+
+
+def advice(store: IKeyValueStore, more_per_chunk: float) -> str:
+    """What to tell somebody who is about to give each chunk so many more records, or "". Blocks for a moment."""
+    head = queries.head(store)
+    if store.engine != SEMIDBM or head is None or more_per_chunk < 0:
+        return ""
+    if (count := store.count() + int(head.chunks * more_per_chunk)) <= WARN_ABOVE // 2:
+        return ""
+    return (
+        f"The metadata will have about {count:,} records, and semidbm suits about a million. To use Berkeley DB, run "
+        f"`{_install_line()}` on the machine of each metadata server, then restart it"
     )
 
 

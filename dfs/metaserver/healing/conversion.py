@@ -11,11 +11,13 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from attrs import frozen
 
 from dfs.metaserver.apply.commands import PlacedPiece
-from dfs.metaserver.placement.policy import NodePool, NodeView, has_room, size_for
+from dfs.metaserver.placement.policy import RESERVE, NodePool, NodeView, room_for
 from dfs.metaserver.tables.conversions import Pieces
 from dfs.metaserver.tables.records import RetiredRecord
 from dfs.protocol.redundancy import MAX_PARITY, Policy, Scheme, data_of, piece_length, position_of
 from dfs.protocol.values import NodeState
+
+LAST_RESERVE = RESERVE // 4
 
 
 @frozen
@@ -29,8 +31,11 @@ class Nodes:
         """Whether a new scheme may rely on it."""
         return node in self.views and self.views[node].state is NodeState.ALIVE
 
-    def has_room(self, node: int, length: int) -> bool:
-        return self.is_sound(node) and has_room(self.views[node], size_for(length))
+    def has_room(self, node: int, length: int, frees_space: bool = True) -> bool:
+        """A conversion that frees space may use most of the reserve.  Else a cluster that uploads have filled with
+        copies could never code them."""
+        need = length + LAST_RESERVE if frees_space else room_for(length)
+        return self.is_sound(node) and self.views[node].free >= need
 
     def can_hold(self, goal: Policy) -> bool:
         """Whether enough sound nodes have room for the pieces of a chunk."""
@@ -69,7 +74,8 @@ def targets(
     found, missing = present(chunk, goal, nodes)
     taken, chosen = [piece.node for piece in found], []
     length = piece_length(missing[0], chunk.chunk.length)
-    roomy = [node for node in nodes.views if node not in avoid and nodes.has_room(node, length)]
+    frees_space = goal.scheme.overhead < chunk.scheme.overhead
+    roomy = [node for node in nodes.views if node not in avoid and nodes.has_room(node, length, frees_space)]
     pool = NodePool(nodes.views[node] for node in roomy)
     for index in missing:
         piece = chunk.by_index.get(index)

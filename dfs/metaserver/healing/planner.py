@@ -387,7 +387,7 @@ class Planner:
         self._forget(key)
         self._next_job += 1
         self._pending.begin(key, copy, now)
-        self._streams.begin(copy, now)
+        self._streams.begin(copy, now, self._idle.living)
         return copy
 
     def rebalance(self, balance: Balance | None, now: float) -> None:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Container, Mapping
 
 from dfs.metaserver.healing.pending import Copy
 from dfs.metaserver.healing.rate_limit import RateLimit
@@ -41,11 +41,17 @@ class Streams:
         """Whether the rate of the whole cluster allows another copy."""
         return self.rate_limit.is_open(now)
 
-    def begin(self, copy: Copy, now: float) -> None:
+    def begin(self, copy: Copy, now: float, living: Container[int] = ()) -> None:
+        """:param living: the nodes from which a lost shard can be rebuilt."""
         for node in {copy.source, copy.target}:
             self.busy[node] = self.busy.get(node, 0) + 1
             self.changed.add(node)
         self.rate_limit.began(copy.source, copy.target, copy.chunk.length, now)
+        if copy.is_rebuild:  # the source reads K shards, of which it has one
+            holders = [node for node in copy.chunk.others if node != copy.source and node in living]
+            for node in holders[: copy.chunk.scheme.data - 1]:
+                self.rate_limit.began(node, copy.source, copy.chunk.length, now)
+                self.changed.add(node)
 
     def end(self, copy: Copy) -> None:
         for node in {copy.source, copy.target}:

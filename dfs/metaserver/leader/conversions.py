@@ -20,14 +20,17 @@ STALE_POLICY = 60.0  # seconds after a change within which writers may still fol
 
 @define
 class Walk:
-    """One pass over all files.
+    """Two passes over all files.  The first traces which folders show shared bytes.  Only then can the second know that
+    no folder needs a chunk as safe as it is.
 
+    :ivar traced: see dfs.metaserver.tables.conversions.trace; None in the second pass.
     :ivar at: where it goes on.
     :ivar left: chunks that could not be converted, because of ``obstacle`` or a full queue, with their bytes.
     :ivar more: the bytes of further such chunks, beyond MAX_WAITING.
     """
 
     at: Key = (0, 0)
+    traced: dict[tuple[int, str], int] | None = field(factory=dict)
     seconds: float = 0.0
     left: dict[Key, int] = field(factory=dict)
     more: int = 0
@@ -39,10 +42,13 @@ class Conversions:
     """:ivar waiting, running: chunks, with the bytes that are to be converted.
     :ivar doubtful: chunks that may be unreadable although pieces of another scheme could give them.
     :ivar urgent: those for which that is so.  They come first, even before repair.
+    :ivar exposed: chunks that survive fewer lost disks than they will after their conversion.
+    :ivar moved: files whose bytes may follow other folders than before.
     :ivar new_files: when each is due, and the chunk at which to go on.
     :ivar has_policies: whether any folder has one; None until that was read.
     :ivar walk, last_walk: the one that is under way, and the last that ended.
     :ivar is_incomplete: something was left out, so another walk is needed soon.
+    :ivar is_looking: files that were taken from ``moved`` are being read.
     :ivar writing: files of which shards are being written.  Their garbage is not collected meanwhile.
     :ivar busy: how many of these jobs each node has.
     """
@@ -52,6 +58,8 @@ class Conversions:
     running: dict[Key, int] = field(factory=dict)
     doubtful: OrderedDict[Key, None] = field(factory=OrderedDict)
     urgent: OrderedDict[Key, None] = field(factory=OrderedDict)
+    exposed: set[Key] = field(factory=set)
+    moved: OrderedDict[int, None] = field(factory=OrderedDict)
     new_files: deque[tuple[float, Key]] = field(factory=deque)
     has_policies: bool | None = None
     walk: Walk | None = None
@@ -59,6 +67,7 @@ class Conversions:
     writing: Counter[int] = field(factory=Counter)
     busy: Counter[int] = field(factory=Counter)
     is_incomplete: bool = False
+    is_looking: bool = False
     _walked: float | None = None
     _again: list[float] = field(factory=list)
     _rest: float = SOONEST
@@ -67,13 +76,15 @@ class Conversions:
 
     # ---- what there is to do
 
-    def offer(self, key: Key, length: int = 0) -> bool:
+    def offer(self, key: Key, length: int = 0, is_first: bool = False) -> bool:
         """The chunk may need work.  Returns whether it is queued."""
         queue = self.running if key in self.running else self.waiting
-        if queue is self.waiting and key not in queue and len(queue) >= MAX_WAITING:
+        if queue is self.waiting and key not in queue and len(queue) >= MAX_WAITING * (1 + is_first):
             self.is_incomplete, self._rest = True, SOONEST
             return False
         queue[key] = max(length, queue.get(key, 0))
+        if is_first and queue is self.waiting:
+            self.waiting.move_to_end(key, last=False)
         return True
 
     def doubt(self, key: Key) -> None:
@@ -103,11 +114,27 @@ class Conversions:
         elif self.has_policies:
             self.is_incomplete = True
 
+    def file_moved(self, file_id: int) -> None:
+        if self.has_policies is not False and len(self.moved) < MAX_WAITING:
+            self.moved[file_id] = None
+        elif self.has_policies:
+            self.moved.clear()
+            self.walk_again()
+
+    def walk_again(self) -> None:
+        """Some new or moved files were not heard of.  A walk that is under way cannot be trusted to find them."""
+        self.walk, self.is_incomplete, self._rest = self.walk and Walk(), True, SOONEST
+
+    def expose(self, key: Key) -> None:
+        if len(self.exposed) < 2 * MAX_WAITING:
+            self.exposed.add(key)
+
     def policy_changed(self, now: float) -> None:
         """Walk at once, and again when no writer follows the former policy any more."""
         self.has_policies, self.walk, self.last_walk = True, Walk(), Walk()
         self._again, self._rest = [now + STALE_POLICY], SOONEST
         self.waiting.clear()
+        self.exposed.clear()
 
     def failed(self, key: Key, length: int, obstacle: str) -> None:
         """A chunk could not be converted.  A later walk finds it again."""
@@ -119,7 +146,10 @@ class Conversions:
             walk.more += length
 
     def done(self, key: Key) -> None:
-        self.last_walk.left.pop(key, None)
+        """Progress may have made room for what was left, so the next walk comes soon."""
+        if self.last_walk.left.pop(key, None) is not None:
+            self._rest = SOONEST
+        self.exposed.discard(key)
 
     def nodes_changed(self) -> None:
         """What could not be converted may have a place now."""
@@ -142,15 +172,21 @@ class Conversions:
         assert self.walk is not None
         self.last_walk, self.walk, self._walked = self.walk, None, now
 
-    @property
-    def waiting_bytes(self) -> int:
+    def waiting_bytes(self) -> tuple[int, int]:
+        """Of all chunks that are known to wait, and of the exposed ones among them."""
         last, walk = self.last_walk, self.walk or self.last_walk
-        return sum((last.left | walk.left | self.waiting | self.running).values()) + max(last.more, walk.more)
+        known = last.left | walk.left | self.waiting | self.running
+        return sum(known.values()) + max(last.more, walk.more), sum(map(known.__getitem__, self.exposed & known.keys()))
+
+    @property
+    def is_tracing(self) -> bool:
+        return self.walk is not None and self.walk.traced is not None
 
     @property
     def is_counting(self) -> bool:
         """Whether more may wait than is known."""
-        return self.has_policies is None or self.walk is not None or bool(self.new_files)
+        has_files = bool(self.new_files or self.moved) or self.is_looking
+        return self.has_policies is None or self.walk is not None or has_files
 
     # ---- jobs
 

@@ -51,7 +51,7 @@ class ExplainRequests:
     async def explain(self, request: Explain) -> Explanation:
         """Raises FileNotFound."""
         leader, services = self._leading(), self._services
-        info = await services.database.read(queries.get_file, None, request.file_id)
+        info = await services.database.read(queries.readable_file, request.file_id)
         chunk = await services.database.read(queries.in_force, request.file_id, request.index)
         leader.check()
         if chunk is None or is_shard(request.index):
@@ -78,6 +78,7 @@ class ExplainRequests:
             next_ms=max(0, int(state.seconds * 1000)),
             verdicts=tuple(verdicts[:MAX_VERDICTS]),
             others=max(0, len(verdicts) - MAX_VERDICTS),
+            scheme=chunk.coded and chunk.coded.scheme,
         )
 
     async def _most_urgent(self, first: ChunkCopies, views: Mapping[int, NodeView]) -> ChunkCopies:

@@ -5,14 +5,16 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Iterable
 
+from dfs.metaserver.cluster import store_limit
 from dfs.metaserver.leader.leader import Leader
+from dfs.metaserver.placement.policy import RESERVE
 from dfs.metaserver.placement.replication import LEAVING
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables import conversions
 from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, VersionMismatch
 from dfs.protocol.messages.policies import MAX_POLICIES
-from dfs.protocol.redundancy import SHARDS_LEVEL, Policy, policy_for
+from dfs.protocol.redundancy import DEFAULT_COPIES, SHARDS_LEVEL, Policy, Scheme, does_not_fit, policy_for, room
 from dfs.protocol.values import NodeState
 
 
@@ -29,10 +31,12 @@ class PolicyRequests:
         return await self._database.look(conversions.policy_of, request.folder)
 
     async def set(self, request: m.SetPolicy) -> m.Done:
-        """Raises BadRequest if the cluster cannot hold the scheme, and VersionMismatch during an upgrade."""
+        """Raises BadRequest for too few disks or too little room, and VersionMismatch during an upgrade."""
         leader = self._leading()
         if request.policy is not None:
             self._check(leader, request.policy)
+        await self._check_room(leader, request)
+        if request.policy is not None:
             leader.conversions.has_policies = True  # before any writer can be told that it is set
         try:
             return await self._database.propose(request, m.Done)
@@ -53,11 +57,60 @@ class PolicyRequests:
                 hint="start or upgrade every chunk server first",
             )
 
+    async def _check_room(self, leader: Leader, request: m.SetPolicy) -> None:
+        """A scheme that takes less space is never refused, because each chunk that is converted helps."""
+        policy = request.policy
+        if policy is None and request.folder:
+            policy = (await self._database.look(conversions.policy_of, "")).policy
+        if policy is not None:
+            former, size = await self._stored(leader, request.folder)
+            excess = _excess(leader, former, size, policy.scheme)
+            if excess and policy.scheme.overhead > former.overhead:
+                raise does_not_fit(policy.scheme, excess)
+
+    async def _stored(self, leader: Leader, folder: str) -> tuple[Scheme, int]:
+        """The present scheme of a folder, and about how many bytes follow it.  The sizes of files count shared bytes
+        several times, so what the disks hold is a second bound."""
+        policy = (await self._database.look(conversions.policy_of, folder)).policy
+        scheme = policy.scheme if policy else Scheme.copies(max(1, min(DEFAULT_COPIES, sum(machines(leader)))))
+        others = [each.folder for each in await leader.policies(MAX_POLICIES)]
+        size = await self._database.look(conversions.size_of, folder, others)
+        return scheme, min(size, int(sum(view.held for view in leader.views()) / scheme.overhead))
+
     async def coding(self, request: m.GetCoding) -> m.Coding:
-        leader = self._leading()
+        leader, excess, advice = self._leading(), 0, ""
+        if (scheme := request.scheme) is not None:
+            scheme.check()
+            former, size = await self._stored(leader, request.folder)
+            excess = _excess(leader, former, size, scheme)
+            share = size * former.overhead / max(1, sum(view.held for view in leader.views()))
+            advice = await self._database.look(store_limit.advice, share * (_rows(scheme) - _rows(former)))
         policies, state = await leader.policies(MAX_POLICIES), leader.conversions
+        await leader.run("table changes")  # so that files which were just stored or moved are counted
         obstacle = state.last_walk.obstacle[:500] if state.last_walk.left else ""
-        return m.Coding(machines(leader), state.waiting_bytes, state.is_counting, obstacle, tuple(policies))
+        waiting, exposed = state.waiting_bytes()
+        progress = waiting, state.is_counting, obstacle
+        return m.Coding(machines(leader), *progress, tuple(policies), exposed, excess, advice)
+
+    async def schemes(self, request: m.GetSchemes) -> m.Schemes:
+        self._leading()
+        return m.Schemes(await self._database.read(conversions.schemes, request.file_ids))
+
+
+def _rows(scheme: Scheme) -> int:
+    """The records of one chunk."""
+    return 1 + scheme.pieces * (2 if scheme.is_coded else 1)
+
+
+def _excess(leader: Leader, former: Scheme, size: int, scheme: Scheme) -> int:
+    """How many of ``size`` bytes would find no room, if they gave up the space that they take now."""
+    roster, views = leader.services.roster, leader.views()
+    share = size * former.overhead / max(1, sum(view.held for view in views))
+    free: dict[str, list[int]] = {}
+    for view in views:
+        if view.state not in (NodeState.DEAD, *LEAVING) and (entry := roster.entry(view.number)):
+            free.setdefault(entry.record.machine, []).append(max(0, view.free - RESERVE) + int(share * view.held))
+    return max(0, size - room(scheme, list(free.values())))
 
 
 def machines(leader: Leader) -> tuple[int, ...]:

@@ -12,6 +12,7 @@
     visible       reading for the check of rights: names of file ids, listings within prefixes
     history       reading the past: moments, versions, snapshots, the feed
     mirrors       reading mirrors and their lag
+    policies      which folder's redundancy the bytes of a file follow
     conversions   reading which chunks differ from the scheme of their folder
     quoting       names in remembered sentences
     survey        all files with their chunks, page by page

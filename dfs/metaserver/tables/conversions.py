@@ -2,21 +2,23 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
-from functools import cache, partial
+from collections.abc import Iterable, Iterator, Mapping
 
 from attrs import define, field, frozen
 
 from dfs.kv.interfaces import IKeyValueStore, prefix_end
 from dfs.metaserver.tables import queries, schema
+from dfs.metaserver.tables.policies import Policies, contents, scheme_of
 from dfs.metaserver.tables.queries import Key
-from dfs.metaserver.tables.records import ChunkRecord, FileRecord, FileState, RetiredRecord
+from dfs.metaserver.tables.records import ChunkRecord, FileRecord, FileState, RetiredRecord, UsageRecord
+from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.messages import FolderPolicy
-from dfs.protocol.messages.folders import top_folder
+from dfs.protocol.messages.folders import PastUsage, top_folder
 from dfs.protocol.redundancy import Policy, Scheme, can_be_coded, follows_policy
 from dfs.protocol.values import PIECE
 
 ROWS = 200  # files and chunks that one call of :func:`walk` looks at
+MOST_TRACED = 10_000
 
 
 def policy_of(store: IKeyValueStore, folder: str) -> FolderPolicy:
@@ -26,6 +28,23 @@ def policy_of(store: IKeyValueStore, folder: str) -> FolderPolicy:
         if record is not None and record.settings.policy is not None:
             return FolderPolicy(each, record.settings.policy)
     return FolderPolicy("", None)
+
+
+def schemes(store: IKeyValueStore, file_ids: Iterable[int]) -> tuple[Scheme | None, ...]:
+    """How the first bytes of each file are stored; None for a file that is gone."""
+    state = Transaction.for_reading(store)
+    return tuple((file := state.file(file_id)) and scheme_of(state, file_id, file) for file_id in file_ids)
+
+
+def size_of(store: IKeyValueStore, folder: str, others: Iterable[str]) -> int:
+    """The bytes of a top folder's files with their past.  For "" those of all files outside the ``others``."""
+    if folder:
+        usage = schema.USAGE.get(store, folder) or UsageRecord()
+        past = usage.past or PastUsage()
+        return usage.bytes + past.version_bytes + past.trashed_bytes + past.held_bytes
+    head = Transaction.for_reading(store).head
+    apart = sum(size_of(store, each, ()) for each in others if each)
+    return max(0, head.file_bytes + head.waiting_bytes + head.held_bytes - apart)
 
 
 def policies(store: IKeyValueStore, after: str | None) -> tuple[list[FolderPolicy], str | None]:
@@ -40,7 +59,9 @@ def goal_of(file: FileRecord, index: int, chunk: ChunkRecord, policy: Policy | N
     scheme = chunk.scheme or Scheme.copies(file.replication)
     if policy is not None and follows_policy(file.replication, file.spec):
         is_coded = policy.scheme.is_coded and can_be_coded(index, chunk.length, file.name)
-        scheme = policy.scheme if is_coded else Scheme.copies(file.replication)
+        # A coded chunk never goes back to fewer copies than are asked for, even if its file is not recounted yet.
+        copies = max(file.replication, policy.scheme.written_copies) if chunk.scheme else file.replication
+        scheme = policy.scheme if is_coded else Scheme.copies(copies)
     return policy if policy is not None and policy.scheme == scheme else Policy(scheme, scheme.pieces)
 
 
@@ -79,7 +100,7 @@ def pieces(store: IKeyValueStore, file_id: int, index: int) -> Pieces | None:
         retired = ((node, queries.retired(store, node, file_id, at)) for node in record.tried)
         numbers = {node: replica.number for node, replica in replicas if replica}
         found[at] = Piece(record, numbers, {node: each for node, each in retired if each and not each.gone_ms})
-    goal = goal_of(file, index, chunk, policy_of(store, top_folder(file.name)).policy)
+    goal = goal_of(file, index, chunk, Policies(Transaction.for_reading(store)).of_file(file_id, file))
     return Pieces(file_id, index, chunk.scheme or Scheme.copies(file.replication), goal, found)
 
 
@@ -91,35 +112,74 @@ def _shards(store: IKeyValueStore, file_id: int, index: int) -> Iterator[tuple[i
 
 @frozen
 class Due:
-    """A chunk that has another scheme than its ``goal``, or pieces that it does not need (then ``length`` is 0)."""
+    """A chunk that has another scheme than its ``goal``, or only pieces that it does not need (then ``length`` is 0).
+
+    :ivar is_exposed: it survives fewer lost disks than its goal would.
+    """
 
     key: Key
     length: int
     goal: Policy
     has_spare_pieces: bool
+    is_exposed: bool
 
 
 @define
 class Walked:
     """:ivar recounted: (file id, its chunks, the copies that it is to have) for files that have another number.
+    :ivar shared: (file id, row) from which a file shows content that does not follow its folder yet.
     :ivar next: where the walk goes on, None at its end.
     """
 
     due: list[Due] = field(factory=list)
     recounted: list[tuple[int, int, int]] = field(factory=list)
+    shared: list[Key] = field(factory=list)
     next: Key | None = None
+
+
+def trace(store: IKeyValueStore, start: Key, is_one_file: bool, traced: dict[tuple[int, str], int]) -> Walked:
+    """Look at a bounded number of files and rows for content that has to follow other folders than it does.
+
+    :param traced: by list and folder, the rows that earlier calls have seen.  All versions of a file that was appended
+        to share one list.
+    """
+    found, rows, state = Walked(), ROWS, Transaction.for_reading(store)
+    if state.first(schema.EXTENT_LISTS) is None and state.first(schema.FOLLOWED) is None:
+        return found
+    policies = Policies(state)
+    for file_id, file in schema.FILES.page(store, 1 if is_one_file else ROWS + 1, start=start[:1]):
+        place = file.extents, top_folder(file.name)
+        first = max(start[1] if file_id == start[0] else 0, traced.get(place, 0))
+        if rows <= 0:
+            found.next = file_id, first
+            break
+        rows -= 1
+        if file.extents and not policies.is_fleeting(file):
+            shown = list(contents(state, file, first, ROWS))
+            rows -= len(shown)
+            if len(traced) >= MOST_TRACED:
+                traced.clear()
+            traced[place] = first + len(shown)
+        else:
+            shown = [file_id] if file.state is not FileState.CONTENT and state.has(schema.FOLLOWED, file_id) else []
+        if any(policies.after_showing(file, content) for content in shown):
+            found.shared.append((file_id, first))
+        if len(shown) == ROWS:
+            found.next = file_id, first + ROWS
+            break
+    return found
 
 
 def walk(store: IKeyValueStore, start: Key, is_one_file: bool) -> Walked:
     """Look at a bounded number of files and chunks, in the order of their ids."""
-    found, rows, policy_in = Walked(), ROWS, cache(partial(policy_of, store))
+    found, rows, policies = Walked(), ROWS, Policies(Transaction.for_reading(store))
     for file_id, file in schema.FILES.page(store, 1 if is_one_file else ROWS + 1, start=start[:1]):
-        first, policy = start[1] if file_id == start[0] else 0, policy_in(top_folder(file.name)).policy
+        first, policy = start[1] if file_id == start[0] else 0, policies.of_file(file_id, file)
         if rows <= 0:
             found.next = file_id, first
             break
-        if is_one_file and file.state is FileState.TRASHED:  # it was short-lived, and will probably be purged soon
-            break
+        if is_one_file and file.state is FileState.TRASHED and schema.REFERENCES.get(store, file_id) is None:
+            break  # it was short-lived, and will probably be purged soon
         rows -= 1
         if not first and policy is not None and _needs_recount(store, file_id, file, policy.scheme):
             found.recounted.append((file_id, file.count, policy.scheme.written_copies))
@@ -129,7 +189,7 @@ def walk(store: IKeyValueStore, start: Key, is_one_file: bool) -> Walked:
             goal, scheme = goal_of(file, index, chunk, policy), chunk.scheme or Scheme.copies(file.replication)
             length = chunk.length if goal.scheme != scheme else 0
             if (has_spare := _has_spare_pieces(store, file_id, index, chunk)) or length:
-                found.due.append(Due((file_id, index), length, goal, has_spare))
+                found.due.append(Due((file_id, index), length, goal, has_spare, scheme.parity < goal.scheme.parity))
         if 0 < last < file.count:
             found.next = file_id, last
             break
@@ -142,8 +202,11 @@ def _has_spare_pieces(store: IKeyValueStore, file_id: int, index: int, chunk: Ch
 
 
 def _needs_recount(store: IKeyValueStore, file_id: int, file: FileRecord, scheme: Scheme) -> bool:
-    """A file whose every chunk is about to be coded gets no further copies first."""
+    """A file whose every chunk is about to be coded gets no further copies first, unless it came from a less safe
+    folder: its coding may be held up for long."""
     if file.replication == scheme.written_copies or not follows_policy(file.replication, file.spec):
         return False
+    if file.replication <= scheme.parity and schema.FOLLOWED.get(store, file_id) is not None:
+        return True
     last = queries.chunk(store, file_id, file.count - 1) if scheme.is_coded and file.count else None
     return last is None or last.scheme is not None or not can_be_coded(file.count - 1, last.length, file.name)

@@ -30,6 +30,7 @@ HELD = KEPT - 1  # that of a file which a version, a window or a snapshot holds
 NEVER = (1 << 64) - 1  # above every stamp
 MAX_CLOCKS = 1024  # rows of CLOCKS; the oldest makes room
 RANGE_IDS = 1024  # ids that a leader reserves at once
+MAX_FOLLOWED = 8  # top folders that are recorded for shared bytes
 MAX_REVOKED = 64  # keys that chunk servers are told of
 MAX_ANSWERS = 64  # remembered answers of one session
 
@@ -219,6 +220,13 @@ class ExtentList:
     length: U64
     parts: Annotated[U16, Since(4)] = 0  # of the multipart upload that made it
     recorded: Annotated[U32, Since(4)] = 0  # rows that recipes on chunk servers have
+
+
+@record
+class FollowedRecord:
+    """The top folders whose files show some content; see dfs.metaserver.tables.policies."""
+
+    folders: Annotated[tuple[Name, ...], AtMost(MAX_FOLLOWED)]
 
 
 @frozen

@@ -26,6 +26,7 @@ EXTENT_LISTS = Table(b"Y", "Q", r.ExtentList)  # list
 EXTENTS = Table(b"X", "QI", r.ExtentRecord)  # list, row
 ENDED_LISTS = Table(b"J", "Q", bytes)  # list: no file shows it, and it waits to be taken apart
 REFERENCES = Table(b"V", "Q", r.NumberRecord)  # file id: how many rows and parts refer to this content
+FOLLOWED = Table(b"k", "Q", r.FollowedRecord)  # file id: its bytes were moved or copied to another top folder
 MULTIPARTS = Table(b"p", "Q", r.MultipartRecord)  # upload
 OPEN_MULTIPARTS = Table(b"x", "nQ", bytes)  # name, upload
 MULTIPART_USE = Table(b"y", "QQ", bytes)  # active_ms, upload: by last use, for expiry

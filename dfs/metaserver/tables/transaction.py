@@ -84,7 +84,14 @@ class SparePiece:
     index: int
 
 
-Event = ShortChunk | SparePiece | NodeChanged | UploadBegan | UploadCommitted | FileEnded
+@frozen
+class FileMoved:
+    """The bytes of this file may have to follow another folder's policy now."""
+
+    file_id: int
+
+
+Event = ShortChunk | SparePiece | FileMoved | NodeChanged | UploadBegan | UploadCommitted | FileEnded
 
 
 class _Get(Protocol[Found]):

@@ -8,10 +8,11 @@ from dfs.codec.fields import U16, U64, AtMost
 from dfs.codec.record import record
 from dfs.protocol.limits import MAX_CHUNK_SERVERS, Sentence
 from dfs.protocol.messages.files import Operation
-from dfs.protocol.redundancy import Policy
-from dfs.protocol.values import Name
+from dfs.protocol.redundancy import Policy, Scheme
+from dfs.protocol.values import FileId, Name
 
 MAX_POLICIES = 200  # in one answer
+MAX_SCHEMES = 200
 
 
 @record
@@ -41,7 +42,11 @@ class SetPolicy:
 
 @record
 class GetCoding:
-    """What policies there are, which would fit, and how far the conversion is."""
+    """What policies there are, which would fit, and how far the conversion is.  With a ``scheme`` the answer also says
+    what it would take to give it to ``folder``."""
+
+    folder: Name = ""
+    scheme: Scheme | None = None
 
 
 @record
@@ -51,6 +56,9 @@ class Coding:
     :ivar is_counting: there may be more.
     :ivar obstacle: why some cannot be converted now, or "".
     :ivar policies: the first MAX_POLICIES by name.
+    :ivar exposed_bytes: those of ``waiting_bytes`` that survive fewer lost disks than their folder asks for.
+    :ivar excess_bytes: of the stored files, about so many would not fit in the scheme that was asked about.
+    :ivar advice: what else to do before that scheme is set, or "".
     """
 
     machines: Annotated[tuple[U16, ...], AtMost(MAX_CHUNK_SERVERS)]
@@ -58,3 +66,20 @@ class Coding:
     is_counting: bool
     obstacle: Sentence
     policies: Annotated[tuple[FolderPolicy, ...], AtMost(MAX_POLICIES)]
+    exposed_bytes: U64 = 0
+    excess_bytes: U64 = 0
+    advice: Sentence = ""
+
+
+@record
+class GetSchemes:
+    """How the first bytes of some files are stored now."""
+
+    file_ids: Annotated[tuple[FileId, ...], AtMost(MAX_SCHEMES)]
+
+
+@record
+class Schemes:
+    """One for each file, None if it is gone."""
+
+    schemes: Annotated[tuple[Scheme | None, ...], AtMost(MAX_SCHEMES)]

@@ -15,9 +15,13 @@ from collections.abc import Callable, Container, Iterator
 
 from dfs.codec import erasure
 from dfs.kv.interfaces import IKeyValueStore
-from dfs.metaserver.tables import conversions, queries
-from dfs.protocol.redundancy import chunk_of, is_shard, position_of
+from dfs.metaserver.tables import conversions, queries, schema
+from dfs.metaserver.tables.records import FileState
+from dfs.protocol.messages.folders import top_folder
+from dfs.protocol.redundancy import chunk_of, follows_policy, is_shard, position_of
 from dfs.simulation.cluster.inspection import Chunk, committed_chunks
+
+MANY = 100_000  # more files than a run has
 
 Read = Callable[[str, Chunk], bytes | None]
 """The bytes of a piece on a node's disk, if they are the recorded ones."""
@@ -75,6 +79,21 @@ def _wrong(shards: list[Chunk], found: dict[int, bytes], coded: queries.CodedChu
     return ""
 
 
+def _less_safe_than_its_folder(store: IKeyValueStore) -> str:
+    """Judged from the names, without the table of followed folders."""
+    for file_id, file in schema.FILES.page(store, MANY):
+        policy = conversions.policy_of(store, top_folder(file.name)).policy
+        if policy is None or file.state is not FileState.LIVE or not file.size:
+            continue
+        extents = queries.list_extents(store, file_id, 0, queries.MAX_PAGE).extents if file.extents else ()
+        for content in [each.content for each in extents] or [queries.describe(file_id, file)]:
+            for index in range(content.count) if follows_policy(content.replication, content.spec) else ():
+                chunk = queries.in_force(store, content.file_id, index)
+                if chunk is not None and chunk.scheme.parity < policy.scheme.parity:
+                    return f"{file.name!r} has a chunk as {chunk.scheme}, and its folder asks for {policy.scheme}"
+    return ""
+
+
 def unconverted(store: IKeyValueStore) -> str:
     """What the conversions have left to do, or ""."""
     at: tuple[int, int] | None = (0, 0)
@@ -83,6 +102,8 @@ def unconverted(store: IKeyValueStore) -> str:
         if found.due or found.recounted:
             return f"conversions are left: {found.due[:1] or found.recounted[:1]}"
         at = found.next
+    if problem := _less_safe_than_its_folder(store):
+        return problem
     for shards in stripes(store):
         nodes = [node for shard in shards for node in shard.record.nodes]
         if len(set(nodes)) < len(nodes) or len(nodes) > len(shards):

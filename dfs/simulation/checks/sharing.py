@@ -44,6 +44,7 @@ def sharing_problem(store: IKeyValueStore) -> str:
         "a list is kept for nobody, or ends too soon": {
             number for number in lists if (number in held) == bool(store.get(schema.ENDED_LISTS.key(number)))
         },
+        "a file that is gone follows folders": dict(_table(store, b"k", schema.FOLLOWED.codec)).keys() - files.keys(),
         "parts have no owner": {owner for owner, _ in parts} - {*uploads, *files, *lists},
     }
     return next((f"{text}: {min(found):x}" for text, found in problems.items() if found), "")

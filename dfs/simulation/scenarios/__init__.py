@@ -21,7 +21,8 @@
     mirrors.py       the snapshots, lag and alarms of a mirror (S56)
     keys.py          tickets and grants expire, keys are revoked and rotated (S43)
     coding.py        erasure coding (S60 to S64)
-    conversions.py   conversions that are interrupted, forgotten, or short of room (S63, S65)
+    conversions.py   conversions that are interrupted, forgotten, short of room, or of shared bytes (S63 to S67)
+    machines.py      erasure coding on machines with several disks (S60, S62)
     coded_uploads.py writers that code their chunks themselves (S68)
     clients.py       clients, and strangers who pretend to be some (S40 to S48)
 """
@@ -39,6 +40,7 @@ from dfs.simulation.scenarios import (
     failing_disks,
     history,
     keys,
+    machines,
     membership,
     metadata,
     mirrors,
@@ -74,6 +76,7 @@ ALL: tuple[Scenario, ...] = (
     *mirrors.SCENARIOS,
     *coding.SCENARIOS,
     *conversions.SCENARIOS,
+    *machines.SCENARIOS,
     *coded_uploads.SCENARIOS,
 )
 

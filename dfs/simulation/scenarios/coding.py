@@ -38,11 +38,14 @@ async def converted(env: Environment, scheme: str | None = None, timeout: float 
     if scheme is not None:
         await (await env.client.enter()).folders.set_redundancy("d", scheme)
 
-    def is_done() -> bool:
+    def left() -> str:
         leader = env.cluster.leader()
-        return leader is not None and not unconverted(store_of(leader.program))
+        return (leader and unconverted(store_of(leader.program))) or env.durability.replica_problem(full=True)
 
-    await env.until(lambda: is_done() and not env.durability.replica_problem(full=True), timeout, "it is converted")
+    end = env.world.clock.now + timeout
+    while problem := left():
+        check(env.world.clock.now < end, f"it is not converted within {timeout:g} s: {problem}")
+        await env.sleep(0.1)
 
 
 def schemes(env: Environment) -> set[str]:

@@ -14,23 +14,27 @@ SCHEMES = ("2+2", "3+2", "4+2", "3")
 LAST = "2+2"
 """It fits the fewest servers that the faults leave."""
 
+FOLDERS = ("shared/",)
+"""Top folders with a scheme of their own, to and from which clients rename files."""
+
 
 async def change_schemes(client: ClusterClient, dice: Dice, is_active: Callable[[], bool]) -> None:
     """Until the faults end.  Many of the schemes are refused, because the cluster is too small."""
     while is_active():
-        await _set(client, dice.pick(SCHEMES))
+        await _set(client, dice.pick(SCHEMES), dice.pick(["", "", "", *FOLDERS]))
         await client.cluster.sleep(dice.pick([0.3, 2.0, 5.0]))
 
 
 async def settle_scheme(client: ClusterClient) -> None:
     """Set one that can be reached."""
-    while not await _set(client, LAST):
-        await client.cluster.sleep(1.0)
+    for folder in ("", *FOLDERS):
+        while not await _set(client, LAST, folder):
+            await client.cluster.sleep(1.0)
 
 
-async def _set(client: ClusterClient, scheme: str) -> bool:
+async def _set(client: ClusterClient, scheme: str, folder: str) -> bool:
     try:
-        await client.run((await client.enter()).folders.set_redundancy("", scheme))
+        await client.run((await client.enter()).folders.set_redundancy(folder, scheme))
     except (DFSError, HostDown):
         return False
     return True

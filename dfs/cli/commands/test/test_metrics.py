@@ -47,6 +47,7 @@ class ExpositionTests(SynchronousTestCase):
         self.assertEqual(found["dfs_up",], 1)
         self.assertEqual(found["dfs_has_leader",], 1)
         self.assertEqual(found["dfs_debt_single_copy_chunks",], 0)
+        self.assertEqual(found["dfs_coding_waiting_bytes",], 0)
         self.assertEqual([found["dfs_meta_up", name] for name in cluster.peers], [1, 1, 1])
         for server in document["chunk_servers"]:
             where = server["name"], server["rack"]

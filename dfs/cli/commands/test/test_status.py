@@ -27,7 +27,15 @@ class RedundancyTests(SynchronousTestCase):
             ({"/": "4+2", "a": "2"}, "4+2", 9, "as 4+2; 1 folder set separately; 9 B wait for their conversion"),
         ):
             found = {"folders": folders, "advised": advised, "waiting_bytes": waiting, "obstacle": ""}
+            found |= {"machines": [6], "exposed_bytes": 0}
             self.assertEqual(redundancy_lines({"redundancy": found}), [f"stored  {said}"] if said else [])
+
+    def test_growth(self) -> None:
+        """After a machine has joined, a scheme that survives its loss is suggested.  Exposed bytes are named."""
+        found = {"folders": {"/": "4+2"}, "advised": "2+2", "machines": [6, 6], "obstacle": ""}
+        (line,) = redundancy_lines({"redundancy": found | {"waiting_bytes": 9, "exposed_bytes": 5}})
+        self.assertIn("; 5 B of them are less safe than their folder asks for; ", line)
+        self.assertIn("`dfs redundancy / 2+2` would survive the loss of 1 machine, at 2.00 times", line)
 
 
 class StatusTests(SynchronousTestCase):

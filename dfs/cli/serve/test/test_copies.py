@@ -6,8 +6,8 @@ from dfs.cli.serve.copies import next_scheme
 from dfs.protocol.redundancy import Scheme, policy_for
 
 
-def after(scheme, before, now, automatic=True, is_whole=True):
-    found = next_scheme(policy_for(Scheme.parse(scheme), before, automatic), now, False, is_whole)
+def after(scheme, before, now, automatic=True, is_whole=True, is_empty=False):
+    found = next_scheme(policy_for(Scheme.parse(scheme), before, automatic), now, is_empty, is_whole)
     return found and str(found)
 
 
@@ -18,10 +18,11 @@ class CopiesTests(SynchronousTestCase):
         self.assertEqual(found, ["1 copy", "2 copies", "3 copies", "2+2", "4+2"])
 
     def test_growth(self):
-        """Copies rise up to three, and a code gives way where copies would survive a machine and it would not."""
+        """Copies rise up to three.  A code gives way to a safer scheme only while nothing is stored."""
         self.assertEqual([after("1", [1], now) for now in ([1], [1, 1], [4])], [None, "2 copies", "3 copies"])
         self.assertIsNone(after("3", [3], [8]))
-        self.assertEqual(after("4+2", [6], [6, 1, 1]), "3 copies")
+        self.assertEqual(after("4+2", [6], [6, 1, 1], is_empty=True), "3 copies")
+        self.assertEqual([after("4+2", [6], now) for now in ([6, 6], [6, 1, 1])], ["4+2", "4+2"])
 
     def test_spreading(self):
         """A code that stays is set again for more machines, so that fewer of its pieces share one."""

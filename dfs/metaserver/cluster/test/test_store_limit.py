@@ -10,6 +10,8 @@ from dfs.kv.engines import BERKELEYDB, is_installed
 from dfs.kv.folder import StoreFolder
 from dfs.kv.interfaces import Batch
 from dfs.metaserver.cluster import store_limit
+from dfs.metaserver.tables import schema
+from dfs.metaserver.tables.records import Head
 
 
 class StoreLimitTests(SynchronousTestCase):
@@ -55,3 +57,11 @@ class StoreLimitTests(SynchronousTestCase):
         """Tables stay with semidbm if DFS_STORE says so."""
         store_limit.convert_if_possible(RealDisk(), self.tables, "semidbm")
         self.assertEqual(self.opened().engine, "semidbm")
+
+    def test_advice(self):
+        """A scheme that would bring semidbm near its limit comes with the line that installs Berkeley DB."""
+        store, batch = self.opened(), Batch()
+        batch.put(schema.HEAD.key(), schema.HEAD.codec.encode(Head(bytes(16), chunks=40_000)))
+        store.apply(batch)
+        self.assertEqual(store_limit.advice(store, 5), "")
+        self.assertIn("about 360,004 records", store_limit.advice(store, 9))

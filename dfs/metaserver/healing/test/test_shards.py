@@ -8,12 +8,13 @@ from attrs import evolve
 from dfs.metaserver.apply.test.test_shards import CodingCase
 from dfs.metaserver.healing import conversion, scans
 from dfs.metaserver.healing.planner import Planner
+from dfs.metaserver.healing.rate_limit import RateLimit
 from dfs.metaserver.placement.policy import NodeView
 from dfs.metaserver.placement.racks import place_of
 from dfs.metaserver.placement.replication import surplus
 from dfs.metaserver.tables import conversions
 from dfs.metaserver.test.bench import CHUNK
-from dfs.protocol.redundancy import Policy, Scheme
+from dfs.protocol.redundancy import Policy, Scheme, policy_for, room
 from dfs.protocol.values import NodeState
 
 CODE = Scheme(4, 2)
@@ -41,15 +42,40 @@ class PlacementTests(CodingCase):
             chosen = self.targets(views(racks=("a", "b", "b")), seed)
             self.assertEqual(Counter(MACHINES[each.node] for each in chosen), {"m0": 2, "m1": 2, "m2": 2})
 
+    def test_room(self):
+        """A cluster with disks of different size takes what "room for" says, within a tenth."""
+        length, draw = 16 << 20, random.Random(1).random
+        chunk = conversions.pieces(self.store, self.file_id, 0)
+        chunk = evolve(chunk, by_index={0: evolve(chunk.by_index[0], record=evolve(chunk.chunk, length=length))})
+        for scheme, sizes in (
+            (CODE, [[1, 1, 1, 1, 1, 1, 3, 3, 3]]),
+            (CODE, [[1, 1, 2, 4], [1, 2, 2], [4, 4]]),
+            (Scheme(2, 2), [[1, 1, 4], [1, 1], [2, 2]]),
+            (Scheme(2, 1), [[1], [1], [2], [2]]),
+        ):
+            disks = [(f"m{number}", size << 29) for number, machine in enumerate(sizes) for size in machine]
+            machines, goal = {node: each[0] for node, each in enumerate(disks)}, policy_for(scheme, [*map(len, sizes)])
+            found = {
+                node: NodeView(node, place_of("", machine), NodeState.ALIVE, size, size + conversion.LAST_RESERVE, 0)
+                for node, (machine, size) in enumerate(disks)
+            }
+            stored = 0
+            while chosen := conversion.targets(chunk, goal, conversion.Nodes(found, machines), (), draw):
+                stored += length
+                for node in (each.node for each in chosen):
+                    found[node] = evolve(found[node], free=found[node].free - length // scheme.data)
+            promised = room(scheme, [[size << 29 for size in machine] for machine in sizes])
+            self.assertLess(abs(stored / promised - 1), 0.1, sizes)
+
     def test_machine_is_off(self):
         """While a machine is off the chunk keeps its copies."""
         self.assertIsNone(self.targets(views(dead=(9, 10, 11, 12))))
 
 
 class RepairTests(CodingCase):
-    def start(self, nodes, found):
+    def start(self, nodes, found, limit=None):
         self.switch(self.write(nodes, CODE), CODE, 6)
-        self.planner = Planner(random.Random(1).random, 1)
+        self.planner = Planner(random.Random(1).random, 1, rate_limit=limit)
         self.planner.start(tuple(found.values()))
 
     def heal(self):
@@ -80,6 +106,13 @@ class RepairTests(CodingCase):
         """A lost shard is rebuilt on the machine that lacks one, so a whole machine may still fail (S62)."""
         self.start((1, 2, 5, 6, 9, 10), views(dead=(9,), racks=("a", "b", "b")))
         self.assertEqual([MACHINES[copy.target] for copy in self.heal()], ["m2"])
+
+    def test_rate(self):
+        """A rebuilt shard counts for the rate limit with the three shards that are fetched for it."""
+        limit = RateLimit(cluster_rate=CHUNK)
+        self.start((1, 2, 5, 6, 9, 10), views(dead=(9,)), limit)
+        self.heal()
+        self.assertEqual((limit.is_open(0.0), limit.is_open(0.001)), (False, True))
 
     def test_too_few(self):
         """With three shards lost nothing is planned, and the chunk counts as lost."""

@@ -55,3 +55,15 @@ class CodingScenarios(ScenarioCase):
     def test_lost_change_of_scheme(self):
         """A chunk is recovered from shards of a scheme that no policy names (S65)."""
         self.play("S65", "a change of scheme is forgotten")
+
+    def test_little_room(self):
+        """A cluster that is full of copies is coded, and a conversion that would not fit is refused (S63)."""
+        self.play("S63", "coding with little room")
+
+    def test_moved_and_copied(self):
+        """Files that leave a folder with one copy soon become as safe as their new folder says (S66)."""
+        self.play("S66", "files leave a folder with one copy")
+
+    def test_lowered_beside_a_copy(self):
+        """Bytes that a safer folder shows are never lowered with their first folder (S66)."""
+        self.play("S66", "a folder is lowered beside a copy")

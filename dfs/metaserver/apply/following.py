@@ -1,0 +1,40 @@
+"""The rules by which bytes follow the folders of the files that show them; see dfs.metaserver.tables.policies."""
+
+from __future__ import annotations
+
+from dfs.metaserver.apply.answers import Changed
+from dfs.metaserver.apply.commands import FollowFolder
+from dfs.metaserver.apply.extents import MAX_ROWS
+from dfs.metaserver.tables.policies import Policies, contents
+from dfs.metaserver.tables.records import FileRecord, FollowedRecord
+from dfs.metaserver.tables.schema import FOLLOWED
+from dfs.metaserver.tables.transaction import FileMoved, Transaction
+from dfs.protocol.messages.folders import top_folder
+
+
+def moved(state: Transaction, file_id: int, former_name: str, file: FileRecord) -> None:
+    """The file has got another name.  A composed file may have many rows, so the leader goes through them later."""
+    source, target = top_folder(former_name), top_folder(file.name)
+    if source == target or not file.size or not state.has_level(5):
+        return
+    policies, record = Policies(state), state.get(FOLLOWED, file_id)
+    former, present = policies.of_folder(source), policies.of_folder(target)
+    if not file.extents:
+        is_alone = policies.shows_alone(file, file_id, file)
+        if record is None and (former == present or (is_alone and former.policy == present.policy)):
+            return
+        folders = (target,) if is_alone else policies.joined(record.folders if record else (source,), target)
+        state.put(FOLLOWED, file_id, FollowedRecord(folders))
+    state.tell(FileMoved(file_id))
+
+
+def follow(state: Transaction, command: FollowFolder) -> Changed:
+    file, policies, count = state.file(command.file_id), Policies(state), 0
+    if file is None:
+        return Changed(0)
+    for content in contents(state, file, command.first_row, MAX_ROWS) if file.extents else (command.file_id,):
+        if (folders := policies.after_showing(file, content)) is not None:
+            state.put(FOLLOWED, content, FollowedRecord(folders))
+            state.tell(FileMoved(content))
+            count += 1
+    return Changed(count)

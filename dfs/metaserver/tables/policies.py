@@ -1,0 +1,118 @@
+"""Which policy the bytes of a file follow.
+
+Usually it is that of the file's top folder.  But files of several folders can show the same bytes, after a copy or a
+rename.  The table FOLLOWED then lists these folders, and the bytes follow the safest policy among them.
+
+The list grows whenever a file of another folder is found to show the bytes.  It shrinks only when one file is left that
+shows them, which the reference counts prove.  So bytes may be safer than needed for a while, but never less safe.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from dfs.metaserver.tables import schema
+from dfs.metaserver.tables.records import MAX_FOLLOWED, FileRecord, FileState
+from dfs.metaserver.tables.transaction import Transaction
+from dfs.protocol.messages import FolderPolicy
+from dfs.protocol.messages.folders import top_folder
+from dfs.protocol.redundancy import DEFAULT_COPIES, Policy, Scheme
+
+USUAL = Policy(Scheme.copies(DEFAULT_COPIES), DEFAULT_COPIES)
+"""What a folder without a policy gives its new files."""
+
+
+def _safety(policy: Policy | None) -> tuple[int, int]:
+    """With equal parity, fewer pieces are safer: they can be spread over as many machines."""
+    scheme = (policy or USUAL).scheme
+    return scheme.parity, -scheme.data
+
+
+class Policies:
+    """For one read or one command, during which no policy changes."""
+
+    def __init__(self, state: Transaction) -> None:
+        self._state = state
+        self._known: dict[str, FolderPolicy] = {}
+
+    def of_folder(self, folder: str) -> FolderPolicy:
+        """The policy of a top folder, or else the default."""
+        if folder not in self._known:
+            policy = self._state.folder(folder).settings.policy
+            self._known[folder] = self.of_folder("") if folder and policy is None else FolderPolicy(folder, policy)
+        return self._known[folder]
+
+    def of_file(self, file_id: int, file: FileRecord) -> Policy | None:
+        """None if its chunks stay as they are."""
+        if (record := self._state.get(schema.FOLLOWED, file_id)) is None:
+            return self.of_folder(top_folder(file.name)).policy
+        folders = [folder for folder in record.folders if self._exists(folder)] or record.folders
+        policies = [self.of_folder(folder).policy for folder in folders]
+        if None in policies:  # such a folder is content with whatever survives as much as its new files
+            present = scheme_of(self._state, file_id, file)
+            kept = Policy(present, present.pieces) if present.parity >= USUAL.scheme.parity else USUAL
+            safest = max([*filter(None, policies), kept], key=_safety)
+            return None if safest is kept and kept is not USUAL else safest
+        return max(policies, key=_safety)
+
+    def after_showing(self, file: FileRecord, content_id: int) -> tuple[str, ...] | None:
+        """The folders that some content is to follow, given that ``file`` shows it.  None if nothing changes.
+
+        :param file: a composed file, or the content's own record.
+        """
+        state, folder = self._state, top_folder(file.name)
+        if (content := state.file(content_id)) is None or self.is_fleeting(file):
+            return None
+        record, own = state.get(schema.FOLLOWED, content_id), top_folder(content.name)
+        if record is None and self.of_folder(folder) == self.of_folder(own):
+            return None
+        folders = (own,) if record is None else record.folders
+        new = (folder,) if self.shows_alone(file, content_id, content) else self.joined(folders, folder)
+        return None if new == folders else new
+
+    def joined(self, folders: tuple[str, ...], folder: str) -> tuple[str, ...]:
+        """At the limit, the folder with the weakest policy is left out."""
+        if folder in folders:
+            return folders
+        found = [*folders, folder]
+        if len(found) > MAX_FOLLOWED:
+            found.remove(min(reversed(found), key=lambda each: _safety(self.of_folder(each).policy)))
+        return tuple(found)
+
+    def shows_alone(self, file: FileRecord, content_id: int, content: FileRecord) -> bool:
+        """Whether no other file shows the content, apart from a fleeting stand-in of this one."""
+        state = self._state
+        references = state.number(schema.REFERENCES, content_id) or 0
+        stand_in = state.file(file.past.stand_in) if file.past.stand_in else None
+        fleeting = stand_in.extents if stand_in is not None and self.is_fleeting(stand_in) else 0
+        if not file.extents:
+            return references == (state.extent_list(fleeting).holders == 1 if fleeting else 0)
+        holders = state.extent_list(file.extents).holders - (fleeting == file.extents)
+        return content.state is FileState.CONTENT and references == holders == 1
+
+    def is_fleeting(self, file: FileRecord) -> bool:
+        """Whether it is only the former name of a renamed file, and will end with its time in the trash."""
+        if file.state is not FileState.TRASHED or not file.past.is_stand_in:
+            return False
+        record = self._state.folder(file.name)
+        return not (record.snapshots or record.settings.history.window_ms)
+
+    def _exists(self, folder: str) -> bool:
+        return self._state.has(schema.FOLDERS, folder) or self._state.first(schema.NAMES, folder) is not None
+
+
+def contents(state: Transaction, file: FileRecord, first_row: int, limit: int) -> Iterator[int]:
+    """The ids of the content that some rows of a composed file show."""
+    for number in range(first_row, first_row + limit):
+        row = state.extent(file.extents, number)
+        if row is None or row.end - row.length >= file.size:
+            return
+        yield row.content
+
+
+def scheme_of(state: Transaction, file_id: int, file: FileRecord) -> Scheme:
+    """How the first bytes of a file are stored."""
+    for content_id in contents(state, file, 0, 1) if file.extents else ():
+        file_id, file = content_id, state.file(content_id) or file
+    chunk = state.chunk(file_id, 0)
+    return (chunk and chunk.scheme) or Scheme.copies(file.replication)
