@@ -78,7 +78,7 @@ class ExplainRequests:
             next_ms=max(0, int(state.seconds * 1000)),
             verdicts=tuple(verdicts[:MAX_VERDICTS]),
             others=max(0, len(verdicts) - MAX_VERDICTS),
-            scheme=chunk.coded and chunk.coded.scheme,
+            scheme=chunk.scheme if chunk.coded else None,
         )
 
     async def _most_urgent(self, first: ChunkCopies, views: Mapping[int, NodeView]) -> ChunkCopies:

@@ -33,7 +33,7 @@ def policy_of(store: IKeyValueStore, folder: str) -> FolderPolicy:
 def schemes(store: IKeyValueStore, file_ids: Iterable[int]) -> tuple[Scheme | None, ...]:
     """How the first bytes of each file are stored; None for a file that is gone."""
     state = Transaction.for_reading(store)
-    return tuple((file := state.file(file_id)) and scheme_of(state, file_id, file) for file_id in file_ids)
+    return tuple(scheme_of(state, each, file) if (file := state.file(each)) else None for each in file_ids)
 
 
 def size_of(store: IKeyValueStore, folder: str, others: Iterable[str]) -> int:

@@ -161,7 +161,7 @@ def everything(env: Environment) -> list[SimulatedNode]:
 def coding_servers(env: Environment) -> list[SimulatedNode]:
     """Those that have a job of a conversion or a repair."""
     node = env.cluster.leader()
-    if (leader := node and leader_of(node.program)) is None:
+    if node is None or (leader := leader_of(node.program)) is None:
         return []
     numbers = (+leader.conversions.busy).keys() | (+Counter(leader.copies._streams.busy)).keys()
     return [env.cluster.chunks[leader.services.roster.name(number)] for number in sorted(numbers)]
