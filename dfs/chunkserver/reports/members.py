@@ -25,8 +25,11 @@ from dfs.runtime.ticker import Ticker
 
 _log = Logger()
 
-INTERVAL = 5.0
-"""Seconds between questions who the members are."""
+SECOND = 1.0
+
+INTERVAL = 5
+"""Seconds between questions who the members are.  An unanswered question is repeated each second, because members are
+often replaced just when there is no leader."""
 
 TIMEOUT = 2.0
 
@@ -60,7 +63,7 @@ class Reporters:
         self._strangers: set[str] = set()  # metadata servers that turned us away
         self._started = False
         self._asking: Deferred[None] | None = None
-        self._ticker = Ticker(status.runtime.reactor, INTERVAL, self._tick, f"members for {identity.name}")
+        self._ticker = Ticker(status.runtime.reactor, SECOND, self._tick, f"members for {identity.name}")
         for address in addresses:
             self._add(address)
 
@@ -70,6 +73,7 @@ class Reporters:
         for contact in self._contacts.values():
             contact.reporter.start()
         self._ticker.start()
+        self._ticker.rest(INTERVAL)
 
     def stop(self) -> None:
         """No heartbeat begins after this."""
@@ -105,9 +109,11 @@ class Reporters:
 
     def _not_told(self, failure: object) -> None:
         """There is no leader now: those that are known must do."""
+        self._ticker.rest(1)
 
     def _told(self, answer: object) -> None:
         assert isinstance(answer, Members)  # nothing else answers this request
+        self._ticker.rest(INTERVAL)
         self.follow(answer.members)
 
     def follow(self, members: tuple[MemberInfo, ...]) -> None:
