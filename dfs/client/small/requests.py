@@ -167,8 +167,8 @@ class SharedRequests:
             reactor, self._send_commits, lambda part: None, lambda part: 64, MAX_TOGETHER, ASKED_BYTES
         )
         self._gets: Coalescer[SmallRead, bytes | DFSError] = Coalescer(
-            reactor, self._send_gets, lambda part: part.replica, lambda part: part.length, MAX_TOGETHER, MAX_BATCH,
-            GETS_AT_ONCE,
+            reactor, self._send_gets, lambda part: part.replica.node, lambda part: part.length, MAX_TOGETHER,
+            MAX_BATCH, GETS_AT_ONCE,
         )  # fmt: skip
         self._deletes: Coalescer[GetFile, FileInfo | Refusal] = Coalescer(
             reactor, self._send_deletes, lambda part: None, _name_bytes, MAX_TOGETHER, ASKED_BYTES

@@ -130,8 +130,7 @@ def named_file(state: Transaction, name: str, version: int = 0) -> tuple[int, Fi
 def check_version(state: Transaction, name: str, replaces: int) -> None:
     """Whether the name has the file that is to be replaced: asked when the upload begins, so that no byte is sent in
     vain, and again in the entry that gives it the name.  Raises PreconditionFailed."""
-    there = state.name(name)
-    if replaces in (NOTHING, ANYTHING, APPEND, there):
+    if replaces in (NOTHING, ANYTHING, APPEND) or replaces == (there := state.name(name)):
         return
     raise PreconditionFailed(
         f"{quoted(name)} is not version {replaces} any more" if there else f"{quoted(name)} is gone",
