@@ -1,6 +1,6 @@
-"""A disk whose long writes go past the kernel's page cache (O_DIRECT).
+"""A disk whose files can be told to write past the kernel's page cache (O_DIRECT).
 
-Chunk servers sync what they write at once, and seldom read it soon.  Copying it into fresh pages of the cache was most
+Chunk servers sync a streamed chunk at once, and seldom read it soon.  Copying it into fresh pages of the cache was most
 of their CPU time, and pushed out what is read often.  Reads still use the cache.
 
 O_DIRECT promises nothing about durability, so every sync stays as it is.  It takes only whole pages from aligned
@@ -16,17 +16,17 @@ import mmap
 import os
 import threading
 from collections import deque
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence
 
+from dfs.disk.errors import DiskError
 from dfs.disk.real import PAGE, OpenFiles, RealDisk, RealFile, rest_of, translated
 
 LEAST = 256 << 10
-"""Bytes from which a write is direct.  A group of small replicas is shorter, and stays in the cache for its readers."""
-
 BUFFER = 2 << 20
 KEPT = 4  # buffers, of which a write needs one
 
 Piece = bytes | memoryview | bytearray
+Write = Callable[[Sequence[Piece], int], int]
 
 
 def _fillings(buffer: memoryview, pieces: Sequence[Piece]) -> Iterator[memoryview]:
@@ -44,63 +44,84 @@ def _fillings(buffer: memoryview, pieces: Sequence[Piece]) -> Iterator[memoryvie
         yield buffer[: filled - filled % PAGE]
 
 
+class PageWriter:
+    """Cuts the writes of one file system into whole pages and a rest.  The simulated disks use it too.
+
+    :param least: bytes from which a write is direct.
+    :ivar is_refused: the file system does not take O_DIRECT, or not for pages.
+    """
+
+    def __init__(self, least: int = LEAST) -> None:
+        self._least = least
+        self.is_refused = not hasattr(os, "O_DIRECT")
+        self._buffers: deque[memoryview] = deque(maxlen=KEPT)  # those that no write uses now
+
+    def write(self, pieces: Sequence[Piece], offset: int, direct: Write, ordinary: Write) -> int:
+        """As IDiskFile.pwrite.  ``direct`` gets one aligned piece, and may write less of it."""
+        if self.is_refused or offset % PAGE or sum(map(len, pieces)) < self._least:
+            return ordinary(pieces, offset)
+        buffer, written = self._take_buffer(), 0
+        try:
+            for pages in _fillings(buffer, pieces):
+                written += (count := direct([pages], offset + written))
+                if count < len(pages):  # the ordinary way goes on, and meets the error
+                    break
+        except DiskError as error:
+            if error.errno != errno.EINVAL:
+                raise
+            self.is_refused = True
+        finally:
+            self._buffers.append(buffer)
+        rest = rest_of(pieces, written)
+        return written + (ordinary(rest, offset + written) if rest else 0)
+
+    def _take_buffer(self) -> memoryview:
+        try:
+            return self._buffers.pop()
+        except IndexError:
+            return memoryview(mmap.mmap(-1, BUFFER, flags=mmap.MAP_PRIVATE | mmap.MAP_ANONYMOUS))
+
+
 class DirectFile(RealFile):
     """Made by :meth:`DirectDisk.open` only."""
 
-    def __init__(self, path: str, descriptor: int, disk: DirectDisk, files: OpenFiles | None) -> None:
+    def __init__(self, path: str, descriptor: int, pages: PageWriter, files: OpenFiles | None) -> None:
         super().__init__(path, descriptor, files)
-        self._disk = disk
+        self._pages, self._bypasses = pages, False
         self._mode = threading.Lock()  # O_DIRECT belongs to the descriptor, so no other call may run while it is set
+
+    def bypass_cache(self) -> None:
+        self._bypasses = True
 
     def pread(self, length: int, offset: int) -> bytes:
         with self._mode:
             return super().pread(length, offset)
 
     def pwrite(self, pieces: Sequence[Piece], offset: int) -> int:
+        if not self._bypasses:
+            return super().pwrite(pieces, offset)
         with self._mode:
-            if self._disk.is_refused or offset % PAGE or sum(map(len, pieces)) < LEAST:
-                return super().pwrite(pieces, offset)
-            with translated(self.path):
-                written = self._write_pages(pieces, offset)
-            return written + super().pwrite(rest_of(pieces, written), offset + written)
+            return self._pages.write(pieces, offset, self._write_direct, super().pwrite)
 
-    def _write_pages(self, pieces: Sequence[Piece], offset: int) -> int:
-        """How many bytes were written.  After a short write the ordinary way goes on, and meets the error."""
-        descriptor, buffer, written = self.fileno(), self._disk.take_buffer(), 0
-        flags = fcntl.fcntl(descriptor, fcntl.F_GETFL)
-        try:
+    def _write_direct(self, pages: Sequence[Piece], offset: int) -> int:
+        descriptor = self.fileno()
+        with translated(self.path):
+            flags = fcntl.fcntl(descriptor, fcntl.F_GETFL)
             fcntl.fcntl(descriptor, fcntl.F_SETFL, flags | os.O_DIRECT)
-            for pages in _fillings(buffer, pieces):
-                written += (count := os.pwrite(descriptor, pages, offset + written))
-                if count < len(pages):
-                    break
-        except OSError as error:
-            if error.errno != errno.EINVAL:
-                raise
-            self._disk.is_refused = True
-        finally:
-            self._disk.buffers.append(buffer)
-            fcntl.fcntl(descriptor, fcntl.F_SETFL, flags)
-        return written
+            try:
+                return os.pwrite(descriptor, pages[0], offset)
+            finally:
+                fcntl.fcntl(descriptor, fcntl.F_SETFL, flags)
 
 
 class DirectDisk(RealDisk):
-    """For the files of one file system.
+    """For the files of one file system."""
 
-    :ivar is_refused: it does not take O_DIRECT, or not for pages.
-    :ivar buffers: those that no write uses now.
-    """
-
-    def __init__(self, files: OpenFiles | None = None) -> None:
+    def __init__(self, files: OpenFiles | None = None, least: int = LEAST) -> None:
         super().__init__(files)
-        self.is_refused = not hasattr(os, "O_DIRECT")
-        self.buffers: deque[memoryview] = deque(maxlen=KEPT)
-
-    def take_buffer(self) -> memoryview:
-        try:
-            return self.buffers.pop()
-        except IndexError:
-            return memoryview(mmap.mmap(-1, BUFFER, flags=mmap.MAP_PRIVATE | mmap.MAP_ANONYMOUS))
+        self.pages = PageWriter(least)
 
     def _file(self, path: str, descriptor: int, writable: bool) -> RealFile:
-        return DirectFile(path, descriptor, self, self._files) if writable else RealFile(path, descriptor, self._files)
+        if writable:
+            return DirectFile(path, descriptor, self.pages, self._files)
+        return super()._file(path, descriptor, writable)

@@ -229,6 +229,9 @@ class RealFile:
             self._failure = failure
             raise
 
+    def bypass_cache(self) -> None:
+        """Only the files of dfs.disk.direct do."""
+
     def begin_writeback(self, length: int, offset: int) -> None:
         try:
             with syncing(self.path):

@@ -48,6 +48,9 @@ class RecordFile:
     def sync(self) -> None:
         raise self._read_only()
 
+    def bypass_cache(self) -> None:
+        """Nothing is ever written."""
+
     def begin_writeback(self, length: int, offset: int) -> None:
         """Nothing is ever written."""
 

@@ -103,7 +103,7 @@ class ChunkWriter:
         Raises ReplicaCorrupt (bytes do not match their checksums), BadRequest (a gap, too long),
         NoSpace, DiskError.
         """
-        file = self._opened()
+        file = self._opened(is_streamed=True)
         start = self._length
         pieces: list[memoryview] = []
         for block in blocks:
@@ -128,6 +128,7 @@ class ChunkWriter:
 
         When this returns, file and name are on disk.  Raises as :meth:`append`; SyncFailed is final for the disk.
         """
+        self._opened(is_streamed=False)
         self.append(blocks)
         self.compare(length, sha256)
         self._publish(sha256, number)
@@ -163,8 +164,9 @@ class ChunkWriter:
         """Bytes that the file will still take."""
         return max(0, self._promised - self._length)
 
-    def _opened(self) -> IDiskFile:
-        """The temporary file, made at the first write; refuses when the disk is nearly full."""
+    def _opened(self, is_streamed: bool) -> IDiskFile:
+        """The temporary file, made at the first write; refuses when the disk is nearly full.  A chunk that comes
+        in one piece is short, so it stays in the cache for its first readers."""
         if self._file is None:
             wanted = self._limit if self._expected is None else self._expected
             self._promised = wanted + footers.footer_length(wanted, self._description)
@@ -177,6 +179,8 @@ class ChunkWriter:
                     "needed"
                 )
             self._file = self._disk.open(self._temporary, create=True, exclusive=True)
+            if is_streamed:
+                self._file.bypass_cache()
         return self._file
 
     def _accept(self, block: Block) -> None:

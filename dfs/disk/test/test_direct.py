@@ -3,6 +3,7 @@
 import errno
 import fcntl
 import os
+import subprocess
 from random import Random
 
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
@@ -21,8 +22,9 @@ class DirectTests(SynchronousTestCase):
         self.disk, self.path = DirectDisk(), os.path.abspath(self.mktemp())
         self.file = self.disk.open(self.path, create=True)
         self.addCleanup(self.file.close)
+        self.file.bypass_cache()
         self.file.pwrite([bytes(LEAST)], 0)
-        if self.disk.is_refused:
+        if self.disk.pages.is_refused:
             raise SkipTest("this file system has no O_DIRECT")
         self.file.truncate(0)
         self.direct, self.kernel = [], os.pwrite
@@ -51,6 +53,13 @@ class DirectTests(SynchronousTestCase):
         self.assertEqual(self.direct, [])
         self.file.pwrite([CONTENT[:LEAST]], PAGE)
         self.check(b"y" * PAGE + CONTENT[:LEAST])
+
+    def test_not_asked(self):
+        """A file that was not told to bypass the cache does not."""
+        self.file = self.disk.open(self.path)
+        self.addCleanup(self.file.close)
+        self.file.pwrite([CONTENT], 0)
+        self.assertEqual(self.direct, [])
 
     def test_refused(self):
         """Where the file system refuses, the bytes are written all the same, and it is not asked again."""
@@ -87,7 +96,24 @@ class DirectTests(SynchronousTestCase):
         """An encrypted file is written directly too, though each write ends in a partial page."""
         self.file = EncryptedDisk(self.disk, bytes(32), os.urandom).open(self.path)
         self.addCleanup(self.file.close)
+        self.file.bypass_cache()
         self.file.pwrite([CONTENT[:LEAST]], 0)
         self.file.pwrite([CONTENT[LEAST : 3 * LEAST]], LEAST)
         self.assertEqual(len(self.direct), 2)
         self.check(CONTENT[: 3 * LEAST])
+
+
+class RefusingTests(SynchronousTestCase):
+    def test_ramfs(self):
+        """On a real file system without O_DIRECT the bytes are written in the ordinary way."""
+        os.mkdir(folder := os.path.abspath(self.mktemp()))
+        if subprocess.run(["mount", "-t", "ramfs", "ramfs", folder], capture_output=True, check=False).returncode:
+            raise SkipTest("ramfs cannot be mounted here")
+        self.addCleanup(subprocess.run, ["umount", folder], check=True)
+        disk = DirectDisk()
+        file = disk.open(f"{folder}/file", create=True)
+        self.addCleanup(file.close)
+        file.bypass_cache()
+        self.assertEqual(file.pwrite([CONTENT], 0), len(CONTENT))
+        self.assertTrue(disk.pages.is_refused)
+        self.assertTrue(file.pread(len(CONTENT) + 1, 0) == CONTENT)

@@ -24,8 +24,10 @@ from weakref import WeakKeyDictionary
 from attrs import define, frozen
 from zope.interface import implementer
 
+from dfs.disk.direct import PageWriter
 from dfs.disk.errors import DiskError, DiskFull, Exists, Locked, NotFound, ReadOnly, SyncFailed
 from dfs.disk.interfaces import FileStat, IDisk, IDiskFile, IDiskLock, Space
+from dfs.disk.real import PAGE
 from dfs.simulation.world.folders import Folder, Tree, split
 from dfs.simulation.world.inode import SECTOR, Inode
 
@@ -73,6 +75,9 @@ class SimulatedLock:
             del self._disk.locks[self._path]
 
 
+_PAGES = PageWriter(least=PAGE)  # simulated chunks are short
+
+
 @implementer(IDiskFile)
 class SimulatedFile:
     """An open file.  After a crash of the disk it is useless: every call crashes again."""
@@ -84,7 +89,7 @@ class SimulatedFile:
         self._inode = inode
         self._writable = writable
         self._open = True
-        self._failed = False
+        self._failed = self._bypasses = False
 
     def size(self) -> int:
         self._begin("size")
@@ -97,6 +102,15 @@ class SimulatedFile:
         return bytes(self._inode.content[offset : offset + length])
 
     def pwrite(self, pieces: Sequence[bytes | memoryview | bytearray], offset: int) -> int:
+        if self._bypasses:
+            return _PAGES.write(pieces, offset, self._write_direct, self._write)
+        return self._write(pieces, offset)
+
+    def _write_direct(self, pages: Sequence[bytes | memoryview | bytearray], offset: int) -> int:
+        assert offset % PAGE == len(pages[0]) % PAGE == 0, "O_DIRECT takes only whole pages"
+        return self._write(pages, offset)
+
+    def _write(self, pieces: Sequence[bytes | memoryview | bytearray], offset: int) -> int:
         content = b"".join(pieces)
         self._begin("pwrite", len(content), write=True)
         if not content:
@@ -141,6 +155,9 @@ class SimulatedFile:
             raise SyncFailed(self.path, f"sync failed: {error.reason}", error.errno) from error
         self._inode.sync()
         self._disk.synced(self._inode)
+
+    def bypass_cache(self) -> None:
+        self._bypasses = True
 
     def begin_writeback(self, length: int, offset: int) -> None:
         """Does nothing: it promises nothing, and a crash may keep unsynced bytes anyway."""

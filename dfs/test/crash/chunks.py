@@ -14,7 +14,7 @@ from twisted.python.failure import Failure
 from dfs.chunkserver.errors import RefusedStart
 from dfs.chunkserver.files.paths import Layout
 from dfs.chunkserver.store.store import ChunkStore
-from dfs.chunkserver.test.fakes import CLUSTER, content_of, fake_runtime, opened, put, sha256_of
+from dfs.chunkserver.test.fakes import CLUSTER, blocks_of, content_of, fake_runtime, opened, put, sha256_of
 from dfs.disk.errors import DiskError
 from dfs.disk.interfaces import IDisk
 from dfs.protocol.errors import DFSError
@@ -42,6 +42,17 @@ def bytes_of(ref: ChunkRef) -> bytes:
     """What every replica of a generation holds."""
     seed = ref.file_id * 1000 + ref.generation
     return content_of(Random(seed).choice(LENGTHS), seed)
+
+
+async def streamed(store: ChunkStore, ref: ChunkRef, content: bytes) -> None:
+    """Write a replica whose bytes come before its end, and so go past the page cache."""
+    writing = store.begin(ref, max(1, len(content)), len(content))
+    try:
+        await writing.append(blocks_of(content))
+        await writing.finish([], len(content), sha256_of(content))
+    except DFSError:
+        await writing.abort()
+        raise
 
 
 class OpenedChunks:
@@ -86,7 +97,7 @@ class OpenedChunks:
             ref = ChunkRef(FileId(chance.randrange(FILES)), 0, Generation(chance.randint(1, 3)))
             after = told(self._held | {ref}, self._junk)
             mark(before, after)
-            run(put(self._store, ref, bytes_of(ref)))
+            run((streamed if ref.generation % 2 else put)(self._store, ref, bytes_of(ref)))
             self._held.add(ref)
         elif kind < 0.9 and self._held:
             ref = chance.choice(sorted(self._held, key=str))

@@ -12,7 +12,8 @@ import os
 import sys
 from random import Random
 
-from dfs.disk.real import RealDisk
+from dfs.disk.direct import DirectDisk
+from dfs.disk.real import PAGE
 from dfs.test.crash.hunt import SUBJECTS
 from dfs.test.crash.lives import live
 from dfs.test.crash.strace import FAILED, MARKS
@@ -30,7 +31,7 @@ def main(name: str, folder: str, seed: str, steps: str, end: str) -> None:
     given_up: tuple[type[Exception], ...] = (Refused, *subject.failures)
     with subject.small():
         try:
-            live(subject, RealDisk(), folder, Random(int(seed)), int(steps), mark, clean=end == "close")
+            live(subject, DirectDisk(least=PAGE), folder, Random(int(seed)), int(steps), mark, clean=end == "close")
         except given_up as error:
             os.write(2, f"{error}\n".encode())
             os._exit(FAILED)  # as a daemon ends that cannot go on

@@ -8,8 +8,9 @@ from typing import NoReturn
 
 from zope.interface import implementer
 
+from dfs.disk.direct import PageWriter
 from dfs.disk.interfaces import FileStat, IDisk, IDiskFile, IDiskLock, Space
-from dfs.disk.real import RealDisk, RealFile
+from dfs.disk.real import PAGE, RealDisk, RealFile
 from dfs.test.crash.calls import (
     Call,
     Cut,
@@ -127,6 +128,9 @@ class Recorder:
         self.note(Remove(path))
 
 
+_PAGES = PageWriter(least=PAGE)
+
+
 @implementer(IDiskFile)
 class RecordedFile:
     """An open file below the recorder's root."""
@@ -136,6 +140,7 @@ class RecordedFile:
         self._recorder = recorder
         self._file = file
         self._inode = inode
+        self._bypasses = False
 
     def size(self) -> int:
         return self._file.size()
@@ -144,6 +149,10 @@ class RecordedFile:
         return self._file.pread(length, offset)
 
     def pwrite(self, pieces: Sequence[bytes | memoryview | bytearray], offset: int) -> int:
+        """A direct write is recorded as the calls that it is made of."""
+        return _PAGES.write(pieces, offset, self._write, self._write) if self._bypasses else self._write(pieces, offset)
+
+    def _write(self, pieces: Sequence[bytes | memoryview | bytearray], offset: int) -> int:
         self._recorder.due()
         written = self._file.pwrite(pieces, offset)
         self._recorder.note(Write(self._inode, offset, b"".join(pieces)))
@@ -161,6 +170,9 @@ class RecordedFile:
         self._recorder.due()
         self._file.sync()
         self._recorder.note(Sync(self._inode))
+
+    def bypass_cache(self) -> None:
+        self._bypasses = True
 
     def begin_writeback(self, length: int, offset: int) -> None:
         self._file.begin_writeback(length, offset)

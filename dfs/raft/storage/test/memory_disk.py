@@ -190,6 +190,9 @@ class _File:
             raise SyncFailed(self.path, "injected")
         self._inode.durable = bytearray(self._inode.now)
 
+    def bypass_cache(self) -> None:
+        """It has none."""
+
     def begin_writeback(self, length: int, offset: int) -> None:
         return None
 
