@@ -4,6 +4,7 @@
 source                             route
 =================================  =====================================================================
 one chunk up to 4 MiB, in memory   shares its requests with other such files (:mod:`dfs.client.small`)
+the same from 1 MiB on, if coded   is streamed, so that it is coded here; see :func:`_upload_held`
 a path                             has a manifest, so it can be resumed
 anything else, and every part      is streamed once, chunk by chunk
 =================================  =====================================================================
@@ -24,11 +25,14 @@ from dfs.client.context.context import LARGE
 from dfs.client.progress import Observer
 from dfs.client.results import UploadResult
 from dfs.client.small.requests import SharedRequests
-from dfs.client.small.small import upload_small, write_granted
-from dfs.client.upload.begin import UploadOptions
+from dfs.client.small.small import HeldSource, upload_small, write_granted
+from dfs.client.upload.begin import UploadOptions, with_scheme
 from dfs.client.upload.sources import ISource, StreamSource, from_file_object, from_iterator
 from dfs.client.upload.upload import upload_path, upload_stream
 from dfs.protocol.limits import MAX_MEDIUM
+from dfs.protocol.values import PIECE
+
+LEAST_CODED = 1 << 20  # bytes from which a file in memory is always coded by its writer
 
 Uploadable = str | os.PathLike[str] | bytes | BinaryIO | AsyncIterator[bytes] | ISource
 
@@ -47,8 +51,7 @@ def upload_any(
             return _upload_file_object(context, io.BytesIO(source), options, progress)
         if options.final_properties is not None:
             options = evolve(options, properties=options.final_properties(), final_properties=None)
-        store = partial(upload_small, requests, source, options, progress)
-        return store() if options.unshare is None else options.unsharing(store)
+        return (_upload_held if len(source) > PIECE else _upload_batched)(requests, source, options, progress)
     if isinstance(source, str | os.PathLike):
         saves_a_trip = is_file and context.caller.is_far and not options.final_properties
         small = partial(write_granted, requests) if saves_a_trip else None
@@ -69,6 +72,25 @@ def check_source(source: object) -> None:
     is_usual = isinstance(source, bytes | str | os.PathLike | AsyncIterator) or hasattr(source, "read")
     if not is_usual and not ISource.providedBy(source):
         raise TypeError(f"a source is a path, bytes, a file or an async iterator, not {type(source).__name__}")
+
+
+async def _upload_held(
+    requests: SharedRequests, content: bytes, options: UploadOptions, progress: Observer | None
+) -> UploadResult:
+    """Coding a chunk here takes less than half the work of writing copies and converting them.  But for a short chunk
+    a batch of copies is acknowledged much sooner, so it gets copies for as long as the conversions keep up."""
+    context = requests.context
+    is_worth_it = len(content) >= LEAST_CODED or context.policies.is_behind
+    if is_worth_it and (await with_scheme(context, options, len(content))).scheme is not None:
+        return await upload_stream(context, HeldSource(content), options, progress)
+    return await _upload_batched(requests, content, options, progress)
+
+
+def _upload_batched(
+    requests: SharedRequests, content: bytes, options: UploadOptions, progress: Observer | None
+) -> Awaitable[UploadResult]:
+    store = partial(upload_small, requests, content, options, progress)
+    return store() if options.unshare is None else options.unsharing(store)
 
 
 async def _upload_file_object(

@@ -17,7 +17,10 @@ MOST = 1024  # folders that are remembered
 
 
 class Policies:
-    """The policies of the folders that a client writes to."""
+    """The policies of the folders that a client writes to.
+
+    :ivar is_behind: the last answer said that many chunks wait for their conversion.
+    """
 
     def __init__(
         self, seconds: Callable[[], float], ask: Callable[[object, type[FolderPolicy]], Awaitable[FolderPolicy]]
@@ -25,6 +28,7 @@ class Policies:
         self._seconds, self._ask = seconds, ask
         self._known: dict[str, tuple[float, Policy | None]] = {}
         self._asking = Lock()
+        self.is_behind = False
 
     async def copies(self, name: str, asked: int | None) -> tuple[int, FileSpec | None]:
         """The copies of a new file, and a spec that says who chose them where the cluster would guess it wrongly."""
@@ -50,7 +54,8 @@ class Policies:
         until, policy = self._known.get(folder, (-1.0, None))
         if until < self._seconds():
             try:
-                policy = (await self._ask(GetPolicy(folder), FolderPolicy)).policy
+                answer = await self._ask(GetPolicy(folder), FolderPolicy)
+                policy, self.is_behind = answer.policy, answer.is_behind
             except UnknownRequest:  # older servers have no policies
                 policy = None
             if len(self._known) >= MOST:

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable, Iterable
 
+from attrs import evolve
+
 from dfs.metaserver.cluster import store_limit
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.placement.policy import RESERVE
@@ -17,6 +19,8 @@ from dfs.protocol.messages.policies import MAX_POLICIES
 from dfs.protocol.redundancy import DEFAULT_COPIES, SHARDS_LEVEL, Policy, Scheme, does_not_fit, policy_for, room
 from dfs.protocol.values import NodeState
 
+BACKLOG = 1000  # chunks that wait for their conversion before writers are asked to help
+
 
 class PolicyRequests:
     """:param leading: the present leadership; raises NotLeader or Unavailable."""
@@ -26,9 +30,11 @@ class PolicyRequests:
 
     async def get(self, request: m.GetPolicy) -> m.FolderPolicy:
         """Every writer asks this, so a cluster without policies answers without a read."""
-        if self._leading().conversions.has_policies is False:
+        state = self._leading().conversions
+        if state.has_policies is False:
             return m.FolderPolicy("", None)
-        return await self._database.look(conversions.policy_of, request.folder)
+        found: m.FolderPolicy = await self._database.look(conversions.policy_of, request.folder)
+        return evolve(found, is_behind=len(state.waiting) > BACKLOG)
 
     async def set(self, request: m.SetPolicy) -> m.Done:
         """Raises BadRequest for too few disks or too little room, and VersionMismatch during an upgrade."""
