@@ -15,13 +15,17 @@ from __future__ import annotations
 
 import ctypes
 import hashlib
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from functools import cache, lru_cache, reduce
+from itertools import chain
 
 Bytes = bytes | bytearray | memoryview
+Parts = Sequence[Bytes]  # of one chunk or shard, in order and of any lengths
 Matrix = Sequence[Sequence[int]]
 Multiply = Callable[[Matrix, Sequence[Bytes]], list[bytearray]]
 """For each row, the sum of the inputs times the row's factors.  The inputs are equally long."""
+
+STEP = 512 << 10  # bytes of each shard that are worked on at a time
 
 _POWERS = [1]
 while len(_POWERS) < 255:
@@ -153,12 +157,76 @@ def is_consistent(shards: Sequence[Bytes], k: int) -> bool:
     return decode(dict(list(enumerate(shards))[spare:]))[:spare] == list(shards[:spare])
 
 
-def is_proven(shards: Sequence[Bytes], k: int, length: int, sha256: bytes) -> bool:
+# ---- the same for bytes in several parts.  Joining them would cost a page fault for every 4 KiB, which is more than
+# all the arithmetic.
+
+
+def cut(parts: Parts, start: int, length: int, step: int = STEP) -> Iterator[memoryview]:
+    """A range of the parts in pieces of ``step`` bytes, with zeros for what lies behind their end.  Only a piece that
+    spans several parts is a copy."""
+    views = iter(parts)
+    rest = memoryview(b"")
+    for at in range(0, length, step):
+        taken, missing = [], min(step, length - at)
+        while missing:
+            if not rest:
+                following = next(views, None)
+                whole = memoryview(bytes(start + missing) if following is None else following)
+                rest, start = whole[start:], max(0, start - len(whole))
+            if part := rest[:missing]:
+                taken.append(part)
+                rest, missing = rest[len(part) :], missing - len(part)
+        yield taken[0] if len(taken) == 1 else memoryview(b"".join(taken))
+
+
+def sha256_of(parts: Iterable[Bytes]) -> bytes:
+    digest = hashlib.sha256()
+    for part in parts:
+        digest.update(part)
+    return digest.digest()
+
+
+def _rows(shards: Iterable[Parts]) -> Iterator[tuple[memoryview, ...]]:
+    """The same range of each, one range after the other.  Raises ValueError if they differ in length."""
+    return zip(*(cut(parts, 0, sum(map(len, parts))) for parts in shards), strict=True)
+
+
+def _first(parts: Iterable[Bytes], length: int) -> list[memoryview]:
+    found = []
+    for part in parts:
+        if length > 0:
+            found.append(memoryview(part)[:length])
+        length -= len(part)
+    return found
+
+
+def encode_parts(chunk: Parts, k: int, positions: Sequence[int], step: int) -> list[list[memoryview]]:
+    """As :func:`encode`.  Each shard comes in parts of ``step`` bytes."""
+    length = -(-sum(map(len, chunk)) // k)
+    shards = {at: list(cut(chunk, at * length, length, step)) for at in range(k)}
+    wanted = [position for position in positions if position >= k]
+    made = [parity(row, wanted) for row in zip(*shards.values(), strict=True)]
+    shards |= {position: [memoryview(row[at]) for row in made] for at, position in enumerate(wanted)}
+    return [shards[position] for position in positions]
+
+
+def decode_parts(shards: Mapping[int, Parts], length: int) -> list[memoryview]:
+    """The chunk of ``length`` bytes, from exactly ``k`` shards by position.  Raises ValueError as :func:`decode`."""
+    slices: list[list[Bytes]] = [list(shards.get(position, ())) for position in range(len(shards))]
+    if missing := [position for position in range(len(shards)) if position not in shards]:
+        for row in _rows(shards.values()):
+            made = decode(dict(zip(shards, row, strict=True)))
+            for position in missing:
+                slices[position].append(made[position])
+    return _first(chain(*slices), length)
+
+
+def is_proven(shards: Sequence[Parts], k: int, length: int, sha256: bytes) -> bool:
     """Whether any ``k`` of these shards, which are all of a chunk in order, give the bytes that have this hash.
 
-    The last ``k`` include every parity shard.  If they decode to the right bytes, and the data shards equal the slices,
-    then each shard is exactly what :func:`encode` makes."""
-    slices = decode(dict(list(enumerate(shards))[-k:]))
-    padded = bytearray().join(slices)
-    is_right = hashlib.sha256(memoryview(padded)[:length]).digest() == sha256 and not any(padded[length:])
-    return is_right and slices == list(shards[:k])
+    The last ``k`` include every parity shard.  If they decode to the data shards, and these are the chunk and its
+    padding, then each shard is exactly what :func:`encode` makes."""
+    data = list(chain(*shards[:k]))
+    padding = cut(data, length, sum(map(len, data)) - length)
+    is_chunk = sha256_of(_first(data, length)) == sha256 and not any(map(any, padding))
+    return is_chunk and all(is_consistent(row, k) for row in _rows(shards))

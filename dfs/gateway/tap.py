@@ -18,10 +18,11 @@ from dfs.gateway.server import Gateway
 from dfs.gateway.services import GatewayConfig, key_login
 from dfs.protocol.errors import DFSError
 from dfs.runtime.clock import install_monotonic
-from dfs.runtime.daemon import DaemonOptions, keep_freed_memory, setting_flags, spare_garbage_collector
+from dfs.runtime.daemon import DaemonOptions, setting_flags, spare_garbage_collector
 from dfs.runtime.errors import SettingError
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.listening import check_port_free
+from dfs.runtime.memory import keep_freed_memory
 from dfs.runtime.options import GATEWAY_MEMORY, LOG_FORMAT, META, PATIENCE, REPLICATION
 from dfs.runtime.owners import warn_of_open_key
 from dfs.runtime.real import serving_runtime

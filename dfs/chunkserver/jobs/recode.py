@@ -4,13 +4,12 @@ The job gets the whole chunk into memory, from one copy or from k shards, and co
 Only then does it write anything.  So wrong bytes never spread, whatever was wrong with the sources or the decoder.
 
 Without outputs the job is a proof, which metadata needs before it removes the former pieces of a chunk.  Every source
-is read and compared with its recorded hash.  The chunk is decoded from the last k shards, which include all parity, and
-the remaining shards are compared with what was decoded.
+is read and compared with its recorded hash.  The data shards must give the committed SHA-256, and the last k shards,
+which include all parity, must decode to them.
 """
 
 from __future__ import annotations
 
-import hashlib
 from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
 from typing import Any, TypeVar
 
@@ -18,13 +17,13 @@ from twisted.internet.defer import Deferred, DeferredList
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
-from dfs.chunkserver.files.reader import READ
+from dfs.chunkserver.files.reader import READ, Digest
 from dfs.chunkserver.store.store import ChunkStore
 from dfs.chunkserver.transfer.forward import Pool, connected
-from dfs.chunkserver.transfer.get import BatchContent
 from dfs.chunkserver.transfer.send import copy_request, send_copy
 from dfs.codec import erasure
-from dfs.codec.erasure import Bytes
+from dfs.codec.erasure import Parts
+from dfs.protocol.blocks import cut_blocks
 from dfs.protocol.errors import BadRequest, DFSError, ReplicaCorrupt, Unavailable
 from dfs.protocol.interfaces import Block, IBlockSink, IConnection
 from dfs.protocol.messages import (
@@ -95,13 +94,14 @@ class Recoding:
 
         async def put(output: PieceOrder) -> None:
             (content, sha256), target = made[output.index], output.target
+            length = piece_length(output.index, job.length)
             if output.grant is None:
                 raise BadRequest("an order to write a piece needs a grant")
-            request = copy_request(self._ref(output), len(content), (target,), output.grant, description)
-            reactor, source = self._runtime.reactor, BatchContent(content)
+            request = copy_request(self._ref(output), length, (target,), output.grant, description)
+            reactor, source = self._runtime.reactor, _Made(content)
             answer = await connected(self._pool, target, lambda to: send_copy(reactor, to, request, source, sha256))
             place = job.file_id, output.index, job.generation
-            self._written.append(ChunkCommit(*place, len(content), sha256, answer.replicas))
+            self._written.append(ChunkCommit(*place, length, sha256, answer.replicas))
 
         self._error = None  # sources that failed were made up for
         await self._all(order.outputs, put)
@@ -121,10 +121,10 @@ class Recoding:
             return said
         raise self._error or BadRequest("an order to recode must name a source on the server that gets it")
 
-    async def _enough(self, sources: Sequence[PieceOrder]) -> dict[int, bytearray]:
+    async def _enough(self, sources: Sequence[PieceOrder]) -> dict[int, Parts]:
         """As many different pieces as give the chunk.  Ours comes first, then the others in the leader's order."""
         left = sorted(sources, key=lambda each: each.target.node != self._node)
-        found: dict[int, bytearray] = {}
+        found: dict[int, Parts] = {}
         while (lacking := data_of(sources[0].index) - len(found)) > 0:
             useful: dict[int, PieceOrder] = {}
             for each in left:
@@ -155,16 +155,16 @@ class Recoding:
                 outcome.raiseException()
         return found
 
-    async def _read(self, source: PieceOrder) -> bytearray:
+    async def _read(self, source: PieceOrder) -> Parts:
         """One piece, compared with its recorded hash."""
         ref, length, name = self._ref(source), piece_length(source.index, self._job.length), source.target.name
         if source.target.node == self._node:
             blocks = await self._read_here(ref)
         else:
             blocks = await connected(self._pool, source.target, lambda connection: _get(connection, ref, length))
-        content: bytearray
-        content, sha256 = await self._runtime.threads.run(_joined, blocks)
-        if (len(content), sha256) != (length, source.sha256):
+        content = [piece for block in blocks for piece in block.pieces]
+        sha256 = await self._runtime.threads.run(erasure.sha256_of, content)
+        if (sum(map(len, content)), sha256) != (length, source.sha256):
             raise ReplicaCorrupt(f"{name} holds other bytes than are recorded", nodes=(name,))
         return content
 
@@ -177,6 +177,16 @@ class Recoding:
 
     def _ref(self, piece: PieceOrder) -> ChunkRef:
         return ChunkRef(self._job.file_id, piece.index, self._job.generation)
+
+
+class _Made:
+    """A piece in parts of READ bytes, for a Sender."""
+
+    def __init__(self, parts: Sequence[memoryview]) -> None:
+        self._parts = parts
+
+    async def read(self, offset: int, length: int, digest: Digest | None = None) -> list[Block]:
+        return cut_blocks(self._parts[offset // READ], offset)
 
 
 @implementer(IBlockSink)
@@ -212,12 +222,7 @@ async def _get(connection: IConnection, ref: ChunkRef, length: int) -> list[Bloc
 # ---- on a thread
 
 
-def _joined(blocks: Sequence[Block]) -> tuple[bytearray, bytes]:
-    content = bytearray().join(piece for block in blocks for piece in block.pieces)
-    return content, hashlib.sha256(content).digest()
-
-
-def is_proven(found: Mapping[int, Bytes], length: int, sha256: bytes) -> bool:
+def is_proven(found: Mapping[int, Parts], length: int, sha256: bytes) -> bool:
     """Whether each of these shards, by index, is exactly what the chunk gives.  Raises ReplicaCorrupt."""
     indexes = sorted(found)
     k = data_of(indexes[0])
@@ -226,20 +231,20 @@ def is_proven(found: Mapping[int, Bytes], length: int, sha256: bytes) -> bool:
     if position_of(indexes[-1]) == len(indexes) - 1:  # none is missing
         return erasure.is_proven([found[index] for index in indexes], k, length, sha256)
     made = make_pieces({index: found[index] for index in indexes[-k:]}, length, sha256, indexes)
-    return all(made[index][0] == found[index] for index in indexes)
+    return all(made[index][1] == erasure.sha256_of(found[index]) for index in indexes)
 
 
 def make_pieces(
-    found: Mapping[int, Bytes], length: int, sha256: bytes, indexes: Sequence[int]
-) -> dict[int, tuple[Bytes, bytes]]:
-    """The bytes and the hash of each wanted piece, from a copy or from k shards, all by index.
+    found: Mapping[int, Parts], length: int, sha256: bytes, indexes: Sequence[int]
+) -> dict[int, tuple[list[memoryview], bytes]]:
+    """Each wanted piece in parts of READ bytes, and its hash, from a copy or from k shards, all by index.
     Raises ReplicaCorrupt."""
     chunk = next(iter(found.values()))
     if is_shard(next(iter(found))):  # a copy was compared with the committed hash when it was read
-        chunk = erasure.joined(erasure.decode({position_of(index): found[index] for index in found}), length)
-        if hashlib.sha256(chunk).digest() != sha256:
+        chunk = erasure.decode_parts({position_of(index): found[index] for index in found}, length)
+        if erasure.sha256_of(chunk) != sha256:
             raise ReplicaCorrupt(WRONG)
     if not is_shard(indexes[0]):
-        return {indexes[0]: (chunk, sha256)}
-    shards = erasure.encode(chunk, data_of(indexes[0]), [position_of(index) for index in indexes])
-    return {index: (shard, hashlib.sha256(shard).digest()) for index, shard in zip(indexes, shards, strict=True)}
+        return {indexes[0]: (list(erasure.cut(chunk, 0, length, READ)), sha256)}
+    shards = erasure.encode_parts(chunk, data_of(indexes[0]), [position_of(index) for index in indexes], READ)
+    return {index: (shard, erasure.sha256_of(shard)) for index, shard in zip(indexes, shards, strict=True)}

@@ -28,6 +28,7 @@ from dfs.client.download.download import DOWNLOAD_PARALLEL
 from dfs.client.errors import FileNotFound, OutputExists
 from dfs.client.folders import is_pattern, under
 from dfs.runtime.interfaces import IThreads
+from dfs.runtime.memory import keep_freed_memory
 from dfs.runtime.options import PARALLEL
 from dfs.runtime.settings import Settings
 from dfs.runtime.units import format_size
@@ -61,6 +62,7 @@ async def parse_paths(client: Client, options: argparse.Namespace, threads: IThr
 
 async def download(client: Client, options: argparse.Namespace, settings: Settings, bar: Bar, threads: IThreads) -> int:
     """`dfs get`."""
+    keep_freed_memory()
     move = await parse_paths(await as_of(client, options, named(options)[:1], is_quiet=True), options, threads)
     client = await as_of(client, options, move.sources)
     await threads.run(flags.check_local, move.target or "")
@@ -169,6 +171,7 @@ async def is_whole(client: Client, options: argparse.Namespace, name: str, out: 
 
 async def cat(client: Client, options: argparse.Namespace, settings: Settings, bar: Bar, threads: IThreads) -> int:
     """`dfs cat`: one file after the other to stdout."""
+    keep_freed_memory()
     client, tally = await as_of(client, options, named(options)), Tally(options.json, bar)
     write = to_stream(sys.stdout.buffer, threads)
     async for info in files(client, options, named(options), tally):

@@ -27,6 +27,7 @@ from dfs.client.folders import under
 from dfs.client.many import Pair
 from dfs.client.upload.begin import REPLACE
 from dfs.runtime.interfaces import IThreads
+from dfs.runtime.memory import keep_freed_memory
 from dfs.runtime.options import CHUNK_SIZE, PARALLEL, REPLICATION
 from dfs.runtime.settings import Settings
 from dfs.runtime.units import format_size
@@ -85,6 +86,7 @@ def parse_paths(options: argparse.Namespace) -> Move:
 
 async def upload(client: Client, options: argparse.Namespace, settings: Settings, bar: Bar, threads: IThreads) -> int:
     """`dfs put`."""
+    keep_freed_memory()
     move = await threads.run(parse_paths, options)
     if options.recursive or len(move.sources) > 1:
         if options.if_match is not None or options.append:

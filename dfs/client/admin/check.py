@@ -160,7 +160,7 @@ class DeepCheck:
                 destination = MemoryDestination(0, shard.length)
                 found += await self._replica(part, shard, node, destination)
                 contents[shard.index] = destination.data
-        proof = erasure.is_proven, list(contents.values()), scheme.data, chunk.length, chunk.sha256
+        proof = erasure.is_proven, [[each] for each in contents.values()], scheme.data, chunk.length, chunk.sha256
         if not found and len(contents) == scheme.pieces and not await self._context.runtime.threads.run(*proof):
             sentence = "its shards do not give its SHA-256"
             found.append(Finding(part.info.name, part.info.file_id, chunk.index, Damage.BROKEN, "", sentence))

@@ -153,7 +153,7 @@ class Context:
     read_rates: ReadRates = field(factory=ReadRates)
     when: When | None = None  # names are read as they were then, and nothing can be changed
     renewed: dict[FileId, ReadGrant] = field(init=False, factory=dict)
-    decoded: dict[bytes, bytearray] = field(factory=dict)
+    decoded: dict[bytes, list[memoryview]] = field(factory=dict)
     policies: Policies = field(init=False)
     _latest: Obstacle = field(init=False, factory=Obstacle)
     _older: Older = field(factory=Older)

@@ -7,7 +7,6 @@ committed SHA-256.  The last decoded chunks are kept, because the next range is 
 
 from __future__ import annotations
 
-import hashlib
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 
@@ -46,7 +45,7 @@ class ShardFetch:
         """Whether the range is written now.  Raises LocalFileError, ChunkUnreadable."""
         wanted = self._wanted
         if (kept := self._context.decoded.get(wanted.chunk.chunk_id)) is not None:
-            return await self._write(destination, 0, [memoryview(kept)])
+            return await self._write(destination, 0, kept)
         if not wanted.whole:
             parts = self._parts()
             if all(map(self._is_sound, parts)):
@@ -61,7 +60,7 @@ class ShardFetch:
         chunk = await self._context.runtime.threads.run(_decode, found, wanted)
         if not wanted.whole:
             self._keep(chunk)
-        return await self._write(destination, 0, [memoryview(chunk)])
+        return await self._write(destination, 0, chunk)
 
     def _parts(self) -> dict[int, ChunkRange]:
         """What the range needs of each data shard.  The last one is read with its padding, so that it can be whole."""
@@ -146,10 +145,10 @@ class ShardFetch:
                     reading.cancel()
             await DeferredList(left, consumeErrors=True)
 
-    def _keep(self, chunk: bytearray) -> None:
+    def _keep(self, chunk: Pieces) -> None:
         kept = self._context.decoded
         kept[self._wanted.chunk.chunk_id] = chunk
-        while len(kept) > 1 and sum(map(len, kept.values())) > KEPT_BYTES:
+        while len(kept) > 1 and sum(len(piece) for each in kept.values() for piece in each) > KEPT_BYTES:
             del kept[next(iter(kept))]
 
     async def _write(self, destination: Destination, offset: int, pieces: Pieces) -> bool:
@@ -174,13 +173,12 @@ def _in_order(found: Mapping[int, Pieces]) -> Pieces:
     return [piece for position in sorted(found) for piece in found[position]]
 
 
-def _decode(found: Mapping[int, Sequence[memoryview]], wanted: ChunkRange) -> bytearray:
+def _decode(found: Mapping[int, Sequence[memoryview]], wanted: ChunkRange) -> Pieces:
     """On a thread.  Raises ChunkUnreadable."""
-    slices = erasure.decode({position: bytearray().join(pieces) for position, pieces in found.items()})
-    chunk = erasure.joined(slices, wanted.chunk.length)
-    if hashlib.sha256(chunk).digest() != wanted.chunk.sha256:
+    chunk = erasure.decode_parts(found, wanted.chunk.length)
+    if erasure.sha256_of(chunk) != wanted.chunk.sha256:
         raise ChunkUnreadable(
             f"the shards of chunk {wanted.chunk.index} of {wanted.name!r} do not give its committed SHA-256",
             "run `dfs fsck --deep`",
         )
-    return chunk
+    return chunk if wanted.whole else [memoryview(b"".join(chunk))]  # it is kept, and must not keep receive buffers

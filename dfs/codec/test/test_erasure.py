@@ -2,12 +2,16 @@
 
 import hashlib
 import platform
-from itertools import combinations, product
+from itertools import combinations, pairwise, product
 from random import Random
 
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
 from dfs.codec import erasure
+
+
+def in_parts(shards):
+    return [[each[:at], each[at:]] for at, each in enumerate(shards)]
 
 
 class ErasureTests(SynchronousTestCase):
@@ -34,12 +38,22 @@ class ErasureTests(SynchronousTestCase):
         """A proof fails if any shard is wrong in any byte, also a parity shard or the padding."""
         chunk = Random(2).randbytes(10)
         known, shards = (10, hashlib.sha256(chunk).digest()), erasure.encode(chunk, 4, range(6))
-        self.assertTrue(erasure.is_proven(shards, 4, *known))
+        self.assertTrue(erasure.is_proven(in_parts(shards), 4, *known))
         for position, at in product(range(6), range(3)):
             wrong = [bytearray(each) for each in shards]
             wrong[position][at] ^= 1
-            self.assertFalse(erasure.is_proven(wrong, 4, *known), (position, at))
-        self.assertFalse(erasure.is_proven(erasure.encode(chunk + b"ab", 4, range(6)), 4, *known))
+            self.assertFalse(erasure.is_proven(in_parts(wrong), 4, *known), (position, at))
+        self.assertFalse(erasure.is_proven(in_parts(erasure.encode(chunk + b"ab", 4, range(6))), 4, *known))
+
+    def test_parts(self):
+        """Bytes that come in parts give the same shards and the same chunk as whole ones, wherever they are cut."""
+        random = Random(3)
+        for length, k in [(1, 4), (2 * erasure.STEP + 7, 2), *((random.randrange(1, 99), 3) for _ in range(30))]:
+            chunk, cuts = random.randbytes(length), [0, *sorted(random.choices(range(length), k=4)), length]
+            parts = [chunk[start:end] for start, end in pairwise(cuts)]
+            made = erasure.encode_parts(parts, k, range(k + 2), max(5, length // 7))
+            self.assertEqual([b"".join(each) for each in made], erasure.encode(chunk, k, range(k + 2)))
+            self.assertEqual(b"".join(erasure.decode_parts(dict(list(enumerate(made))[2:]), length)), chunk)
 
     def test_unequal_shards(self):
         """Shards of different lengths never reach the C library."""
