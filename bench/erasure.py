@@ -42,7 +42,7 @@ def written(side: Dfs) -> int:
 
 def s3_uploads(size: int, each: int, connections: int) -> None:
     """The same objects of ``each`` bytes into a new cluster for each scheme."""
-    work, body, costs = Workload("", each, 1, connections, ()), os.urandom(each), []
+    work, body, costs = Workload("", each, 1, connections, {}), os.urandom(each), []
     for scheme in ("3", "4+2"):
         with Dfs([6]) as side:
             side._dfs("redundancy", "/", scheme, "--wait")
