@@ -55,7 +55,8 @@ def with_expiry(
     if after is not None:
         rule = evolve(rule, after_ms=int(after * 1000))
     if versions_after is not None:
-        rule = evolve(rule, older_after_ms=int(versions_after * 1000), lone_markers=versions_after > 0)
+        lone_markers = versions_after > 0 or (rule.lone_markers and not rule.older_after_ms)  # S3 can set it alone
+        rule = evolve(rule, older_after_ms=int(versions_after * 1000), lone_markers=lone_markers)
     return [*(each for each in rules if each.prefix != prefix), evolve(rule, enabled=True)]
 
 

@@ -36,7 +36,8 @@ from dfs.protocol.messages import FileInfo, Right
 
 MAX_INDEX = 48 << 20  # bytes of memory for one archive: about 50,000 files
 ENTRY = 750  # bytes of memory that one file takes beside its name
-AHEAD = 16  # files that are opened at once
+AHEAD = 32  # files that are opened at once
+SMALL = 64 << 10  # bytes up to which a file is also read then
 IN_THREAD = 256 << 10  # bytes from which a checksum is computed outside the reactor
 EARLIEST, LATEST = 315_619_200, (1 << 31) - 1  # the times that a ZIP can hold
 
@@ -164,7 +165,7 @@ async def download(call: Call) -> Response:
 async def _send(call: Call, contents: Contents, send: Write) -> None:
     index = Share(call.services.http.memory)
     index.trust()
-    if not index.for_answer(contents.memory):
+    if not index.for_answer(contents.memory + min(contents.size, AHEAD * SMALL)):
         raise busy()
     try:
         await _write_archive(call, contents, Outbox(send))
@@ -178,18 +179,28 @@ async def _write_archive(call: Call, contents: Contents, outbox: Outbox) -> None
     archive = ZipFile(cast(IO[bytes], outbox), "w")
     try:
         for start in range(0, len(paths), AHEAD):
-            files = await gather(runtime.reactor, map(contents.fs.open, contents.names[start : start + AHEAD]))
-            for path, file in zip(paths[start : start + AHEAD], files, strict=True):
+            names = contents.names[start : start + AHEAD]
+            opened = await gather(runtime.reactor, (_open(contents.fs, name) for name in names))
+            for path, (file, content) in zip(paths[start : start + AHEAD], opened, strict=True):
                 path += "_" if path.endswith("/") and not is_marker(file.info) else ""  # it has bytes, so it is a file
                 with archive.open(header_of(path, file.info), "w") as entry:
-                    await _write_file(call, file, entry, outbox)
+                    if content is None:
+                        await _stream_file(call, file, entry, outbox)
+                    else:
+                        entry.write(content)
             await outbox.send(runtime.reactor)
     finally:
         await runtime.threads.run(archive.close)  # writes the index, which is sent only if all went well
     await outbox.send(runtime.reactor)
 
 
-async def _write_file(call: Call, file: RemoteFile, entry: IO[bytes], outbox: Outbox) -> None:
+async def _open(fs: Client, name: str) -> tuple[RemoteFile, bytes | None]:
+    """A file, with its bytes if it is small.  Small reads that run at the same time share their requests."""
+    file = await fs.open(name)
+    return file, await file.read_range() if file.size <= SMALL else None
+
+
+async def _stream_file(call: Call, file: RemoteFile, entry: IO[bytes], outbox: Outbox) -> None:
     runtime = call.services.runtime
 
     async def write(*pieces: Any) -> None:

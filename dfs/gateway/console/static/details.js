@@ -15,7 +15,7 @@ export function detailsPane(file, { moment, rules, actions, close }) {
   const known = h("div", {}, basics(file, {})), shown = h("div"), versions = h("section.stack.tight");
   get("details", { name: file.name, moment }).then(async (found) => {
     fill(known, basics(file, found));
-    fill(shown, await preview(file, found.media, moment));
+    if (found.storage.every(({ spare }) => spare >= 0)) fill(shown, await preview(file, found.media, moment));
   }).catch((error) => fill(shown, problem(error)));
   get("versions", { name: file.name })
     .then((found) => fill(versions, versionList(file.name, found)), (error) => fill(versions, problem(error)));

@@ -164,6 +164,25 @@ class PastTests(FamilyCase):
         self.press("Done")
 
 
+class DamageTests(FamilyCase):
+    def test_dead_disk(self):
+        """While a disk is healed a file shows its missing copy; a ZIP with a lost file is a failed download."""
+        self.open_cluster(4, DFS_MOVE_RATE="256KiB")
+        self.upload(self.local("film", 20 << 20), "films/a.mkv", "--chunk-size", "256KiB")
+        self.upload(self.local("scrap", 1 << 20), "films/z.tmp", "--replication", "1")
+        self.kill(self.document("stat", "films/z.tmp")["chunks"][0]["replicas"][0]["node"])
+        self.until(lambda: "dead" in self.dfs("node", "list"), "a dead disk")
+        self.visit("files/films/")
+        self.open_file("a.mkv")
+        self.sees(".pane dl", "2 of 3, on")
+        self.sees(".pane dl", "Survives the loss of 1 more disk.")
+        self.look("healing-file")
+        self.open_file("z.tmp")
+        self.sees(".pane dl", "0 of 1Too few are left to read it now.")
+        self.look("lost-file")
+        self.assertIsNotNone(self.saved("Download as ZIP").failure())
+
+
 class SettingsTests(FamilyCase):
     def test_settings(self):
         """Each setting is changed on the page and seen by the commands; a user without the rights only sees them."""
