@@ -55,7 +55,8 @@ function pieces({ scheme, coded, pieces, live, spare, chunks, where }, isPart) {
   const margin = spare < 0 ? "Too few are left to read it now."
     : spare ? `Survives the loss of ${count(spare, live < pieces ? "more disk" : "disk")}.` : "Survives no lost disk.";
   return [
-    h("span.pieces", {}, cells), `${live} of ${pieces}`, coded && ` (${scheme})`, where && [", on ", named(where)],
+    h("span.pieces", {}, cells), `${live} of ${pieces}`, coded && ` (${scheme})`,
+    where && [chunks > 1 && live < pieces ? ", spread over " : ", on ", named(where)],
     h(live < pieces ? "p.error" : "p.soft", {}, margin),
     isPart && h("small", {}, `For ${count(chunks, "chunk")} of this file`),
   ];

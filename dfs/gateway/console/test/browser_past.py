@@ -174,7 +174,7 @@ class DamageTests(FamilyCase):
         self.until(lambda: "dead" in self.dfs("node", "list"), "a dead disk")
         self.visit("files/films/")
         self.open_file("a.mkv")
-        self.sees(".pane dl", "2 of 3, on")
+        self.sees(".pane dl", "2 of 3, spread over")
         self.sees(".pane dl", "Survives the loss of 1 more disk.")
         self.look("healing-file")
         self.open_file("z.tmp")
@@ -194,7 +194,7 @@ class SettingsTests(FamilyCase):
         self.redundancy()
         self.history()
         self.protection()
-        self.look("settings")
+        self.mirror()
         self.shards()
         self.as_reader()
 
@@ -293,13 +293,16 @@ class SettingsTests(FamilyCase):
         self.press("Save")
         self.says("Expiry", "In family/<u>logs/ files are deleted after 14 days.")
         self.assertEqual(self.document("expire", "family")["after_ms"], 14 * 86_400_000)
+
+    def mirror(self):
         self.press_in("Mirror", "Add a mirror")
         self.press("Add")
         self.says("Mirror", "dfs mirror run offsite")
+        self.look("settings")
 
     def shards(self):
         self.put("family/photos/beach.raw", FAMILY["family/photos/beach.raw"])
-        self.dfs("redundancy", "--wait")
+        self.until(lambda: "4+2" in self.dfs("stat", "family/photos/beach.raw"), "the shards")
         self.visit("files/family/photos/")
         self.open_file("beach.raw")
         self.sees(".pane dl", "6 of 6 (4+2), on 6 serversSurvives the loss of 2 disks.")
