@@ -158,6 +158,14 @@ async def at_once(client: ClusterClient, work: Callable[[ClusterClient, int], Co
         await gatherResults([Deferred.fromCoroutine(work(client, number)) for number in range(first, first + PARALLEL)])
 
 
+async def applied(cluster: SimulatedCluster, work: Coroutine[Any, Any, Any]) -> None:
+    """The work, until all members have applied it.  Followers put that off, and it is no cost of the next work."""
+    await work
+    machines = [server._machine for _, server in cluster.meta_servers() if server._machine is not None]
+    last = max(each._head.index for each in machines)
+    await cluster.until(lambda: all(each._head.index >= last for each in machines), SETTLE, "all have applied", 0.01)
+
+
 async def measured(cluster: SimulatedCluster, meter: Meter) -> Counts:
     """All counts, by operation."""
     await cluster.wait_ready()
@@ -167,16 +175,16 @@ async def measured(cluster: SimulatedCluster, meter: Meter) -> Counts:
     await client.upload(content * 2, "first")  # connections are open, sessions too
     await client.download("first")  # and the codecs are compiled
     found = {
-        "chunk up": await meter.of(client.upload(content * CHUNKS, "large"), CHUNKS),
+        "chunk up": await meter.of(applied(cluster, client.upload(content * CHUNKS, "large")), CHUNKS),
         "chunk down": await meter.of(client.download("large"), CHUNKS),
     }
     works = {"4 KiB file up": small_up, "4 KiB file down": small_down, "create": create, "stat": stat, "delete": delete}
     for name, work in works.items():
-        found[name] = await meter.of(at_once(client, work), OPERATIONS)
+        found[name] = await meter.of(applied(cluster, at_once(client, work)), OPERATIONS)
     files, ended = await client.enter(), list[Ended]()
     pairs = [Pair(client.put_local(bytes(4096)), f"folder/{number // 20}/{number}") for number in range(FOLDER)]
     await cluster.sleep(SETTLE)
-    found["in a folder up"] = await meter.of(files.trees.upload(each_of(pairs), ended.append), FOLDER)
+    found["in a folder up"] = await meter.of(applied(cluster, files.trees.upload(each_of(pairs), ended.append)), FOLDER)
     download = files.trees.download("folder", f"{LOCAL}/back", ended.append, real_path=lambda path: path)
     found["in a folder down"] = await meter.of(download, FOLDER)
     assert [each.error for each in ended] == [None] * 2 * FOLDER
