@@ -4,7 +4,8 @@ The world: metadata (one committed chunk, two replicas wanted), three chunk serv
 leader of term 1, which has lost its office without noticing, and that of term 2) and whatever is in flight.  A mover
 may crash after each of its steps: it forgets what it was about.  A message may be delayed for ever or arrive more than
 once; a replica may have rotted before the first step, a disk may be lost in the middle, an operator may remove a node,
-a trimmed replica may be served again from quarantine.
+a trimmed replica may be served again from quarantine.  In one scope the chunk also has shards, taken together as one
+piece, and switches to either form race with the trims.
 
 The rules that are asked are those of production: dfs.metaserver.placement.replication.retirement_refusal when a
 retirement is applied, dfs.protocol.messages.removal.refusal when an order arrives at its node.
@@ -23,7 +24,8 @@ record; whatever is recorded is in place; and no move makes the chunk short.  Wi
   on the record then is nowhere;
 - ``number_in_order``: the order comes late, to a replica that was made anew since;
 - ``leaving_not_counted``: a replica on a node that is to be removed is counted on;
-- ``removal_judged``: a node is forgotten by a picture in which another disk had not been lost yet.
+- ``removal_judged``: a node is forgotten by a picture in which another disk had not been lost yet;
+- ``switch_rechecked``: a switch relies on pieces that a trim or another switch has retired since its proof.
 
 A replica that is served again has a new number, else it would stay off the record for ever.  That an order of a former
 term is refused is not among the rules: what is struck off is struck off whoever leads.  It stays a rule of the chunk
@@ -66,6 +68,7 @@ class Rules:
     number_in_order: bool = True
     leaving_not_counted: bool = True
     removal_judged: bool = True
+    switch_rechecked: bool = True
 
 
 class Plan(NamedTuple):
@@ -81,7 +84,7 @@ class World(NamedTuple):
     """All there is.  ``places`` and ``aside``: what lies in place and in quarantine on each node; ``numbers``: of the
     replica in place (or aside); ``recorded`` and ``retired``: numbers by node, 0 for none; ``reported``: the order for
     the retired one was carried out.  The rest are budgets of rare events, and ``floor``: the good replicas that the
-    promise asks for."""
+    promise asks for.  ``is_coded``: the shards are in force."""
 
     places: tuple[int, ...] = (GOOD, GOOD, GOOD)
     aside: tuple[int, ...] = (GONE, GONE, GONE)
@@ -99,6 +102,10 @@ class World(NamedTuple):
     copies: int = 0
     drains: int = 0
     removals: int = 0
+    switches: int = 0
+    is_coded: bool = False
+    has_shards: bool = False
+    shards_recorded: bool = False
 
 
 #: Small scopes that together cover every rule.
@@ -107,7 +114,8 @@ ROTTEN_BEFORE = World(places=(ROTTEN, GOOD, GOOD))
 LOSING = World(losses=1, copies=1)
 DRAINING = World(drains=1, removals=1)
 REMOVING = World(leaving=(True, False, False), removals=1, losses=1)
-SCOPES = (TRIMMING, ROTTEN_BEFORE, LOSING, DRAINING, REMOVING)
+SWITCHING = World(movers=(None,), switches=2, has_shards=True, shards_recorded=True)
+SCOPES = (TRIMMING, ROTTEN_BEFORE, LOSING, DRAINING, REMOVING, SWITCHING)
 
 Step = tuple[str, World]
 
@@ -216,6 +224,32 @@ def _heals(world: World) -> Iterator[Step]:
             yield f"node {node} serves it again", _sends(back, "add", node, fresh)
 
 
+def _switches(world: World) -> Iterator[Step]:
+    """A leader has proven the shards, or as many copies as are wanted, and proposes to keep only that form."""
+    if world.switches:
+        proving = world._replace(switches=world.switches - 1)
+        if world.shards_recorded:
+            yield "a switch to shards is proposed", _sends(proving, "switch", "shards")
+        copies = tuple((node, world.recorded[node]) for node in NODES if world.recorded[node])[:WANTED]
+        if len(copies) == WANTED:
+            yield "a switch to copies is proposed", _sends(proving, "switch", copies)
+
+
+def _switched(world: World, rules: Rules, form: Pairs | str) -> World:
+    """SwitchScheme, and then the orders to delete the other form."""
+    if not isinstance(form, str):
+        if rules.switch_rechecked and any(world.recorded[node] != number for node, number in form):
+            return world
+        return _sends(world._replace(is_coded=False, shards_recorded=False), "delete", "shards")
+    if rules.switch_rechecked and not world.shards_recorded:
+        return world
+    for node in NODES:
+        if number := world.recorded[node]:
+            retired = world._replace(recorded=_set(world.recorded, node, 0), retired=_set(world.retired, node, number))
+            world = _sends(retired, "order", node, number)
+    return world._replace(is_coded=True)
+
+
 def _retired(world: World, rules: Rules, goes: int, number: int, survivors: Pairs) -> World:
     """RetireReplicas of one replica, as apply judges it; then the order of the one who proposed it."""
     recorded = {
@@ -226,7 +260,7 @@ def _retired(world: World, rules: Rules, goes: int, number: int, survivors: Pair
     durable = tuple(DurableReplica(NodeNumber(node), each) for node, each in survivors)
     if not rules.rechecked_in_apply:
         recorded = {node: Stand(each, True) for node, each in (*survivors, (goes, number))}
-    if retirement_refusal(goes, number, durable, recorded, WANTED if rules.survivors_counted else 0):
+    if world.is_coded or retirement_refusal(goes, number, durable, recorded, WANTED if rules.survivors_counted else 0):
         return world
     after = world._replace(
         recorded=_set(world.recorded, goes, 0),
@@ -298,6 +332,10 @@ def _arrivals(world: World, rules: Rules) -> Iterator[Step]:
             yield label, _ordered(world, rules, *rest)  # type: ignore[arg-type]  # as it was sent
         elif kind == "add":
             yield label, _added(without, rules, *rest)  # type: ignore[arg-type]  # as it was sent
+        elif kind == "switch":
+            yield label, _switched(without, rules, *rest)  # type: ignore[arg-type]  # as it was sent
+        elif kind == "delete":
+            yield label, without._replace(has_shards=False)
         elif kind == "forget":
             yield label, _forgotten(without, rules, *rest)  # type: ignore[arg-type]  # as it was sent
         elif kind == "report" and world.retired[int(str(rest[0]))] == rest[1]:
@@ -318,6 +356,8 @@ def broken(world: World) -> str:
     for node in NODES:
         if world.recorded[node] and not world.places[node]:
             return f"node {node} is recorded and holds nothing"
+    if world.is_coded:
+        return "" if world.has_shards else "the shards are in force and deleted"
     good = sum(place == GOOD for place in world.places)
     if good < world.floor:
         return f"{good} good replicas are left in place"
@@ -328,6 +368,7 @@ def steps(world: World, rules: Rules) -> Iterator[Step]:
     """Every next state."""
     yield from _movers(world, rules)
     yield from _others(world, rules)
+    yield from _switches(world)
     yield from _arrivals(world, rules)
 
 

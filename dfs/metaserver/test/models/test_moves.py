@@ -12,6 +12,7 @@ from dfs.metaserver.test.models.moves import (
     REMOVING,
     ROTTEN_BEFORE,
     SCOPES,
+    SWITCHING,
     TRIMMING,
     Rules,
     World,
@@ -70,3 +71,7 @@ class MovingModelTests(SynchronousTestCase):
     def test_removal_is_judged(self) -> None:
         """A node would be forgotten by a picture in which a disk was not lost yet (S16)."""
         self.without(REMOVING, "removal_judged")
+
+    def test_switch_is_rechecked(self) -> None:
+        """A switch would rely on pieces that were retired since its proof, and delete the others (S63)."""
+        self.assertIn("switch", str(self.without(SWITCHING, "switch_rechecked").road))
