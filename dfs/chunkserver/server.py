@@ -35,6 +35,7 @@ from dfs.chunkserver.reports.commit import CommitBatcher
 from dfs.chunkserver.reports.heartbeat import NodeInfo, NodeStatus
 from dfs.chunkserver.reports.members import Reporters
 from dfs.chunkserver.service import ChunkService
+from dfs.chunkserver.store import saved
 from dfs.chunkserver.store.damage import Damage
 from dfs.chunkserver.store.founding import Founding, read_founding
 from dfs.chunkserver.store.store import ChunkStore
@@ -43,6 +44,7 @@ from dfs.chunkserver.transfer.get import Gets
 from dfs.chunkserver.transfer.put import PutServices
 from dfs.chunkserver.upkeep.compaction import Compactor
 from dfs.chunkserver.upkeep.quarantine import QuarantineReview
+from dfs.chunkserver.upkeep.rounds import Rounds
 from dfs.chunkserver.upkeep.scrub import Scrubber
 from dfs.disk.errors import DiskError
 from dfs.disk.interfaces import IDisk
@@ -105,7 +107,7 @@ class ChunkServer(Service):
         self._pool: BulkPool | None = None
         self._jobs: JobQueue | None = None
         self._reporters: Reporters | None = None
-        self._upkeep: list[Compactor | QuarantineReview | Scrubber] = []
+        self._upkeep: list[Compactor | QuarantineReview | Rounds | Scrubber] = []
         self._starting: Deferred[None] | None = None
         self._fatal = False
         self._probing: tuple[Ticker, ILane] | None = None
@@ -224,6 +226,7 @@ class ChunkServer(Service):
             lambda held: batcher.add(status.durable(held)),
         )
         self._upkeep = [quarantine, Compactor(runtime, store, config.compaction)]
+        self._upkeep.append(Rounds(runtime, saved.INTERVAL, store.saved.save_if_due, "saving of the index"))
         remover = Remover(
             runtime.reactor, store, quarantine, keys, self.clock, lambda: status.number, lambda: status.term
         )
@@ -357,7 +360,7 @@ class ChunkServer(Service):
                 self.store.disk.watch = None
                 await deadline(self._probing[1].stop(), DRAIN, self.runtime.reactor, "the last probe")
             with suppress(DFSError):  # the next start then reads the files
-                saving = Deferred.fromCoroutine(self.store.save_index())
+                saving = Deferred.fromCoroutine(self.store.saved.save())
                 await deadline(saving, DRAIN, self.runtime.reactor, "saving the index")
         except DeadlineExceeded:
             _log.error("the disk does not answer: {data} stays locked until the process ends", data=self.config.data)

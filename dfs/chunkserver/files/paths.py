@@ -5,7 +5,7 @@
     DATA/identity                                    who this folder belongs to
     DATA/lock                                        held by the one process that uses it
     DATA/numbers                                     the reservation of add and remove numbers
-    DATA/index                                       the replicas at the last stop (dfs.chunkserver.files.saved_index)
+    DATA/index                                       a recent list of the replicas (dfs.chunkserver.files.saved_index)
     DATA/founding                                    which cluster of the key it belongs to
     DATA/scrub                                       how far the scrub has come
     DATA/probe                                       written and read back to test the disk (see dfs.disk.probe)

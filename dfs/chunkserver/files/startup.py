@@ -4,7 +4,8 @@ Everything here blocks; it works in slices, so that a thread is never held for l
 Only the tail of each file is read: names, lengths and footers are compared here, the
 bytes when they are read, copied or verified.  What does not hold is moved to the
 quarantine with its reason and never outranks a good replica elsewhere; a
-left-over temporary file was never acknowledged and is removed.
+left-over temporary file was never acknowledged and is removed.  Files that
+a saved index lists are not opened.
 
 Only bytes that were read are judged.  A file with a media error (dfs.disk.errors) stays where it is
 and is not listed, so that it is repaired from elsewhere and counts again when it can be
@@ -15,9 +16,10 @@ operator, and would be the same for every file.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterator, Sequence
+import struct
+from collections.abc import Callable, Iterable, Iterator, Sequence
 
-from attrs import frozen
+from attrs import evolve, frozen
 
 from dfs.chunkserver.errors import RefusedStart
 from dfs.chunkserver.files import paths
@@ -28,6 +30,7 @@ from dfs.chunkserver.files.reader import read_footer
 from dfs.disk.errors import MEDIA_ERRORS, DiskError
 from dfs.disk.interfaces import IDisk
 from dfs.protocol.messages import HeldReplica
+from dfs.protocol.values import ChunkRef, chunk_id
 
 SLICE = 256
 """Files examined by one call."""
@@ -42,21 +45,32 @@ MOST_UNREADABLE = 8
 @frozen
 class FolderScan:
     """What was found in one slice: good replicas, temporary files removed, files set aside as (name, reason), files
-    left alone that the disk could not read as (path, sentence)."""
+    left alone that the disk could not read as (path, sentence), replicas of the saved index that have no file."""
 
     replicas: tuple[HeldReplica, ...]
     cleaned: int
     quarantined: tuple[tuple[str, str], ...]
     unreadable: tuple[tuple[str, str], ...]
+    missing: tuple[ChunkRef, ...] = ()
 
 
 NOTHING = FolderScan((), 0, (), ())
+_KNOWN = struct.Struct(">32sQIQ")
 
 
-def slices(disk: IDisk, layout: Layout, entropy: Callable[[int], bytes]) -> Iterator[FolderScan]:
-    """Examine all files; each step is one call's worth."""
+def slices(
+    disk: IDisk, layout: Layout, entropy: Callable[[int], bytes], known: Iterable[tuple[int, int, int]] = ()
+) -> Iterator[FolderScan]:
+    """Examine all files but the ``known`` ones (file id, index, generation); each step is one call's worth."""
+    by_folder = [bytearray() for _ in range(256)]  # packed, because there may be millions
+    for key in known:
+        identity = chunk_id(layout.cluster, key[0], key[1])  # type: ignore[arg-type]  # FileId() would cost a tenth
+        by_folder[identity[0]] += _KNOWN.pack(identity, *key)
     for number, folder in enumerate(paths.chunk_folders(layout.root), 1):
-        listed = disk.list_folder(folder)
+        names = {f"{each[0].hex()}.{each[3]}.chunk": each for each in _KNOWN.iter_unpack(by_folder[number - 1])}
+        listed = [name for name in disk.list_folder(folder) if names.pop(name, None) is None]
+        if names:
+            yield evolve(NOTHING, missing=tuple(ChunkRef(*each[1:]) for each in names.values()))
         for at in range(0, len(listed), SLICE):
             yield scan(disk, layout, folder, listed[at : at + SLICE], entropy)
         if number % FOLDERS == 0:

@@ -8,6 +8,7 @@
       group_sync    one sync for many small replicas
       damage        what was read wrongly is looked at again, then set aside
       index         which replicas are held; numbers.py: the numbers of adds and removes
+      saved         when the index is saved for the next start, and when that copy must go
       locks         one for each chunk that is worked on
       disk          calls on threads, failure of the disk, free space
     founding      which cluster the folder belongs to

@@ -19,6 +19,7 @@ from dfs.chunkserver.store.index import ReplicaIndex
 from dfs.chunkserver.store.locks import RefLocks
 from dfs.chunkserver.store.numbers import Numbers
 from dfs.chunkserver.store.packed import PackedReplicas
+from dfs.chunkserver.store.saved import SavedIndex
 from dfs.protocol.errors import BadRequest, DFSError, DiskFailed, ReplicaCorrupt, StaleGeneration
 from dfs.protocol.interfaces import Block
 from dfs.protocol.messages import HeldReplica
@@ -36,11 +37,12 @@ class WriteHandle:
         index: ReplicaIndex,
         numbers: Numbers,
         locks: RefLocks,
+        saved: SavedIndex,
         ref: ChunkRef,
         writer: ChunkWriter,
     ) -> None:
         self._disk, self._index, self._numbers, self._locks = disk, index, numbers, locks
-        self._ref, self._writer = ref, writer
+        self._saved, self._ref, self._writer = saved, ref, writer
 
     def append(self, blocks: Sequence[Block]) -> Deferred[None]:
         """Check, hash and write blocks that follow one another."""
@@ -71,6 +73,7 @@ class WriteHandle:
                         f"{disk.node} already holds different bytes for this generation", nodes=(disk.node,)
                     )
                 return there
+            await self._saved.before_publish(ref)
             number = await self._numbers.take()
             try:
                 await disk.run(self._writer.finish, blocks, length, sha256, number)

@@ -16,7 +16,7 @@ from __future__ import annotations
 
 import struct
 from bisect import bisect_right
-from collections.abc import Sequence
+from collections.abc import Callable, Iterator, Sequence
 from itertools import takewhile
 
 from dfs.chunkserver.files.saved_index import Block
@@ -31,6 +31,7 @@ PLACE = struct.Struct(">II")
 KEY = struct.Struct(">QIQ")
 POSITION = struct.Struct(">QI")  # of a page: file id, index
 WIDTH = RECORD.size
+_KEYS = struct.Struct(f">QIQ{WIDTH - KEY.size}x")
 BLOCK_RECORDS = 512
 LAST = b"\xff" * POSITION.size  # above every position
 
@@ -45,6 +46,9 @@ class ReplicaIndex:
         self._count = 0
         self.bytes = 0
         """Length of all held chunks together."""
+        self.files = self.file_changes = 0
+        """Replicas that have a file of their own, and how often one was added or removed."""
+        self.on_file_removed: Callable[[ChunkRef], None] = lambda ref: None
 
     def __len__(self) -> int:
         return self._count
@@ -96,10 +100,13 @@ class ReplicaIndex:
             former = _held(block, at)
             self.bytes -= former.length
             self._sums[position] -= _hash(former)
+            self._count_removal(block, at, former)
             block[at : at + WIDTH] = record
         else:
             block[at:at] = record
             self._count += 1
+        if place is None:
+            self.files, self.file_changes = self.files + 1, self.file_changes + 1
         self.bytes += held.length
         self._sums[position] += _hash(held)
         if len(block) > BLOCK_RECORDS * WIDTH:
@@ -116,6 +123,7 @@ class ReplicaIndex:
         former = _held(block, at)
         self.bytes -= former.length
         self._sums[position] -= _hash(former)
+        self._count_removal(block, at, former)
         del block[at : at + WIDTH]
         self._count -= 1
         if not block and len(self._blocks) > 1:
@@ -160,29 +168,24 @@ class ReplicaIndex:
         found.append(RangeDigest(LAST, count, digest_of(total)))
         return found
 
-    def unpacked(self) -> list[Block]:
-        """A copy of the records of all replicas that have a file of their own."""
-        found = []
-        for block, total in zip(self._blocks, self._sums, strict=True):
-            kept = bytearray()
-            for at in range(0, len(block), WIDTH):
-                if PLACE.unpack_from(block, at + WIDTH - PLACE.size)[0]:
-                    total -= _hash(_held(block, at))
-                else:
-                    kept += block[at : at + WIDTH]
-            if kept:
-                found.append((kept, digest_of(total)))
-        return found
+    def copied(self) -> list[Block]:
+        """All records as they are now, for :func:`unpacked` on a thread."""
+        return [(block.copy(), digest_of(total)) for block, total in zip(self._blocks, self._sums, strict=True)]
 
     def restore(self, blocks: Sequence[Block]) -> None:
-        """Fill an empty index with what :meth:`unpacked` gave."""
+        """Fill an empty index with what :func:`unpacked` gave."""
         assert not self._count
         if blocks:
             self._blocks = [records for records, _ in blocks]
             self._firsts = [b"", *(bytes(records[: KEY.size]) for records in self._blocks[1:])]
             self._sums = [int.from_bytes(total, "big") for _, total in blocks]
-            self._count = sum(map(len, self._blocks)) // WIDTH
+            self.files = self._count = sum(map(len, self._blocks)) // WIDTH
             self.bytes = sum(record[3] for records in self._blocks for record in RECORD.iter_unpack(records))
+
+    def _count_removal(self, block: bytearray, at: int, former: HeldReplica) -> None:
+        if not _is_packed(block, at):
+            self.files, self.file_changes = self.files - 1, self.file_changes + 1
+            self.on_file_removed(ChunkRef(former.file_id, former.index, former.generation))
 
     def _first(self, position: int) -> bytes:
         """The lowest position in a block."""
@@ -223,6 +226,30 @@ class _Scan:
             self._position, self._at = self._position + 1, 0
         self._at += WIDTH
         return _held(self._blocks[self._position], self._at - WIDTH)
+
+
+def unpacked(blocks: Sequence[Block]) -> list[Block]:
+    """The records of the replicas that have a file of their own."""
+    found = []
+    for block, digest in blocks:
+        kept, total = bytearray(), int.from_bytes(digest, "big")
+        for at in range(0, len(block), WIDTH):
+            if _is_packed(block, at):
+                total -= _hash(_held(block, at))
+            else:
+                kept += block[at : at + WIDTH]
+        if kept:
+            found.append((kept, digest_of(total)))
+    return found
+
+
+def keys(blocks: Sequence[Block]) -> Iterator[tuple[int, int, int]]:
+    """File id, index and generation of each record."""
+    return (key for block, _ in blocks for key in _KEYS.iter_unpack(block))
+
+
+def _is_packed(block: bytearray, at: int) -> bool:
+    return bool(PLACE.unpack_from(block, at + WIDTH - PLACE.size)[0])
 
 
 def _search(block: bytearray, key: bytes) -> int:

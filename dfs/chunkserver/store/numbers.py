@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable
+
 from twisted.logger import Logger
 
 from dfs.chunkserver.files import numbers as number_files
@@ -13,10 +15,13 @@ _log = Logger()
 
 
 class Numbers:
-    """Gives numbers, each backed by a durable reservation.  :meth:`open` comes first."""
+    """Gives numbers, each backed by a durable reservation.  :meth:`open` comes first.
 
-    def __init__(self, disk: StoreDisk) -> None:
-        self._disk, self._path = disk, disk.layout.numbers
+    :param reserved: is awaited after each new reservation.
+    """
+
+    def __init__(self, disk: StoreDisk, reserved: Callable[[], Awaitable[None]]) -> None:
+        self._disk, self._path, self._reserved = disk, disk.layout.numbers, reserved
         self._range = NumberRange(0, 0)
         self._extending = Lock()
 
@@ -60,14 +65,8 @@ class Numbers:
         if self._range.left == 0:
             wanted = self._range.reserved + RANGE
             await self._disk.run(number_files.reserve, self._disk.files, self._path, wanted)
+            await self._reserved()
             self._range.reserved = wanted
-
-    def use_up(self) -> bool:
-        """Make the next number need a new reservation.  Returns False, and does nothing, while one is open."""
-        if self.as_of != self.last:
-            return False
-        self._range.last = self._range.reserved
-        return True
 
     def settle(self, number: int) -> None:
         """What the number counts is in the index, or will never be."""

@@ -20,7 +20,7 @@ from twisted.logger import Logger
 
 from dfs.chunkserver.errors import RefusedStart, Unreadable
 from dfs.chunkserver.files import quarantine as quarantine_files
-from dfs.chunkserver.files import reader, saved_index, startup
+from dfs.chunkserver.files import reader, startup
 from dfs.chunkserver.files.footer import Footer
 from dfs.chunkserver.files.paths import Layout, chunk_folders
 from dfs.chunkserver.files.quarantine import Quarantine
@@ -31,11 +31,12 @@ from dfs.chunkserver.files.writer import ChunkWriter, WriteRules, remove
 from dfs.chunkserver.store.damage import DamageCheck, UnreadableFiles
 from dfs.chunkserver.store.disk import StoreDisk
 from dfs.chunkserver.store.handles import ReadHandle, SmallWriteHandle, WriteHandle
-from dfs.chunkserver.store.index import WIDTH, ReplicaIndex
+from dfs.chunkserver.store.index import ReplicaIndex, keys
 from dfs.chunkserver.store.locks import RefLocks
 from dfs.chunkserver.store.numbers import Numbers
 from dfs.chunkserver.store.packed import PackedReplicas
 from dfs.chunkserver.store.packed_reads import get_batch
+from dfs.chunkserver.store.saved import SavedIndex
 from dfs.disk import failed_sync
 from dfs.disk.interfaces import IDisk
 from dfs.protocol.errors import DFSError, Forbidden, ReplicaCorrupt, ReplicaNotFound
@@ -69,7 +70,8 @@ class ChunkStore:
         self._runtime, self._rules = runtime, rules
         self.disk = StoreDisk(runtime, files, layout, node, rules.reserve)
         self.index = ReplicaIndex()
-        self.numbers = Numbers(self.disk)
+        self.saved = SavedIndex(self.disk, self.index)
+        self.numbers = Numbers(self.disk, self.saved.reserved)
         self.locks = RefLocks()
         self.quarantine = Quarantine()
         self._writers: set[ChunkWriter] = set()
@@ -82,18 +84,17 @@ class ChunkStore:
     # ---- start ----------------------------------------------------------------------------------
 
     async def open(self, fresh: bool = False) -> OpenReport:
-        """Validate every file unless the saved index is current, make every name durable, and take the numbers up.
+        """Validate the files that no saved index lists, make every name durable, and take the numbers up.
         ``fresh``: this process has just formatted the folder, so that no name in it waits for its sync.  Raises
         DFSError when the disk fails, RefusedStart where only an operator can decide what is right."""
         disk = self.disk
         if doubt := await disk.run(failed_sync.reason_to_refuse, disk.files, disk.layout.root):
             raise RefusedStart(doubt)
         cleaned = set_aside = highest = 0
-        slices = startup.slices(disk.files, disk.layout, disk.entropy)
-        if saved := await disk.with_files(saved_index.load):
-            blocks, highest = saved
-            self.index.restore(blocks)
-        while not saved and (found := await disk.run(next, slices, None)) is not None:
+        slices = startup.slices(disk.files, disk.layout, disk.entropy, keys(await self.saved.load() or ()))
+        while (found := await disk.run(next, slices, None)) is not None:
+            for ref in found.missing:
+                self.index.remove(ref)
             cleaned += found.cleaned
             set_aside += len(found.quarantined)
             for held in found.replicas:
@@ -112,14 +113,6 @@ class ChunkStore:
             await self._remove_duplicate(*self.packed.duplicates.pop())
         unreadable = len(self.unreadable.paths)
         return OpenReport(len(self.index), cleaned, set_aside, len(self.quarantine), unreadable, damaged)
-
-    async def save_index(self) -> None:
-        """For the next start, if many replicas have files.  The disk must be idle.  Raises DFSError."""
-        if len(self.index) < saved_index.LEAST or self.disk.failure or not self.numbers.use_up():
-            return
-        blocks, highest = self.index.unpacked(), self.numbers.last
-        if (files := sum(len(records) for records, _ in blocks) // WIDTH) >= saved_index.LEAST:
-            await self.disk.with_files(saved_index.save, blocks, files, highest)
 
     async def _sync_names(self, folders: list[str]) -> None:
         """The process before may have died between a rename and the sync of its folder: the name that we see may be in
@@ -173,7 +166,7 @@ class ChunkStore:
         writer = ChunkWriter(
             disk.files, disk.layout, ref, limit, expected, nonce, self._rules, self._writers, description, hashes
         )
-        return WriteHandle(disk, self.index, self.numbers, self.locks, ref, writer)
+        return WriteHandle(disk, self.index, self.numbers, self.locks, self.saved, ref, writer)
 
     def _dated(self, description: Description | None) -> Description | None:
         """With the time of now, where it has none yet."""

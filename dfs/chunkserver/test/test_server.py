@@ -9,9 +9,10 @@ from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.chunkserver.errors import RefusedStart
-from dfs.chunkserver.files import saved_index, startup
+from dfs.chunkserver.files import startup
 from dfs.chunkserver.files.paths import Layout
 from dfs.chunkserver.server import ChunkServer
+from dfs.chunkserver.store import saved
 from dfs.chunkserver.test.fakes import blocks_of, content_of, sha256_of
 from dfs.chunkserver.test.world import CLUSTER, DATA, NOW_MS, Cluster, chunk
 from dfs.protocol import messages as m
@@ -277,7 +278,7 @@ class LifeTests(SynchronousTestCase):
 
     def test_stop_saves_the_index(self) -> None:
         """The next start then opens no replica."""
-        self.patch(saved_index, "LEAST", 1)
+        self.patch(saved, "LEAST", 1)
         cluster = Cluster(1)
         cluster.put(chunk(1), CONTENT, cluster.targets(1), quorum=1)
         cluster.world.run_until(cluster.servers[1].stopService())

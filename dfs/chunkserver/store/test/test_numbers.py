@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from twisted.internet.defer import Deferred
+from twisted.internet.defer import Deferred, succeed
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.chunkserver.files.paths import Layout
@@ -17,9 +17,8 @@ class NumbersTests(SynchronousTestCase):
         """A program that is dropped in the middle of extending (its process died) passes the lock to nobody."""
         threads = InlineThreads()
         threads.held = True
-        numbers = Numbers(
-            StoreDisk(fake_runtime(threads=threads), RealDisk(), Layout(self.mktemp(), CLUSTER), "chunk-1", 0)
-        )
+        disk = StoreDisk(fake_runtime(threads=threads), RealDisk(), Layout(self.mktemp(), CLUSTER), "chunk-1", 0)
+        numbers = Numbers(disk, lambda: succeed(None))
         dropped = numbers.take()
         dropped.send(None)
         second = Deferred.fromCoroutine(numbers.take())

@@ -3,12 +3,13 @@
 from __future__ import annotations
 
 from pathlib import Path
+from random import Random
 
 from twisted.internet.defer import Deferred
 
-from dfs.chunkserver.files import saved_index, startup
+from dfs.chunkserver.files import numbers, startup
 from dfs.chunkserver.files.writer import WriteRules
-from dfs.chunkserver.store import index
+from dfs.chunkserver.store import index, saved
 from dfs.chunkserver.store.store import ChunkStore
 from dfs.chunkserver.test.fakes import opened
 from dfs.chunkserver.test.storecase import StoreCase
@@ -20,7 +21,7 @@ REFS = [ChunkRef(FileId(file_id), 0, Generation(1)) for file_id in range(1, 8)]
 class SavedIndexTests(StoreCase):
     def setUp(self) -> None:
         self.patch(index, "BLOCK_RECORDS", 2)
-        self.patch(saved_index, "LEAST", 1)
+        self.patch(saved, "LEAST", 1)
         super().setUp()
         for ref in REFS:
             self.put(ref, bytes(ref.file_id))
@@ -34,7 +35,7 @@ class SavedIndexTests(StoreCase):
         self.patch(startup, "examine", counted)
 
     def save(self) -> None:
-        self.successResultOf(Deferred.fromCoroutine(self.store.save_index()))
+        self.successResultOf(Deferred.fromCoroutine(self.store.saved.save()))
 
     def delete(self, ref: ChunkRef) -> None:
         self.successResultOf(Deferred.fromCoroutine(self.store.delete(ref)))
@@ -75,7 +76,7 @@ class SavedIndexTests(StoreCase):
             self.restart()
 
     def test_file_removed_by_hand(self) -> None:
-        """Other names in the folders make the start read the files."""
+        """A listed replica without a file is not held."""
         self.save()
         Path(self.layout.path(REFS[0])).unlink()
         self.assertIsNone(self.reopened().index.get(REFS[0]))
@@ -84,7 +85,36 @@ class SavedIndexTests(StoreCase):
         """An empty, cut or damaged index is ignored."""
         self.save()
         whole = Path(self.layout.index).read_bytes()
-        for content in (b"", whole[:-80], whole[:-9] + bytes([whole[-9] ^ 1]) + whole[-8:]):
+        for content in (b"", whole[:-80], whole[:-19] + bytes([whole[-19] ^ 1]) + whole[-18:]):
             Path(self.layout.index).write_bytes(content)
             self.restart()
         self.assertEqual(self.examined, 3 * len(REFS))
+
+    def test_killed(self) -> None:
+        """After a kill only the files are opened that came since the last save."""
+        self.save()
+        self.restart()
+        self.delete(REFS[0])
+        self.put(ChunkRef(FileId(9), 0, Generation(1)))
+        self.restart()
+        self.assertEqual(self.examined, 1)
+
+    def test_earlier_release(self) -> None:
+        """The index is ignored once a release that does not know it has reserved numbers."""
+        self.save()
+        reserved = numbers.read_reserved(self.disk, self.layout.numbers)
+        numbers.reserve(self.disk, self.layout.numbers, reserved + numbers.RANGE)
+        self.restart()
+        self.delete(REFS[0])
+        self.examined = 0
+        self.restart()
+        self.assertEqual(self.examined, len(REFS) - 1)
+
+    def test_any_order(self) -> None:
+        """Whatever is saved, deleted, made anew and killed, in any order, a start lists exactly what is there."""
+        random = Random(1)
+        for _ in range(60):
+            ref = random.choice(REFS[:3])
+            random.choice((self.save, self.restart, lambda: None))()
+            self.delete(ref) if self.store.index.get(ref) else self.put(ref, b"again")
+        self.restart()
