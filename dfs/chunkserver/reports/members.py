@@ -73,7 +73,6 @@ class Reporters:
         for contact in self._contacts.values():
             contact.reporter.start()
         self._ticker.start()
-        self._ticker.rest(INTERVAL)
 
     def stop(self) -> None:
         """No heartbeat begins after this."""

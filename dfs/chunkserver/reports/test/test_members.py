@@ -13,16 +13,16 @@ from dfs.protocol.messages import Members
 
 class AskingTests(SynchronousTestCase):
     def test_asks_again_without_a_leader(self):
-        """It asks every five seconds, and each second while nobody answers."""
+        """It asks after a second, then every five seconds, and each second while nobody answers."""
         clock, asked, answer = Clock(), [], Members("meta-1", "meta-1", 1, 1, ())
 
         def call(*_):
             asked.append(clock.seconds())
-            return fail(Unavailable("no leader")) if 10 <= clock.seconds() < 12 else succeed(answer)
+            return fail(Unavailable("no leader")) if 10 <= clock.seconds() < 13 else succeed(answer)
 
         status = SimpleNamespace(runtime=SimpleNamespace(reactor=clock), number=1)
         reporters = Reporters(status, SimpleNamespace(name="chunk"), (), SimpleNamespace(call=call), self.fail)
         reporters.start()
         clock.pump([1] * 20)
         reporters.stop()
-        self.assertEqual(asked, [5, 10, 11, 12, 17])
+        self.assertEqual(asked, [1, 6, 11, 12, 13, 18])
