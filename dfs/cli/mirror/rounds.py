@@ -68,7 +68,7 @@ class Round:
         self._source = client.at(self._moment(mirror.round))
         self._route = place.route_from(self._source, mirror.folder)
         self._sizes: dict[str, int] = {}  # of the files under way
-        self._is_confirmed = mirror.confirmed > mirror.position
+        self._is_confirmed = bool(mirror.confirmed)
         self.owed = {} if retries else dict(state.owed)
         self.counts: Counter[str] = Counter()
         self.held = 0

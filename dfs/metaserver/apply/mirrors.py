@@ -74,6 +74,7 @@ def move(state: Transaction, command: m.MoveMirror) -> Mirror:
     elif step is MirrorStep.FINISH:
         _release(state, mirror, mirror.position)
         mirror = evolve(mirror, position=mirror.round, position_ms=mirror.round_ms, round=0, round_ms=0)
+        mirror = evolve(mirror, confirmed=NEVER if mirror.confirmed == NEVER else 0)  # it held for this round only
     elif step is MirrorStep.DOUBT:
         mirror = evolve(mirror, doubted=state.stamp())
     mirror = evolve(mirror, report=command.report or mirror.report)

@@ -42,7 +42,7 @@ class Mirror:
     :ivar round: the snapshot of the round that is under way, or 0.  The folder had ``round_files`` files then.
     :ivar runner: a random number of the process that runs it.
     :ivar doubted: the stamp until which a second process may have written to the target.
-    :ivar confirmed: the stamp at which an admin confirmed the deletes that were held.
+    :ivar confirmed: the stamp at which an admin confirmed the deletes that are held, or 0.
     """
 
     name: MirrorName
