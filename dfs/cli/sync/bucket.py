@@ -11,13 +11,17 @@ import re
 from base64 import b64encode
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import contextmanager
+from datetime import datetime
+from email.utils import parsedate_to_datetime
 from typing import Any, TypeVar
+from urllib.parse import parse_qsl
 
 import boto3
 from attrs import frozen
 from botocore import exceptions as boto
 from botocore.config import Config
 from botocore.session import Session
+from botocore.utils import parse_timestamp
 
 from dfs.cli.errors import CommandFailed
 from dfs.cli.sync.compare import Entry
@@ -74,6 +78,7 @@ class Service:
         )  # fmt: skip
         try:
             session = Session(profile=profile)
+            session.get_component("response_parser_factory").set_parser_defaults(timestamp_parser=_timestamp)
             if profile and not endpoint:  # AWS_ENDPOINT_URL would win, and it often names the cluster's own gateway
                 endpoint = session.get_scoped_config().get("endpoint_url")
             self.client = boto3.Session(botocore_session=session).client("s3", endpoint_url=endpoint, config=config)
@@ -106,8 +111,12 @@ class Service:
         return await self.run(lambda: getattr(self.client, operation)(**parameters))
 
     async def host_id(self, bucket: str) -> str:
-        """The header by which a service tells which of its machines answered.  A gateway of dfs names its cluster."""
+        """The header by which a service tells which of its machines answered.  A gateway of dfs names its cluster.
+
+        Call it first: it also learns whether the service is MinIO."""
         answer = await (self.call("list_objects_v2", Bucket=bucket, MaxKeys=1) if bucket else self.call("list_buckets"))
+        if answer["ResponseMetadata"]["HTTPHeaders"].get("server", "").startswith("MinIO"):
+            self.client.meta.events.register("before-call.s3.GetObject", _ask_for_tags, unique_id="dfs-tags")
         return str(answer["ResponseMetadata"].get("HostId", ""))
 
     async def buckets(self) -> list[str]:
@@ -144,6 +153,20 @@ def _keep_headers(params: dict[str, Any], context: dict[str, Any], **_: Any) -> 
 
 def _send_headers(params: dict[str, Any], context: dict[str, Any], **_: Any) -> None:
     params["headers"].update(context["dfs_headers"])
+
+
+def _ask_for_tags(params: dict[str, Any], **_: Any) -> None:
+    """MinIO then sends an object's tags along with it, which saves a request for each."""
+    params["headers"]["x-amz-tagging-directive"] = "ACCESS"
+
+
+def _timestamp(text: str) -> datetime:
+    """botocore's own parser takes most of the time of a listing."""
+    try:
+        return datetime.fromisoformat(text) if text.endswith("Z") else parsedate_to_datetime(text)
+    except ValueError:
+        parsed: datetime = parse_timestamp(text)
+        return parsed
 
 
 def _md5(data: bytes = b"") -> Any:
@@ -210,8 +233,10 @@ class Download:
         self.headers: dict[str, str] = answer["ResponseMetadata"]["HTTPHeaders"]
         self.size: int = answer["ContentLength"]
         self.etag: str = answer["ETag"].strip('"').lower()
-        tags = self._client.get_object_tagging(**self._object)["TagSet"] if answer.get("TagCount") else ()
-        self.tags = [(tag["Key"], tag["Value"]) for tag in tags]
+        self.tags = parse_qsl(self.headers.get("x-amz-tagging", ""), keep_blank_values=True)
+        if len(self.tags) != answer.get("TagCount", 0):
+            tags = self._client.get_object_tagging(**self._object)["TagSet"]
+            self.tags = [(tag["Key"], tag["Value"]) for tag in tags]
         self.done = 0
         form = re.fullmatch(r"[0-9a-f]{32}(?:-([1-9]\d*))?", self.etag)
         self.is_verified = use_etag and bool(form) and not answer.get("ServerSideEncryption", "").startswith("aws:kms")
