@@ -52,13 +52,22 @@ class Side(Peer):
         self.disks = [[self.processes.path(f"m{at}-d{n}") for n in range(count)] for at, count in enumerate(machines)]
         self.environment = {"PATH": os.environ["PATH"], "HOME": self.processes.folder}
 
+    @property
+    def url(self) -> str:
+        return f"http://{self.hosts[0]}:{self.port}"
+
+    def aws_environment(self) -> dict[str, str]:
+        """With this an AWS client uses it, and asks no other address."""
+        keys = {"AWS_ACCESS_KEY_ID": self.keys[0], "AWS_SECRET_ACCESS_KEY": self.keys[1]}
+        return {**keys, "AWS_ENDPOINT_URL": self.url, "AWS_EC2_METADATA_DISABLED": "true", "no_proxy": "*"}
+
     def start(self, is_new: bool) -> None:
         """Start all machines."""
         raise NotImplementedError
 
     def begin(self) -> None:
         self.start(is_new=True)
-        self._wait("PUT", BUCKET)
+        self.wait_for("PUT", BUCKET)
 
     def stop(self) -> None:
         for at in range(len(self.hosts)):
@@ -66,12 +75,12 @@ class Side(Peer):
 
     def start_again(self) -> None:
         self.start(is_new=False)
-        self._wait("PUT", f"{BUCKET}/restarted")
+        self.wait_for("PUT", f"{BUCKET}/restarted")
 
     def settle(self) -> None:
         """Wait until it has done the work that it put off while it stored objects."""
 
-    def _wait(self, method: str, name: str) -> None:
+    def wait_for(self, method: str, name: str) -> None:
         def succeeds() -> bool:
             connection = HTTPConnection(self.hosts[0], self.port, timeout=30)
             try:
