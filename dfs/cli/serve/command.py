@@ -6,6 +6,7 @@ import argparse
 import json
 import os
 import re
+import shlex
 import sys
 from collections.abc import Callable
 from contextlib import suppress
@@ -17,6 +18,7 @@ from dfs.cli.command import Command, Parser
 from dfs.cli.connect import KEY_FILE, disk_keys, given_settings, settings_of
 from dfs.cli.errors import CommandFailed, UsageError
 from dfs.cli.first_key import from_environment
+from dfs.cli.parse import parse
 from dfs.cli.serve import install, invite, network, recover
 from dfs.cli.serve.host import Log
 from dfs.cli.serve.launcher import Launcher, LauncherGone, default_processes
@@ -65,6 +67,19 @@ def _processes(text: str) -> str:
     return text
 
 
+def _mirror(text: str) -> tuple[str, list[str]]:
+    """The name, and the words for `dfs mirror run` with absolute paths."""
+    try:
+        options = parse(["mirror", "run", *(words := shlex.split(text))])
+    except (UsageError, ValueError) as error:
+        raise argparse.ArgumentTypeError(f"{text!r} does not fit `dfs mirror run`: {error}") from None
+    for name in ("once", "meta", "dir", "config", "json"):
+        if getattr(options, name):
+            raise argparse.ArgumentTypeError(f"a mirror of `dfs serve` takes no --{name}")
+    logins = {"--from": options.source_login, "--to": options.target_login}
+    return options.name, words + [f"{flag}={os.path.abspath(path)}" for flag, path in logins.items() if path]
+
+
 VARIABLES: dict[str, Callable[[str], str]] = {
     "processes": _processes,
     "address": _ip,
@@ -84,6 +99,10 @@ def _flags(parser: Parser) -> None:
     add("--cert-key", metavar="FILE", help="the key of --cert, if it is in a file of its own")
     add("--external-url", metavar="URL", help="the address that S3 clients use, if that is a name or a proxy")
     add("--disk-key-file", metavar="FILE", help="encrypt new disks with this key from `dfs disk-key create`")
+    add(
+        "--mirror", metavar="'NAME TARGET ...'", type=_mirror, action="append", default=[],
+        help="run a mirror too; these are the words of `dfs mirror run`, in quotes",
+    )  # fmt: skip
     add("--join", metavar="INVITATION", help="join the cluster that printed this with `dfs invite`; - reads stdin")
     add("--name", type=_name, help="this machine's name in the names of its new disks (default: the host name)")
     add(
@@ -113,10 +132,12 @@ def _check(options: argparse.Namespace) -> None:
         raise UsageError("`dfs serve` takes no --dir", "name the folders plainly")
     if options.recover and (options.join or options.install):
         raise UsageError("--recover goes with neither --join nor --install", "")
-    for name, parse in VARIABLES.items():
+    if len(dict(options.mirror)) < len(options.mirror):
+        raise UsageError("two mirrors have the same name", "a mirror has one target; add another with `dfs mirror add`")
+    for name, convert in VARIABLES.items():
         if getattr(options, name) is None and (text := os.environ.get(f"DFS_{name.upper()}")):
             try:
-                setattr(options, name, parse(text))
+                setattr(options, name, convert(text))
             except argparse.ArgumentTypeError as error:
                 raise UsageError(f"DFS_{name.upper()}: {error}", "") from None
     if options.https == "off" and (options.cert or options.cert_key):
@@ -200,6 +221,7 @@ async def serve(options: argparse.Namespace, settings: Settings, runtime: Runtim
         machine.found()
     await machine.saved()
     servers = Servers(machine, doors, options.launcher, options.key_file, runtime, tell)
+    servers.mirrors = dict(options.mirror)
     service = Service(machine, servers, runtime, settings[DEAD_AFTER], options.json, tell)
     try:
         return await service.run(stop_signals(), is_new=not is_there, must_recover=options.recover, first=first)

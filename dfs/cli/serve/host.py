@@ -39,6 +39,10 @@ from dfs.runtime.threads import PoolThreads, owner_of
 _log = Logger()
 
 PLUGINS = {"dfs-meta": "dfs.metaserver.tap", "dfs-chunk": "dfs.chunkserver.tap", "dfs-s3": "dfs.gateway.tap"}
+MIRROR = "dfs-mirror"
+RARE_PLUGINS = {MIRROR: "dfs.cli.mirror.served"}
+"""They are imported only by a host that runs one."""
+
 MAX_DATAGRAM = 64 << 10
 MAX_WORDS = 2000
 REPEAT_AFTER = 60.0
@@ -104,7 +108,7 @@ class Guest:
 
     async def start(self) -> None:
         """Run a plugin as `twistd --nodaemon` does, without twistd's search for plugins and its files."""
-        plugin = import_module(PLUGINS[self._order["plugin"]])
+        plugin = import_module((PLUGINS | RARE_PLUGINS)[self._order["plugin"]])
         try:
             options = await self.threads.run(self._check, plugin.Options())
             if self.words:

@@ -58,6 +58,7 @@ def unit_text(options: argparse.Namespace, settings: Mapping[str, str], user: st
     words = [sys.executable, "-P", "-m", "dfs.cli.entry", "serve", "--existing"]
     words += [f"--{name.replace('_', '-')}={value}" for name in KEPT_FLAGS if (value := getattr(options, name))]
     words += [f"--{name.replace('_', '-')}" for name in ("any_folder", "verbose") if getattr(options, name)]
+    words += [f"--mirror={shlex.join(each)}" for _, each in options.mirror]
     command = " ".join(map(quoted, [*words, *options.names]))
     return UNIT.format(mark=MARK, user=user, environment=environment_lines(settings), command=command)
 

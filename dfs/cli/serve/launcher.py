@@ -23,7 +23,7 @@ from typing import Any, NoReturn
 
 from attrs import define, field
 
-from dfs.cli.serve.host import LAST_WAIT, MAX_DATAGRAM, PLUGINS, Host, Log
+from dfs.cli.serve.host import LAST_WAIT, MAX_DATAGRAM, MIRROR, PLUGINS, Host, Log
 from dfs.cli.serve.members import VOTERS
 
 SHARED_MODULES = (*PLUGINS.values(), "Crypto.Hash.SHA256", "Crypto.Protocol.KDF", "dfs.kv.semidbm_store")
@@ -47,6 +47,8 @@ def hosts_for(plugin: str, processes: int, disks: int) -> list[str]:
     """
     if processes == 1:
         return ["servers"]
+    if plugin == MIRROR:
+        return ["mirrors"]  # boto3's threads would take the interpreter from the gateway
     if plugin not in ("dfs-meta", "dfs-chunk"):
         return ["gateway"]
     if processes == 2:

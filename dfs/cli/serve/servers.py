@@ -11,7 +11,7 @@ from dfs.cli.cluster.processes import REMOVED
 from dfs.cli.cluster.supervisor import Ending, Supervisor
 from dfs.cli.serve import network
 from dfs.cli.serve.disk import Disk
-from dfs.cli.serve.host import STOP_TIMEOUT
+from dfs.cli.serve.host import MIRROR, STOP_TIMEOUT
 from dfs.cli.serve.launcher import Launcher, Start
 from dfs.cli.serve.machine import Machine
 from dfs.cli.serve.record import CHUNKS, METADATA, DiskRecord
@@ -113,6 +113,7 @@ class Running:
 class Servers:
     """:ivar has_gateway: the gateway is held back until the steward has seen the cluster.
     :ivar has_members: the members are held back while one of them is made the survivor.
+    :ivar mirrors: the words of `dfs mirror run` for each.  They start with the gateway.
     """
 
     def __init__(
@@ -125,6 +126,7 @@ class Servers:
         tell: Callable[[str], None],
     ) -> None:
         self.doors = doors
+        self.mirrors: dict[str, list[str]] = {}
         self.has_gateway = False
         self.has_members = True
         self._machine, self._launcher, self._key_file, self._reactor = machine, launcher, key_file, runtime.reactor
@@ -169,8 +171,8 @@ class Servers:
         self._supervisor.keep(each for each in self._running.values() if each.kill_at is None)
 
     async def stop(self) -> None:
-        """Stop the gateway, then the chunk servers, then the members."""
-        for plugin in ("dfs-s3", "dfs-chunk", "dfs-meta"):
+        """Stop the mirrors and the gateway, then the chunk servers, then the members."""
+        for plugin in (MIRROR, "dfs-s3", "dfs-chunk", "dfs-meta"):
             end = self._reactor.seconds() + STOP_TIMEOUT + KILL_TIMEOUT
             while self.runs(plugin) and self._reactor.seconds() < end:
                 for running in self._running.values():
@@ -188,6 +190,9 @@ class Servers:
                     yield self._member(disk, record)
         if self.has_gateway:
             yield self._gateway()
+            for name, words in self.mirrors.items():
+                arguments = (self._key_file.path, ",".join(machine.addresses), *words)
+                yield Wanted(f"mirror {name}", MIRROR, arguments, (frozenset(machine.addresses), self._other_starts))
 
     def _common(self, name: str, folder: str, port: int) -> tuple[str, ...]:
         machine = self._machine

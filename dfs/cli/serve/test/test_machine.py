@@ -254,6 +254,11 @@ class CommandTests(SynchronousTestCase):
         command = f'{sys.executable} -P -m dfs.cli.entry serve --existing --gateway=8000 /mnt/a "/mnt/50%% $$x"'
         self.assertIn(f"Environment=DFS_TRASH=30d\nExecStart={command}\n", self.unit())
 
+    def test_unit_with_mirror(self):
+        """The unit keeps a mirror as one word."""
+        options = parse(["serve", "--install", "--mirror", "m 's3://b/a b'", "/mnt/a"])
+        self.assertIn("""--existing "--mirror=m 's3://b/a b'" /mnt/a""", install.unit_text(options, {}, "dfs"))
+
     def test_systemd_takes_it(self):
         """systemd finds no fault in the unit."""
         if shutil.which("systemd-analyze") is None:
