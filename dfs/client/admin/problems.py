@@ -24,7 +24,7 @@ def problems(status: dict[str, Any]) -> list[str]:
     found += [
         f"chunk server {server['name']} at {server['address']} is dead"
         for server in status["chunk_servers"]
-        if server["state"] == "dead" and not any(_names(alarm, server["name"]) for alarm in status["alarms"])
+        if server["state"] == "dead" and not any(is_named(alarm, server["name"]) for alarm in status["alarms"])
     ]
     if lost := status["debt"].get("no_copy"):
         found.append(f"{lost} of the chunks cannot be read; `dfs fsck` names their files")
@@ -33,7 +33,8 @@ def problems(status: dict[str, Any]) -> list[str]:
     return found
 
 
-def _names(sentence: str, server: str) -> bool:
+def is_named(sentence: str, server: str) -> bool:
+    """Whether an alarm is about this server."""
     return re.search(rf"(?<![\w-]){re.escape(server)}(?![\w-])", sentence) is not None
 
 

@@ -1,9 +1,7 @@
 """The web console, and the gateway's figures (doc/console.md).
 
 routes     which address leads where; errors become sentences
-health     what the first page shows, also while the cluster is away; what a loss would cost
-verdict    pure: a status in words, and what to do
-picture    pure: a status as three lines and machines
+cluster/   the pages about the cluster: Safety, Growth and Notifications
 files      folders, uploads, downloads, shared links
 details    one file: metadata, copies or shards, lock, versions
 archive    folders and selections as a streamed ZIP

@@ -11,8 +11,8 @@ from dfs.client.api import Client
 from dfs.client.history import KeptVersion
 from dfs.gateway.console import past
 from dfs.gateway.console.call import Call, Document
+from dfs.gateway.console.cluster.words import servers_listed
 from dfs.gateway.console.files import media_type
-from dfs.gateway.console.verdict import listed
 from dfs.gateway.s3 import metadata
 from dfs.protocol.messages import FileInfo
 from dfs.protocol.redundancy import Scheme
@@ -55,7 +55,7 @@ def _stored_document(scheme: Scheme, stored: Stored) -> Document:
         "live": stored.live,
         "spare": scheme.tolerance(stored.live),
         "chunks": stored.chunks,
-        "where": listed(stored.nodes) if stored.nodes else "",
+        "where": servers_listed(stored.nodes) if stored.nodes else "",
     }
 
 

@@ -1,6 +1,7 @@
 """Counts the gateway's requests, and reports them to the leader.
 
 So any `dfs metrics` or `dfs top` has the figures of all gateways, and `dfs console` finds one, with nothing configured.
+Once an hour it also records the used space, for the Growth page.
 """
 
 from __future__ import annotations
@@ -15,15 +16,20 @@ from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.task import LoopingCall
 from twisted.logger import Logger
 
+from dfs.client.admin.monitor import Monitor
 from dfs.client.errors import DFSError
 from dfs.gateway.console.call import within
+from dfs.gateway.console.cluster.layout import Layout
+from dfs.gateway.console.cluster.room import used_space
 from dfs.gateway.http import Exchange
 from dfs.gateway.services import Services
 from dfs.protocol.counters import Durations, RequestCounters
-from dfs.protocol.messages import ReportGateway
+from dfs.protocol.messages import ReportGateway, SpaceSample
 from dfs.runtime.address import Address
 
 INTERVAL = 1.0
+SPACE_INTERVAL = 60.0  # seconds between two looks whether this hour has its sample
+SPACE_WAIT = 5.0  # seconds; the reports wait meanwhile, and must not seem to have stopped
 FAREWELL = 1.0  # seconds that a stop waits for the leader
 _log = Logger()
 
@@ -36,6 +42,7 @@ class Reporter:
         self._received = self._sent = 0
         self.name = self._url = self._local_url = ""
         self._reporting: Deferred[None] | None = None
+        self._sampled_hour, self._next_sample = 0, services.runtime.reactor.seconds() + SPACE_INTERVAL
         self._loop = LoopingCall(self._tick)
         self._loop.clock = services.runtime.reactor
         services.observers.append(self._count)
@@ -86,3 +93,18 @@ class Reporter:
                 first_byte=self._first_byte.histogram("GetObject"),
             )
             await monitor.report(ReportGateway(self.name, self._url, metrics, stopping, self._local_url))
+            if not stopping:
+                await within(self._services, SPACE_WAIT, self._record_space(monitor))
+
+    async def _record_space(self, monitor: Monitor) -> None:
+        """Raises DFSError, as it does until all metadata servers are upgraded."""
+        runtime = self._services.runtime
+        hour = int(runtime.wall_time() // 3600)
+        if hour == self._sampled_hour or runtime.reactor.seconds() < self._next_sample:
+            return
+        self._next_sample = runtime.reactor.seconds() + SPACE_INTERVAL
+        status = await monitor.status()
+        layout = Layout(status)
+        if "healing" in status and not status["healing"]["counting"] and not layout.in_state("suspect"):
+            await monitor.record_space(SpaceSample(hour, used_space(layout, status["debt"]["bytes"])))
+            self._sampled_hour = hour

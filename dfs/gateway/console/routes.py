@@ -13,8 +13,9 @@ from typing import Any
 from dfs.client.admin.monitor import Snapshot
 from dfs.client.admin.prometheus import CONTENT_TYPE, exposition
 from dfs.client.errors import DFSError, FileExists, HistoryGone, Unavailable
-from dfs.gateway.console import access, archive, details, files, health, past, settings, trash
+from dfs.gateway.console import access, archive, details, files, past, settings, trash
 from dfs.gateway.console.call import Call, Document, argument, endpoint, read_json, sentence_of, within
+from dfs.gateway.console.cluster import growth, health, notifications
 from dfs.gateway.console.sessions import Sessions, Signer, header_token
 from dfs.gateway.console.tokens import Token
 from dfs.gateway.http import HttpError, Request, Response
@@ -38,6 +39,13 @@ HEADERS = {
 CALLS: dict[str, Callable[[Call], Coroutine[Any, Any, Document | Response | None]]] = {
     "POST whatif": health.what_if,
     "POST node": health.change_node,
+    "GET growth": growth.overview,
+    "POST add-disk": growth.add_disk,
+    "POST add-machine": growth.add_machine,
+    "GET notifications": notifications.targets,
+    "POST add-notification": notifications.add,
+    "POST remove-notification": notifications.remove,
+    "POST test-notifications": notifications.send_test,
     "GET files": files.list_folder,
     "GET details": details.details,
     "GET versions": details.versions,

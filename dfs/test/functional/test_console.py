@@ -55,7 +55,7 @@ class ConsoleTests(RealClusterCase):
             self.ask(route, {}, status=401)
             if not route.startswith("GET"):
                 self.ask(route, {"Cookie": self.admin["Cookie"]}, status=403)
-                for body in (b"\xff", b"[]", {"name": 1}):
+                for body in (b"\xff",) if route == "POST test-notifications" else (b"\xff", b"[]", {"name": 1}):
                     self.ask(route, self.admin, body, 400)
         self.ask("PUT file?name=outside", self.admin, b"other", 409)
         self.ask("POST check-upload", self.admin, {"name": "outside", "size": 1, "replace": False}, 409)
@@ -72,6 +72,10 @@ class ConsoleTests(RealClusterCase):
             ("GET access", None),
             ("POST key", {"name": "admin"}),
             ("POST whatif", {"names": ["chunk-1"]}),
+            ("GET notifications", None),
+            ("POST add-notification", {"url": self.url}),
+            ("POST remove-notification", {"target": self.url, "is_command": False}),
+            ("POST test-notifications", {}),
             ("POST node", {"name": "chunk-1", "change": "drain", "dry_run": False}),
         ):
             self.ask(route, self.anna, body, 403)

@@ -4,7 +4,10 @@ import { accessPage } from "./access.js";
 import { get, post, session } from "./api.js";
 import { deletedPage } from "./deleted.js";
 import { filesPage } from "./files.js";
-import { safetyPage, watchHealth } from "./safety.js";
+import { growthPage } from "./growth.js";
+import { watchHealth } from "./health.js";
+import { notificationsPage } from "./notifications.js";
+import { safetyPage } from "./safety.js";
 import { settingsPage } from "./settings.js";
 import { $, blank, button, copyable, field, fill, form, glyph, h, toast } from "./ui.js";
 
@@ -13,8 +16,11 @@ const PAGES = new Map([
   ["files", ["Files", filesPage]],
   ["settings", ["Settings", settingsPage, "files"]],  // it has no link of its own, and lies within Files
   ["deleted", ["Deleted", deletedPage]],
+  ["growth", ["Growth", growthPage]],
   ["access", ["Access", accessPage]],
+  ["notifications", ["Notifications", notificationsPage]],
 ]);
+const FOR_ADMINS = ["access", "notifications"];
 let leaving = new AbortController();
 
 /** A page gets its element, a signal for when it is left, and the path and query of the address. */
@@ -27,14 +33,15 @@ async function route() {
   leaving.abort();
   leaving = new AbortController();
   document.title = `${title} · dfs`;
-  fill($("pages"), [...PAGES].map(([key, [text, , within]]) => !within && (key !== "access" || session.admin) &&
+  const mayOpen = (key) => session.admin || !FOR_ADMINS.includes(key);
+  fill($("pages"), [...PAGES].map(([key, [text, , within]]) => !within && mayOpen(key) &&
     h("a", { href: `#/${key}`, "aria-current": key === current && "page" }, text)));
   fill($("main"), fill(root, h("h1", {}, "Asking the cluster…")));
   try {
     await page(root, leaving.signal, decodeURIComponent(rest.join("/")), new URLSearchParams(query));
   } catch (error) {
     const away = error.status === 503 && h("a", { href: "#/" }, "See what to do");
-    fill(root, blank("This page cannot be shown.", error.message, " ", away));
+    fill(root, h("h1.unseen", {}, title), blank("This page cannot be shown.", error.message, " ", away));
   }
 }
 

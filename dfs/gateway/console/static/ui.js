@@ -15,6 +15,12 @@ export function h(selector, attributes = {}, ...children) {
   return fill(node, children);
 }
 
+export function svg(tag, attributes) {
+  const node = document.createElementNS("http://www.w3.org/2000/svg", tag);
+  for (const [key, value] of Object.entries(attributes)) node.setAttribute(key, value);
+  return node;
+}
+
 export function fill(node, ...children) {
   node.replaceChildren(...children.flat(Infinity).filter(Boolean));
   return node;
@@ -98,6 +104,9 @@ export const meter = (share, kind = "") =>
   h(`div.meter.${kind}`, {}, h("i", { style: { width: `${Math.min(100, 100 * share)}%` } }));
 export const blank = (title, ...more) => h("div.stack.narrow", {}, h("h2", {}, title), h("p.soft", {}, more));
 
+/** A sentence in which commands stand between backticks. */
+export const prose = (text) => text.split(/`([^`]+)`/).map((part, index) => (index % 2 ? h("code", {}, part) : part));
+
 /** Three short lines, of which `whole` are there. */
 export const glyph = (whole, gap) => h("span.glyph", {}, [0, 1, 2].map((row) => h(row < whole ? "i" : `i.${gap}`)));
 
@@ -126,6 +135,7 @@ export function form(content, verb, submit, ...otherButtons) {
   async function onsubmit(event) {
     event.preventDefault();
     send.disabled = true;
+    error.textContent = "";
     try {
       await submit(Object.fromEntries(new FormData(event.target)));
     } catch (failure) {

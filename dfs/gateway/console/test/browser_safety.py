@@ -1,26 +1,153 @@
-"""The first page, in Chromium."""
+"""The Safety page, in Chromium."""
 
 import re
+import subprocess
 import time
+from pathlib import Path
 
 from playwright.sync_api import expect
 
-from dfs.gateway.console.test.chromium import BrowserCase
+from dfs.gateway.console.test.chromium import MARKUP, BrowserCase
+
+ODD = "<u>d&amp; 'x'"
 
 
 class SafetyTests(BrowserCase):
+    def disk(self, name):
+        return self.page.locator(f'.disk[data-name="{name}"]')
+
+    def shows_lines(self, *captions):
+        expect(self.page.locator(".lines small")).to_have_text(list(captions))
+
+    def store(self, folder, files, size, *flags):
+        Path(self.folder, folder).mkdir()
+        for number in range(files):
+            self.local(f"{folder}/{number}", size)
+        self.dfs("put", "-r", folder, *flags)
+
+    def test_one_disk(self):
+        """One disk is drawn as one line and is not called safe. A mirror shows its lag to those who may list it."""
+        self.open_served(ODD)
+        self.sees("h1", "Nothing is stored yet.")
+        self.look("one-disk-empty")
+        self.store("photos", 3, 100_000)
+        self.sees("h1", "All files are on one disk.")
+        self.shows_lines("can be read")
+        self.sees(".legend", "3 with 1 copy")
+        self.sees(".disk", self.dir)
+        self.sees(".advice >> nth=0", "Add a second disk")
+        self.disk("m1-1").click()
+        self.sees(".supposed", f"Without {self.dir}, 3 files would be lost.")
+        self.sees(".supposed", "All metadata servers would be lost")
+        self.press("Back to now")
+
+        self.upload(self.local("note", 10), f"{ODD}/{MARKUP}")
+        self.dfs("mirror", "add", "attic", "photos")
+        self.sees(".mirrors", "attic is in its first round")
+        self.dfs("mirror", "add", "secret", ODD, "--alarm-after", "1s")
+        self.sees(".mirrors", re.compile(r"secret is [\d.]+ s behind"))
+        self.sees(".mirrors", ODD)
+        self.sees(".alarms", "The mirror secret has not finished")
+        self.look("one-disk")
+        self.sign_in_as("anna", "photos/:all")
+        self.sees(".mirrors", "attic")
+        self.sees(".alarms", "needs an admin")
+        self.assertNotIn("secret", self.page.evaluate("fetch('api/health').then((answer) => answer.text())"))
+        self.assertEqual(self.page.locator("main button").count(), 0)
+        self.look("one-disk-user")
+
+    def test_disks_of_one_machine(self):
+        """Coded, copied and single files are counted as fsck does. A disk that dies is marked until it is replaced."""
+        paths = self.drives("disk1", "disk2", ODD, "disk4")
+        self.open_served("disk1", "disk2", ODD, "disk4", DFS_TRASH="0")
+        self.sees(".verdict", "New files get the erasure code 2+2.")
+        self.sees(".verdict", re.compile(r"room for about 1\.[5-9] GiB"))
+        self.dfs("redundancy", "documents", "3")
+        self.store("films", 12, 5 << 20, "--chunk-size", "4MiB")
+        self.store("documents", 10, 100_000)
+        self.sees(".legend", "24 coded 2+2")
+        self.sees("h1", "Every file survives the loss of two disks.")
+        self.shows_lines("can be read", "survives one lost disk", "survives two lost disks")
+        for number, path in enumerate(paths, 1):
+            expect(self.disk(f"m1-{number}")).to_contain_text(path)
+            expect(self.disk(f"m1-{number}")).to_contain_text(re.compile(r"MiB of \d\d\d\.\d\sMiB"))
+        self.look("disks")
+
+        self.store("scratch", 8, 1000, "--replication", "1")
+        self.sees("h1", "8 files would not survive a lost disk.")
+        expect(self.page.locator(".legend > :has(b)")).to_have_text(
+            ["24 coded 2+2", "10 with 3 copies", "8 with 1 copy"]
+        )
+        self.look("mixed")
+        self.dfs("rm", "-r", "scratch")
+        self.sees("h1", "Every file survives the loss of two disks.")
+        self.assertEqual(self.document("fsck")["summary"]["chunks"], 34)
+        self.lose_and_replace(paths[2])
+
+    def lose_and_replace(self, path):
+        subprocess.run(["umount", "--lazy", path], check=True)
+        self.sees("h1", "Some files lack a shard or copy; healing needs another disk.")
+        self.sees(".verdict", "All files can be read.")
+        self.sees(".legend", "24 with 3 of 4 shards")
+        expect(self.page.locator(".disk.lost")).to_have_attribute("data-name", "m1-3")
+        self.sees(".advice >> nth=0", f"Check or replace {path}.")
+        expect(self.page.locator("main")).not_to_contain_text(re.compile("systemctl|cluster up|start m1"))
+        self.look("dead-disk")
+        self.drives(ODD)
+        self.sees("h1", "Every file survives the loss of two disks.")
+        expect(self.page.locator(".disk")).to_have_count(4)
+
+    def test_alarm(self):
+        """An alarm stands under the headline and marks its disk, and no other."""
+        _, path, _ = self.drives("a", ODD, "c")
+        self.open_served("a", ODD, "c")
+        self.store("documents", 3, 1000)
+        subprocess.run(["chattr", "+i", f"{path}/chunks", f"{path}/chunks/probe"], check=True)
+        self.sees(".alarms", f"Alarm on {path}")
+        expect(self.page.locator(".disk.alarmed")).to_have_attribute("data-name", "m1-2")
+        self.look("alarm")
+
+    def test_machines(self):
+        """Each machine has its caption under its disks, and can be supposed lost. One that is off is named."""
+        self.drives("a1", "a2", "b1", "b2", "c1", "c2")
+        self.open_served("a1", "a2")
+        self.serve(2, self.disks("b1", "b2"), "--join", self.dfs("invite").strip())
+        third = self.serve(3, self.disks("c1", "c2"), "--join", self.dfs("invite").strip())
+        self.dir = self.disks("a1")[0]
+        self.until(lambda: self.seats() == ["m1-1", "m2-1", "m3-1"], "a member on each machine")
+        self.store("photos", 20, 1 << 20)
+        self.sees("h1", "Every file survives the loss of two disks, or of a machine.")
+        self.look("machines")
+        self.page.locator(".caption", has_text="m2").click()
+        self.sees(".supposed", "Without m2, no file would be lost.")
+        self.sees(".legend", "20 with 2 of 3 copies")
+        self.page.locator(".caption", has_text="m1").click()
+        self.sees(".supposed", "20 files would not survive a further loss.")
+        self.sees(".supposed", "The cluster would stop")
+        self.look("machines-what-if")
+        self.press("Back to now")
+
+        self.power_off(third)
+        self.sees(".verdict", "m3 is dead.")
+        self.sees(".advice >> nth=0", "Check that m3 can be reached, and that dfs serve runs there.")
+        caption = self.page.locator(".caption", has_text="does not answer")
+        expect(caption).to_contain_text("m3")
+        self.assertEqual(caption.bounding_box()["x"], self.disk("m3-1").bounding_box()["x"])
+        self.assertEqual(self.page.locator(".disk.lost").count(), 2)
+        self.look("dead-machine")
+
     def test_healing(self):
         """With a chunk server killed the page says what heals and when it will be done, and is right."""
         self.open_cluster(5, DFS_MOVE_RATE="2MiB", DFS_DEAD_AFTER="10")
         self.upload(self.local("film", 100 << 20), "films/one", "--chunk-size", "512KiB")
-        self.sees("h1", "Every file has all its copies.")
-        self.sees(".legend", "200 chunks")
+        self.sees("h1", "All files are on one disk.")
+        self.sees(".legend", "200 with 3 copies")
         self.look("safe")
         chunks = self.document("stat", "films/one")["chunks"]
         held = sum(replica["node"] == "chunk-4" for chunk in chunks for replica in chunk["replicas"])
         self.page.click("[name=chunk-4]")
         self.sees("main", "Without chunk-4, no file would be lost")
-        self.sees(".legend", f"{held} with too few")
+        self.sees(".legend", f"{held} with 2 of 3 copies")
         self.look("what-if")
         self.press("Away for an hour")
         self.sees("dialog", "may be away")
@@ -42,7 +169,7 @@ class SafetyTests(BrowserCase):
                 self.look("healing")
             expect(self.page.locator("h1")).not_to_contain_text(re.compile(f"^{found[1]} "))
         healed = time.monotonic()
-        self.sees("h1", "Every file has all its copies.")
+        self.sees("h1", "All files are on one disk.")
         self.assertEqual(set(self.live_copies("films/one")), {3})
         self.assertGreater(len(promised), 5)
         for at, seconds in promised:  # DFS_MOVE_RATE sets the pace, not the machine; the page rounds up to 5 s
@@ -52,6 +179,7 @@ class SafetyTests(BrowserCase):
         self.page.reload()
         self.sees("h1", "The cluster does not answer.")
         self.sees("main", "As it was on")
+        self.sees(".advice >> nth=0", "dfs cluster up")
         self.look("away")
         self.heal()
-        self.sees("h1", "Every file has all its copies.")
+        self.sees("h1", "All files are on one disk.")

@@ -1,0 +1,45 @@
+"""What happened to the disks lately, in a few short sentences.  Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+
+from dfs.client.admin.status import in_order
+from dfs.gateway.console.cluster.layout import MAX_NAMED, Layout
+from dfs.gateway.console.cluster.words import listed
+from dfs.protocol.messages import Event, EventKind
+from dfs.runtime.units import format_size
+
+MAX_EVENTS = 6
+EVENTS = {
+    EventKind.JOINED: "{disks} joined",
+    EventKind.DEAD: "{disks} died",
+    EventKind.RETURNED: "{disks} came back",
+    EventKind.DRAINING: "{disks} began to drain",
+    EventKind.UNDRAINED: "{disks} stopped draining",
+    EventKind.DRAINED: "{disks} finished draining",
+    EventKind.MAINTENANCE: "{disks} began maintenance",
+    EventKind.MAINTENANCE_ENDED: "{disks} ended maintenance",
+    EventKind.REMOVED: "{disks} left the cluster",
+    EventKind.COPIED: "Copied {size}",
+    EventKind.REPLICA_LOST: "{disks} lost a copy",
+}
+
+
+def lately(events: Sequence[Event], layout: Layout) -> list[tuple[int, str]]:
+    """Cluster time and sentence, the newest first.  Events of one kind that follow within a minute are one."""
+    runs: list[list[Event]] = []
+    for event in events:
+        if runs and runs[-1][-1].kind is event.kind and event.at_ms - runs[-1][-1].at_ms < 60_000:
+            runs[-1].append(event)
+        elif event.kind in EVENTS:
+            runs.append([event])
+    return [(run[-1].at_ms, _sentence(run, layout)) for run in reversed(runs[-MAX_EVENTS:])]
+
+
+def _sentence(run: Sequence[Event], layout: Layout) -> str:
+    nodes = {event.node for event in run}
+    known = [disk for disk in layout.disks if disk.name in nodes]
+    names = layout.names(known) + sorted(nodes - {disk.name for disk in known}, key=in_order)
+    disks = listed(names) if len(names) <= MAX_NAMED else f"{len(nodes)} {layout.noun}s"
+    return EVENTS[run[0].kind].format(disks=disks, size=format_size(sum(event.bytes for event in run)))

@@ -1,0 +1,51 @@
+// Who is told when a problem begins and ends. For admins; `dfs notify` does the same.
+
+import { get, post } from "./api.js";
+import { button, copyable, count, dialog, field, fill, form, h, named } from "./ui.js";
+
+export async function notificationsPage(root) {
+  const show = (answer, wasTested = false) => fill(root, page(answer, wasTested, actions));
+  const reload = async () => show(await get("notifications"));
+  const actions = {
+    add: (values) => post("add-notification", values).then(reload),
+    remove: (target) => post("remove-notification", target).then(reload),
+    test: async () => show(await post("test-notifications"), true),
+  };
+  await reload();
+}
+
+function page({ targets }, wasTested, actions) {
+  return h("div.growth", {},
+    h("div.verdict", {},
+      h("h1", {}, headline(targets)),
+      h("p", {}, "A notice is sent when a problem such as a dead disk begins, and when it ends.")),
+    h("div.pair", {}, targets.length > 0 && targetList(targets, wasTested, actions), addForm(actions.add)));
+}
+
+function headline(targets) {
+  const failing = targets.filter((each) => each.failure).length, all = count(targets.length, "target");
+  if (failing) return `${failing} of ${all} could not be notified.`;
+  return targets.length ? `Problems are reported to ${all}.` : "Nobody is told of problems.";
+}
+
+function targetList(targets, wasTested, { remove, test }) {
+  const list = h("ul.advice.targets", { "aria-live": "polite" }, targets.map((each) => row(each, wasTested, remove)));
+  return h("section.stack", {}, h("h2", {}, "Targets"), form(list, "Send a test", test));
+}
+
+function row({ target, is_command, failure }, wasTested, remove) {
+  const confirm = () => dialog("Stop notifying this target?", h("p", {}, named(target)), "Remove",
+    () => remove({ target, is_command }));
+  const outcome = failure ? h("p.error", {}, `The last attempt failed: ${failure}`)
+    : h("p.soft", {}, is_command ? "A command" : "A webhook", wasTested && ". The test was delivered.");
+  return h("li", {}, h("div.row", {}, h("code.grow", {}, named(target)), button("Remove", confirm, "bare")), outcome);
+}
+
+function addForm(add) {
+  const address = field("URL of the webhook", { name: "url", required: true, placeholder: "https://ntfy.sh/my-topic" });
+  return h("section.stack", {},
+    h("h2", {}, "Add a webhook"),
+    form([h("p.soft", {}, "It gets JSON by POST, in a form that ntfy, Slack and Mattermost take."), address], "Add", add),
+    h("p.soft", {}, "To send mail or run another command, type this on a server:"),
+    copyable("dfs notify add --command 'mail -s \"$DFS_NOTICE_TITLE\" me@example.org'"));
+}
