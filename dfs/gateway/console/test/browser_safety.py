@@ -59,7 +59,9 @@ class SafetyTests(BrowserCase):
     def test_disks_of_one_machine(self):
         """Coded, copied and single files are counted as fsck does. A disk that dies is marked until it is replaced."""
         paths = self.drives("disk1", "disk2", ODD, "disk4")
-        self.open_served("disk1", "disk2", ODD, "disk4", DFS_TRASH="0")
+        self.dir = paths[0]  # without --any-folder, which would take an empty mount point for a new disk
+        self.serving(self.start(["--address", self.address(1), "--name", "m1", *paths], DFS_TRASH="0"))
+        self.open_console(f"http://{self.address(1)}:9000")
         self.sees(".verdict", "New files get the erasure code 2+2.")
         self.sees(".verdict", re.compile(r"room for about 1\.[5-9] GiB"))
         self.dfs("redundancy", "documents", "3")
