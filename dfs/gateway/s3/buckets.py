@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import suppress
 
+from dfs.client.api import Client
 from dfs.client.names import BUCKET_NAMES, is_bucket_name
 from dfs.gateway.http import Response
 from dfs.gateway.s3 import locks
@@ -15,12 +16,27 @@ from dfs.gateway.s3.metadata import S3, with_tags
 from dfs.gateway.s3.public import canned_acl
 from dfs.gateway.s3.signature import REGION
 from dfs.gateway.s3.tags import MAX_BUCKET_TAGS
-from dfs.protocol.errors import Forbidden, UploadGone
+from dfs.protocol.errors import Forbidden, UnknownRequest, UploadGone
 from dfs.protocol.messages import Right
+from dfs.protocol.messages.history import VersionPage
 from dfs.protocol.values import Properties
 
 LOCATION = f"{S3}location"
 MAX_BUCKETS = 10_000  # of one page
+
+
+async def _top_folders(client: Client, prefix: str) -> AsyncIterator[str]:
+    """Also those in which every name is deleted and only versions are left."""
+    page = VersionPage((), (), True, "", None)
+    try:
+        while page.more:
+            page = await client.versions.page(prefix, delimiter="/", after=page.after, after_id=page.after_id)
+            for folder in page.folders:
+                yield folder
+    except UnknownRequest:  # older servers have no versions
+        async for entry in client.level(prefix):
+            if entry.name.endswith("/") and entry.name > page.after:
+                yield entry.name
 
 
 async def list_buckets(call: Call) -> Response:
@@ -29,9 +45,9 @@ async def list_buckets(call: Call) -> Response:
     prefix, after = call.query.get("prefix"), call.query.get("continuation-token", "")
     visible, token = await call.visible(), None
     found: list[dict[str, str]] = []
-    async for entry in (await call.services.client()).level(prefix or ""):
-        name = entry.name.removesuffix("/")
-        if name != entry.name and entry.name > after and is_bucket_name(name) and visible(entry.name):
+    async for folder in _top_folders(await call.services.client(), prefix or ""):
+        name = folder.removesuffix("/")
+        if folder > after and is_bucket_name(name) and visible(folder):
             if len(found) == limit:
                 token = f"{found[-1]['Name']}/"
                 break

@@ -48,6 +48,23 @@ class VersionTests(VersionsCase):
         listed = [each["VersionId"] for each in self.s3.list_object_versions(**BOX)["Versions"]]
         self.assertEqual((listed, self.get("k", VersionId="null")), (["null", two, one], b"new null"))
 
+    def test_bucket_of_versions_only(self):
+        """A bucket is listed while it has versions, even after `dfs rm -r` has deleted all its names."""
+        self.versioning("Enabled")
+        self.put(b"kept")
+        for name in "box/k", "box/":
+            self.cluster.run(self.fs.delete(name))
+        self.assertEqual([each["Name"] for each in self.s3.list_buckets(Prefix="bo")["Buckets"]], ["box"])
+
+    def test_etag_of_a_version_stays(self):
+        """A version that was stored without an MD5 keeps its ETag when its file is renamed."""
+        self.versioning("Enabled")
+        for content in b"no MD5", b"":
+            self.cluster.run(self.fs.upload(content, "box/k"))
+            before = self.s3.head_object(**KEY)
+            self.cluster.run(self.fs.rename("box/k", f"box/moved-{len(content)}"))
+            self.assertEqual(self.s3.head_object(**KEY, VersionId=before["VersionId"])["ETag"], before["ETag"])
+
     def test_pages(self):
         """Pages of one entry give each version, marker and folder once, in order."""
         self.versioning("Enabled")
