@@ -155,11 +155,13 @@ class History:
         try:
             time = parse_time(when, now) if isinstance(when, str) else with_zone(when)
         except BadTime as error:
-            if error.hint != FORMS or not isinstance(when, str) or not 0 < len(when.encode(errors="replace")) < 256:
+            if not isinstance(when, str) or not 0 < len(when.encode(errors="replace")) < 256:
                 raise
             try:
                 return await self._context.ask(m.GetMoment(folder, None, when), Moment)
             except FileNotFound:
+                if error.hint != FORMS:
+                    raise error from None  # it is a time, but an ambiguous one
                 raise BadTime(f"{when!r} is neither a time nor a snapshot of {folder or '/'}", FORMS) from None
         wall_ms = max(0, round(time.timestamp() * 1000))
         if time > now:

@@ -7,7 +7,7 @@ from datetime import UTC, datetime, timedelta
 
 from dfs.client.errors import BadTime
 
-FORMS = "write it as in 10m, 2d, yesterday, 2026-03-01, 2026-03-01T12:00 or 2026-03-01T12:00Z"
+FORMS = "write it as in 10m, 2d, 14:00, yesterday, 2026-03-01, 2026-03-01T12:00 or 2026-03-01T12:00Z"
 _UNITS = {
     name: seconds
     for names, seconds in (
@@ -16,19 +16,26 @@ _UNITS = {
         ("h hour hours", 3600),
         ("d day days", 86_400),
         ("w week weeks", 604_800),
+        ("y year years", 31_557_600),
     )
     for name in names.split()
 }
 _AMOUNT = r"([0-9]+(?:\.[0-9]+)?) ?([a-zA-Z]+) ?"
+_TIME_OF_DAY = re.compile(r"(?:(today|yesterday) )?([0-9]{1,2}):([0-9]{2})(?::([0-9]{2}))?", re.IGNORECASE | re.ASCII)
 
 
 def parse_time(text: str, now: datetime) -> datetime:
     """The time that the text names, with its zone.  One without a zone is local time.
 
     A duration, as in ``1h30m``, means that long before ``now``, and ``yesterday`` is the same as ``1d``.  A date means
-    the beginning of that day.  Raises BadTime, also for a local time that a change of the clocks skips or repeats."""
-    words = {"now": "0s", "yesterday": "1d"}.get(text.strip().lower(), text.strip()).removesuffix(" ago")
+    the beginning of that day, and so does ``today``.  A time of day, as in ``14:00`` or ``yesterday 14:00``, is local.
+    Raises BadTime, also for a local time that a change of the clocks skips or repeats."""
+    words = {"now": "0s", "today": "0:00", "yesterday": "1d"}.get(text.strip().lower(), text.strip())
+    words = re.sub(r"(?i) ago$", "", re.sub(r"(?i)(?<=:[0-9]{2}) ?UTC$", "Z", words))
     try:
+        if found := _TIME_OF_DAY.fullmatch(words):
+            day = now.astimezone().date() - timedelta(days=(found[1] or "").lower() == "yesterday")
+            return with_zone(datetime.fromisoformat(f"{day}T{found[2]:0>2}:{found[3]}:{found[4] or '00'}"))
         if re.fullmatch(f"(?:{_AMOUNT})+", words):
             if re.search(r"[0-9] ?M(?![a-zA-Z])", words):
                 raise BadTime(f"{text!r} may mean minutes or months", "write m for minutes, and days for months")

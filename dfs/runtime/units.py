@@ -28,6 +28,9 @@ DURATIONS: dict[str, Fraction] = {
     "w": Fraction(7 * 86400),
 }
 
+AGES = {unit: seconds for unit, seconds in DURATIONS.items() if unit not in ("", "m")} | {"y": Fraction(31_557_600)}
+"""Seconds in a unit of an age.  ``m`` might mean months, and a year has 365.25 days."""
+
 _NUMBER = re.compile(r"([0-9]{1,18}(?:\.[0-9]{1,9})?)\s*([A-Za-z]*)", re.ASCII)
 
 
@@ -53,9 +56,10 @@ def parse_duration(text: str) -> float:
 def parse_age(text: str) -> float:
     """Seconds of a duration that decides how long files live.  It needs a clear unit, so that a bare 30 is not taken
     for seconds where days were meant.  Raises SettingError."""
-    if not text[-1:].isalpha() or text.endswith(("m", "M")):
+    found = _NUMBER.fullmatch(text.strip())
+    if found is None or found[2].lower() not in AGES:
         raise SettingError(f"write {text!r} with a clear unit, as in 30d, 12h or 90min")
-    if (seconds := parse_duration(text)) <= 0:
+    if (seconds := float(Fraction(found[1]) * AGES[found[2].lower()])) <= 0:
         raise SettingError(f"{text!r} must be longer than 0 seconds")
     return seconds
 

@@ -12,11 +12,11 @@ from itertools import takewhile
 
 from dfs.cli.command import Parser
 from dfs.cli.errors import UsageError
-from dfs.cli.files.find import is_file
+from dfs.cli.files.find import is_file, is_folder
 from dfs.cli.files.tally import DELETED, Tally
 from dfs.cli.output import print_error, printable
 from dfs.client.api import Client
-from dfs.client.errors import DFSError, PermissionDenied
+from dfs.client.errors import BadTime, DFSError, PermissionDenied
 from dfs.client.folders import fixed_part, is_pattern, under
 from dfs.client.times import show_time
 from dfs.protocol.messages.folders import top_folder
@@ -36,18 +36,32 @@ def at_flags(parser: Parser) -> None:
     partial_flag(parser)
 
 
-async def scope_of(client: Client, word: str) -> str:
-    """What a typed name stands for: a folder with its ``/``, "" for all, or a file, which may have been deleted."""
-    if is_pattern(word) and not await is_file(client, word):
-        return fixed_part(word)
-    if not word.strip("/") or word.endswith("/"):
-        return word if word.strip("/") else ""
+async def scope_of(client: Client, word: str, when: str) -> str:
+    """What a typed name stands for at a time: a folder with its ``/``, "" for all, or a file, which may have been
+    deleted.  A word that names nothing, and looks like a pattern, stands for the folder that holds its matches."""
+    if not word.strip("/"):
+        return ""
+    is_named = not word.endswith("/") and await _is_or_was_file(client, word)
+    if (is_named or is_pattern(word)) and await _was_only_folder(client, word, when):
+        return under(word)
+    if is_named:
+        return word
+    return fixed_part(word) if is_pattern(word) and not await is_folder(client, word) else under(word)
+
+
+async def _is_or_was_file(client: Client, name: str) -> bool:
     with suppress(PermissionDenied):
-        if await is_file(client, word):
-            return word
-        async for _ in client.history.former(word):
-            return word
-    return under(word)
+        return await is_file(client, name) or await anext(client.history.former(name), None) is not None
+    return False
+
+
+async def _was_only_folder(client: Client, word: str, when: str) -> bool:
+    """Whether a folder had this name at that time, and no file did."""
+    try:
+        past = client.at(await client.history.moment(under(word), when, partial=True))
+    except (BadTime, PermissionDenied):  # the caller reports these when it looks for the moment itself
+        return False
+    return await is_folder(past, word) and (word.endswith("/") or not await is_file(past, word))
 
 
 def shared_folder(names: Sequence[str]) -> str:
@@ -71,9 +85,8 @@ async def as_of(client: Client, options: argparse.Namespace, names: Sequence[str
         if options.partial:
             raise UsageError("--partial works only with --at", "add --at TIME, or leave --partial out")
         return client
-    folders = {top_folder(name) or top_folder(await scope_of(client, name)) for name in names}
+    folders = {top_folder(await scope_of(client, top_folder(name) or name, options.at)) for name in names}
     folder = folders.pop() if len(folders) == 1 else ""
-    folder = "" if is_pattern(folder) and not (await client.folders.info(folder)).exists else folder
     if is_quiet:
         return client.at(await client.history.moment(folder, options.at, partial=True))
     moment = await find_moment(client, options, folder, options.at)

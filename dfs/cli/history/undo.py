@@ -15,10 +15,11 @@ from dfs.cli.history.shared import confirm, report, yes_flag
 from dfs.cli.output import Bar, count, print_json, printable
 from dfs.client.api import Client
 from dfs.client.errors import DFSError, FileNotFound
-from dfs.client.folders import is_pattern
+from dfs.client.folders import is_pattern, under
 from dfs.client.history import Difference, DifferenceKind
 from dfs.client.times import show_time
 from dfs.protocol.messages import FileInfo
+from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.messages.history import Moment
 from dfs.runtime.interfaces import Runtime
 
@@ -37,9 +38,9 @@ SUMS = {
 }
 
 
-async def _scope(client: Client, word: str) -> str:
-    scope = await scope_of(client, word)
-    if is_pattern(word) and scope != word and not word.endswith("/"):
+async def _scope(client: Client, word: str, when: str) -> str:
+    scope = await scope_of(client, word, when)
+    if is_pattern(word) and scope not in (word, under(word)) and not word.endswith("/"):
         raise UsageError(f"{word!r} looks like a pattern", "name one file, or a folder with its / at the end")
     return word if word.strip("/") and word.endswith("/") else scope
 
@@ -64,7 +65,7 @@ def _file(info: FileInfo | None) -> dict[str, int] | None:
 
 async def diff(client: Client, options: argparse.Namespace) -> int:
     """`dfs diff`."""
-    scope, total = await _scope(client, options.name), 0
+    scope, total = await _scope(client, options.name, options.start), 0
     before = await find_moment(client, options, scope, options.start)
     after = None if options.to is None else await find_moment(client, options, scope, options.to)
     async for each in _differences(client, scope, before, after):
@@ -89,11 +90,17 @@ def _summary(steps: list[Difference]) -> str:
     return "this will " + ", ".join(SUMS[kind].format(count(kinds[kind], "file")) for kind in SUMS if kinds[kind])
 
 
+async def _removed_top_folders(client: Client, steps: list[Difference]) -> list[str]:
+    """The top folders that lost their settings, because their marker and all their names were deleted."""
+    markers = [each.name for each in steps if each.after is None and each.name == top_folder(each.name)]
+    return [folder for folder in markers if not (await client.folders.info(folder)).exists]
+
+
 async def undo(client: Client, options: argparse.Namespace, runtime: Runtime, bar: Bar) -> int:
     """`dfs undo`.  It changes only what it has shown: a name that changes while it asks is reported and left alone."""
     if options.delete and options.partial:
         raise UsageError("with --partial, new files cannot be told from replaced ones", "leave --delete out")
-    scope = await _scope(client, options.name)
+    scope = await _scope(client, options.name, options.to)
     moment, now = await find_moment(client, options, scope, options.to), await client.history.moment(scope)
     found = [each async for each in _differences(client, scope, moment, None)]
     steps = [each for each in found if each.before or options.delete]
@@ -106,6 +113,7 @@ async def undo(client: Client, options: argparse.Namespace, runtime: Runtime, ba
         _show_plan(steps)
     if steps:
         await confirm(options, runtime, _summary(steps))
+    removed = await _removed_top_folders(client, steps)
     tally, done = Tally(options.json, bar), 0
 
     def told(step: Difference, error: DFSError | None) -> None:
@@ -132,6 +140,9 @@ async def undo(client: Client, options: argparse.Namespace, runtime: Runtime, ba
         print(f"  kept {count(kept, 'file')} that had been added since; --delete removes such files")
     elif kept:
         print(f"  kept {count(kept, 'file')} of which no older version is left; `dfs diff` shows them as added")
+    for folder in removed:
+        print(f"  {printable(folder)} had been removed, which ended its settings; set any quota, redundancy,")
+        print("  expiry, versioning, default lock, CORS rules and public access again")
     if back:
         print(f"  to undo this: {printable(back)}")
     return tally.code()

@@ -15,11 +15,13 @@ from dfs.cli.output import print_json, printable, table
 from dfs.cli.output import show_time as utc_time
 from dfs.client.api import Client
 from dfs.client.errors import FileNotFound
+from dfs.client.folders import under
 from dfs.client.history import KeptVersion
 from dfs.client.times import show_time
-from dfs.protocol.messages.folders import Versioning
+from dfs.protocol.messages.folders import Versioning, top_folder
 from dfs.runtime.units import format_size
 
+COLUMNS = "{:<16}  {:>10}  {:<25}  {}"
 STATES = {
     Versioning.OFF: "off",
     Versioning.ENABLED: "enabled: replaced and deleted files stay until their versions are erased",
@@ -45,6 +47,27 @@ def _show(entries: list[KeptVersion], as_json: bool) -> None:
         print(table(rows))
 
 
+async def _show_folder(client: Client, options: argparse.Namespace) -> bool:
+    """Print the S3 versions in a folder as they come.  Returns whether there were any."""
+    folder, is_shown = under(options.name), False
+    if not (await client.folders.info(top_folder(folder))).settings.versioning:
+        return False
+    async for each in client.versions.list(folder):
+        info, number = each.info, str(each.version_id or "null")
+        if options.json:
+            file = {"file_id": info and info.file_id, "size": info and info.size, "delete_marker": info is None}
+            rest = {"from": utc_time(each.changed_ms), "lock": lock_document(info.lock if info else None)}
+            print_json({"name": each.name, **file, "version_id": number, "latest": each.is_latest, **rest})
+        else:
+            if not is_shown:
+                print(COLUMNS.format("version id", "size", "from", "name"))
+            size, lock = (format_size(info.size), lock_text(info.lock)) if info else ("deleted", "")
+            name = printable(each.name) + (f"  ({lock})" if lock else "")
+            print(COLUMNS.format(number, size, show_time(each.changed_ms), name))
+        is_shown = True
+    return is_shown
+
+
 async def versions(client: Client, options: argparse.Namespace) -> int:
     """`dfs versions`."""
     name = options.name
@@ -52,7 +75,10 @@ async def versions(client: Client, options: argparse.Namespace) -> int:
         shown = str(options.erase or "null")
         await client.versions.erase(name, options.erase, bypass=options.bypass)
         return report(options, f"erased version {shown} of {printable(name)}", name=name, version_id=shown)
-    if not (entries := await client.history.versions(name)):
+    entries = await client.history.versions(name)
+    if options.restore is None and (name.endswith("/") or not entries) and await _show_folder(client, options):
+        return 0
+    if not entries:
         if await is_folder(client, name):
             raise FileNotFound(f"{name!r} is a folder", f"{line('diff', name, '--from', '1d')} shows its changes")
         raise FileNotFound(f"no file named {name!r} is there or kept", "`dfs history show` tells what is kept")
@@ -78,7 +104,7 @@ async def versioning(client: Client, options: argparse.Namespace) -> int:
 
 
 def _versions_flags(parser: Parser) -> None:
-    parser.add_argument("name", type=flags.prefix, help="the name of a file; it may have been deleted")
+    parser.add_argument("name", type=flags.prefix, help="a file, which may have been deleted, or a versioned folder")
     change = parser.add_mutually_exclusive_group()
     change.add_argument("--restore", type=flags.file_id, metavar="FILE_ID", help="give this older file the name again")
     change.add_argument(

@@ -37,7 +37,7 @@ async def show(client: Client, options: argparse.Namespace) -> int:
         ("versioning", STATES[settings.versioning]),
         ("locks", locking_text(settings.locking)),
         ("feed", "on" if settings.history.feed else "off"),
-        ("trash", f"{count(past.trashed, 'file')}, {format_size(past.trashed_bytes)}"),
+        ("trash", f"{count(past.trashed, 'file')} (with former names of files), {format_size(past.trashed_bytes)}"),
         ("held", f"{count(past.held, 'file')}, {format_size(past.held_bytes)}, by the window and the snapshots"),
         ("versions", f"{past.versions} older ones and delete markers, {format_size(past.version_bytes)}"),
     ]

@@ -135,6 +135,39 @@ class UndoTests(HistoryCase):
         self.dfs(f"versions p/a --restore {second}")
         self.assertEqual(self.contents()["p/a"], b"second")
 
+    def test_brackets(self):
+        """Deleted files and folders whose names look like patterns can be undone."""
+        for name in "p/b [1].jpg", "p/trip [2020]/x", "old [1]/x":
+            self.put(name, b"x")
+        before = self.contents()
+        self.wait(10)
+        for name in set(before) - set(FILES):
+            self.cluster.run(self.fs.delete(name))
+        for word in "p/b [1].jpg", "p/trip [2020]", "old [1]":
+            self.dfs(f"undo '{word}' --to 5s --yes")
+        self.assertEqual(self.contents(), before)
+
+    def test_file_with_the_name_of_a_folder(self):
+        """A stray file that has or had a folder's name does not hide the folder as it was."""
+        self.dfs("snapshot create p good")
+        self.dfs("rm -r p")
+        self.put("p", b"stray")
+        self.assertEqual(self.dfs("ls p --at good"), "p/a\np/ab\np/sub/\n")
+        self.dfs("rm p")
+        self.assertIn("3 differences", self.dfs("diff p --from good"))
+        self.dfs("undo p --to 5s --yes")
+        self.assertEqual(self.contents(), FILES)
+
+    def test_removed_top_folder(self):
+        """The settings of a top folder end when it is removed, so the undo says that they are not restored."""
+        self.dfs("mkdir p")
+        self.wait(10)
+        self.dfs("rm p/a")
+        self.assertNotIn("settings", self.dfs("undo p --to 5s --yes"))
+        self.wait(10)
+        self.dfs("rm -r p")
+        self.assertIn("p/ had been removed, which ended its settings", self.dfs("undo / --to 5s --yes"))
+
     def test_what_is_gone(self):
         """After the trash has ended a file, that time is refused, and --partial restores the rest and says so."""
         self.dfs("rm p/a")
@@ -190,6 +223,33 @@ class KeepingTests(HistoryCase):
         self.dfs("history drop p --before now --yes")
         self.wait(30)
         self.assertEqual([each["past"] for each in self.document("du")], [None, None])
+
+    def test_labels(self):
+        """A label that is refused as a time, such as 1M, still finds its snapshot."""
+        self.dfs("snapshot create p 1M")
+        self.dfs("rm p/a")
+        self.assertEqual(self.dfs("cat p/a --at 1M"), "a")
+        self.dfs("cat p/a --at 2M", 2)
+        self.assertIn("minutes or months", self.err)
+
+    def test_versions_of_a_folder(self):
+        """The versions in a folder can be listed, also when all its names are deleted."""
+        self.dfs("versioning p --enable")
+        self.dfs("rm -r p")
+        self.dfs("rmdir p", 4)
+        self.assertIn("`dfs versions FOLDER`", self.err)
+        listed = [(each["name"], each["delete_marker"]) for each in self.document("versions p/sub")]
+        self.assertEqual(listed, [("p/sub/c", True), ("p/sub/c", False)])
+        self.assertRegex(self.dfs("versions p/"), r"null +2 B .* p/ab\n")
+        self.dfs("expire p --versions-after 1s")
+        self.wait(60)
+        self.dfs("versions p/", 3)
+
+    def test_ages(self):
+        """An age may be given in years, and the sentence for a bad one suggests only forms that are accepted."""
+        self.assertEqual(self.document("history set p --keep 2y")[0]["keep_seconds"], 730.5 * 86400)
+        self.dfs("history set p --keep 3months", 2)
+        self.assertIn("as in 30d, 12h", self.err)
 
     def test_settings(self):
         """Window, feed and schedules are changed one at a time, and a shorter window must be confirmed."""

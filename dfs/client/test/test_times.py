@@ -30,6 +30,12 @@ class TimeTests(SynchronousTestCase):
             ("1h30m", "2026-03-10T11:30:00+01:00"),
             ("2 days ago", "2026-03-08T13:00:00+01:00"),
             ("Yesterday", "2026-03-09T13:00:00+01:00"),
+            ("10 Minutes Ago", "2026-03-10T12:50:00+01:00"),
+            ("1y", "2025-03-10T07:00:00+01:00"),
+            ("today", "2026-03-10T00:00:00+01:00"),
+            ("9:30", "2026-03-10T09:30:00+01:00"),
+            ("Yesterday 14:00:05", "2026-03-09T14:00:05+01:00"),
+            ("2026-03-01 12:00 UTC", "2026-03-01T13:00:00+01:00"),
             ("2026-03-01", "2026-03-01T00:00:00+01:00"),
             ("2025-07-01 12:00", "2025-07-01T12:00:00+02:00"),
             ("2026-03-01T12:00Z", "2026-03-01T13:00:00+01:00"),
@@ -45,5 +51,6 @@ class TimeTests(SynchronousTestCase):
 
     def test_no_time(self):
         """Anything else gets one sentence with the forms that are known."""
-        for text in ("", "10", "-5m", "3 months", "01/02/2026", "2026-13-01", "9" * 400 + "d", "1m" * 99 + "!"):
+        texts = ("", "10", "-5m", "3 months", "01/02/2026", "2026-13-01", "25:00", "9" * 400 + "d", "1m" * 99 + "!")
+        for text in texts:
             self.assertIn("yesterday", self.assertRaises(BadTime, parse_time, text, NOW).hint, text)

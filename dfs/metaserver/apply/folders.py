@@ -40,7 +40,8 @@ def remove(state: Transaction, command: RemoveFolder) -> Done:
     folder = command.folder
     check_folder(folder)
     if quota.has_versions(state, folder):
-        raise FolderNotEmpty(f"{quoted(folder)} still has versions", hint="`dfs versions` shows them; erase them first")
+        hint = "`dfs versions FOLDER` lists them, and `dfs expire --versions-after` erases them"
+        raise FolderNotEmpty(f"{quoted(folder)} still has versions", hint=hint)
     if not state.names(folder, "", 1):
         if settings.end_if_empty(state, folder):
             return Done()
@@ -117,7 +118,8 @@ def set_locking(state: Transaction, command: SetLocking) -> Done:
     if bool(locking.mode) != bool(locking.default_ms):
         raise BadRequest("a default lock needs both a mode and a duration")
     if locking.mode is LockMode.COMPLIANCE and locking.default_ms > locking.longest_ms:
-        raise BadRequest("the default lock is longer than the longest one that the folder allows")
+        longest = f"{locking.longest_ms / 86_400_000:.10g} days"
+        raise BadRequest(f"a lock in compliance mode lasts at most {longest} here; see `dfs lock enable --longest`")
     if state.folder(folder).settings.versioning is not Versioning.ENABLED:
         raise PreconditionFailed(f"locks need versions, and {quoted(folder)} has none", hint="enable versioning first")
     settings.change(state, folder, locking=locking)
