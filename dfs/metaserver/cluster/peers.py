@@ -51,10 +51,11 @@ class Peers:
 
     async def ask(self, member: str, request: object, answer: type[Answer]) -> Answer:
         """Its answer.  Raises DFSError."""
-        if self._connections is None or member not in self._addresses:
+        connections = self._connections  # stop() may come while this waits
+        if connections is None or member not in self._addresses:
             raise Unavailable(f"{member} cannot be reached now")
         address = self._addresses[member]
-        connection = await self._connections.get(address, TIMEOUT)
+        connection = await connections.get(address, TIMEOUT)
         peer = connection.peer
         if not (peer.trusted and peer.role is Role.META and peer.name == member):
             raise Forbidden(f"found {peer.name} at {address}, but expected {member}")
@@ -63,7 +64,7 @@ class Peers:
         try:
             found = await connection.call(request, TIMEOUT)
         except DFSError as error:
-            self._connections.failed(connection, address, error)
+            connections.failed(connection, address, error)
             raise
         if not isinstance(found, answer):
             raise InternalError(f"{member} answered with {type(found).__name__} instead of {answer.__name__}")
