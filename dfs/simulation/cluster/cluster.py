@@ -30,7 +30,7 @@ from dfs.protocol.security.logins import admin_login
 from dfs.protocol.values import NodeState, cluster_id_of
 from dfs.runtime.interfaces import Runtime
 from dfs.simulation.cluster.decrypted import DISK_KEYS
-from dfs.simulation.cluster.disk_view import write_file
+from dfs.simulation.cluster.disk_view import peek, write_file
 from dfs.simulation.cluster.inspection import chunk_server_states, leads, raft_term
 from dfs.simulation.cluster.nodes import Program, SimulatedNode
 from dfs.simulation.history.metadata import MetadataHistory, RecordedCaller, RecordedReads
@@ -238,7 +238,7 @@ class SimulatedCluster:
 
     def add_chunk_server(self, name: str, key: bytes = b"", rack: str = "", beside: str = "") -> SimulatedNode:
         """Add a chunk server, which is not started yet.  With ``beside`` it joins the machine of that server."""
-        host = self._server(name, key or read_key_file(next(iter(self.meta.values())).host.disk, KEY_FILE))
+        host = self._server(name, key or self._present_key())
         address, count = (host.ip, PORT), len(self._addresses)
         if beside or self.settings.disks > 1:
             ip = self._addresses[beside][0] if beside else f"10.1.0.{1 + count // self.settings.disks}"
@@ -247,6 +247,12 @@ class SimulatedCluster:
         self._addresses[name] = address
         self.chunks[name] = node = SimulatedNode(host, self._chunk_builder(host, rack))
         return node
+
+    def _present_key(self) -> bytes:
+        """The key file of a metadata server, as its operator would have it even while that disk fails."""
+        text = peek(next(iter(self.meta.values())).host.disk, KEY_FILE)
+        assert text is not None
+        return bytes.fromhex(text.decode())
 
     def machines(self) -> list[list[SimulatedNode]]:
         """The chunk servers of each machine."""
@@ -263,7 +269,7 @@ class SimulatedCluster:
     def meta_server(self, name: str, change: Callable[[MetaConfig], MetaConfig]) -> SimulatedNode:
         """A metadata server on a new host, with the cluster's key, configured by ``change``.  It is neither started
         nor in ``meta`` yet."""
-        host = self._server(name, read_key_file(next(iter(self.meta.values())).host.disk, KEY_FILE))
+        host = self._server(name, self._present_key())
         return SimulatedNode(host, self._meta_builder(host, change))
 
     def joiner(self, name: str) -> SimulatedNode:

@@ -94,10 +94,10 @@ class Workload:
         self.faults.heal()
         self._active = False
         await gatherResults(clients, consumeErrors=True)
-        if self.plan.codes:
-            await settle_scheme(cluster.client())
         await self.faults.operator.finish()
         await self.faults.node_admin.finish()
+        if self.plan.codes:  # only now are the drained servers back, which the last scheme needs
+            await settle_scheme(cluster.client())
         reader = cluster.client()
         await self.durability.settled(SETTLE)
         await self._write_soon(reader)
