@@ -40,6 +40,8 @@ def append(s: State, sender: str, request: AppendRequest) -> None:
     commit = min(request.commit, verified)  # not beyond what *this* message showed to be the leader's
     if commit > s.commit:
         s.commit_to(commit)
+    if not request.entries:  # the batch stays due even if more entries arrive before it is handed out
+        s.awaited = max(s.awaited, s.commit)
     reply = AppendReply(s.term, True, s.needs_snapshot, request.round, verified)
     s.send(sender, reply, claims=verified)
 

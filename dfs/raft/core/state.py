@@ -72,7 +72,7 @@ class State:
     :ivar durable_hard: term and vote as synced.
     :ivar handed_apply: the last committed entry given out to be applied.
     :ivar is_appending: the leader's last message brought entries.
-    :ivar awaited: the last entry that a read waits for.
+    :ivar awaited: the last entry that a read waits for, or that was committed at the latest heartbeat.
     :ivar elapsed: ticks of the election timer, which fires at ``timeout``.
     :ivar heard_ticks: since the leader was heard, for vote stickiness; not reset by elections.
     :ivar round: the number of heartbeat rounds begun in this term.
