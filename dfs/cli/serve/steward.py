@@ -171,10 +171,12 @@ class Steward:
             self._has_grown = True
         for disk, record in machine.in_use():
             node = nodes.get(record.name)
-            is_serving = node is not None and node.state is not NodeState.DEAD
+            is_serving = node is not None and node.state is not NodeState.DEAD and _has_reported(node)
             is_here = node is not None and node.address == str(Address(machine.host, record.port))
             is_adding |= node is None and not disk.problem and not self._servers.last_words(record.name)
             is_busy |= not (is_serving and is_here) and not disk.problem and not self._servers.last_words(record.name)
+        elsewhere = [node for node in nodes.values() if host_of(node.address) != machine.host]
+        is_busy |= any(node.state is NodeState.ALIVE and not _has_reported(node) for node in elsewhere)
         await self._forget_disks(client, listed, nodes)
         scheme = await self._choose_scheme(client, nodes, may_change=not is_adding)
         if members.leader == members.node and not is_adding:
@@ -284,6 +286,11 @@ class Steward:
             await client.membership.remove(name)
         if disk.record is not None and disk.record.member == name:
             self._machine.drop_member(disk)
+
+
+def _has_reported(node: NodeInfo) -> bool:
+    """After a restart the leader calls every recorded disk alive, but knows its space only from its first heartbeat."""
+    return node.total > 0
 
 
 def _place(node: NodeInfo) -> plan.Place:

@@ -82,6 +82,21 @@ class StoryTests(TrafficCase):
 
 
 class MoreTests(TrafficCase):
+    def test_room_after_restart(self):
+        """The first message waits for a disk that starts late, and does not take it for full."""
+        disks = self.disks("one", "two", "three")
+        self.assertEqual(self.serve(1, disks).stop(), 0)
+        served = self.start(["--address", self.address(1), "--any-folder", "--processes", "5", *disks])
+        self.until(lambda: "disks-3" in served.family().values(), "the process of the last disk")
+        late = served.pid_of("disks-3")
+        os.kill(late, signal.SIGSTOP)
+        try:
+            for _ in range(3):  # meanwhile `dfs serve` sees the gateway too
+                self.until(lambda: self.status().get("gateways"), "the gateway")
+        finally:
+            os.kill(late, signal.SIGCONT)
+        self.assertRegex(self.serving(served).out, r"room +[1-9]")
+
     def test_machines(self):
         """Two machines join and get members; the first may then be off, come back elsewhere, and be retired."""
         first = self.serve(1, self.disks("a1", "a2", "a3"))
