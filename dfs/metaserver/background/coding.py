@@ -228,9 +228,10 @@ def _begin(leader: Leader) -> None:
 
 
 async def _convert(leader: Leader, key: Key) -> None:
-    state = leader.conversions
+    state, chunk = leader.conversions, None
     try:
         await Conversion(leader, key).run()
+        chunk = await leader.services.database.look(conversions.pieces, *key)
         state.done(key)
     except (Blocked, DFSError, RaftError) as error:
         _log.debug("chunk {key} is converted later: {error}", key=key, error=error)
@@ -239,6 +240,8 @@ async def _convert(leader: Leader, key: Key) -> None:
         _log.failure("the conversion of chunk {key} failed", key=key)
         state.failed(key, state.running[key], "a conversion failed; the leader's log says how")
     del state.running[key]
+    if chunk is not None and chunk.goal.scheme != chunk.scheme:  # the goal changed, and a walk may have passed it by
+        state.offer(key, chunk.chunk.length)
 
 
 def _nodes(leader: Leader) -> Nodes:

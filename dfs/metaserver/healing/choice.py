@@ -16,12 +16,12 @@ from dfs.metaserver.placement.racks import closeness, closeness_by, counts
 from dfs.metaserver.placement.replication import (
     Need,
     counting,
+    has_too_many,
     need,
     room_of,
     shard_crowding,
     shard_need,
     staying,
-    surplus,
 )
 from dfs.metaserver.tables.queries import ChunkCopies
 from dfs.metaserver.tables.records import MAX_NODES_OF_A_CHUNK
@@ -167,8 +167,8 @@ class ChunkNeeds:
         return Need.BALANCE if balance.wants(key, copies, self._nodes) else urgency
 
     def has_surplus(self, copies: ChunkCopies) -> bool:
-        """Whether more replicas are sound than wanted."""
-        return surplus(copies.nodes, copies.wanted, self._nodes) is not None
+        """Whether more replicas stay than are wanted."""
+        return has_too_many(copies.nodes, copies.wanted, self._nodes)
 
     def obstacle(self, copies: ChunkCopies, live: int, urgency: int) -> str:
         """Why the chunk cannot get a copy, whichever nodes are idle; "" where it can."""
@@ -192,4 +192,4 @@ class ChunkNeeds:
         if copy.is_restore or copy.chunk.coded or len(nodes) > MAX_NODES_OF_A_CHUNK or self._racks is None:
             return False
         is_whole = need(nodes, wanted, self._nodes, self._racks) == Need.NOTHING
-        return is_whole and surplus(nodes, wanted, self._nodes) is None
+        return is_whole and not has_too_many(nodes, wanted, self._nodes)

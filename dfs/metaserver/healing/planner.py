@@ -81,7 +81,7 @@ class HealingState:
 class Planner:
     """:param draw: numbers in [0, 1), for placement.
     :param first_job: above every job number of earlier leaderships.
-    :ivar on_surplus: called with each chunk that has more sound replicas than wanted.
+    :ivar on_surplus: called with each chunk of which more replicas stay than are wanted.
     :ivar on_unplaceable: called once with each chunk for which there is no place, and why.
     :ivar balance: how full the nodes are, while rebalancing is on.
     :ivar has_more: the last call of plan ended before it had tried everything, and the next one may begin something.

@@ -11,8 +11,8 @@ For each chunk one step after the other, none of which does harm if it is the la
 - a replica that was retired but not reported as removed is found again by a scan of the retired ones, by this leader or
   the next; then the survivors are read again first.
 
-Each step has a deadline; what fails is dropped here and found again.  MAX_WORK chunks are worked on at a time, and
-MAX_WAITING wait; others are found by the planner's scans.
+Each step has a deadline.  A chunk whose trim fails, or cannot begin yet, is read again within RETRY_SECONDS.  MAX_WORK
+chunks are worked on at a time, and MAX_WAITING wait; others are found by the planner's scans.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.apply.commands import MAX_MOVES, Retirement, Trimmed
 from dfs.metaserver.apply.trims import KEEP_MS
 from dfs.metaserver.placement.policy import NodeView
-from dfs.metaserver.placement.replication import staying, surplus
+from dfs.metaserver.placement.replication import has_too_many, staying, surplus
 from dfs.metaserver.tables import queries
 from dfs.metaserver.tables.queries import ChunkCopies, Key
 from dfs.metaserver.tables.records import RetiredRecord
@@ -38,6 +38,7 @@ MAX_WORK = 64
 MAX_WAITING = 10_000
 PAGE = 64  # retired replicas read at once
 STEP_SECONDS = 120.0
+RETRY_SECONDS = 20.0
 SCAN_SECONDS = 60.0  # between two scans of the retired replicas
 
 
@@ -156,6 +157,8 @@ class Trimmer:
     def __init__(self, first_job: int) -> None:
         self._next_job = first_job
         self._waiting: OrderedDict[Key, None] = OrderedDict()
+        self._postponed: dict[Key, None] = {}
+        self._next_retry = 0.0
         self._work: dict[Key, Trim] = {}
         self._jobs: dict[int, Key] = {}
         self._trimmed: list[Trimmed] = []
@@ -179,6 +182,11 @@ class Trimmer:
         """What to read next; None when nothing is due.  At most one request is out at a time."""
         if self._scan is None and now >= self._next_scan:
             self._scan = b""
+        if not self._postponed:
+            self._next_retry = now + RETRY_SECONDS
+        elif now >= self._next_retry and not self._waiting:
+            self._waiting, self._postponed = OrderedDict(self._postponed), {}
+            self._next_retry = now + RETRY_SECONDS
         room = MAX_WORK - len(self._work)
         keys = [self._waiting.popitem(last=False)[0] for _ in range(min(room, len(self._waiting)))]
         after = self._scan if room >= MAX_WORK // 2 else None
@@ -198,6 +206,8 @@ class Trimmer:
                 trim = _again(row, row.copies, views, may_delete, now) or _new(row, row.copies, views, may_delete, now)
                 if trim is not None:
                     self._work[row.key] = trim
+                elif has_too_many(row.copies.nodes, row.copies.wanted, views):
+                    self._postpone(row.key)
 
     # ---- going on
 
@@ -253,12 +263,12 @@ class Trimmer:
         return found
 
     def trimmed(self, job: int, succeeded: bool) -> Trim | None:
-        """The node reports on an order; what was trimmed.  A node that refuses is asked again after a later scan."""
+        """The node reports on an order; what was trimmed.  A node that refuses is asked again later."""
         key = self._jobs.pop(job, None)
         trim = self._work.get(key) if key is not None else None
         if key is None or trim is None or trim.step is not Step.ORDERED:
             return None
-        self._drop(key)
+        self._drop(key, has_failed=not succeeded)
         if not succeeded:
             return None
         if len(trim.survivors) > trim.copies.wanted:  # one replica goes at a time
@@ -282,13 +292,19 @@ class Trimmer:
             if node == trim.goes or any(node == survivor.node for survivor in trim.survivors):
                 self._drop(key)
 
-    def _drop(self, key: Key) -> None:
+    def _postpone(self, key: Key) -> None:
+        if len(self._postponed) < MAX_WAITING:
+            self._postponed[key] = None
+
+    def _drop(self, key: Key, has_failed: bool = True) -> None:
         trim = self._work.pop(key, None)
         if trim is not None:
             for job in trim.jobs:
                 self._jobs.pop(job, None)
             if trim.is_offered_again:
                 self.offer(key)
+            elif has_failed:
+                self._postpone(key)
 
 
 def _new(

@@ -68,6 +68,7 @@ class Conversions:
     busy: Counter[int] = field(factory=Counter)
     is_incomplete: bool = False
     is_looking: bool = False
+    _has_missed_files: bool = False
     _walked: float | None = None
     _again: list[float] = field(factory=list)
     _rest: float = SOONEST
@@ -112,7 +113,7 @@ class Conversions:
         if self.has_policies and len(self.new_files) < MAX_WAITING:
             self.new_files.append((now + DELAY, (file_id, 0)))
         elif self.has_policies:
-            self.is_incomplete = True
+            self._has_missed_files, self.is_incomplete, self._rest = True, True, SOONEST
 
     def file_moved(self, file_id: int) -> None:
         if self.has_policies is not False and len(self.moved) < MAX_WAITING:
@@ -124,6 +125,7 @@ class Conversions:
     def walk_again(self) -> None:
         """Some new or moved files were not heard of.  A walk that is under way cannot be trusted to find them."""
         self.walk, self.is_incomplete, self._rest = self.walk and Walk(), True, SOONEST
+        self._has_missed_files = True
 
     def expose(self, key: Key) -> None:
         if len(self.exposed) < 2 * MAX_WAITING:
@@ -165,7 +167,7 @@ class Conversions:
         is_planned = rest >= WALK_EVERY or any(now >= time for time in self._again)
         if is_planned or (is_retry and len(self.waiting) < MAX_WAITING // 10):
             self._rest = min(2 * self._rest, LATEST) if self.is_incomplete else SOONEST
-            self.walk, self.is_incomplete = Walk(), False
+            self.walk, self.is_incomplete, self._has_missed_files = Walk(), False, False
             self._again = [time for time in self._again if now < time]
 
     def end_walk(self, now: float) -> None:
@@ -185,7 +187,7 @@ class Conversions:
     @property
     def is_counting(self) -> bool:
         """Whether more may wait than is known."""
-        has_files = bool(self.new_files or self.moved) or self.is_looking
+        has_files = bool(self.new_files or self.moved) or self.is_looking or self._has_missed_files
         return self.has_policies is None or self.walk is not None or has_files
 
     # ---- jobs

@@ -2,6 +2,7 @@
 
 A job rides on each answer to a heartbeat until a heartbeat names it as running or reports its result, for an answer may
 be lost.  A job that nobody took in time is dropped; whoever planned it, whose deadline passed as well, makes a new one.
+A node keeps its jobs in memory, so those that it had taken fail as soon as it registers as a new process.
 """
 
 from __future__ import annotations
@@ -65,6 +66,7 @@ class Jobs:
     def __init__(self, expired: Callable[[Job], None]) -> None:
         self._expired = expired
         self._waiting: dict[int, OrderedDict[int, _Waiting]] = {}
+        self._running: dict[int, dict[int, _Waiting]] = {}
 
     def __len__(self) -> int:
         """How many no chunk server has taken yet."""
@@ -78,12 +80,20 @@ class Jobs:
         else:
             self._expired(job)
 
-    def heard(self, node: int, taken: Collection[int]) -> None:
-        """A heartbeat says that the node has the jobs ``taken``, running or done."""
-        waiting = self._waiting.get(node)
-        if waiting:
-            for number in taken:
-                waiting.pop(number, None)
+    def heard(self, node: int, running: Collection[int], done: Collection[int] = (), now: float = 0.0) -> None:
+        """A heartbeat names the jobs that the node has taken."""
+        waiting, taken = self._waiting.get(node, OrderedDict()), self._running.pop(node, {})
+        taken.update((number, waiting.pop(number)) for number in running if number in waiting)
+        for number in done:
+            waiting.pop(number, None)
+            taken.pop(number, None)
+        if taken:
+            self._running[node] = {number: each for number, each in taken.items() if now < each.expires}
+
+    def restarted(self, node: int) -> None:
+        """The node is a new process, which will never report the jobs of the former one."""
+        for each in self._running.pop(node, {}).values():
+            self._expired(each.job)
 
     def due(self, node: int, limit: int, now: float) -> tuple[Job, ...]:
         """At most ``limit`` jobs for the answer to a heartbeat: copies first, deletions last, the oldest first."""
@@ -97,5 +107,6 @@ class Jobs:
 
     def drop(self, node: int) -> None:
         """The node is dead or removed: what waits for it is dropped."""
+        self._running.pop(node, None)
         for each in self._waiting.pop(node, OrderedDict()).values():
             self._expired(each.job)

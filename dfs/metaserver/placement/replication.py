@@ -93,6 +93,11 @@ def surplus(
     return goes, tuple(node for node in sound if node != goes)
 
 
+def has_too_many(nodes: Sequence[int], wanted: int, views: Mapping[int, NodeView]) -> bool:
+    """Whether a replica is surplus, or will be once a node that is silent or in maintenance is back."""
+    return 0 < wanted < sum(views[node].settled for node in staying(nodes, views))
+
+
 def _closeness(node: int, among: Sequence[int], views: Mapping[int, NodeView]) -> tuple[int, ...]:
     others = [views[other].rack for other in among if other != node]
     return closeness(views[node].rack, others)

@@ -144,6 +144,7 @@ class ChunkServerRequests:
         self._services.alarms.clear(f"clone {number}")
         leader.inventories.registered(number, is_new_process)
         if is_new_process:
+            leader.jobs.restarted(number)
             leader.copies.links.forget(number)
         leader.node_changed(number)
 
@@ -193,7 +194,7 @@ class ChunkServerRequests:
         services.roster.beat(beat, services.seconds())
         leader.node_changed(node)
         await job_results.record(leader, beat)
-        leader.jobs.heard(node, (*beat.running, *(result.job for result in beat.results)))
+        leader.jobs.heard(node, beat.running, [result.job for result in beat.results], services.seconds())
         if beat.results and self._may_repair(leader):
             await leader.run("repair")  # so that the node has its next jobs in this very answer
         return self._answer(leader, beat)

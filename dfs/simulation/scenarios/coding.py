@@ -11,6 +11,7 @@ from dfs.client.admin.check import Finding
 from dfs.client.admin.recovery import Finding as RebuildFinding
 from dfs.client.admin.recovery import Verdict
 from dfs.client.errors import BadRequest, ChunkUnreadable
+from dfs.metaserver.tables import conversions
 from dfs.protocol.messages import NodeChange, RebalanceAction
 from dfs.protocol.values import NodeState
 from dfs.simulation.checks.shards import stripes, unconverted
@@ -123,6 +124,23 @@ async def there_and_back(env: Environment) -> None:
     for name, is_coded in (("d/later", True), ("elsewhere", False)):
         async for chunk in client.chunks(await client.stat(name)):
             check((chunk.stripe is not None) == is_coded, f"{name} is stored as {chunk}")
+
+
+async def changed_meanwhile(env: Environment) -> None:
+    """The scheme changes again while the shards of the former one are being proven."""
+    await env.put("d/one", CHUNK)
+    await (await env.client.enter()).folders.set_redundancy("d", "4+2")
+    leader = env.cluster.leader()
+    assert leader is not None
+    file_id, store = chunks(env)[0].ref.file_id, store_of(leader.program)
+    while not (chunk := conversions.pieces(store, file_id, 0)) or sum(map(_is_held, chunk.by_index.values())) < 7:
+        await env.sleep(0.001)
+    await env.sleep(0.01)
+    await converted(env, "3+2", timeout=20.0)
+
+
+def _is_held(piece: conversions.Piece) -> bool:
+    return bool(piece.numbers)
 
 
 async def repaired(env: Environment) -> None:
@@ -252,6 +270,7 @@ async def rebuilt_from_shards(env: Environment) -> None:
 SCENARIOS = (
     Scenario("S60", "two disks of six are away", two_disks_away, SIX),
     Scenario("S61", "a folder changes its scheme", there_and_back, SIX),
+    Scenario("S61", "a scheme changes during a proof", changed_meanwhile, SIX),
     Scenario("S62", "shards are repaired and moved", repaired, SEVEN),
     Scenario("S63", "conversions through crashes", through_crashes, evolve(SIX, meta_nodes=3)),
     Scenario("S63", "a folder is coded", plainly, evolve(SIX, chunk_servers=4)),

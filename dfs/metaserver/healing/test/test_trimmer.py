@@ -9,7 +9,7 @@ from dfs.metaserver.apply.answers import Retired
 from dfs.metaserver.apply.test.test_trims import RetiringCase
 from dfs.metaserver.healing import trimmer as trimming
 from dfs.metaserver.healing.test.test_planner import view
-from dfs.metaserver.healing.trimmer import SCAN_SECONDS, STEP_SECONDS, Order, Trimmer, Verify, retirement
+from dfs.metaserver.healing.trimmer import RETRY_SECONDS, SCAN_SECONDS, STEP_SECONDS, Order, Trimmer, Verify, retirement
 from dfs.metaserver.placement.policy import NodeView
 from dfs.protocol.values import NodeState
 
@@ -115,8 +115,30 @@ class TrimmerTests(RetiringCase):
         self.forbidden = {1, 2, 3, 4}
         self.assertEqual(self.begin(), [])
 
+    def test_inventory_comes_later(self) -> None:
+        """A surplus replica on a node whose inventory is not known yet is trimmed once it is, without another offer."""
+        self.forbidden = {1, 2, 3, 4}
+        self.begin()
+        self.assertEqual(self.read(RETRY_SECONDS), [])
+        self.forbidden = set()
+        self.assertEqual(self.read(RETRY_SECONDS + 1), [])
+        self.assertEqual(len(self.read(2 * RETRY_SECONDS)), 3)
+
+    def test_silent_node_is_back(self) -> None:
+        """A trim that had to wait for a silent node begins when that node is heard again."""
+        self.views[1] = view(1, NodeState.SUSPECT)
+        self.assertEqual(self.begin(), [])
+        self.views[1] = view(1)
+        self.assertEqual(len(self.read(RETRY_SECONDS)), 3)
+
+    def test_failed_trim_is_tried_again(self) -> None:
+        """A trim whose survivor could not be read begins again after a pause."""
+        self.trimmer.verified(self.begin()[0].job, False)
+        self.assertEqual(self.read(1.0), [])
+        self.assertEqual(len(self.read(RETRY_SECONDS)), 3)
+
     def test_refused_in_apply(self) -> None:
-        """What the state machine refuses is given up here; the planner finds it again."""
+        """What the state machine refuses is given up for now."""
         verifies = self.begin()
         for verify in verifies:
             self.trimmer.verified(verify.job, True)

@@ -61,6 +61,16 @@ class JobsTests(SynchronousTestCase):
             self.jobs.put(7, job(number), 30.0)
         self.assertEqual(self.expired, [MAX_WAITING])
 
+    def test_restart(self) -> None:
+        """The jobs that a node was running fail when it restarts; those that ended, are late or still wait do not."""
+        for number, expires in ((1, 30.0), (2, 30.0), (3, 5.0), (4, 30.0)):
+            self.jobs.put(7, job(number), expires)
+        self.jobs.heard(7, (1, 2, 3), (), 1.0)
+        self.jobs.heard(7, (1, 3), (2,), 6.0)
+        self.jobs.restarted(7)
+        self.jobs.restarted(7)
+        self.assertEqual((self.expired, self.due()), ([1], [4]))
+
     def test_death(self) -> None:
         """What waited for a node that died fails, and nothing is left of it."""
         self.jobs.put(7, job(1), 30.0)

@@ -13,6 +13,10 @@ class CodingScenarios(ScenarioCase):
         """A folder goes from copies through several codes and back, and no read fails (S61)."""
         self.play("S61", "a folder changes its scheme")
 
+    def test_change_during_a_proof(self):
+        """A chunk whose goal changes during its conversion is converted again at once (S61)."""
+        self.play("S61", "a scheme changes during a proof")
+
     def test_repair(self):
         """Lost and rotten shards are rebuilt on different disks, and drains and rebalancing move shards (S62)."""
         self.play("S62", "shards are repaired and moved")

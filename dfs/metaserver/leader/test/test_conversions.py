@@ -1,0 +1,35 @@
+"""What a leader knows of the files that wait for their conversion."""
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from dfs.metaserver.leader import conversions
+from dfs.metaserver.leader.conversions import SOONEST, Conversions
+
+
+class CountingTests(SynchronousTestCase):
+    """`dfs redundancy --wait` returns when nothing waits and nothing is being counted."""
+
+    def setUp(self):
+        self.state = Conversions(1, has_policies=True)
+        self.state.begin_walk_if_due(0.0)
+        self.state.end_walk(0.0)
+
+    def assert_counts_until_walked(self):
+        self.assertTrue(self.state.is_counting)
+        self.state.begin_walk_if_due(SOONEST)
+        self.assertTrue(self.state.is_counting)
+        self.state.end_walk(SOONEST)
+        self.assertFalse(self.state.is_counting)
+
+    def test_missed_events(self):
+        """After events were lost, the count is open until a walk has ended."""
+        self.state.walk_again()
+        self.assert_counts_until_walked()
+
+    def test_too_many_new_files(self):
+        """A new file that did not fit into the queue keeps the count open until a walk has ended."""
+        self.patch(conversions, "MAX_WAITING", 10)
+        for file_id in range(11):
+            self.state.file_committed(file_id, 0.0)
+        self.state.new_files.clear()
+        self.assert_counts_until_walked()
