@@ -22,6 +22,7 @@ from pathlib import Path
 from crc32c import crc32c
 
 from bench.local import DFS, LocalCluster, process_cpu
+from bench.peers.processes import pause
 from dfs.chunkserver.files import encryption, footer, identity
 from dfs.chunkserver.files.paths import Layout
 from dfs.chunkserver.store import saved
@@ -57,14 +58,14 @@ def timed(what: str, cluster: LocalCluster, end: signal.Signals) -> None:
     while (pid := processes.running_pid(node)) is not None:
         with suppress(OSError), socket.create_connection((address.host, address.port)):
             break
-        time.sleep(0.02)
+        pause(0.02)
     else:
         raise SystemExit("the chunk server has ended")
     print(f"{what}: {time.monotonic() - began:.1f} s, {process_cpu(pid):.1f} s of CPU in the daemon", flush=True)
     os.kill(pid, end)
     while processes.running_pid(node) is not None:
-        time.sleep(0.02)
-    time.sleep(0.5)  # until the kernel has closed its files
+        pause(0.02)
+    pause(0.5)  # until the kernel has closed its files
 
 
 def main() -> None:
