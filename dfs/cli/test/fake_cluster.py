@@ -27,6 +27,7 @@ from dfs.client.test.fake_listing import page_of
 from dfs.client.trees import Trees, relative_path
 from dfs.protocol import messages as m
 from dfs.protocol.errors import DFSError, UnknownRequest
+from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import FileId
 from dfs.runtime.options import SHARED
 from dfs.runtime.settings import resolve
@@ -103,11 +104,14 @@ class FakeClient:
     def __init__(self, cluster: FakeCluster) -> None:
         self._cluster = cluster
         self.trees = FakeTrees(cluster)
-        self.folders = SimpleNamespace(rename=self._as_older_servers)
+        self.folders = SimpleNamespace(rename=self._as_older_servers, schemes=self._copies)
         self.history = SimpleNamespace(moment=self._as_older_servers)
 
     async def _as_older_servers(self, *arguments: Any) -> None:
         raise UnknownRequest("this node knows no such message")
+
+    async def _copies(self, files: list[m.FileInfo]) -> list[Scheme]:
+        return [Scheme.copies(info.replication) for info in files]
 
     def __getattr__(self, name: str) -> Any:
         return getattr(self._cluster, name)

@@ -29,6 +29,7 @@ from dfs.client.errors import ChunkUnreadable, FileExists, FileNotFound, LocalFi
 from dfs.client.progress import Progress
 from dfs.client.results import DownloadResult, UploadResult
 from dfs.protocol import messages as m
+from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import FileId, Generation, NodeState
 from dfs.runtime.errors import SettingError
 from dfs.runtime.options import SHARED
@@ -47,6 +48,13 @@ class Terminal(io.StringIO):
 
 class FakeClient:
     """A client whose answers are known."""
+
+    @property
+    def folders(self) -> FakeClient:
+        return self
+
+    async def schemes(self, files: Any) -> Any:
+        return [Scheme.copies(info.replication) for info in files]
 
     async def upload(self, source: Any, name: str, **options: Any) -> UploadResult:
         self.source = source

@@ -263,6 +263,6 @@ class SettingsTests(ConsoleCase):
         ):
             self.assertRegex(self.call(route, 400, **BOX | change, confirmed=True), rb"\.\n$")
         for route in CALLS:
-            if route.startswith("POST"):
+            if route.startswith("POST") and route != "POST test-notifications":  # that one takes no input
                 self.call(route, 400, name=1)
         self.assertEqual(self.shown(), before)
