@@ -201,6 +201,9 @@ class Console:
         return Response(200, {"Content-Type": CONTENT_TYPE}, text.encode())
 
     async def _snapshot(self, user: User) -> Snapshot:
+        """The gateway's own login takes it, so the folders that this user may not list are removed here."""
         snapshot = await (await self._services.client()).monitor.snapshot()
         snapshot.buckets = [usage for usage in snapshot.buckets if user.may(Right.LIST, usage.folder)]
+        mirrors = snapshot.status.get("mirrors", ())
+        snapshot.status["mirrors"] = [each for each in mirrors if user.may(Right.LIST, each["folder"])]
         return snapshot

@@ -114,7 +114,7 @@ def _disk(disk: Disk, layout: Layout, unhealed: float, has_alarm: bool) -> dict[
         "trouble": trouble or ("alarm" if has_alarm else ""),
         "has_alarm": has_alarm,
         "used": round(disk.used * unhealed) if disk.state == "dead" else disk.used,
-        "total": disk.used + disk.free,
+        "total": None if disk.condition in CONDITIONS else disk.used + disk.free,  # a bad disk reports no free space
     }
 
 

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from statistics import linear_regression
 
 from dfs.gateway.console.cluster.layout import Layout
+from dfs.protocol import redundancy
 from dfs.protocol.messages import SpaceSample
 from dfs.protocol.redundancy import Scheme
 
@@ -18,11 +19,12 @@ def room(layout: Layout, scheme: Scheme) -> int:
     """Bytes of large files that still fit.  They keep their copies while the disks are too few for the shards."""
     usable = [disk for disk in layout.in_state("alive") if disk.condition in ("sound", "")]
     sharing = Counter(disk.drive for disk in usable)
-    free = sorted((disk.free // sharing[disk.drive] for disk in usable), reverse=True)
-    if len(free) < scheme.pieces:
-        scheme = Scheme.copies(min(scheme.written_copies, len(free)))
-    pieces = scheme.pieces  # each needs a disk of its own, so the largest disks may stay partly empty
-    return scheme.data * min((sum(free[large:]) // (pieces - large) for large in range(pieces)), default=0)
+    free: dict[str, list[int]] = {}
+    for disk in usable:
+        free.setdefault(disk.host, []).append(disk.free // sharing[disk.drive])
+    if len(usable) < scheme.pieces:
+        scheme = Scheme.copies(min(scheme.written_copies, len(usable)))
+    return redundancy.room(scheme, list(free.values()))
 
 
 def used_space(layout: Layout, to_heal: int) -> int:

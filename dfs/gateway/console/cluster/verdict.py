@@ -180,8 +180,21 @@ def _whole(facts: Facts) -> Verdict:
         todo.insert(0, Advice("Add a disk soon", "The disks are nearly full.", link=GROWTH))
     if not status["files"]:
         todo.append(Advice("Store a first file", link="#/files/"))
-    detail = _joined(_causes(layout), verdict.detail, space)
-    return Verdict("doubt" if is_full else "", verdict.headline, detail, todo)
+    exposed, remedy = _exposure(status)
+    detail = _joined(_causes(layout), verdict.detail, exposed, space)
+    return Verdict("doubt" if is_full or remedy else "", verdict.headline, detail, [*remedy, *todo])
+
+
+def _exposure(status: Status) -> tuple[str, list[Advice]]:
+    """A sentence on the files that wait for a safer scheme, and advice if their conversion is stuck."""
+    coding = status.get("redundancy", {})
+    if not coding.get("exposed_bytes"):
+        return "", []
+    sentence = f"Until they are converted, {format_size(coding['exposed_bytes'])} are less safe than their folder asks."
+    if not (obstacle := coding["obstacle"]):
+        return sentence, []
+    reason = f"{obstacle[:1].upper()}{obstacle[1:]}."
+    return sentence, [Advice("See why files cannot be converted.", reason, "dfs redundancy")]
 
 
 def _protection(facts: Facts) -> Verdict:
@@ -193,7 +206,10 @@ def _protection(facts: Facts) -> Verdict:
     if census is None or not census.files or census.files[0]:
         return Verdict("", "No file lacks a copy or a shard.", "", _precautions(facts))
     if layout.drive_count == 1:
-        return Verdict("", "All files are on one disk.", "If that disk fails, they are lost.", _precautions(facts))
+        servers = sum(not disk.is_lost for disk in layout.disks)
+        shared = f"The {servers} servers below share it." if servers > 1 else ""
+        detail = _joined(shared, "If that disk fails, the files are lost.")
+        return Verdict("", "All files are on one disk.", detail, _precautions(facts))
     if census.files[1]:
         return _single_copies(facts, census)
     if census.files_on_one_drive:

@@ -94,6 +94,8 @@ function userDetails(user) {
     user.keys.map(({ key, chosen, at, until }) => h("div.row", {}, h("code", {}, chosen || key),
       h("small.grow", {}, until ? `ends ${date(until)}` : `made ${date(at)}`),
       button("Revoke", end("Revoke", chosen || key, "revoke", { name, key }), "bare"))),
+    user.keys.length > 0 && h("p.soft", {}, "dfs does not record when a key was last used. ",
+      "The audit log shows which key made each change."),
     h("p", {}, button("Add a key", async () => showKey(name, await post("key", { name })), "bare")));
 }
 

@@ -87,7 +87,8 @@ export async function remove(folder, chosen) {
 
 /** A note for an address that others cannot reach. */
 export const onlyHere = (address) => /^(127\.|localhost$|\[::1)/.test(new URL(address).hostname) &&
-  h("p.soft", {}, "This address works on this machine only. For others, run a gateway with --https or --listen.");
+  h("p.soft", {}, "This address works on this machine only. ",
+    "Others need the machine's name or network address in it, and a gateway that listens there.");
 
 export function share(name, title) {
   const spans = choice("The link ends after", "seconds", [[86400, "1 day"], [3600, "1 hour"], [604800, "7 days"]]);

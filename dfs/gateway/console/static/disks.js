@@ -9,7 +9,7 @@ const LEAST_HEIGHT = 0.3;  // of the largest disk
 /** `selection` says which disks are selected, and is told when one is pressed. */
 export function machines(all, selection) {
   const disks = all.flatMap((each) => each.disks);
-  const largest = Math.max(1, ...disks.map((each) => each.total));
+  const largest = Math.max(1, ...disks.map((each) => each.total ?? each.used));
   return h("div.floor", {},
     h(disks.length > CROWD ? "div.machines.crowd" : "div.machines", {},
       all.map((each) => machine(each, largest, selection))),
@@ -31,10 +31,12 @@ function machine({ host, name, rack, is_down, disks }, largest, selection) {
     selectable("caption", selection, { name: host, isSelected, toggle: () => selection.toggleMachine(host) }, caption));
 }
 
+/** A disk whose size is not known is drawn as large as the largest. */
 function disk({ name, title, path, state, look, trouble, has_alarm, used, total }, largest, selection) {
-  const amount = state === "dead" ? used > 0 && `${size(used)} to heal` : `${size(used)} of ${size(total)}`;
-  const height = `${100 * Math.max(LEAST_HEIGHT, total / largest)}%`;
-  const filled = used ? `max(3px, ${Math.min(100, (100 * used) / total)}%)` : 0;
+  const stored = total === null ? `${size(used)} stored` : `${size(used)} of ${size(total)}`;
+  const amount = state === "dead" ? used > 0 && `${size(used)} to heal` : stored, drawn = total ?? largest;
+  const height = `${100 * Math.max(LEAST_HEIGHT, drawn / largest)}%`;
+  const filled = used ? `max(3px, ${Math.min(100, (100 * used) / drawn)}%)` : 0;
   const choice = { name, isSelected: selection.has(name), toggle: () => selection.toggle([name]) };
   return selectable(`disk.${look}.${has_alarm ? "alarmed" : ""}`, selection, choice, [
     h("span.stand", {}, h("span.box", { style: { height } }, h("i", { style: { height: filled } }))),

@@ -2,6 +2,7 @@
 
 import re
 import zipfile
+from pathlib import Path
 from urllib.error import HTTPError
 from urllib.request import ProxyHandler, build_opener
 
@@ -162,6 +163,46 @@ class PastTests(FamilyCase):
         self.sees("dialog", "You may not write here. Ask an admin")
         self.look("restore-refused")
         self.press("Done")
+
+
+class MirrorTests(FamilyCase):
+    def shows(self, text):
+        """The page does not follow a mirror by itself, so it is loaded until it says this."""
+
+        def is_shown():
+            self.page.reload()
+            return text in self.page.get_by_role("region", name="Mirror").inner_text()
+
+        self.until(is_shown, text)
+
+    def test_lag_and_held_deletes(self):
+        """The settings show that a mirror is behind. Deletes that it holds back wait for an admin's answer."""
+        self.open_family(3)
+        login = Path(self.folder, "copier.login")
+        login.touch(0o600)
+        login.write_text(self.document("user", "add", "copier", "--allow", "family/:read,list")["login"])
+        self.dfs("mirror", "add", "offsite", "family", "--user", "copier", "--alarm-after", "1s")
+        one_round = ("mirror", "run", "offsite", "dfs:copy", "--from", str(login), "--once")
+        self.dfs(*one_round)
+        self.visit("settings/family/")
+        self.shows("The target has all changes.")
+        self.dfs("rm", *FAMILY)
+        self.shows("It is behind. The target has the bucket as it was on")
+        self.dfs(*one_round, code=1)
+        self.shows("holds back 5 deletes")
+        self.look("mirror-held")
+        self.press("Delete there too")
+        self.sees("dialog", "may hold the last copy")
+        self.press("Cancel")
+        self.dfs(*one_round, code=1)
+        self.assertIn("copy/recipes.md", self.stored("copy"))
+        self.press("Delete there too")
+        self.sees("dialog", "Delete 5 files at the target?")
+        self.press("Delete there too")
+        expect(self.page.locator("dialog")).to_have_count(0)
+        self.dfs(*one_round)
+        self.assertNotIn("copy/recipes.md", self.stored("copy"))
+        self.shows("The target has all changes.")
 
 
 class DamageTests(FamilyCase):

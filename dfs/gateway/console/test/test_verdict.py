@@ -15,7 +15,7 @@ from dfs.gateway.console.cluster.verdict import Facts, away, for_user, judge
 from dfs.gateway.console.tokens import Token
 from dfs.gateway.http import HttpError
 from dfs.protocol.messages import SpaceSample, SurveyedChunk, SurveyedNode, SurveyedShard, SurveyedStripe
-from dfs.protocol.redundancy import Scheme
+from dfs.protocol.redundancy import PACKING, Scheme
 from dfs.protocol.values import NodeState
 
 THREE, CODED = Scheme.copies(3), Scheme(2, 2)
@@ -111,6 +111,19 @@ class VerdictTests(SynchronousTestCase):
         for document in (status("dead", "suspect", chunks=5), status("dead", chunks=5, counting=True)):
             self.assertNotIn("can be read", verdict(document).detail)
 
+    def test_shared_disk(self):
+        """The page says why it draws several servers and speaks of one disk."""
+        found = verdict(status(hosts="aaaa", devices=(1, 1, 1, 1)), COPIES)
+        self.assertIn("The 4 servers below share it.", found.detail)
+
+    def test_exposed(self):
+        """Files that wait for a safer scheme are told of. It needs a person only if the conversion is stuck."""
+        for exposed, obstacle, tone in ((0, "", ""), (2048, "", ""), (2048, "too few disks", "doubt")):
+            coding = {"waiting_bytes": 4096, "exposed_bytes": exposed, "obstacle": obstacle}
+            found = verdict(status() | {"redundancy": coding}, COPIES)
+            self.assertEqual("2.0 KiB are less safe than their folder asks" in found.detail, exposed > 0)
+            self.assertEqual((found.tone, commands(found)), (tone, ["dfs redundancy"] * bool(obstacle)))
+
     def test_nearly_full(self):
         """Little room is told before it runs out."""
         self.assertEqual(verdict(status(free=(3,) * 4)).advice[0].text, "Add a disk soon")
@@ -193,6 +206,13 @@ class PictureTests(SynchronousTestCase):
         (machine,) = picture.machines(document, Layout(document))
         self.assertEqual([disk["path"] for disk in machine["disks"] if disk["has_alarm"]], ["/mnt/2"])
 
+    def test_read_only_disk(self):
+        """It reports no free space, so its size is unknown and it is not called full."""
+        document = status(free=(0, 100, 100, 0), hosts="aaaa")
+        document["chunk_servers"][0]["disk"]["state"] = "read-only"
+        (machine,) = picture.machines(document, Layout(document))
+        self.assertEqual([disk["total"] for disk in machine["disks"]], [None, 175, 175, 75])
+
     def test_metadata(self):
         """The page says which loss stops the cluster, although the files survive it."""
         for hosts, ending in (
@@ -207,7 +227,9 @@ class PictureTests(SynchronousTestCase):
 
 class GrowthTests(SynchronousTestCase):
     def test_room(self):
-        """A disk holds one piece of a chunk, a drive counts once, and too few disks for a code hold copies."""
+        """A disk holds one piece and a machine only its share; a drive counts once; too few disks hold copies."""
+        lopsided = status(hosts="aaab", free=(900, 900, 900, 10))
+        lopsided["chunk_servers"].append(lopsided["chunk_servers"][3] | {"name": "e", "address": "c:5", "disk": None})
         for document, scheme, expected in (
             (status(free=(90,) * 4), THREE, 120),
             (status(free=(900, 10, 10, 10)), THREE, 15),
@@ -215,8 +237,9 @@ class GrowthTests(SynchronousTestCase):
             (status(free=(120,) * 4, hosts="aaaa", devices=(1, 1, 1, 1)), THREE, 40),
             (status(), CODED, 200),
             (status(), Scheme(4, 2), 133),
+            (lopsided, CODED, 20),
         ):
-            self.assertEqual(room(Layout(document), scheme), expected)
+            self.assertEqual(room(Layout(document), scheme), int(PACKING * expected))
 
     def test_forecast(self):
         """It needs a day of samples, counts what copies take, and looks at the last week only."""
