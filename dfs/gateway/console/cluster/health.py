@@ -122,6 +122,7 @@ class Health:
             "at": int(1000 * self._services.runtime.wall_time()),
             "lines": lines,
             "machines": picture.machines(status, layout),
+            "shares_disks": layout.noun != "disk",
             "routes": [asdict(route) for route in overview.routes],
             "metadata": picture.metadata_line(status, layout),
         }

@@ -5,7 +5,7 @@ import { get, post, session } from "./api.js";
 import { folderLink, settingsLink } from "./links.js";
 import { makePublic, publicLines, publicRules, publicTag } from "./public.js";
 import {
-  button, cells, choice, copyable, date, dialog, field, fill, h, meter, named, size, table, toast,
+  button, cells, choice, copyable, date, dialog, field, fill, h, meter, named, prose, size, table, toast,
 } from "./ui.js";
 
 const RIGHTS = { read: 1, list: 4, write: 2, delete: 8, manage: 16 };
@@ -90,7 +90,8 @@ function userDetails(user) {
       h("p", {}, button("Add a folder", addRule, "bare")),
     ],
     h("h3", {}, "Keys"),
-    name === "admin" && h("p.soft", {}, "Its first key follows from the cluster's: dfs login --s3 prints it."),
+    name === "admin" &&
+      h("p.soft", {}, prose("Its first key comes from the cluster key. `dfs login --s3` prints it.")),
     user.keys.map(({ key, chosen, at, until }) => h("div.row", {}, h("code", {}, chosen || key),
       h("small.grow", {}, until ? `ends ${date(until)}` : `made ${date(at)}`),
       button("Revoke", end("Revoke", chosen || key, "revoke", { name, key }), "bare"))),

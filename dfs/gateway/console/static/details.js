@@ -1,6 +1,7 @@
 // The pane of one file: what it is, how it is stored, a preview, and its versions.
 
 import { get, request, session, url } from "./api.js";
+import { health } from "./health.js";
 import { parentOf, publicAddress } from "./links.js";
 import { previewRestore } from "./past.js";
 import { isReadable } from "./public.js";
@@ -58,6 +59,8 @@ function pieces({ scheme, coded, pieces, live, spare, chunks, where }, isPart) {
     h("span.pieces", {}, cells), `${live} of ${pieces}`, coded && ` (${scheme})`,
     where && [chunks > 1 && live < pieces ? ", spread over " : ", on ", named(where)],
     h(live < pieces ? "p.error" : "p.soft", {}, margin),
+    spare > 0 && health?.picture?.shares_disks &&
+      h("p.soft", {}, "But some servers share a disk: see ", h("a", { href: "#/" }, "Safety"), "."),
     isPart && h("small", {}, `For ${count(chunks, "chunk")} of this file`),
   ];
 }

@@ -347,6 +347,7 @@ class SettingsTests(FamilyCase):
         self.visit("files/family/photos/")
         self.open_file("beach.raw")
         self.sees(".pane dl", "6 of 6 (4+2), on 6 serversSurvives the loss of 2 disks.")
+        self.sees(".pane dl", "But some servers share a disk")
         self.sees(".pane dl", "governance until")
         self.look("shards")
         self.kill("chunk-2")
