@@ -49,10 +49,17 @@ def alarms(sentences: Sequence[str], layout: Layout) -> list[Alarm]:
     for sentence in sentences:
         disks = layout.named_in(sentence)
         if not (": the disk of " in sentence and any(disk in bad for disk in disks)):
-            command = re.search(r"`(dfs [^`]+)`", sentence)
             text = sentence if disks else sentence[:1].upper() + sentence[1:]
-            found.append(Alarm(layout.phrase(disks) if disks else "", f"{text}.", command[1] if command else ""))
+            found.append(Alarm(layout.phrase(disks) if disks else "", f"{text}.", _command_of(sentence)))
     return found
+
+
+def _command_of(alarm: str) -> str:
+    """The one to copy.  Those in a mirror's alarm lack their arguments, or delete files."""
+    if alarm.startswith("the mirror "):
+        return "dfs mirror list"
+    named = re.search(r"`(dfs [^`]+)`", alarm)
+    return named[1] if named else ""
 
 
 def bring_back(disks: Sequence[Disk], layout: Layout) -> list[Advice]:

@@ -157,6 +157,12 @@ class AdviceTests(SynchronousTestCase):
             )
             self.assertNotIn("systemctl start", repr(found.advice))
 
+    def test_command_of_alarm(self):
+        """The command that an alarm offers for copying can be run as it is."""
+        alarms = ["a is slow; see `dfs node list`", "the mirror m is behind; check that `dfs mirror run` is running"]
+        found = verdict(status() | {"alarms": alarms})
+        self.assertEqual([each.command for each in found.alarms], ["dfs node list", "dfs mirror list"])
+
     def test_no_leader(self):
         """It names the members to start, and `dfs serve` is not advised units even when nothing answers."""
         document = status() | {"meta": [{"name": "m", "address": "nas:7000", "role": "unreachable"}]}
