@@ -5,7 +5,7 @@ Each step can be repeated, so a round that was cut short simply runs again.
 - The feed tells which names have changed.  Everything is compared only in the first round, after a gap in the feed,
   and when the target is not where the mirror left it.
 - A name is deleted only if the source has a record that it was: a row of the feed, or a difference of two snapshots.
-  That a listing lacks it is never enough.
+  That a listing lacks it is never enough.  Nor is a record from before the target's first round.
 - Deletes come last, and not at all while a file is missing for a reason that may pass, such as a full target.
 - A name that the target refuses is *owed*: the state remembers it, and the round goes on.
 """
@@ -106,7 +106,7 @@ class Round:
         count = 0
         async for _ in vanished():
             count += 1
-        if count and not self._is_confirmed and (self._has_shrunk() or await self._is_emptied(vanished)):
+        if count and not self._is_confirmed and (await self._has_shrunk(vanished) or await self._is_emptied(vanished)):
             self.held, self.owed = count, retried | self.owed
             return
         if count:
@@ -117,17 +117,17 @@ class Round:
         """What the target is to say after a round without an obstacle."""
         mirror, state = self._mirror, self._state
         state = evolve(state, position=mirror.round, position_ms=mirror.round_ms, owed=self.owed)
-        if self.held:
-            return state
         peak = (0, 0) if self._is_confirmed else self._peak()
+        if self.held:
+            return evolve(state, is_holding=True, peak=peak[0], peak_ms=peak[1])
         files, at_ms = max(peak, (mirror.round_files, mirror.round_ms))
-        return evolve(state, files=mirror.round_files, peak=files, peak_ms=at_ms)
+        return evolve(state, is_holding=False, files=mirror.round_files, peak=files, peak_ms=at_ms)
 
     # ---- what has changed
 
     async def _changes(self) -> dict[str, ChangeKind] | None:
         """The last change of each path since the position.  None if the feed does not reach back to it."""
-        after, found = self._mirror.position or self._state.first, dict[str, ChangeKind]()
+        after, found = max(self._mirror.position, self._state.first), dict[str, ChangeKind]()
         while after < self._mirror.round:
             try:
                 page = await self._client.history.changes(self._folder, after)
@@ -140,7 +140,7 @@ class Round:
         return found
 
     async def _vanished_in_gap(self) -> AsyncIterator[str]:
-        if self._mirror.position:
+        if self._mirror.position >= self._state.first:
             moments = self._moment(self._mirror.position), self._moment(self._mirror.round)
             async for each in self._client.history.diff(self._folder, *moments):
                 if each.after is None:
@@ -215,10 +215,17 @@ class Round:
     def _peak(self) -> tuple[int, int]:
         """The most files that the folder had within a day, and when.  A slow `rm -r` spans several rounds."""
         state, now_ms = self._state, self._mirror.round_ms
-        return (state.peak, state.peak_ms) if 0 < state.peak_ms > now_ms - DAY_MS else (state.files, now_ms)
+        is_valid = state.is_holding or 0 < state.peak_ms > now_ms - DAY_MS
+        return (state.peak, state.peak_ms) if is_valid else (state.files, now_ms)
 
-    def _has_shrunk(self) -> bool:
+    async def _has_shrunk(self, vanished: Paths) -> bool:
+        """Once deletes are held, only the return of the lost files counts.  New files do not make up for them."""
         left = self._mirror.round_files
+        if self._state.is_holding and self._mirror.position:
+            former, kept = self._client.at(self._moment(self._mirror.position)), self._state.files
+            async for _ in self._looked_up(vanished, partial(stored_entry, former, self._folder)):
+                kept -= 1
+            left = min(left, kept)
         return self._peak()[0] - left >= max(MASS_DELETE, left + 1)
 
     async def _is_emptied(self, vanished: Paths) -> bool:

@@ -24,6 +24,7 @@ class State:
     :ivar position: the last snapshot whose files were all copied, or 0.  ``position_ms`` is its wall time.
     :ivar own_stamp: the stamp of the target's cluster at the end of that round, or 0 in a bucket.
     :ivar files: how many files the folder had at the last finished round.  It had ``peak`` files at ``peak_ms``.
+    :ivar is_holding: the last round held deletes back.
     :ivar owed: the paths that are to be tried again, each with its size or DELETE.
     :ivar is_promoted: the folder is in use now, so no mirror may write to it.
     """
@@ -39,6 +40,7 @@ class State:
     files: int = 0
     peak: int = 0
     peak_ms: int = 0
+    is_holding: bool = False
     owed: dict[str, int] = Factory(dict)
     settings: dict[str, Any] = Factory(dict)
     is_promoted: bool = False

@@ -175,6 +175,48 @@ class RoundTests(MirrorCase):
             self.round(code)
         self.assertEqual(set(self.tree("b/")), {"kept", "old", "gone"})
 
+    def test_held_until_undone(self):
+        """Neither the end of the day nor new files release the deletes that are held.  Bringing the files back does."""
+        self.patch(rounds, "MASS_DELETE", 2)
+        self.put("4", "5")
+        self.round()
+        before = self.tree("b/")
+        self.delete("4", "5")
+        self.round()
+        self.delete("old")
+        self.round(1)
+        self.patch(rounds, "DAY_MS", 0)
+        self.round(1)
+        self.put("x", "y", "z", "brief")
+        self.delete("brief")
+        self.round(1)
+        self.assertEqual(self.tree("b/")["old"], before["old"])
+        self.put("old")
+        self.round()
+        self.assert_mirrored()
+
+    def test_new_target(self):
+        """In a target that is new to the mirror, earlier deletes of the source remove nothing, even after a gap."""
+        self.round()
+        for path, rows in (("gone", feed.FEED_ROWS), ("old", 0)):
+            self.patch(feed, "FEED_ROWS", rows)
+            self.delete(path)
+            self.do(self.fs.delete("b/" + STATE))
+            self.world.run(6.0)
+            self.round()
+            self.assertIn(path, self.tree("b/"))
+
+    def test_empty_folders(self):
+        """A later round carries empty folders, and a file that takes the place of one."""
+        self.round()
+        self.do(self.fs.folders.make("a/d"))
+        self.round()
+        self.assertIn("d/", self.tree("b/"))
+        self.delete("d/")
+        self.put("d")
+        self.round()
+        self.assert_mirrored()
+
     def test_refused_name(self):
         """A refused name blocks no other, keeps the file under its former name, and is tried again by itself."""
         self.round()
@@ -256,6 +298,15 @@ class RoundTests(MirrorCase):
         self.assertEqual(self.tree("b/"), before | {"mine": b"mine"})
         self.assertEqual(self.do(self.fs.folders.expiry("b")), (ExpiryRule("b/tmp/", 10**9),))
         self.assertIn(10**6, [each.quota for each in self.do(self.usage("b/"))])
+
+    def test_promote_without_history(self):
+        """Where the target keeps no history, a file that a torn round replaced is not taken for a new one."""
+        self.round()
+        self.put("old", "z", content=b"torn")
+        self.stop(self.hang_after("z"))
+        self.world.run(1.0)
+        self.assertEqual(self.mirror("promote dfs:b --yes")["undone"], 0)
+        self.assertEqual(self.tree("b/"), self.tree("a/"))
 
     async def usage(self, folder):
         return [each async for each in self.fs.folders.usage(folder)]
