@@ -2,7 +2,7 @@
 
 lag      50 small writes a second to two mirrors, one to a second cluster and one to MinIO; both are killed in a round
 outage   a real gap in the feed; then the first cluster is deleted in a round, and both copies are put to use
-listing  the requests of a round with one changed file among many
+listing  the requests of a round with one changed file among many.  The others are only recorded as copied, to save time
 """
 
 from __future__ import annotations
@@ -20,15 +20,15 @@ from pathlib import Path
 from random import Random
 from typing import Any
 
-from attrs import frozen
+from attrs import evolve, frozen
 
 from bench.local import LocalCluster
 from bench.peers.processes import wait
 from bench.s3.sides import BUCKET, Minio
-from dfs.cli.mirror.state import STATE
+from dfs.cli.mirror.state import STATE, decode
 from dfs.client import blocking, logins
 from dfs.client.errors import HistoryGone
-from dfs.protocol.messages import FEED_ROWS
+from dfs.protocol.messages import FEED_ROWS, MirrorStep
 
 WRITES = 50  # a second
 
@@ -159,17 +159,24 @@ def listing(options: argparse.Namespace) -> None:
         return Counter({each.operation: sum(each.counts) for each in metrics.requests})
 
     with two_sites(None) as sites, ThreadPoolExecutor(64) as pool:
+        sites.run_once()
         for start in range(0, options.files, 1000):
             names = (f"photos/{start}/{number}" for number in range(min(1000, options.files - start)))
             list(pool.map(lambda name: sites.here.upload(b"", name), names))
-        print(f"  the first round: {sites.run_once()[0]}", flush=True)
+        mirror = sites.here.mirrors.move(sites.here.mirrors.find("dfs").mirror, 1, MirrorStep.BEGIN)
+        sites.here.mirrors.move(mirror, 1, MirrorStep.FINISH)
+        state = decode(sites.there.read(f"photos/{STATE}"), "")
+        state = evolve(state, position=mirror.round, files=mirror.round_files)
+        sites.there.upload(state.encode(), f"photos/{STATE}", replace=True)
         sites.here.upload(b"new", "photos/0/0", replace=True)
         before = [requests(fs) for fs in (sites.here, sites.there)]
-        print(f"  the second round: {sites.run_once()[0]}")
+        print(f"  the round among {mirror.round_files} files: {sites.run_once()[0]}")
         for title, fs, former in zip(("source", "target"), (sites.here, sites.there), before, strict=True):
             asked = requests(fs) - former
             del asked["Heartbeat"]
             print(f"  {title}: {asked['ListFiles']} listings among {asked.total()} requests: {dict(asked)}")
+            assert not asked["ListFiles"], f"the {title} was listed"
+        assert sites.there.read("photos/0/0") == b"new"
 
 
 ROWS = {row.__name__: row for row in (lag, outage, listing)}

@@ -6,12 +6,14 @@ Each round of each row has a new cluster, and each transfer a new client: nobody
 from __future__ import annotations
 
 import argparse
+import json
+import os
 import statistics
 import sys
 import time
 
 from bench.chaos.places import NotPermitted
-from bench.lab.cluster import CLIENT, FAR, MIB, NEAR, Cluster, laboratory
+from bench.lab.cluster import CHUNK, CLIENT, FAR, MIB, NEAR, Cluster, laboratory
 from bench.lab.network import HOSTS
 from bench.local import warm
 
@@ -96,7 +98,35 @@ def small(cluster: Cluster, mib: int) -> Figures:
     }
 
 
-ROWS = {row.__name__: row for row in (gigabit, vanished, slow, sites, loss, mtu, small)}
+def mirror(cluster: Cluster, mib: int) -> Figures:
+    """a second site fetches over 50 Mbit/s and 40 ms; an eighth of the size as one file, and as files of 64 KiB"""
+    size, second = mib * MIB // 8, cluster.second_site()
+    (cluster.folder / "first.login").write_text(cluster.dfs("user", "add", "far", "--allow", "*:read,list").stdout)
+    cluster.make_file(size)
+    (cluster.folder / "small").mkdir()
+    for number in range(size >> 16):
+        (cluster.folder / "small" / str(number)).write_bytes(os.urandom(1 << 16))
+    for words in (["put", "file", "large/file"], ["sync", "small", "dfs:small"]):
+        cluster.dfs(*words).check_returncode()
+    cluster.network.path([CLIENT], CHUNK, round_trip=0.04, mbit=50)
+
+    def copy(name: str, folder: str, *flags: str) -> float:
+        cluster.dfs("mirror", "add", name, folder, "--user", "far").check_returncode()
+        run = ["mirror", "run", name, f"dfs:{name}", "--from=first.login", "--once", "--json"]
+        done = cluster.dfs(*run, *second, *flags)
+        assert not done.returncode, done.stderr
+        sums = json.loads(done.stdout)
+        return float(sums["bytes"] * 8e-6 / sums["seconds"])
+
+    return {
+        "socket, Mbit/s": size * 8e-6 / cluster.socket_copy(),
+        "one file, Mbit/s": copy("a", "large"),
+        "small files, Mbit/s": copy("b", "small"),
+        "with --limit 30Mbit": copy("c", "large", "--limit=30Mbit"),
+    }
+
+
+ROWS = {row.__name__: row for row in (gigabit, vanished, slow, sites, loss, mtu, small, mirror)}
 
 
 def main() -> None:

@@ -72,6 +72,13 @@ class Cluster:
         output = process.communicate(timeout=LONGEST)
         return subprocess.CompletedProcess(words, process.returncode, *output)
 
+    def second_site(self) -> list[str]:
+        """Start another cluster on the client's host.  Returns the flags that name it."""
+        flags = ["--dir", "second"]
+        self._cleanup.callback(self.dfs, "cluster", "down", *flags)
+        self.dfs("cluster", "up", "--no-gateway", "-m", "1", "-s", "3", *flags).check_returncode()
+        return flags
+
     def leader(self) -> int:
         """Its host."""
         return int(json.loads(self.dfs("status", "--json").stdout)["leader"].removeprefix("meta-"))
