@@ -8,7 +8,7 @@ from __future__ import annotations
 import argparse
 import os
 import sys
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Mapping, Sequence
 from typing import Any
 
 from dfs.cli.command import Command, Parser
@@ -26,6 +26,7 @@ from dfs.runtime.units import format_size
 
 POLL = 0.5
 TELL_EVERY = 10.0
+REPORTS = 15.0  # seconds that the first heartbeats of the disks are waited for
 STAYING = (NodeState.ALIVE, NodeState.SUSPECT, NodeState.MAINTENANCE)
 
 
@@ -53,7 +54,7 @@ def meant(word: str, servers: Collection[Mapping[str, Any]]) -> set[str]:
 async def retire(client: Client, options: argparse.Namespace, reactor: Any) -> int:
     servers = (await client.monitor.status())["chunk_servers"]
     names = {name for word in options.names for name in meant(word, servers)}
-    nodes = await client.operator.nodes()
+    nodes = await _reported_nodes(client, reactor)
     leaving = [node for node in nodes if node.name in names]
     await _check_rest(client, leaving, [node for node in nodes if node.name not in names and node.state in STAYING])
     listed, size = ", ".join(sorted(names)), sum(node.bytes for node in leaving)
@@ -79,6 +80,16 @@ async def retire(client: Client, options: argparse.Namespace, reactor: Any) -> i
     elif not options.dry_run:
         print(f"{listed}: no longer part of the cluster, and safe to unplug")
     return 0
+
+
+async def _reported_nodes(client: Client, reactor: Any) -> Sequence[NodeInfo]:
+    """A new leader knows the free space of a disk only from its first heartbeat."""
+    end = reactor.seconds() + REPORTS
+    while True:
+        nodes = await client.operator.nodes()
+        if reactor.seconds() > end or all(node.total for node in nodes if node.state is NodeState.ALIVE):
+            return nodes
+        await pause(reactor, POLL)
 
 
 async def _check_rest(client: Client, leaving: list[NodeInfo], staying: list[NodeInfo]) -> None:

@@ -14,7 +14,7 @@ from dfs.metaserver.placement.replication import LEAVING
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables import conversions
 from dfs.protocol import messages as m
-from dfs.protocol.errors import BadRequest, VersionMismatch
+from dfs.protocol.errors import BadRequest, NotReady, VersionMismatch
 from dfs.protocol.messages.policies import MAX_POLICIES
 from dfs.protocol.redundancy import DEFAULT_COPIES, SHARDS_LEVEL, Policy, Scheme, does_not_fit, policy_for, room
 from dfs.protocol.values import NodeState
@@ -109,14 +109,18 @@ def _rows(scheme: Scheme) -> int:
 
 
 def _excess(leader: Leader, former: Scheme, size: int, scheme: Scheme) -> int:
-    """How many of ``size`` bytes would find no room, if they gave up the space that they take now."""
+    """How many of ``size`` bytes would find no room, if they gave up the space that they take now.
+    Raises NotReady if that depends on disks that have not yet reported to this leader."""
     roster, views = leader.services.roster, leader.views()
     share = size * former.overhead / max(1, sum(view.held for view in views))
     free: dict[str, list[int]] = {}
     for view in views:
         if view.state not in (NodeState.DEAD, *LEAVING) and (entry := roster.entry(view.number)):
             free.setdefault(entry.record.machine, []).append(max(0, view.free - RESERVE) + int(share * view.held))
-    return max(0, size - room(scheme, list(free.values())))
+    excess = max(0, size - room(scheme, list(free.values())))
+    if excess and any(view.state is NodeState.ALIVE and not view.total for view in views):
+        raise NotReady("some disks have not reported their free space yet")
+    return excess
 
 
 def machines(leader: Leader) -> tuple[int, ...]:
