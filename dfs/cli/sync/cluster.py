@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from collections import deque
 from collections.abc import AsyncIterator, Callable
 from contextlib import suppress
+from itertools import islice
 
 from attrs import frozen
+from twisted.internet.defer import CancelledError, Deferred
 
 from dfs.cli.sync import objects
 from dfs.cli.sync.compare import Change, Entry
@@ -16,8 +19,11 @@ from dfs.client.remote_file import RemoteFile
 from dfs.protocol.messages import FileInfo
 from dfs.runtime.options import REPLICATION
 
-WINDOW = 8 << 20
-"""Bytes of a large file that are read at a time.  Two chunks travel side by side, which keeps a far link busy."""
+AHEAD = 12 << 20
+"""Bytes of a large file that are read while the target takes the ones before.  That keeps a far link busy."""
+
+SMALL_AT_ONCE = 64
+"""Each small file waits for several round trips, so it takes many to fill a far link."""
 
 
 @frozen
@@ -58,20 +64,37 @@ class ToCluster(FlatRoute):
             if former and not self.options.checksum and objects.has_bytes_of(former, info):
                 await self.target.set_properties(name, properties, if_version=former.file_id)
                 return 0
-            pieces = self._pieces(file, advance)
-            await self.target.upload(
-                b"".join([piece async for piece in pieces]) if file.size <= PIECE else pieces, name, replace=True,
-                properties=lambda: properties,  # from a function, so that the ETag is kept
-                replication=self.settings.chosen(REPLICATION), chunk_size=info.chunk_size or None,
-            )  # fmt: skip
+            reads: deque[Deferred[bytes]] = deque()
+            pieces = self._pieces(file, reads, advance)
+            try:
+                await self.target.upload(
+                    b"".join([piece async for piece in pieces]) if file.size <= PIECE else pieces, name, replace=True,
+                    properties=lambda: properties,  # from a function, so that the ETag is kept
+                    replication=self.settings.chosen(REPLICATION), chunk_size=info.chunk_size or None,
+                )  # fmt: skip
+            finally:
+                for unwanted in list(reads):
+                    unwanted.addErrback(lambda failure: failure.trap(DFSError, CancelledError)).cancel()
             return file.size
 
-    async def _pieces(self, file: RemoteFile, advance: Callable[[int], None]) -> AsyncIterator[bytes]:
-        length = max(WINDOW, file.info.chunk_size)
-        for offset in range(0, file.size, length):
-            piece = await self._read(file, offset, length)
+    async def _pieces(
+        self, file: RemoteFile, reads: deque[Deferred[bytes]], advance: Callable[[int], None]
+    ) -> AsyncIterator[bytes]:
+        """:param reads: holds the reads that are under way and not yet waited for."""
+        length = max(PIECE, file.info.chunk_size)
+        offsets = iter(range(0, file.size, length))
+        while True:
+            for offset in islice(offsets, max(2, AHEAD // length) - len(reads)):
+                reads.append(Deferred.fromCoroutine(self._read(file, offset, length)))
+            if not reads:
+                return
+            piece = await reads.popleft()
             advance(len(piece))
             yield piece
+
+    def _small_at_once(self) -> int:
+        usual = super()._small_at_once()
+        return usual if self.options.parallel is not None else max(usual, SMALL_AT_ONCE)
 
 
 def _described(info: FileInfo) -> object:

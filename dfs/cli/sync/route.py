@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 from abc import ABC, abstractmethod
 from collections.abc import AsyncIterator, Callable
+from functools import partial
 from typing import Any
 
 from attrs import define, field, frozen
@@ -18,13 +19,14 @@ from dfs.client.many import Ended, OnFileDone
 from dfs.client.progress import Meter, Observer
 from dfs.client.remote_file import RemoteFile
 from dfs.runtime.interfaces import Runtime
-from dfs.runtime.locks import Lock
+from dfs.runtime.locks import Lock, Semaphore
 from dfs.runtime.settings import Settings
 
 PIECE = 4 << 20
 """Bytes that are read at a time.  A file up to this size is held in memory whole."""
 
 SMALLEST_PIECE = 64 << 10
+SMALL = 256 << 10
 
 
 @frozen
@@ -90,23 +92,27 @@ class FlatRoute(Route):
 
     async def transfer(self, changes: AsyncIterator[Change], told: OnFileDone, progress: Observer) -> None:
         reactor, feeding = self.runtime.reactor, Lock()
-        meter = Meter(reactor.seconds, None, progress)
+        meter, large = Meter(reactor.seconds, None, progress), Semaphore(at_once(self.options, self.settings))
 
         async def take() -> Change | None:
             return await anext(changes, None)
 
         async def work() -> None:
             while (change := await locked(feeding, take)) is not None:
-                size, error = 0, None
+                size, error, copy = 0, None, partial(self._copy, change, meter.advance)
                 try:
-                    size = await self._copy(change, meter.advance)
+                    size = await (copy() if change.entry.size <= SMALL else locked(large, copy))
                 except Unavailable:
                     raise
                 except DFSError as failure:
                     error = failure
                 told(Ended(self.prefix + change.path, "", size, False, error))
 
-        await gather(reactor, (work() for _ in range(at_once(self.options, self.settings))))
+        await gather(reactor, (work() for _ in range(self._small_at_once())))
+
+    def _small_at_once(self) -> int:
+        """How many files of up to SMALL bytes are in flight."""
+        return at_once(self.options, self.settings)
 
     async def _read(self, file: RemoteFile, offset: int, length: int) -> bytes:
         """A range of a stored file, within the rate limit."""
