@@ -1,7 +1,6 @@
 """Requests of one metadata server to another."""
 
 from types import SimpleNamespace
-from unittest.mock import Mock
 
 from twisted.internet.defer import Deferred, succeed
 from twisted.trial.unittest import SynchronousTestCase
@@ -17,7 +16,8 @@ class StopTests(SynchronousTestCase):
         answer = Deferred()
         peer = SimpleNamespace(trusted=True, role=peers.Role.META, name="other", incarnation=b"")
         connection = SimpleNamespace(peer=peer, call=lambda *_: answer)
-        self.patch(peers, "ControlConnections", lambda *_: Mock(get=lambda *_: succeed(connection)))
+        pool = SimpleNamespace(get=lambda *_: succeed(connection), failed=lambda *_: None, stop=lambda: None)
+        self.patch(peers, "ControlConnections", lambda *_: pool)
         others = peers.Peers(None, "this", {"other": "127.0.0.1:1"}, lambda *_: True)
         others.start(None)
         asked = Deferred.fromCoroutine(others.ask("other", GetStatus(), Status))
