@@ -61,8 +61,8 @@ class SeedTests(SynchronousTestCase):
         self.assertGreater(done, 20, "these seeds show nothing")
 
     def test_first_seeds(self) -> None:
-        """The promise is kept under faults drawn from seeds 0 to 14."""
-        self.check(range(15))
+        """The promise is kept under faults drawn from seeds 0 to 4.  `make test-long` runs a thousand."""
+        self.check(range(5))
 
 
 class DeterminismTests(SynchronousTestCase):
