@@ -8,17 +8,15 @@ from functools import partial
 
 from attrs import evolve
 
-from dfs.client.admin.recovery import Finding, Verdict
 from dfs.client.api import Client
 from dfs.client.progress import Progress
 from dfs.client.upload_route import LEAST_CODED
 from dfs.protocol.messages import HeldReplica
 from dfs.protocol.redundancy import is_shard
 from dfs.protocol.values import Properties
-from dfs.simulation.cluster.cluster import DATA, HostDown
+from dfs.simulation.cluster.cluster import HostDown
 from dfs.simulation.cluster.inspection import head_of, leader_of
-from dfs.simulation.scenarios import rebuilding
-from dfs.simulation.scenarios.coding import CHUNK, SIX, converted, findings, stored_bytes
+from dfs.simulation.scenarios.coding import CHUNK, SIX, converted, findings, rebuild_without_two_disks, stored_bytes
 from dfs.simulation.scenarios.scenario import Environment, Scenario, check, ending
 
 STEP = 0.0002  # seconds between two looks at a running upload; a message takes longer
@@ -173,18 +171,7 @@ async def rebuilt(env: Environment) -> None:
     env.stored["d/stream"] = content = env.content(2 * CHUNK)
     await client.upload(io.BytesIO(content), "d/stream", chunk_size=CHUNK)
     check(all(is_shard(each.index) for each in held(env)), "copies were written")
-    for name in ("chunk-2", "chunk-5"):
-        env.cluster.chunks[name].kill()
-        env.cluster.chunks[name].host.disk.remove_tree(DATA)
-    rebuilding.lose_metadata(env, moved=False)
-    await env.sleep(rebuilding.LOST_FOR)
-    found: list[Finding] = []
-    await rebuilding.rebuilt(env, found, allow_missing=True)
-    check({each.verdict for each in found} == {Verdict.RECOVERED}, f"the rebuild found {found}")
-    await env.sleep(1.0)
-    env.cluster.start()
-    env.client = env.cluster.client()
-    await env.cluster.wait_ready()
+    await rebuild_without_two_disks(env)
     check((await (await env.client.enter()).stat("d/path")).properties == kept, "the properties are lost")
 
 

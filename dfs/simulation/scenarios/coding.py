@@ -240,17 +240,8 @@ async def disk_fills(env: Environment) -> None:
     await converted(env, timeout=120.0)
 
 
-async def rebuilt_from_shards(env: Environment) -> None:
-    """All metadata and two disks are lost.  A multipart object and plain files come back from their shards."""
-    env.durability.stop()  # it watches one history of the metadata
-    await env.put("d/odd", CHUNK + 70_001)
-    client, parts = await env.client.enter(), [env.content(CHUNK + 1), env.content(90_000)]
-    upload = await client.multipart.begin("d/parts")
-    sent = [await client.multipart.upload_part(upload, at, part, chunk_size=CHUNK) for at, part in enumerate(parts, 1)]
-    await client.multipart.complete(upload, sent)
-    env.stored["d/parts"] = b"".join(parts)
-    await env.sleep(2.0)
-    await converted(env, "4+2")
+async def rebuild_without_two_disks(env: Environment) -> None:
+    """Lose two disks and all metadata, rebuild, and start the cluster again."""
     for name in ("chunk-2", "chunk-5"):
         env.cluster.chunks[name].kill()
         env.cluster.chunks[name].host.disk.remove_tree(DATA)
@@ -263,6 +254,20 @@ async def rebuilt_from_shards(env: Environment) -> None:
     env.cluster.start()
     env.client = env.cluster.client()
     await env.cluster.wait_ready()
+
+
+async def rebuilt_from_shards(env: Environment) -> None:
+    """All metadata and two disks are lost.  A multipart object and plain files come back from their shards."""
+    env.durability.stop()  # it watches one history of the metadata
+    await env.put("d/odd", CHUNK + 70_001)
+    client, parts = await env.client.enter(), [env.content(CHUNK + 1), env.content(90_000)]
+    upload = await client.multipart.begin("d/parts")
+    sent = [await client.multipart.upload_part(upload, at, part, chunk_size=CHUNK) for at, part in enumerate(parts, 1)]
+    await client.multipart.complete(upload, sent)
+    env.stored["d/parts"] = b"".join(parts)
+    await env.sleep(2.0)
+    await converted(env, "4+2")
+    await rebuild_without_two_disks(env)
     await converted(env, timeout=120.0)
     check(schemes(env) == {"4+2"} and not await findings(env), "the files are not whole as 4+2 again")
 
