@@ -25,7 +25,7 @@ from attrs import evolve, frozen
 from bench.local import LocalCluster
 from bench.peers.processes import wait
 from bench.s3.sides import BUCKET, Minio
-from dfs.cli.mirror.state import STATE, decode
+from dfs.cli.mirror.state import FENCE, STATE, decode
 from dfs.client import blocking, logins
 from dfs.client.errors import HistoryGone
 from dfs.protocol.messages import FEED_ROWS, MirrorStep
@@ -85,7 +85,7 @@ def two_sites(minio: str | None) -> Iterator[Sites]:
 
 
 def contents(fs: Any, folder: str) -> dict[str, bytes]:
-    names = [info.name for info in fs.list(folder) if info.name not in (folder, folder + STATE)]
+    names = [info.name for info in fs.list(folder) if info.name not in (folder, folder + STATE, folder + FENCE)]
     with ThreadPoolExecutor(16) as pool:
         return dict(zip((name.removeprefix(folder) for name in names), pool.map(fs.read, names), strict=True))
 

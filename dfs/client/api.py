@@ -207,6 +207,12 @@ class Client:
         """As :meth:`at`, for one S3 version of a name.  Its reads raise FileNotFound, or DeleteMarker."""
         return Client(evolve(self._context, when=When(version_id=version_id)))
 
+    def fenced_by(self, file_id: int) -> Client:
+        """A client whose changes raise Fenced once the file of this id is deleted or replaced.  The cluster checks that
+        in the same step as each change, so it also stops those that are under way.  It shares connections as
+        :meth:`at` does."""
+        return Client(evolve(self._context, fence=file_id))
+
     def obstacle(self, after: float) -> str:
         """The reason why a call has been waiting for more than ``after`` seconds, or "" if none is waiting."""
         return self._context.obstacle(after)

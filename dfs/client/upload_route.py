@@ -53,7 +53,7 @@ def upload_any(
             options = evolve(options, properties=options.final_properties(), final_properties=None)
         return (_upload_held if len(source) > PIECE else _upload_batched)(requests, source, options, progress)
     if isinstance(source, str | os.PathLike):
-        saves_a_trip = is_file and context.caller.is_far and not options.final_properties
+        saves_a_trip = is_file and context.caller.is_far and not (options.final_properties or context.fence)
         small = partial(write_granted, requests) if saves_a_trip else None
         return upload_path(context, os.path.abspath(source), options, progress, small)
     if isinstance(source, AsyncIterator):

@@ -294,6 +294,13 @@ class DeleteMarker(FileNotFound):
     since = 5
 
 
+class Fenced(PreconditionFailed):
+    """The writer asked that its changes count only while a certain file is there, and that file is gone."""
+
+    code = 43
+    since = 5
+
+
 class NoRoute(Disconnected):
     """No route leads to the peer's host.  It travels as Disconnected."""
 

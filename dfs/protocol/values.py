@@ -120,10 +120,13 @@ class CopiesChosenBy(enum.IntEnum):
 class FileSpec:
     """What a writer asks the cluster to guarantee for a new file.  It travels whole from the request to the record.
 
-    Unlike Properties it is never left out for an older server, and SetProperties cannot replace it."""
+    Unlike Properties it is never left out for an older server, and SetProperties cannot replace it.
+
+    ``fence`` is as in Operation, for small files, which get their names without one.  It is not stored."""
 
     lock: Lock | None = None
     copies: CopiesChosenBy = CopiesChosenBy.UNKNOWN
+    fence: U64 | None = None
 
 
 Spec = Annotated[FileSpec | None, Since(5)]

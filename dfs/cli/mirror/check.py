@@ -89,7 +89,8 @@ async def check(options: argparse.Namespace, settings: Settings, runtime: Runtim
             if (state := await place.load()) is None:
                 raise FileNotFound(f"no mirror has written to {place.title}", "check the target")
             check_owner(state, cluster, mirror, place)
-            route, found = place.route_from(client, mirror.folder), Check(client, mirror, options.json, bar)
+            route = (await place.fenced(state) if options.repair else place).route_from(client, mirror.folder)
+            found = Check(client, mirror, options.json, bar)
             source = partial(stored_listing, client, mirror.folder)
             wrong = found.wrong(setup.comparison(route, source, place.listing, True).changes())
             if not options.repair:

@@ -3,17 +3,18 @@
 from __future__ import annotations
 
 import argparse
+import re
 from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from typing import TYPE_CHECKING, NamedTuple
 from urllib.parse import urlsplit
 
-from attrs import frozen
+from attrs import evolve, frozen
 
 from dfs.cli.connect import folder_login, meta_addresses, open_client
 from dfs.cli.errors import CommandFailed
 from dfs.cli.files.tally import at_once
-from dfs.cli.mirror.state import STATE, State, decode
+from dfs.cli.mirror.state import FENCE, OWN_FILES, STATE, State, decode
 from dfs.cli.sync.cluster import ToCluster
 from dfs.cli.sync.command import S3, SCHEME, open_service
 from dfs.cli.sync.compare import Entry, FlatComparison, Listing, stored_listing
@@ -21,7 +22,7 @@ from dfs.cli.sync.exclude import Excludes
 from dfs.cli.sync.route import FlatRoute, RateLimit
 from dfs.client import logins
 from dfs.client.api import Client
-from dfs.client.errors import BadName, DFSError, FileNotFound, Unavailable
+from dfs.client.errors import BadName, DFSError, FileExists, FileNotFound, Unavailable
 from dfs.client.folders import under
 from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.values import Properties
@@ -33,6 +34,7 @@ if TYPE_CHECKING:
     from dfs.cli.sync.bucket import Bucket
 
 JSON = "application/json"
+GATEWAY_ID = re.compile("[0-9a-f]{16}")  # the host id in the answers of a dfs gateway
 
 
 class Site(NamedTuple):
@@ -60,7 +62,7 @@ class Setup:
     def comparison(
         self, route: FlatRoute, source: Callable[[], Listing], target: Callable[[], Listing], delete: bool
     ) -> FlatComparison:
-        excludes = Excludes([f"/{STATE}"])
+        excludes = Excludes([f"/{name}" for name in OWN_FILES])
         return FlatComparison(source, target, route.is_same, delete, excludes, "", self.runtime.reactor, self.parallel)
 
     def client(self, login_file: str | None) -> Client:
@@ -99,14 +101,27 @@ class FolderPlace:
 
     async def load(self) -> State | None:
         try:
-            return decode(await self.client.read(self.prefix + STATE), self.title)
+            async with await self.client.open(self.prefix + STATE) as file:
+                return decode(await file.read_range(0, file.size), self.title, str(file.info.file_id))
         except FileNotFound:
             return None
 
-    async def save(self, state: State) -> None:
-        copies, properties = self.setup.settings.chosen(REPLICATION), Properties(content_type=JSON)
-        name = self.prefix + STATE
-        await self.client.upload(state.encode(), name, replace=True, replication=copies, properties=properties)
+    async def save(self, state: State) -> State:
+        """Returns the state with its new version.  Raises PreconditionFailed if another one was saved meanwhile."""
+        result = await self.client.upload(
+            state.encode(), self.prefix + STATE, replace=not state.version, if_version=int(state.version or 0) or None,
+            replication=self.setup.settings.chosen(REPLICATION), properties=Properties(content_type=JSON),
+        )  # fmt: skip
+        return evolve(state, version=str(result.file_id))
+
+    async def fenced(self, state: State) -> FolderPlace:
+        """The same place, but its changes are refused once the fence is deleted.  A missing fence is made only while
+        ``state`` is the present one, so never after a promotion.  Raises Fenced."""
+        with suppress(FileNotFound):
+            return evolve(self, client=self.client.fenced_by((await self.client.stat(self.prefix + FENCE)).file_id))
+        with suppress(FileExists):
+            await self.client.fenced_by(int(state.version)).upload(b"", self.prefix + FENCE)
+        return evolve(self, client=self.client.fenced_by((await self.client.stat(self.prefix + FENCE)).file_id))
 
     async def own_stamp(self) -> int:
         return (await self.client.history.moment(self.prefix, partial=True)).stamp
@@ -151,13 +166,26 @@ class BucketPlace:
 
     async def load(self) -> State | None:
         service, at = self.bucket.service, self.bucket.at(STATE)
+
+        def read() -> State:
+            found = service.client.get_object(**at)
+            can_be_promoted = GATEWAY_ID.fullmatch(found["ResponseMetadata"].get("HostId", ""))
+            return decode(found["Body"].read(), self.title, found["ETag"] if can_be_promoted else "")
+
         try:
-            return decode(await service.run(lambda: service.client.get_object(**at)["Body"].read()), self.title)
+            return await service.run(read)
         except FileNotFound:
             return None
 
-    async def save(self, state: State) -> None:
-        await self.bucket.send("put_object", STATE, state.encode(), Headers={"Content-Type": JSON})
+    async def save(self, state: State) -> State:
+        """Only a state in a dfs cluster has a version, because some other services refuse conditional writes."""
+        headers = {"Content-Type": JSON} | ({"If-Match": state.version} if state.version else {})
+        etag = await self.bucket.send("put_object", STATE, state.encode(), Headers=headers)
+        return evolve(state, version=state.version and etag)
+
+    async def fenced(self, state: State) -> BucketPlace:
+        """S3 cannot make the change of one object depend on another, so a bucket has no fence."""
+        return self
 
     async def own_stamp(self) -> int:
         return 0

@@ -13,18 +13,24 @@ from dfs.cli.errors import CommandFailed, UsageError
 from dfs.cli.files.tally import Tally
 from dfs.cli.history.shared import confirm, report
 from dfs.cli.mirror.places import FolderPlace, Place, Setup, open_place
+from dfs.cli.mirror.run import WATCH_EVERY
 from dfs.cli.mirror.settings import apply_settings
-from dfs.cli.mirror.state import STATE, State
+from dfs.cli.mirror.state import FENCE, OWN_FILES, STATE, State
 from dfs.cli.output import Bar, count, print_error, printable, show_time
 from dfs.cli.sync.command import SCHEME
 from dfs.cli.sync.compare import Change, Step, stored_listing
 from dfs.client.api import Client
-from dfs.client.errors import FileExists, FileNotFound, HistoryGone
+from dfs.client.concurrency import pause
+from dfs.client.errors import FileExists, FileNotFound, HistoryGone, PreconditionFailed
+from dfs.client.history import Difference
 from dfs.client.many import Ended
 from dfs.protocol.messages import Moment
 from dfs.protocol.messages.folders import top_folder
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.settings import Settings
+
+NOTICED = 2 * WATCH_EVERY
+"""Seconds within which a mirror that writes through S3 sees the promotion, unless it or its link hangs."""
 
 
 async def _state_of(place: Place, as_json: bool) -> State:
@@ -47,34 +53,79 @@ async def _put_to_use(client: Client, prefix: str, state: State, as_json: bool) 
         print_error(0, f"{state.folder} had settings that you must set yourself: {', '.join(others)}", "", as_json)
 
 
-async def _undo_torn_round(place: FolderPlace, state: State, options: argparse.Namespace, runtime: Runtime) -> int:
-    """Returns how many names it has put back.  The target is marked first, so that a mirror stops writing."""
-    client, prefix = place.client, place.prefix
-    moment = Moment(top_folder(prefix), state.own_stamp, state.position_ms, True, 0)
+def _last_round(place: FolderPlace, state: State) -> Moment:
+    return Moment(top_folder(place.prefix), state.own_stamp, state.position_ms, True, 0)
+
+
+async def _torn_round(place: FolderPlace, state: State) -> list[Difference] | None:
+    """What has changed since the last finished round.  None if the history does not reach back to it."""
+    own, changes = [place.prefix + name for name in OWN_FILES], place.client.history.diff
     try:
-        torn = [each async for each in client.history.diff(prefix, moment) if each.name != prefix + STATE]
+        return [each async for each in changes(place.prefix, _last_round(place, state)) if each.name not in own]
     except HistoryGone:
-        saved_ms = (await client.stat(prefix + STATE)).last_change_ms
-        if newer := sum([info.last_change_ms > saved_ms async for info in client.list(prefix)]):
+        return None
+
+
+async def _confirm_undo(torn: list[Difference], options: argparse.Namespace, runtime: Runtime) -> None:
+    changed = f"{count(len(torn), 'name')} changed after the last finished round"
+    await confirm(options, runtime, f"{changed}, and without --keep-newer that is undone")
+
+
+async def _shut_out_mirror(place: FolderPlace, state: State, as_json: bool) -> State:
+    """Mark the copy as promoted, and delete its fence.  Returns the state, which may be of a later round by now."""
+    was_promoted = state.is_promoted
+    while not state.is_promoted:
+        try:
+            state = await place.save(evolve(state, is_promoted=True))
+        except PreconditionFailed:  # the mirror has finished another round
+            state = await place.load() or evolve(state, version="")
+    try:
+        await place.client.delete(place.prefix + FENCE)
+    except FileNotFound:
+        if not was_promoted and not state.own_stamp:
+            message = f"the mirror wrote through S3, so it cannot be shut out; waiting {NOTICED:.0f} s for it to stop"
+            print_error(0, message, "to be sure that it writes no more, run `dfs user revoke` for its user", as_json)
+            await pause(place.setup.runtime.reactor, NOTICED)
+    return state
+
+
+async def _undo_torn_round(place: FolderPlace, state: State, saved_ms: int, is_confirmed: bool) -> int:
+    """Returns how many names it has put back.
+
+    :param saved_ms: when the last finished round saved its state.
+    """
+    client, prefix, options = place.client, place.prefix, place.setup.options
+    if (torn := await _torn_round(place, state)) is None:
+        own = [prefix + name for name in OWN_FILES]
+        if newer := sum([info.last_change_ms > saved_ms async for info in client.list(prefix) if info.name not in own]):
             message = f"{count(newer, 'file')} of a round that did not finish stay, because the history is too short"
             print_error(0, message, "each of them is whole", options.json)
         return 0
     if torn:
-        changed = f"{count(len(torn), 'name')} changed after the last finished round"
-        await confirm(options, runtime, f"{changed}, and without --keep-newer that is undone")
-        await place.save(evolve(state, is_promoted=True))
-        if failed := (await client.history.undo(prefix, moment, delete=True, differences=torn)).failed:
-            raise CommandFailed(f"{failed[0][0].name}: {failed[0][1].message}", "stop the mirror, and try again")
+        if not is_confirmed:
+            await _confirm_undo(torn, options, place.setup.runtime)
+        result = await client.history.undo(prefix, _last_round(place, state), delete=True, differences=torn)
+        if failed := result.failed:
+            raise CommandFailed(f"{failed[0][0].name}: {failed[0][1].message}", "run the same command again")
     return len(torn)
 
 
 async def promote(client: Client, options: argparse.Namespace, settings: Settings, runtime: Runtime) -> int:
-    """`dfs mirror promote`.  It can be repeated."""
+    """`dfs mirror promote`.  It can be repeated.
+
+    It asks before it changes anything.  What it undoes is found once more after the mirror is shut out, because that
+    may have gone on writing until then."""
     prefix = options.folder.removeprefix(SCHEME)
     place = FolderPlace(Setup(options, settings, runtime), client, prefix, options.folder)
-    state = await _state_of(place, options.json)
-    undone = await _undo_torn_round(place, state, options, runtime) if state.own_stamp and not options.keep_newer else 0
-    await place.save(evolve(state, is_promoted=True, own_stamp=0))  # from now on, changes are those of users
+    state, undone = await _state_of(place, options.json), 0
+    saved_ms = (await client.stat(prefix + STATE)).last_change_ms
+    torn = await _torn_round(place, state) if state.own_stamp and not (options.keep_newer or options.yes) else None
+    if torn:
+        await _confirm_undo(torn, options, runtime)
+    state = await _shut_out_mirror(place, state, options.json)
+    if state.own_stamp and not options.keep_newer:
+        undone = await _undo_torn_round(place, state, saved_ms, bool(torn))
+    await place.save(evolve(state, own_stamp=0))  # from now on, changes are those of users
     await _put_to_use(client, prefix, state, options.json)
     time = show_time(state.position_ms) if state.position else None
     text = f"{prefix} is ready for use" + (f"; it holds {state.folder} as of {time}" if time else "")

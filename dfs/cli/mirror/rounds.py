@@ -20,7 +20,7 @@ from typing import Any, TypeVar
 from attrs import evolve
 
 from dfs.cli.mirror.places import Place, Setup, stored_entry
-from dfs.cli.mirror.state import DELETE, STATE, State
+from dfs.cli.mirror.state import DELETE, OWN_FILES, State
 from dfs.cli.sync.compare import BATCH, Change, Entry, Listing, Step, stored_listing
 from dfs.client.api import Client
 from dfs.client.concurrency import gather, locked
@@ -29,6 +29,7 @@ from dfs.client.errors import (
     ChunkUnreachable,
     ChunkUnreadable,
     DFSError,
+    Fenced,
     Forbidden,
     HistoryGone,
     Unavailable,
@@ -179,6 +180,8 @@ class Round:
             self.counts.update(files=1, bytes=end.size)
 
     def _fail(self, path: str, size: int, error: DFSError) -> None:
+        if isinstance(error, Fenced):  # all further changes would be refused too
+            raise error
         self._failed(self._folder + path, error)
         if isinstance(error, BadRequest | Forbidden | ChunkUnreadable) and not isinstance(error, ChunkUnreachable):
             self._owe(path, size)
@@ -232,9 +235,9 @@ class Round:
         """Whether no file of the last round is left.  That is so too if the folder was removed and made again."""
         former = self._client.at(self._moment(self._mirror.position or self._mirror.round))
         gone, after, had_any = vanished(), "", not self._mirror.position
-        path = await anext(gone, None)
+        path, own = await anext(gone, None), [self._folder + name for name in OWN_FILES]
         while files := (await former.folders.page(self._folder, delimiter="", after=after, limit=100)).files:
-            for name in (each.name for each in files if not is_marker(each) and each.name != self._folder + STATE):
+            for name in (each.name for each in files if not is_marker(each) and each.name not in own):
                 while path is not None and self._folder + path < name:
                     path = await anext(gone, None)
                 if path is None or self._folder + path != name or not self._mirror.position:

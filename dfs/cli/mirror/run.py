@@ -29,7 +29,7 @@ LONGEST_REST = 3600.0
 
 LONGEST_BACKOFF = 60.0
 WATCH_EVERY = 5.0
-"""Seconds after which a long round looks whether it may still write."""
+"""Seconds after which a long round looks whether it may still write.  In a bucket nothing else stops it."""
 
 TAKE_OVER = "choose another target; to overwrite this one, run the command once with --once --take-over"
 
@@ -125,36 +125,39 @@ class Runner:
         return found.mirror, found.lag_ms is not None
 
     async def _load(self, mirror: Mirror, place: Place) -> State | None:
-        """None if the target is new to this mirror."""
+        """None if the target has no state, or is taken over.  Raises CommandFailed if it is not this mirror's."""
         if self._options.take_over and not self._has_begun:
             return None
         if (state := await place.load()) is not None:
             check_owner(state, self._cluster, mirror, place)
-        return state if state and state.added == mirror.added else None
+        return state
 
     async def _round(self, client: Client, mirror: Mirror, place: Place, settings: dict[str, Any]) -> Round:
         state, began = await self._load(mirror, place), self._reactor.seconds()
         step = MirrorStep.RENEW if self._renews and mirror.round else MirrorStep.BEGIN
         mirror = await self._report(client, mirror, step, problem=mirror.report.problem if self._renews else "")
         self._has_begun, self._renews, retries = True, False, began >= self._retry_at
-        if state is None:
-            state = State(self._cluster, mirror.folder, mirror.name, mirror.added, mirror.round)
-            await place.save(state := evolve(state, files=mirror.round_files, settings=settings))
-        work = Round(self._setup, client, mirror, place, state, retries, self._journal.failed)
         try:
+            if state is None or state.added != mirror.added:
+                new = State(self._cluster, mirror.folder, mirror.name, mirror.added, mirror.round, settings=settings)
+                state = await place.save(evolve(new, files=mirror.round_files, version=state.version if state else ""))
+            work = Round(self._setup, client, mirror, await place.fenced(state), state, retries, self._journal.failed)
             await self._watched(work, client, mirror, place)
             if work.obstacle is None:
-                await self._load(mirror, place)  # it may have been promoted meanwhile
-                await place.save(evolve(work.next_state(), settings=settings, own_stamp=await place.own_stamp()))
+                version = latest.version if (latest := await self._load(mirror, place)) else ""
+                own_stamp = await place.own_stamp()
+                await place.save(evolve(work.next_state(), settings=settings, own_stamp=own_stamp, version=version))
             renews, problem = not work.is_finished, work.obstacle.message if work.obstacle else ""
             await self._report(
                 client, mirror, MirrorStep.REPORT if renews else MirrorStep.FINISH,
                 problem=_cut(problem), refused=len(work.owed), held_deletes=work.held,
             )  # fmt: skip
-        except (CommandFailed, DFSError):
+        except (CommandFailed, DFSError) as error:
             with suppress(DFSError):
                 if (await client.mirrors.find(mirror.name)).mirror.runner != self._number:
                     await client.mirrors.move(mirror, self._number, MirrorStep.DOUBT)
+            if isinstance(error, PreconditionFailed):
+                await self._load(mirror, place)  # it raises the better sentence if the target was promoted
             raise
         self._renews, self._saved_settings, self._round_at, self._backoff = renews, settings, began, 0.0
         if retries:

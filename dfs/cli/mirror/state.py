@@ -12,6 +12,10 @@ from dfs.cli.errors import CommandFailed
 STATE = ".dfs-mirror.json"
 """Its path in the target.  A file of this name in the source is never copied."""
 
+FENCE = ".dfs-mirror.fence"
+"""An empty file beside the state in a dfs target.  The cluster accepts the mirror's changes only while it is there."""
+
+OWN_FILES = (STATE, FENCE)
 FORMAT = 1
 DELETE = -1  # in place of a size in ``owed``
 
@@ -27,6 +31,8 @@ class State:
     :ivar is_holding: the last round held deletes back.
     :ivar owed: the paths that are to be tried again, each with its size or DELETE.
     :ivar is_promoted: the folder is in use now, so no mirror may write to it.
+    :ivar version: the file id or ETag of the file that this was read from.  It is not stored, and a save is refused if
+        the file has changed since.  With "" a save replaces whatever is there.
     """
 
     cluster: str
@@ -44,15 +50,17 @@ class State:
     owed: dict[str, int] = Factory(dict)
     settings: dict[str, Any] = Factory(dict)
     is_promoted: bool = False
+    version: str = ""
 
     def encode(self) -> bytes:
-        return json.dumps({"format": FORMAT, **asdict(self)}, indent=1).encode()
+        stored = {name: value for name, value in asdict(self).items() if name != "version"}
+        return json.dumps({"format": FORMAT, **stored}, indent=1).encode()
 
 
-def decode(data: bytes, where: str) -> State:
+def decode(data: bytes, where: str, version: str = "") -> State:
     """Raises CommandFailed."""
     try:
-        found = json.loads(data)
+        found = json.loads(data) | {"version": version}
         if found["format"] > FORMAT:
             raise CommandFailed(f"{where}{STATE} was written by a newer dfs", "upgrade dfs on this machine")
         state, blank = State(**{each.name: found[each.name] for each in fields(State)}), State("", "", "", 0, 0)

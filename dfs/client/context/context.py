@@ -152,6 +152,7 @@ class Context:
     search: LoginSearch = field(factory=LoginSearch)
     read_rates: ReadRates = field(factory=ReadRates)
     when: When | None = None  # names are read as they were then, and nothing can be changed
+    fence: int = 0  # changes are refused once the file of this id has lost its name
     renewed: dict[FileId, ReadGrant] = field(init=False, factory=dict)
     decoded: dict[bytes, list[memoryview]] = field(factory=dict)
     policies: Policies = field(init=False)
@@ -264,11 +265,11 @@ class Context:
         :param repeatable: doing it twice does no harm, so a session that was forgotten meanwhile is no reason to fail.
         """
         try:
-            with self.session.operation() as operation:
+            with self.session.operation(self.fence) as operation:
                 return await self.ask(make(operation), answer)
         except SessionExpired:
             self.session.expire(await self.cluster_time_ms())
             if not repeatable:
                 raise
-        with self.session.operation() as operation:
+        with self.session.operation(self.fence) as operation:
             return await self.ask(make(operation), answer)

@@ -55,7 +55,7 @@ class Session:
         self._sessions: list[_Numbers] = []
 
     @contextmanager
-    def operation(self) -> Iterator[Operation]:
+    def operation(self, fence: int = 0) -> Iterator[Operation]:
         """An operation to carry in one request and all its retries; ended with the block."""
         now = self._cluster_time_ms()
         self._sessions = [each for each in self._sessions if each.open or now - each.used_ms < IDLE_MS]
@@ -68,7 +68,7 @@ class Session:
         sequence = numbers.last
         numbers.open[sequence] = None
         try:
-            yield Operation(session=numbers.session, sequence=sequence, floor=numbers.floor)
+            yield Operation(numbers.session, sequence, numbers.floor, fence)
         finally:
             del numbers.open[sequence]
 

@@ -11,6 +11,7 @@ from __future__ import annotations
 import hashlib
 from contextlib import suppress
 
+from attrs import evolve
 from twisted.internet.defer import CancelledError
 from twisted.logger import Logger
 from zope.interface import implementer
@@ -38,7 +39,7 @@ from dfs.protocol.messages import (
     SmallChunk,
     UploadGranted,
 )
-from dfs.protocol.values import file_digest
+from dfs.protocol.values import FileSpec, file_digest
 
 _log = Logger()
 
@@ -69,7 +70,8 @@ async def upload_small(
     """Store a file of one chunk; when it returns the file is durable and visible.  Raises what an upload raises."""
     context, size = requests.context, len(content)
     began = context.runtime.reactor.seconds()
-    upload = NewUpload(options.name, size, options.replaces, options.properties, options.spec)
+    spec = evolve(options.spec or FileSpec(), fence=context.fence) if context.fence else options.spec
+    upload = NewUpload(options.name, size, options.replaces, options.properties, spec)
     file = SmallUpload(upload, options.chunk_size_for(size), options.replication)
     hashing = context.runtime.threads.run(_sha256, content) if size > MAX_SMALL else None  # while the leader is asked
     begun = reserved = await requests.reserve(file) if content else None

@@ -131,7 +131,7 @@ class SameCallsTests(SynchronousTestCase):
         def calls(cls: type) -> set[str]:
             return {name for name in vars(cls) if not name.startswith("_")}
 
-        shared = calls(api.Client) - {"acting_as", "change_login", "login", "obstacle", "reopen"}
+        shared = calls(api.Client) - {"acting_as", "change_login", "fenced_by", "login", "obstacle", "reopen"}
         self.assertEqual(calls(aio.AsyncioClient), shared)
         self.assertEqual(calls(blocking.BlockingClient), shared | {"create", "each"})
 

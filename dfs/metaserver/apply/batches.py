@@ -182,7 +182,9 @@ def add_ordinary(
         return False
     if upload.replaces not in (NOTHING, ANYTHING) or state.name(upload.name) is not None:
         return False
-    if (upload.spec and upload.spec.lock) or not quota.fits(state, upload.name, item.length):
+    if upload.spec and (upload.spec.lock or names.is_fenced(state, upload.spec.fence)):
+        return False
+    if not quota.fits(state, upload.name, item.length):
         return False
     tried = tuple([node for node in reserved.nodes if node not in nodes])
     chunk = ChunkRecord(item.generation, 1, True, item.length, item.sha256, nodes, tried)

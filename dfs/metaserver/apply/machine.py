@@ -24,6 +24,7 @@ from dfs.kv.errors import StoreCorrupt
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.apply.answers import encode_answer
 from dfs.metaserver.apply.checkpoints import Checkpoints
+from dfs.metaserver.apply.names import check_fence
 from dfs.metaserver.apply.sessions import MAX_SESSIONS, Sessions
 from dfs.metaserver.apply.table import RULES, decode_command
 from dfs.metaserver.tables import schema
@@ -149,6 +150,8 @@ class MetadataMachine:
             return encode_answer(error)
         answer: object
         try:
+            if operation is not None and operation.fence:
+                check_fence(state, operation.fence)
             answer = RULES[type(command)](state, command)
             final = True
         except DFSError as error:

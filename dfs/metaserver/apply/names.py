@@ -13,13 +13,30 @@ from dfs.metaserver.apply import feed, following, locks, past, quota, settings, 
 from dfs.metaserver.tables.records import KEPT, FileRecord, FileState, History, Holder, NumberRecord
 from dfs.metaserver.tables.schema import NAMES
 from dfs.metaserver.tables.transaction import MOST_MS, Transaction
+from dfs.protocol.errors import Fenced
 from dfs.protocol.messages.history import ChangeKind, Version
+
+
+def is_fenced(state: Transaction, fence: int | None) -> bool:
+    """Whether a change depends on a file that has lost its name."""
+    if not fence:
+        return False
+    return (file := state.file(fence)) is None or file.state is not FileState.LIVE
+
+
+def check_fence(state: Transaction, fence: int) -> None:
+    """Raises Fenced."""
+    if is_fenced(state, fence):
+        raise Fenced("the file that allowed this writer to make changes was deleted or replaced")
 
 
 def link(state: Transaction, file_id: int, file: FileRecord, checks_quota: bool = True) -> FileRecord:
     """The file takes its name, and is stored as it is returned.  A file that had the name joins the past.
 
-    Raises QuotaExceeded, and BadRequest for a lock that the folder does not allow."""
+    Raises QuotaExceeded, Fenced, and BadRequest for a lock that the folder does not allow."""
+    if file.spec is not None and file.spec.fence:
+        check_fence(state, file.spec.fence)
+        file = evolve(file, spec=evolve(file.spec, fence=None))
     if (former := state.named_file(file.name)) is not None:
         _take_name(state, former[1])
         past.keep(state, *former, versions.outlives(state, former[1]))

@@ -42,11 +42,14 @@ Coded = Annotated[Scheme | None, Since(5)]
 @record
 class Operation:
     """Exactly-once: the client's session (8 bytes cluster time in ms + 8 random bytes) and its sequence number.
-    Answers of sequences below ``floor`` may be forgotten."""
+    Answers of sequences below ``floor`` may be forgotten.
+
+    With a ``fence`` the operation is refused with Fenced unless the file of that id still has a name."""
 
     session: Bytes16
     sequence: U64
     floor: U64
+    fence: Annotated[U64, Since(5)] = 0
 
 
 @record

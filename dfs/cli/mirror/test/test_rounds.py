@@ -4,21 +4,22 @@ import io
 import json
 from collections import Counter
 from contextlib import redirect_stderr, redirect_stdout
+from functools import partial
 
-from twisted.internet.defer import CancelledError, Deferred
+from twisted.internet.defer import CancelledError, Deferred, succeed
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.cli.errors import CommandFailed, UsageError
 from dfs.cli.main import call
-from dfs.cli.mirror import rounds
-from dfs.cli.mirror.places import Setup
-from dfs.cli.mirror.state import STATE
+from dfs.cli.mirror import recover, rounds
+from dfs.cli.mirror.places import FolderPlace, Setup
+from dfs.cli.mirror.state import FENCE, STATE
 from dfs.cli.output import Bar
 from dfs.cli.parse import parse
 from dfs.cli.sync.cluster import ToCluster
 from dfs.client.api import ClientOptions, connect
 from dfs.client.context import Context
-from dfs.client.errors import BadRequest, QuotaExceeded
+from dfs.client.errors import BadRequest, Fenced, QuotaExceeded
 from dfs.metaserver.apply import feed
 from dfs.protocol.messages import ExpiryRule
 from dfs.protocol.values import ETAG, TAG, Properties
@@ -67,7 +68,7 @@ class MirrorCase(SynchronousTestCase):
     def tree(self, folder):
         async def read():
             names = [info.name async for info in self.fs.list(folder)]
-            return {name[2:]: await self.fs.read(name) for name in names if name[2:] not in ("", STATE)}
+            return {name[2:]: await self.fs.read(name) for name in names if name[2:] not in ("", STATE, FENCE)}
 
         return self.do(read())
 
@@ -298,6 +299,84 @@ class RoundTests(MirrorCase):
         self.assertEqual(self.tree("b/"), before | {"mine": b"mine"})
         self.assertEqual(self.do(self.fs.folders.expiry("b")), (ExpiryRule("b/tmp/", 10**9),))
         self.assertIn(10**6, [each.quota for each in self.do(self.usage("b/"))])
+
+    def hold(self, cls, method):
+        """Make calls of this method wait.  Returns a Deferred for each that lets it go on, and what ends this."""
+        waiting, original = [], getattr(cls, method)
+
+        async def held(*given, **options):
+            waiting.append(turn := Deferred())
+            await turn
+            return await original(*given, **options)
+
+        patch = self.patch(cls, method, held)
+        return waiting, patch.restore
+
+    def test_promote_shuts_out(self):
+        """No kind of change that a live mirror has under way lands after the promotion."""
+        self.round()
+        before = self.tree("a/")
+        self.put("new", "old", content=b"late")
+        self.put("large", content=bytes(1 << 17), chunk_size=1 << 16)
+        self.do(self.fs.upload(b"", "a/empty"))
+        self.do(self.fs.set_properties("a/kept", Properties(mode=0o600)))
+        waiting, restore = self.hold(ToCluster, "_copy")
+        running = self.begin(RUN)
+        self.world.run_until(lambda: len(waiting) == 5)
+        restore()
+        self.mirror("promote dfs:b")
+        self.put("old", content=b"mine", folder="b/")
+        for turn in waiting:
+            turn.callback(None)
+        self.assertIn("promoted", self.assertRaises(CommandFailed, self.world.run_until, running).message)
+        self.assertEqual(self.tree("b/"), before | {"old": b"mine"})
+        self.assertEqual(self.do(self.fs.stat("b/kept")).properties.mode, 0)
+
+    def test_promote_before_state(self):
+        """The last save of a round does not take back a promotion that came just before it."""
+        self.round()
+        self.put("new")
+        waiting, restore = self.hold(FolderPlace, "save")
+        running = self.begin(RUN)
+        self.world.run_until(lambda: waiting)
+        restore()
+        self.mirror("promote dfs:b --keep-newer")
+        waiting[0].callback(None)
+        self.assertIn("promoted", self.assertRaises(CommandFailed, self.world.run_until, running, 60).message)
+
+    def test_promote_while_asking(self):
+        """Promotion goes by the round that was finished while it asked, and undoes what was written after that."""
+        self.do(self.fs.history.configure("b", keep=3600))
+        self.round()
+        self.put("first")
+        self.stop(self.hang_after("first"))
+        waiting, _ = self.hold(recover, "_confirm_undo")
+        self.patch(recover, "confirm", lambda *_: succeed(None))
+        promoting = self.begin("promote dfs:b")
+        self.world.run_until(lambda: waiting)
+        self.round()
+        finished = self.tree("a/")
+        self.put("second")
+        self.stop(self.hang_after("second"))
+        waiting[0].callback(None)
+        self.assertEqual(self.world.run_until(promoting), 0)
+        self.assertEqual(self.tree("b/"), finished)
+
+    def test_fence(self):
+        """A fenced client changes nothing once its fence is gone, and a file does not keep the fence of its writer."""
+        fenced = self.fs.fenced_by(self.do(self.fs.stat("a/gone")).file_id)
+        upload = partial(fenced.upload, replication=1)
+        self.do(upload(b"in time", "a/early"))
+        self.delete("gone")
+        self.do(self.fs.rename("a/early", "a/renamed"))
+        before = self.tree("a/")
+        for change in (
+            upload(b"x", "a/new"), upload(b"x", "a/old", replace=True), upload(b"", "a/empty"),
+            upload(bytes(1 << 17), "a/large", chunk_size=1 << 16), fenced.delete("a/old"),
+            fenced.set_properties("a/old", Properties(mode=0o600)),
+        ):  # fmt: skip
+            self.assertRaises(Fenced, self.do, change)
+        self.assertEqual(self.tree("a/"), before)
 
     def test_promote_without_history(self):
         """Where the target keeps no history, a file that a torn round replaced is not taken for a new one."""
