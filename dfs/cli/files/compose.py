@@ -7,11 +7,10 @@ import argparse
 from dfs.cli import flags
 from dfs.cli.command import Command, Parser
 from dfs.cli.errors import UsageError
-from dfs.cli.files.find import is_file
+from dfs.cli.files.find import pattern_of
 from dfs.cli.output import count, print_json, printable
 from dfs.client.api import Client
 from dfs.client.errors import FileNotFound
-from dfs.client.folders import is_pattern
 from dfs.protocol.messages import FileInfo, Source
 from dfs.runtime.units import format_size
 
@@ -24,8 +23,8 @@ async def compose(client: Client, options: argparse.Namespace) -> int:
     names: list[str] = []
     for word in words:
         found = [word]
-        if is_pattern(word) and not await is_file(client, word):
-            matches = client.matching(word)
+        if pattern := await pattern_of(client, word):
+            matches = pattern.matches(client)
             found = [each.name async for each in matches if isinstance(each, FileInfo) and each.name != target]
         if not found:
             raise FileNotFound(f"no file matches {word!r}", "`dfs ls` shows the names")

@@ -18,7 +18,7 @@ from dfs.cli import flags
 from dfs.cli.command import Command, Parser
 from dfs.cli.errors import UsageError
 from dfs.cli.files import names
-from dfs.cli.files.find import Groups, files, is_file, is_folder, missing, named, nothing_below, sole
+from dfs.cli.files.find import files, groups, is_file, is_folder, missing, named, nothing_below, pattern_of, sole
 from dfs.cli.files.names import Move, either, line
 from dfs.cli.files.past import as_of, at_flags
 from dfs.cli.files.tally import Tally, at_once, or_how_to_go_on
@@ -26,7 +26,7 @@ from dfs.cli.output import Bar, print_json, printable, speed
 from dfs.client.api import Client
 from dfs.client.download.download import DOWNLOAD_PARALLEL
 from dfs.client.errors import FileNotFound, OutputExists
-from dfs.client.folders import is_pattern, under
+from dfs.client.folders import under
 from dfs.runtime.interfaces import IThreads
 from dfs.runtime.memory import keep_freed_memory
 from dfs.runtime.options import PARALLEL
@@ -45,7 +45,9 @@ async def parse_paths(client: Client, options: argparse.Namespace, threads: IThr
     if os.path.basename(last) in (".", ".."):  # a folder, and never a new name
         return Move(others, last + "/")
     kind = await threads.run(names.local_kind, last)
-    there = is_pattern(last) or (options.recursive and await is_folder(client, last))
+    there = options.recursive and await is_folder(client, last)
+    if pattern := await pattern_of(client, last):  # a local name that only looks like a pattern is the target
+        there = not kind or await anext(pattern.matches(client), None) is not None
     if not last.endswith("/"):
         there = there or await is_file(client, last)
     if there and (kind == "folder" or last.endswith("/")):
@@ -157,7 +159,7 @@ async def download_many(
         if not tally.counts and not await is_folder(client, name):
             raise nothing_below(name)
         return tally.finish(f"{printable(under(name))} to {printable(out)}")
-    for folder, found in Groups(client, options, move.sources, tally):
+    for folder, found in await groups(client, options, move.sources, tally):
         await or_how_to_go_on(fetch(folder, out or ".", files=found))
     return tally.finish(f"{printable(names.title(move.sources))} to {printable(out or 'this folder')}")
 

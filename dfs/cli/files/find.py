@@ -1,17 +1,24 @@
-"""The files of the cluster that are meant by names, patterns and folders of a command line."""
+"""The files of the cluster that are meant by names, patterns and folders of a command line.
+
+A name that exists is never read as a pattern.  That holds for the folders at its beginning too, so
+``trip [2020]/*.jpg`` means the pictures in that folder.
+"""
 
 from __future__ import annotations
 
 import argparse
-from collections.abc import AsyncIterator, Iterable, Iterator
-from itertools import groupby
+import glob
+from collections.abc import AsyncIterator, Iterable
+from itertools import accumulate, groupby
+from operator import itemgetter
+from typing import NamedTuple
 
 from dfs.cli.files.names import line
 from dfs.cli.files.tally import Tally
 from dfs.cli.files.walk import Skipped
 from dfs.client.api import Client
 from dfs.client.errors import FileExists, FileNotFound, PermissionDenied
-from dfs.client.folders import fixed_part, is_pattern, under
+from dfs.client.folders import Folder, fixed_part, is_pattern, under
 from dfs.protocol.messages import FileInfo
 
 
@@ -39,14 +46,41 @@ async def is_file(client: Client, name: str) -> bool:
     return True
 
 
+class Pattern(NamedTuple):
+    """``rest`` is matched against the names below ``folder``, which is taken as it is written."""
+
+    folder: str
+    rest: str
+
+    @property
+    def escaped(self) -> str:
+        """The whole, as one pattern."""
+        return glob.escape(self.folder) + self.rest
+
+    def matches(self, client: Client) -> AsyncIterator[FileInfo | Folder]:
+        return client.matching(self.escaped)
+
+
+async def pattern_of(client: Client, word: str, options: argparse.Namespace | None = None) -> Pattern | None:
+    """The pattern that a word stands for, or None if it is a plain name.  Those of --name always are."""
+    if not is_pattern(word) or word in (getattr(options, "name", None) or ()) or await is_file(client, word):
+        return None
+    folder = ""
+    for above in accumulate(f"{part}/" for part in word.removesuffix("/").split("/")):
+        if is_pattern(above[len(folder) :]):
+            if not await is_folder(client, above):
+                break
+            folder = above
+    rest = word[len(folder) :]
+    return Pattern(folder + fixed_part(rest), rest.removeprefix(fixed_part(rest))) if is_pattern(rest) else None
+
+
 async def sole(client: Client, options: argparse.Namespace, names: list[str]) -> str | None:
     """The name of the one file that is meant; None where there may be several."""
     if len(names) != 1 or getattr(options, "recursive", False):
         return None
     (name,) = names
-    if options.name or not is_pattern(name) or await is_file(client, name):
-        return name
-    return None
+    return None if await pattern_of(client, name, options) else name
 
 
 async def missing(
@@ -83,8 +117,8 @@ async def files(
     recursive = getattr(options, "recursive", False)
     for name in names:
         none = True
-        if name not in (options.name or ()) and is_pattern(name) and not await is_file(client, name):
-            async for found in client.matching(name):
+        if pattern := await pattern_of(client, name, options):
+            async for found in pattern.matches(client):
                 none = False
                 if isinstance(found, FileInfo):
                     yield found
@@ -108,34 +142,35 @@ async def files(
                 tally.failed(name, await missing(client, options, name, error))
 
 
-class Groups:
+async def groups(
+    client: Client, options: argparse.Namespace, names: list[str], tally: Tally
+) -> list[tuple[str, AsyncIterator[FileInfo]]]:
     """Names that follow one another and lie in the same folder, as (that folder, their files).
 
-    Several folders may have files of the same name: where all go to one place the first gets it, and the others are
-    told to ``tally``, so that none replaces another.
+    Several folders may have files of the same name.  If all go to one place the first gets it, and ``tally`` hears of
+    the others, so that none replaces another.
     """
+    taken: set[str] = set()
 
-    def __init__(self, client: Client, options: argparse.Namespace, names: list[str], tally: Tally) -> None:
-        self._client, self._options, self._tally = client, options, tally
-        self._groups = [(folder, list(group)) for folder, group in groupby(names, folder_of)]
-        self._taken: set[str] = set()
-
-    def __iter__(self) -> Iterator[tuple[str, AsyncIterator[FileInfo]]]:
-        for folder, names in self._groups:
-            found = files(self._client, self._options, names, self._tally)
-            yield folder, found if len(self._groups) == 1 else self._once(folder, found)
-
-    async def _once(self, folder: str, found: AsyncIterator[FileInfo]) -> AsyncIterator[FileInfo]:
+    async def once(folder: str, found: AsyncIterator[FileInfo]) -> AsyncIterator[FileInfo]:
         async for info in found:
             place = info.name.removeprefix(folder)
-            if place in self._taken:
-                error = FileExists(f"another source is called {place!r} too", "move it by itself")
-                self._tally.failed(info.name, error)
+            if place in taken:
+                tally.failed(info.name, FileExists(f"another source is called {place!r} too", "move it by itself"))
             else:
-                self._taken.add(place)
+                taken.add(place)
                 yield info
 
+    placed = [(await _folder_of(client, options, name), name) for name in names]
+    grouped = [
+        (folder, files(client, options, [name for _, name in group], tally))
+        for folder, group in groupby(placed, itemgetter(0))
+    ]
+    return grouped if len(grouped) == 1 else [(folder, once(folder, found)) for folder, found in grouped]
 
-def folder_of(name: str) -> str:
+
+async def _folder_of(client: Client, options: argparse.Namespace, name: str) -> str:
     """The folder that a file, a folder or the matches of a pattern lie in."""
-    return fixed_part(name.rstrip("/"))
+    if pattern := await pattern_of(client, name, options):
+        return pattern.folder
+    return name[: name.rstrip("/").rfind("/") + 1]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import glob
 import sys
 from collections.abc import AsyncIterator
 from contextlib import suppress
@@ -14,7 +15,7 @@ from dfs.cli import flags
 from dfs.cli.command import Command, Parser
 from dfs.cli.errors import UsageError
 from dfs.cli.files import names
-from dfs.cli.files.find import Groups, files, is_file, is_folder, missing, named, nothing_below, sole
+from dfs.cli.files.find import files, groups, is_file, is_folder, missing, named, nothing_below, pattern_of, sole
 from dfs.cli.files.names import Move, either, line, within
 from dfs.cli.files.past import as_of, at_flags, shared_folder, undoable
 from dfs.cli.files.tally import Tally
@@ -22,7 +23,7 @@ from dfs.cli.output import Bar, print_error, print_json, printable, show_time, t
 from dfs.client.api import Client
 from dfs.client.download.chunk_map import is_composed
 from dfs.client.errors import DFSError, FileNotFound, PermissionDenied
-from dfs.client.folders import Folder, fixed_part, is_pattern, under
+from dfs.client.folders import Folder, is_pattern, under
 from dfs.client.upload.upload import show_digest
 from dfs.protocol.errors import UnknownRequest
 from dfs.protocol.messages import ChunkInfo, FileInfo, Replica
@@ -90,8 +91,8 @@ async def named_entries(client: Client, name: str, recursive: bool) -> AsyncIter
         except (FileNotFound, PermissionDenied):
             pass  # the listing below is refused too, unless it is of something that the user may see
     folder = "" if name == "/" and not await is_folder(client, "/") else name and under(name)
-    if is_pattern(name):
-        async for found in client.matching(name):
+    if pattern := await pattern_of(client, name):
+        async for found in pattern.matches(client):
             if recursive and isinstance(found, Folder):
                 async for info in client.list(found.name):
                     yield info
@@ -173,8 +174,8 @@ async def delete(client: Client, options: argparse.Namespace) -> int:
 
 async def _scope_of_delete(client: Client, options: argparse.Namespace, name: str) -> str:
     """A name in the folder that holds all that is deleted for this one."""
-    if is_pattern(name):
-        return fixed_part(name)
+    if pattern := await pattern_of(client, name, options):
+        return pattern.folder
     return under(name) if options.recursive and not await is_file(client, name) else name
 
 
@@ -218,7 +219,7 @@ async def rename(client: Client, options: argparse.Namespace) -> int:
         return await rename_one(client, options, name, target)
     tally = counting_tally(options, "copying" if keep else "renaming")
     sources = move.sources
-    is_one = options.recursive and len(sources) == 1 and (not options.names or not is_pattern(sources[0]))
+    is_one = options.recursive and len(sources) == 1 and not await pattern_of(client, sources[0], options)
     if is_one and (options.to is not None or not target.endswith("/")):
         if keep or not await rename_in_cluster(client, under(sources[0]), under(target), options.force, tally):
             await client.trees.rename(sources[0], target, tally.ended, replace=options.force, keep=keep)
@@ -231,12 +232,12 @@ async def rename(client: Client, options: argparse.Namespace) -> int:
             f"to put them into a folder: {line(options.typed, *sources, target + '/')}",
         )
     if options.recursive:
-        check_not_within(sources, target)
+        await check_not_within(client, options, sources, target)
     if is_one and not keep and not await is_file(client, sources[0].removesuffix("/") or "/"):
         folder = under(sources[0])
         if await rename_in_cluster(client, folder, under(within(target, folder)), options.force, tally):
             return tally.finish(f"{printable(sources[0])} to {printable(target)}")
-    for folder, found in Groups(client, options, sources, tally):
+    for folder, found in await groups(client, options, sources, tally):
         await client.trees.rename(folder, target, tally.ended, replace=options.force, files=found, keep=keep)
     return tally.finish(f"{printable(names.title(sources))} to {printable(target)}")
 
@@ -254,10 +255,11 @@ async def rename_in_cluster(client: Client, folder: str, target: str, replace: b
     return not done.left
 
 
-def check_not_within(sources: list[str], target: str) -> None:
+async def check_not_within(client: Client, options: argparse.Namespace, sources: list[str], target: str) -> None:
     """A folder that goes into itself would never end.  Raises UsageError."""
     for source in sources:
-        parts = source.rstrip("/").split("/")
+        pattern = await pattern_of(client, source, options)
+        parts = (pattern.escaped if pattern else glob.escape(source)).rstrip("/").split("/")
         above = target.split("/")[: len(parts)]
         if len(above) == len(parts) and all(map(fnmatchcase, above, parts)):
             raise UsageError(f"{target!r} lies within {source!r}", "choose a folder beside it")

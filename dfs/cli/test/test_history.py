@@ -12,6 +12,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from dfs.chunkserver.test.fakes import InlineThreads
 from dfs.cli.commands.exposure import exposure, exposure_lines
 from dfs.cli.connect import flag
+from dfs.cli.files.download import parse_paths
 from dfs.cli.main import call
 from dfs.cli.output import Bar
 from dfs.cli.parse import parse
@@ -146,6 +147,33 @@ class UndoTests(HistoryCase):
         for word in "p/b [1].jpg", "p/trip [2020]", "old [1]":
             self.dfs(f"undo '{word}' --to 5s --yes")
         self.assertEqual(self.contents(), before)
+
+    def test_names_win_over_patterns(self):
+        """A folder whose name looks like a pattern is that folder in every command, and patterns work inside it."""
+        for name in "trip [2020]/a", "trip [2020]/b", "trip 2/a":
+            self.put(name, name.encode())
+        before, here = self.contents(), Path(self.mktemp(), "to [1]")
+        here.mkdir(parents=True)
+        self.wait(10)
+        self.assertEqual(self.dfs("ls 'trip [2020]'"), "trip [2020]/a\ntrip [2020]/b\n")
+        self.assertEqual(self.dfs("ls 'trip [12]'"), "trip 2/\n")
+        self.assertEqual(self.dfs("cat 'trip [2020]/[ab]'"), "trip [2020]/atrip [2020]/b")
+        self.dfs("rm 'trip [2020]'", 3)
+        self.assertIn("is a folder", self.err)
+        self.dfs("rm 'trip [2020]/c'", 3)
+        self.dfs("cp -r 'trip [2020]' 'trip [2020]/in/'", 2)
+        self.dfs("cp 'trip [2020]/a' 'trip [2020]/b*' two/")
+        self.dfs("cp -r 'trip [2020]' copy")
+        self.dfs("mv -r 'trip [2020]/' into/")
+        self.dfs("mv -r 'into/trip [2020]' 'trip [2020]'")
+        self.dfs("compose 'trip [2020]/?' both")
+        self.assertEqual(self.contents().keys() - before, {"two/a", "two/b", "copy/a", "copy/b", "both"})
+        self.assertEqual(self.cluster.run(parse_paths(self.fs, parse(["get", "p/a", str(here)]), InlineThreads())),
+                         (["p/a"], f"{here}/"))  # fmt: skip
+        self.wait(10)
+        self.assertIn("dfs undo 'trip [2020]/'", self.dfs("rm -r 'trip [2020]'"))
+        self.assertEqual([name for name in self.contents() if "trip" in name], ["trip 2/a"])
+        self.assertEqual(self.dfs("ls 'trip [2020]' --at 5s"), "trip [2020]/a\ntrip [2020]/b\n")
 
     def test_file_with_the_name_of_a_folder(self):
         """A stray file that has or had a folder's name does not hide the folder as it was."""
