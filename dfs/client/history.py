@@ -14,7 +14,7 @@ from attrs import evolve, frozen
 from dfs.client.concurrency import gather
 from dfs.client.context import Context
 from dfs.client.errors import BadTime
-from dfs.client.folders import Folders, under
+from dfs.client.folders import Folder, Folders, under
 from dfs.client.names import check_name
 from dfs.client.times import FORMS, parse_time, show_time, with_zone
 from dfs.client.versions import Versions
@@ -31,7 +31,7 @@ from dfs.protocol.errors import (
     QuotaExceeded,
 )
 from dfs.protocol.messages.files import FileInfo
-from dfs.protocol.messages.folders import HistorySettings, Schedule, top_folder
+from dfs.protocol.messages.folders import HistorySettings, Removal, Schedule, top_folder
 from dfs.protocol.messages.history import Moment, Retention, Snapshot
 from dfs.protocol.values import NOTHING, Lock, Properties, When, with_checksums
 
@@ -52,6 +52,8 @@ class Files(Protocol):
     def at(self, moment: Moment) -> Files: ...
 
     def list(self, prefix: str) -> AsyncIterator[FileInfo]: ...
+
+    def level(self) -> AsyncIterator[FileInfo | Folder]: ...
 
     async def stat(self, name: str) -> FileInfo: ...
 
@@ -90,12 +92,15 @@ class Difference:
 
 @frozen
 class UndoResult:
-    """How many names were ``restored`` and ``deleted``, how many newer ones were ``kept``, and what ``failed``."""
+    """How many names were ``restored`` and ``deleted``, how many newer ones were ``kept``, and what ``failed``.
+
+    ``folders`` are the removed top folders that got their settings back."""
 
     restored: int
     deleted: int
     kept: int
     failed: tuple[tuple[Difference, DFSError], ...]
+    folders: tuple[str, ...] = ()
 
 
 @frozen
@@ -216,6 +221,21 @@ class History:
             left = await anext(old, None) if found.before else left
             right = await anext(new, None) if found.after else right
 
+    async def removed_folders(self, prefix: str, since: Past) -> dict[str, Removal]:
+        """The top folders that were there at a moment and have lost their settings since, by being removed or renamed.
+
+        :param prefix: a top folder with its ``/``, or "" for all.  Any other prefix gives none.
+        """
+        if prefix != top_folder(prefix):
+            return {}
+        moment, found = await self.moment(prefix, since, partial=True), {}
+        then = self._client.at(moment)
+        for folder in [prefix] if prefix else [each.name async for each in then.level() if isinstance(each, Folder)]:
+            later = [each for each in (await self._client.folders.info(folder)).removals if each.stamp > moment.stamp]
+            if later and await then.folders.exists(folder):
+                found[folder] = later[0]
+        return found
+
     async def undo(
         self,
         prefix: str,
@@ -228,6 +248,8 @@ class History:
     ) -> UndoResult:
         """Give the names with this prefix the files and properties that they had at a moment.  No bytes are moved.
         It can be repeated after an interruption, and it can be undone itself.
+
+        The :meth:`removed_folders` also get their settings back, except public access and those that were set again.
 
         :param delete: also delete the names that were added since.  The moment must be exact for that.  If a file
             cannot be restored, they are kept: one of them may be that file under a new name.
@@ -249,7 +271,25 @@ class History:
         undeleted = await self._undo_all(added, told) if delete else []
         failed += await self._undo_all([each for each, error in over_quota if isinstance(error, QuotaExceeded)], told)
         deleted, kept = (len(added) - len(undeleted), 0) if delete else (0, len(added))
-        return UndoResult(len(changed) - len(failed), deleted, kept, (*failed, *undeleted))
+        folders, refused = await self._restore_settings(prefix, moment, told)  # last, so that no quota is in the way
+        return UndoResult(len(changed) - len(failed), deleted, kept, (*failed, *undeleted, *refused), tuple(folders))
+
+    async def _restore_settings(
+        self, prefix: str, moment: Moment, told: Callable[[Difference, DFSError | None], None] | None
+    ) -> tuple[list[str], list[tuple[Difference, DFSError]]]:
+        """Returns the folders for which it was done, and those for which it failed."""
+        done, failed = [], list[tuple[Difference, DFSError]]()
+        for folder, removal in (await self.removed_folders(prefix, moment)).items():
+            try:
+                await self._change(m.RestoreSettings, m.Done, folder, removal.stamp)
+                done.append(folder)
+            except (FileNotFound, Forbidden) as error:
+                reason = type(error)(f"its settings were not restored: {error.message}", error.hint)
+                failed.append((Difference(folder, None, None), reason))
+                if told:
+                    told(*failed[-1])
+        self._context.policies.forget()
+        return done, failed
 
     async def _undo_all(
         self,

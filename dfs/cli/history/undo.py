@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import argparse
 from collections import Counter
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Collection
 
 from dfs.cli import flags
 from dfs.cli.command import Command, Parser
@@ -19,7 +19,6 @@ from dfs.client.folders import is_pattern, under
 from dfs.client.history import Difference, DifferenceKind
 from dfs.client.times import show_time
 from dfs.protocol.messages import FileInfo
-from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.messages.history import Moment
 from dfs.runtime.interfaces import Runtime
 
@@ -78,22 +77,21 @@ async def diff(client: Client, options: argparse.Namespace) -> int:
     return 0
 
 
-def _show_plan(steps: list[Difference]) -> None:
+def _show_plan(steps: list[Difference], folders: Collection[str]) -> None:
     for each in steps[:SHOWN]:
         print(f"  {STEPS[each.kind]:<7}  {printable(each.name)}")
     if len(steps) > SHOWN:
         print(f"  and {len(steps) - SHOWN} more; `dfs diff` shows them all")
+    for folder in folders:
+        print(f"  restore  the settings of {printable(folder)}, such as its quota, redundancy and expiry")
 
 
-def _summary(steps: list[Difference]) -> str:
+def _summary(steps: list[Difference], folders: Collection[str]) -> str:
     kinds = Counter(each.kind for each in steps)
-    return "this will " + ", ".join(SUMS[kind].format(count(kinds[kind], "file")) for kind in SUMS if kinds[kind])
-
-
-async def _removed_top_folders(client: Client, steps: list[Difference]) -> list[str]:
-    """The top folders that lost their settings, because their marker and all their names were deleted."""
-    markers = [each.name for each in steps if each.after is None and each.name == top_folder(each.name)]
-    return [folder for folder in markers if not (await client.folders.info(folder)).exists]
+    parts = [SUMS[kind].format(count(kinds[kind], "file")) for kind in SUMS if kinds[kind]]
+    if folders:
+        parts.append(f"restore the settings of {count(len(folders), 'folder')}")
+    return f"this will {', '.join(parts)}"
 
 
 async def undo(client: Client, options: argparse.Namespace, runtime: Runtime, bar: Bar) -> int:
@@ -108,12 +106,12 @@ async def undo(client: Client, options: argparse.Namespace, runtime: Runtime, ba
         f"{printable(scope) or 'everything'} as it was at {show_time(moment.wall_ms)}",
         len(found) - len(steps),
     )
-    if steps and not options.json:
-        print(f"to make {title}:")
-        _show_plan(steps)
-    if steps:
-        await confirm(options, runtime, _summary(steps))
-    removed = await _removed_top_folders(client, steps)
+    removed = await client.history.removed_folders(scope, moment)
+    if steps or removed:
+        if not options.json:
+            print(f"to make {title}:")
+            _show_plan(steps, removed)
+        await confirm(options, runtime, _summary(steps, removed))
     tally, done = Tally(options.json, bar), 0
 
     def told(step: Difference, error: DFSError | None) -> None:
@@ -129,20 +127,21 @@ async def undo(client: Client, options: argparse.Namespace, runtime: Runtime, ba
     back = undo_line(options, scope, now, "--delete") if result.restored or result.deleted else None
     if options.json:
         sums = {"restored": result.restored, "deleted": result.deleted, "kept": kept, "failed": len(result.failed)}
-        print_json({**sums, "complete": moment.is_exact, "undo": back})
+        print_json({**sums, "settings": list(result.folders), "complete": moment.is_exact, "undo": back})
         return tally.code()
     failed = f", {len(result.failed)} failed" if result.failed else ""
     sentence = f"restored {count(result.restored, 'file')}, deleted {result.deleted}{failed}"
-    print(sentence if steps else f"there is nothing to restore for {title}")
+    print(sentence if steps or removed else f"there is nothing to restore for {title}")
     if kept and options.delete:
         print(f"  kept {count(kept, 'file')} that had been added since, because others could not be restored")
     elif kept and moment.is_exact:
         print(f"  kept {count(kept, 'file')} that had been added since; --delete removes such files")
     elif kept:
         print(f"  kept {count(kept, 'file')} of which no older version is left; `dfs diff` shows them as added")
-    for folder in removed:
-        print(f"  {printable(folder)} had been removed, which ended its settings; set any quota, redundancy,")
-        print("  expiry, versioning, default lock, CORS rules and public access again")
+    for folder in result.folders:
+        was_public = folder in removed and removed[folder].was_public
+        rest = ", except its public access; `dfs public` sets that again" if was_public else ""
+        print(f"  restored the settings of {printable(folder)}{rest}")
     if back:
         print(f"  to undo this: {printable(back)}")
     return tally.code()

@@ -18,6 +18,7 @@ from dfs.cli.output import Bar
 from dfs.cli.parse import parse
 from dfs.cli.run import exit_code_of
 from dfs.client.admin.status import status
+from dfs.protocol.messages import Right
 from dfs.protocol.values import Properties
 from dfs.runtime.options import SHARED
 from dfs.runtime.settings import resolve
@@ -186,15 +187,47 @@ class UndoTests(HistoryCase):
         self.dfs("undo p --to 5s --yes")
         self.assertEqual(self.contents(), FILES)
 
+    def settings_of(self, folder):
+        async def read():
+            folders = self.fs.folders
+            quotas = [each.quota async for each in folders.usage(folder)]
+            return (await folders.info(folder)).settings, await folders.expiry(folder), quotas
+
+        return self.cluster.run(read())
+
     def test_removed_top_folder(self):
-        """The settings of a top folder end when it is removed, so the undo says that they are not restored."""
-        self.dfs("mkdir p")
-        self.wait(10)
-        self.dfs("rm p/a")
-        self.assertNotIn("settings", self.dfs("undo p --to 5s --yes"))
+        """A top folder that was removed or renamed gets its settings back once, even if it was over its quota."""
+        for line in "mkdir p", "quota set p 1", "expire p --after 30d", "redundancy p 2 --yes":
+            self.dfs(line)
+        before = self.settings_of("p/")
+        for mistake, scope in ("rm -r p", "/"), ("mv -r p moved", "p"):
+            self.wait(10)
+            self.dfs(mistake)
+            self.assertNotEqual(self.settings_of("p/"), before)
+            self.assertIn("restored the settings of p/\n", self.dfs(f"undo {scope} --to 5s --yes"))
+            self.assertEqual(self.settings_of("p/"), before)
+            self.assertIn("nothing to restore", self.dfs("undo p --to 5s"))
+
+    def test_settings_of_that_moment(self):
+        """An undo takes the settings that ended next after its moment, keeps newer ones, and makes nothing public."""
+        for line in "quota set p 100", "expire p --after 30d":
+            self.dfs(line)
+        self.cluster.run(self.fs.users.set_public("p/", Right.READ))
         self.wait(10)
         self.dfs("rm -r p")
-        self.assertIn("p/ had been removed, which ended its settings", self.dfs("undo / --to 5s --yes"))
+        for line in "mkdir p", "quota set p 200", "rm -r p", "mkdir p", "expire p --after 60d":
+            self.dfs(line)
+        self.assertIn("except its public access", self.dfs("undo p --to 5s --yes"))
+        settings, (rule,), quotas = self.settings_of("p/")
+        self.assertEqual((settings, rule.after_ms, quotas), (self.settings_of("q/")[0], 60 * 86_400_000, [100]))
+
+    def test_settings_end_with_the_past(self):
+        """The settings of a removed folder are kept for as long as the trash or a snapshot keeps its files."""
+        for line in "quota set p 100", "quota set q 100", "snapshot create p good", "rm -r p", "rm -r q":
+            self.dfs(line)
+        self.wait(50)
+        self.assertEqual([len(self.cluster.run(self.fs.folders.info(name)).removals) for name in "pq"], [1, 0])
+        self.assertEqual(self.document("undo p --to good --yes")[0]["settings"], ["p/"])
 
     def test_what_is_gone(self):
         """After the trash has ended a file, that time is refused, and --partial restores the rest and says so."""

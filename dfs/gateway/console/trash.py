@@ -10,6 +10,7 @@ import re
 from collections import deque
 from collections.abc import AsyncIterator
 from contextlib import suppress
+from datetime import UTC, datetime
 
 from attrs import define, frozen
 
@@ -163,7 +164,9 @@ async def restore_folder(call: Call) -> Document:
     if not files:
         raise HttpError(404, "This folder was restored already, or is no longer kept. Reload the page.")
     differences = [Difference(name, info, None) for name, info in files.items()]
-    return await past.apply(call, await call.fs.history.moment(folder), differences, delete=False)
+    before = datetime.fromtimestamp(min(max(0, first - 1) / 1000, call.services.runtime.wall_time()), UTC)
+    moment = await call.fs.history.moment(folder, before, partial=True)  # a bucket gets the settings that it had then
+    return await past.apply(call, moment, differences, delete=False)
 
 
 async def _had_name(fs: Client, file_id: int, name: str) -> bool:

@@ -3,6 +3,8 @@
 A folder is removed when its marker and all its names are gone, in any order and by any command.  A folder that never
 had a marker may be empty for a while, as a spool is, so only RemoveFolder or a rename ends its settings.  Its window,
 schedules and snapshots stay in any case: only an admin ends them.
+
+Settings that have ended are kept for an undo, for as long as the trash, the window or a snapshot can hold its files.
 """
 
 from __future__ import annotations
@@ -11,14 +13,24 @@ from typing import Any
 
 from attrs import evolve, fields
 
-from dfs.metaserver.apply import quota
+from dfs.metaserver.apply import past, quota
 from dfs.metaserver.tables.folders import folder_properties
 from dfs.metaserver.tables.quoting import quoted
-from dfs.metaserver.tables.schema import EXPIRY, NAMES, USERS
+from dfs.metaserver.tables.records import RemovalRecord
+from dfs.metaserver.tables.schema import EXPIRY, NAMES, REMOVALS, USERS
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import FileNotFound, PreconditionFailed
 from dfs.protocol.messages import Done
-from dfs.protocol.messages.folders import Expiry, FolderSettings, SetFolderProperties, Versioning, top_folder
+from dfs.protocol.messages.folders import (
+    MAX_REMOVALS,
+    Expiry,
+    FolderSettings,
+    HistorySettings,
+    RestoreSettings,
+    SetFolderProperties,
+    Versioning,
+    top_folder,
+)
 from dfs.protocol.messages.users import MAX_USERS
 from dfs.protocol.values import MAX_NAME, check_name, check_properties
 
@@ -48,22 +60,32 @@ def copy(state: Transaction, folder: str, target: str) -> bool:
     Returns whether a quota is among them."""
     if folder != top_folder(folder) or target != top_folder(target) or not state.has_level(5):
         return False
-    ours, theirs, unset = state.folder(folder).settings, state.folder(target).settings, FolderSettings()
+    return _give(state, _settings_of(state, folder), target)
+
+
+def _settings_of(state: Transaction, folder: str) -> RemovalRecord:
+    limit = quota.usage(state, folder).quota
+    return RemovalRecord(folder, state.folder(folder).settings, limit, state.get(EXPIRY, folder))
+
+
+def _give(state: Transaction, given: RemovalRecord, target: str) -> bool:
+    """The target gets those of these settings that it does not have yet.  Returns whether a quota is among them."""
+    ours, theirs, unset = given.settings, state.folder(target).settings, FolderSettings()
     names = [each.name for each in fields(FolderSettings) if getattr(theirs, each.name) == getattr(unset, each.name)]
-    # A rename needs no right to manage, so it makes nothing public.
+    # Neither a rename nor an undo needs the right to manage, so they make nothing public.
     change(state, target, **{name: getattr(ours, name) for name in names if name != "public"})
     if ours.locking is not None:
         change(state, target, versioning=Versioning.ENABLED)
     if ours.history.feed and not theirs.history.feed:
         state.put_folder(target, evolve(state.folder(target), feed_from=state.stamp()))
-    if (record := state.get(EXPIRY, folder)) is not None and not state.has(EXPIRY, target):
-        rules = [evolve(rule, prefix=target + rule.prefix.removeprefix(folder)) for rule in record.expiry.rules]
+    if (record := given.expiry) is not None and not state.has(EXPIRY, target):
+        rules = [evolve(rule, prefix=target + rule.prefix.removeprefix(given.folder)) for rule in record.expiry.rules]
         fitting = tuple(rule for rule in rules if len(rule.prefix.encode()) <= MAX_NAME)
         state.put(EXPIRY, target, evolve(record, expiry=Expiry(fitting)))
-    limit, usage = quota.usage(state, folder).quota, quota.usage(state, target)
-    if limit is None or usage.quota is not None:
+    usage = quota.usage(state, target)
+    if given.quota is None or usage.quota is not None:
         return False
-    quota.put_usage(state, target, evolve(usage, quota=limit))
+    quota.put_usage(state, target, evolve(usage, quota=given.quota))
     return True
 
 
@@ -91,6 +113,8 @@ def end_if_empty(state: Transaction, folder: str) -> bool:
     left = evolve(record, settings=FolderSettings(history=record.settings.history), is_closing=False)
     ends_quota = usage.quota is not None and not _is_granted(state, folder)
     had_any = ends_quota or state.has(EXPIRY, folder) or record != left
+    if had_any:
+        _keep_for_undo(state, _settings_of(state, folder))
     state.put_folder(folder, left)
     state.put(EXPIRY, folder, None)
     if ends_quota:
@@ -103,3 +127,44 @@ def _is_granted(state: Transaction, folder: str) -> bool:
     and making it again."""
     accounts = (state.account(name) for (name,) in state.keys(USERS, MAX_USERS + 1))
     return any(rule.prefix.startswith(folder) for account in accounts if account for rule in account.user.rules)
+
+
+# ---- undo
+
+
+def _removals(state: Transaction, folder: str) -> list[int]:
+    """Their stamps, the oldest first."""
+    return [stamp for _, stamp in state.keys(REMOVALS, MAX_REMOVALS, folder + "\0")]
+
+
+def _keep_for_undo(state: Transaction, ended: RemovalRecord) -> None:
+    folder, ended = ended.folder, evolve(ended, settings=evolve(ended.settings, history=HistorySettings()))
+    if ended != RemovalRecord(folder, FolderSettings(), None, None) and _can_be_undone(state, folder, state.stamp()):
+        if len(stamps := _removals(state, folder)) == MAX_REMOVALS:
+            state.put(REMOVALS, folder, stamps[0], None)
+        state.put(REMOVALS, folder, state.stamp(), ended)
+
+
+def _can_be_undone(state: Transaction, folder: str, stamp: int) -> bool:
+    """Whether the trash, the window or a snapshot may still hold files from before this stamp."""
+    record, keep_ms = state.folder(folder), state.head.keep_ms
+    is_in_trash = keep_ms > 0 and stamp // 1000 + keep_ms >= state.head.time_ms
+    return is_in_trash or stamp > past.window_start(state, record) or any(each < stamp for each in record.snapshots[:1])
+
+
+def outdated_removals(state: Transaction, folder: str) -> list[int]:
+    """The stamps of those that no undo can reach any more."""
+    return [stamp for stamp in _removals(state, folder) if not _can_be_undone(state, folder, stamp)]
+
+
+def restore(state: Transaction, command: RestoreSettings) -> Done:
+    folder = command.folder
+    quota.check_top(folder)
+    check_name(folder)
+    if (ended := state.get(REMOVALS, folder, command.stamp)) is None:
+        raise FileNotFound(f"the former settings of {quoted(folder)} are no longer kept", hint="set them again")
+    _give(state, ended, folder)
+    for stamp in _removals(state, folder):
+        if stamp >= command.stamp:
+            state.put(REMOVALS, folder, stamp, None)
+    return Done()

@@ -18,7 +18,7 @@ from dfs.metaserver.tables.folders import STEP
 from dfs.metaserver.tables.history import floor_of, present_stamp, wall_time
 from dfs.metaserver.tables.quoting import quoted
 from dfs.metaserver.tables.records import MAX_CLOCKS, NEVER, FolderRecord, SnapshotRecord
-from dfs.metaserver.tables.schema import CLOCKS, IN_SNAPSHOT, IN_WINDOW, MIRRORS, SNAPSHOTS
+from dfs.metaserver.tables.schema import CLOCKS, IN_SNAPSHOT, IN_WINDOW, MIRRORS, REMOVALS, SNAPSHOTS
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest, FileExists, FileNotFound, HistoryGone, Locked, PreconditionFailed
 from dfs.protocol.messages import Done
@@ -184,7 +184,8 @@ def is_due(state: Transaction, folder: str) -> bool:
     has_window = bool(record.settings.history.window_ms)
     if record.dropped or _is_scheduled(state, record) or (record.dropped_before and not has_window):
         return True
-    return bool((has_window and _outside_window(state, folder, 1)) or feed.outdated(state, folder, 1))
+    is_window_due = has_window and _outside_window(state, folder, 1)
+    return bool(is_window_due or feed.outdated(state, folder, 1) or settings.outdated_removals(state, folder))
 
 
 def tend(state: Transaction, command: TendHistory) -> Changed:
@@ -194,6 +195,8 @@ def tend(state: Transaction, command: TendHistory) -> Changed:
     if _is_scheduled(state, state.folder(folder)):
         _run_schedules(state, folder)
     feed.trim(state, folder, STEP)
+    for stamp in settings.outdated_removals(state, folder):
+        state.put(REMOVALS, folder, stamp, None)
     record, due = state.folder(folder), _outside_window(state, folder, STEP)
     if len(due) < STEP and not record.settings.history.window_ms:
         record = evolve(record, dropped_before=0)

@@ -157,6 +157,7 @@ COMMANDS: dict[int, Row] = {
     146: Row(m.RemoveMirror, 5, mirrors.remove),
     147: Row(m.ConfirmDeletes, 5, mirrors.confirm),
     148: Row(m.MoveMirror, 5, mirrors.move),
+    149: Row(m.RestoreSettings, 5, settings.restore),
     160: Row(m.SetPolicy, 5, shards.set_policy),
     161: Row(c.SetCopies, 5, shards.set_copies),
     162: Row(c.BeginPieces, 5, shards.begin),

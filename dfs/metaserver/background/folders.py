@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from typing import Any
+
 from os.path import commonprefix
 
 from twisted.internet.task import deferLater
@@ -21,6 +23,7 @@ from dfs.metaserver.apply.commands import (
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.tables import folders, history, multipart, queries, schema
 from dfs.metaserver.tables.records import ExpiryRecord
+from dfs.metaserver.tables.table import Table
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.limits import MAX_TOGETHER
 from dfs.protocol.messages import Done, ListMultiparts
@@ -114,19 +117,24 @@ async def _expire_versions(leader: Leader, folder: str, rules: Expiry, rule: Exp
 
 
 async def tend_history(leader: Leader) -> bool:
-    """One step for each folder whose window has moved on, whose snapshots are due or dropped, or whose feed is long."""
-    database, after, worked = leader.services.database, "", False
-    while page := await database.look(_history_due, after):
-        for after, is_due in page:
-            if is_due:
-                await database.propose(TendHistory(after), Changed)
-                worked = True
+    """One step for each folder whose window has moved on, whose snapshots are due or dropped, whose feed is long, or
+    whose removal can no longer be undone."""
+    database, worked = leader.services.database, False
+    for table in (schema.FOLDERS, schema.REMOVALS):
+        after = ""
+        while page := await database.look(_history_due, table, after):
+            for after, is_due in page:
+                if is_due:
+                    await database.propose(TendHistory(after), Changed)
+                    worked = True
     return worked
 
 
-def _history_due(store: IKeyValueStore, after: str) -> list[tuple[str, bool]]:
-    page = schema.FOLDERS.page(store, FOLDERS_AT_ONCE, start=(after + "\0",))
-    return [(folder, snapshots.is_due(Transaction.for_reading(store), folder)) for folder, _ in page]
+def _history_due(store: IKeyValueStore, table: Table[Any], after: str) -> list[tuple[str, bool]]:
+    """:param table: its keys begin with a top folder."""
+    pairs = table.scan(store, FOLDERS_AT_ONCE, after=after.encode() + b"\0\xff")
+    folders = dict.fromkeys(table.parse(key)[0] for key, _ in pairs)
+    return [(folder, snapshots.is_due(Transaction.for_reading(store), folder)) for folder in folders]
 
 
 async def _abort_uploads(leader: Leader, prefix: str, begun_ms: int) -> None:

@@ -30,6 +30,15 @@ class FolderRequests:
         self._leading()
         return await self._database.propose(request, m.Done)
 
+    async def restore_settings(self, request: m.RestoreSettings) -> m.Done:
+        leader = self._leading()
+        leader.conversions.has_policies = True  # one may come back, and writers must be told of it at once
+        try:
+            return await self._database.propose(request, m.Done)
+        finally:  # it may be applied even if the answer was not waited for
+            leader.conversions.policy_changed(self._services.seconds())
+            leader.wake("expired files")
+
     async def rename(self, request: m.RenameFolder, user: m.User) -> m.FolderRename:
         """An expiry rule deletes files, so only a user with all rights on the target may bring settings there."""
         leader = self._leading()

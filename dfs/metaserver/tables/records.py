@@ -201,6 +201,16 @@ class ExpiryRecord:
 
 
 @frozen
+class RemovalRecord:
+    """All that was set for a top folder when it was removed."""
+
+    folder: Name
+    settings: FolderSettings
+    quota: U64 | None
+    expiry: ExpiryRecord | None
+
+
+@frozen
 class ExtentRecord:
     """A row of a list: it shows ``length`` bytes of ``content`` from ``offset`` on, and ends at ``end`` in the list."""
 

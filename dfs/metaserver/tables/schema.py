@@ -39,6 +39,7 @@ FOLDERS = Table(b"d", "n", r.FolderRecord)  # top folder
 USAGE = Table(b"q", "n", r.UsageRecord)  # top folder
 COUNTED = Table(b"c", "", bytes)  # the last name that the usage covers, or ALL_COUNTED
 EXPIRY = Table(b"l", "n", r.ExpiryRecord)  # top folder
+REMOVALS = Table(b"b", "nQ", r.RemovalRecord)  # top folder, the stamp at which its settings ended
 RENAMES = Table(b"m", "Q", r.RenameRecord)  # number
 
 # ---- the past

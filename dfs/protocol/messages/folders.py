@@ -17,6 +17,7 @@ from dfs.protocol.redundancy import Policy
 from dfs.protocol.values import LockMode, Name, Properties
 
 MAX_RULES = 100  # of one top folder
+MAX_REMOVALS = 8  # of one top folder, whose settings are kept
 
 
 def top_folder(name: str) -> str:
@@ -87,6 +88,14 @@ class FolderSettings:
 
 
 @record
+class Removal:
+    """The folder was removed or renamed at this stamp, and the settings that it had are still kept."""
+
+    stamp: U64
+    was_public: bool
+
+
+@record
 class GetFolder:
     folder: Name
 
@@ -95,13 +104,15 @@ class GetFolder:
 class FolderInfo:
     """A top folder.  It ``exists`` while any name or version lies in it, but it can have settings before that.
 
-    ``created_ms`` is the wall time of its marker, or of its first file if it has no marker."""
+    ``created_ms`` is the wall time of its marker, or of its first file if it has no marker.  The oldest of the
+    ``removals`` comes first."""
 
     exists: bool
     has_marker: bool
     created_ms: U64
     settings: FolderSettings
     past: PastUsage = PastUsage()
+    removals: Annotated[tuple[Removal, ...], AtMost(MAX_REMOVALS)] = ()
 
 
 @record
@@ -120,6 +131,16 @@ class RemoveFolder:
 
     operation: Operation
     folder: Name
+
+
+@record
+class RestoreSettings:
+    """Give a top folder the settings that it lost by the Removal of this stamp, except public access and those that
+    were set again.  That removal and all later ones are forgotten."""
+
+    operation: Operation
+    folder: Name
+    stamp: U64
 
 
 @record

@@ -184,6 +184,7 @@ REQUESTS: dict[int, Entry] = {
         m.SetLock, m.FileInfo, changes(lambda r: past_lock(WRITE, r.name, r.bypass or r.legal_hold is False))
     ),
     0xF4: _client(m.ListChanges, m.ChangePage, needs(lambda r: [(LIST, Below(r.folder))])),
+    0xF5: _client(m.RestoreSettings, m.Done, changes(lambda r: [(WRITE, r.folder), (DELETE, r.folder)])),
     # mirrors
     0xD3: _client(m.AddMirror, m.Mirror, ADMIN_CHANGE),
     0xD4: _client(m.RemoveMirror, m.Mirror, ADMIN_CHANGE),
