@@ -1,4 +1,4 @@
-"""Alarms about mirrors.  The sentences name no folder, because every user may read them."""
+"""Alarms about mirrors.  A mirror's name often tells its folder, so only those who may list that are shown them."""
 
 from __future__ import annotations
 
@@ -15,7 +15,7 @@ async def round(leader: Leader) -> bool:
     mirrors = await services.database.look(list_mirrors, services.wall_ms())
     if leader.active:
         found = {f"mirror {each.mirror.name}": alarm for each in mirrors if (alarm := _alarm(each))}
-        services.alarms.replace(GROUP, found)
+        services.alarms.replace(GROUP, found, {f"mirror {each.mirror.name}": each.mirror.folder for each in mirrors})
     return False
 
 

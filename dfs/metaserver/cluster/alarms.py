@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Container, Mapping
+from collections.abc import Callable, Container, Mapping
 
 from twisted.logger import Logger
 
@@ -17,6 +17,7 @@ class Alarms:
     def __init__(self) -> None:
         self._sentences: dict[str, str] = {}
         self._servers: dict[str, int] = {}
+        self._folders: dict[str, str] = {}
         self._groups: dict[str, set[str]] = {}
 
     def set(self, key: str, sentence: str, critical: bool = False, server: int | None = None) -> None:
@@ -37,22 +38,29 @@ class Alarms:
         """The alarm ends; idempotent."""
         sentence = self._sentences.pop(key, None)
         self._servers.pop(key, None)
+        self._folders.pop(key, None)
         if sentence is not None:
             _log.info("alarm cleared: {sentence}", sentence=sentence)
 
-    def replace(self, group: str, sentences: Mapping[str, str]) -> None:
-        """These are all alarms of the group now, by key: the others of it end."""
+    def replace(self, group: str, sentences: Mapping[str, str], folders: Mapping[str, str] | None = None) -> None:
+        """These are all alarms of the group now, by key: the others of it end.
+
+        :param folders: by key, the top folder that an alarm is about.  Only those who may see it are shown the alarm.
+        """
         for key in self._groups.get(group, set()) - sentences.keys():
             self.clear(key)
         for key, sentence in sentences.items():
             self.set(key, sentence)
+        self._folders |= {key: folder for key, folder in (folders or {}).items() if key in sentences}
         self._groups[group] = set(sentences)
 
-    def sentences(self, servers: Container[int]) -> tuple[str, ...]:
-        """All present alarms, the oldest first.
+    def sentences(self, servers: Container[int], may_see: Callable[[str], bool] = lambda _: True) -> tuple[str, ...]:
+        """The present alarms, the oldest first.
 
         :param servers: the chunk servers that exist.
+        :param may_see: whether the reader may know of a top folder.
         """
         for key in [key for key, server in self._servers.items() if server not in servers]:
             self.clear(key)
-        return tuple(self._sentences.values())
+        hidden = {key for key, folder in self._folders.items() if not may_see(folder)}
+        return tuple(sentence for key, sentence in self._sentences.items() if key not in hidden)

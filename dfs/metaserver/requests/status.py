@@ -34,7 +34,9 @@ from dfs.protocol.messages import (
     GetStatus,
     MetaMember,
     ReportStop,
+    Right,
     Status,
+    User,
 )
 from dfs.raft.errors import RaftError
 from dfs.raft.interfaces import RaftStatus
@@ -187,7 +189,8 @@ class StatusRequests:
         outgrown = store_limit.warning(self._services.config.node, store)
         return View(machine.head, machine.state_hash(), tuple(nodes), members(store), free, outgrown)
 
-    async def status(self, _: GetStatus) -> Status:
+    async def status(self, _: GetStatus, user: User) -> Status:
+        """A gateway gets all alarms, because it sends the notifications."""
         if self._view is None or self._services.seconds() - self._read_at > FRESH:
             await self._moment()
         raft, view, services = self._raft(), self._view, self._services
@@ -208,7 +211,7 @@ class StatusRequests:
             debt_bytes=self._debt.bytes,
             debt_single_copy=self._debt.single,
             gateways=self._gateways(),
-            alarms=services.alarms.sentences(services.roster),
+            alarms=services.alarms.sentences(services.roster, lambda top: user.gateway or user.may(Right.LIST, top)),
         )
 
     def _members(self, raft: RaftStatus) -> tuple[MetaMember, ...]:

@@ -241,6 +241,14 @@ class RoundTests(MirrorCase):
         self.stop(running)
         self.assert_mirrored()
 
+    def test_alarm_is_private(self):
+        """The alarm of a mirror is shown to those who may list its folder and to gateways, and to nobody else."""
+        self.do(self.fs.mirrors.add("late", "a", alarm_after=0.001))
+        self.world.run(6.0)
+        for name, rules, more in ("lists", ["a/:list"], {}), ("door", [], {"gateway": True}), ("other", ["b/:all"], {}):
+            client = self.do(self.client(self.do(self.fs.users.add(name, rules, **more))).__aenter__())
+            self.assertEqual("mirror late" in str(self.do(client.monitor.status())), name != "other", name)
+
     def test_full_target(self):
         """While a file does not fit nothing is deleted, but later files that fit still arrive."""
         self.round()
