@@ -16,7 +16,7 @@ from urllib.parse import parse_qsl
 from dfs.gateway.s3.errors import S3Error
 from dfs.gateway.wire import http_date
 from dfs.protocol.messages import FileInfo
-from dfs.protocol.values import ETAG, MAX_OWN, MAX_PROPERTIES, NO_DIGEST, TAG, Properties, extended_digest, length_of
+from dfs.protocol.values import ETAG, MAX_OWN, MAX_PROPERTIES, TAG, Properties, length_of
 
 META = "x-amz-meta-"
 RESERVED, S3 = "dfs.", "dfs.s3."
@@ -38,13 +38,11 @@ def properties_of(info: FileInfo) -> Properties:
 def etag_of(info: FileInfo) -> str:
     """A file without an MD5 gets the form of a multipart ETag, which no client compares with the bytes.
 
-    A rename leaves a version behind as a stand-in, which has another digest.  A version's ETag must not change, so it
-    is made of that digest from the beginning."""
+    A rename leaves a stand-in behind, which has another digest.  An ETag must not change, so it is made of the digest
+    that the bytes were stored with."""
     if etag := info.properties and info.properties.get(ETAG):
         return etag
-    is_plain_version = info.version_id and info.size and info.count
-    digest = extended_digest(NO_DIGEST, info.digest, 0, info.size) if is_plain_version else info.digest
-    return f"{digest[:16].hex()}-1"
+    return f"{(info.origin_digest or info.digest)[:16].hex()}-1"
 
 
 def from_headers(headers: dict[str, str]) -> Properties:

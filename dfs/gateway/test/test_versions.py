@@ -65,6 +65,18 @@ class VersionTests(VersionsCase):
             self.cluster.run(self.fs.rename("box/k", f"box/moved-{len(content)}"))
             self.assertEqual(self.s3.head_object(**KEY, VersionId=before["VersionId"])["ETag"], before["ETag"])
 
+    def test_etag_of_a_null_version_stays(self):
+        """A null version without an MD5 has one ETag under its new name, under its old one, and once it is restored."""
+        self.cluster.run(self.fs.upload(b"no MD5", "box/k"))
+        before = self.s3.head_object(**KEY)["ETag"]
+        self.versioning("Enabled")
+        self.cluster.run(self.fs.rename("box/k", "box/moved"))
+        found = [self.s3.head_object(**BOX, Key="moved"), self.s3.head_object(**KEY, VersionId="null")]
+        (former,) = (each.info for each in self.cluster.run(self.fs.history.versions("box/k")) if each.info)
+        self.cluster.run(self.fs.restore(former.file_id))
+        found += [self.s3.head_object(**KEY), self.s3.head_object(**KEY, VersionId="null")]
+        self.assertEqual([each["ETag"] for each in found], [before] * 4)
+
     def test_pages(self):
         """Pages of one entry give each version, marker and folder once, in order."""
         self.versioning("Enabled")

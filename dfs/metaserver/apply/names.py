@@ -138,8 +138,10 @@ def _take_name(state: Transaction, file: FileRecord) -> None:
 
 def _lineage(file: FileRecord, stand_in: int) -> History | None:
     """What an id takes along into its next span."""
-    stand_in = stand_in or file.past.stand_in
-    return History(origin=file.past.origin, stand_in=stand_in) if file.past.origin or stand_in else None
+    origin, stand_in = file.past.origin, stand_in or file.past.stand_in
+    if not (origin or stand_in):
+        return None
+    return History(origin=origin, stand_in=stand_in, origin_digest=file.past.origin_digest)
 
 
 def _changed(state: Transaction, file: FileRecord, at_ms: int) -> FileRecord:

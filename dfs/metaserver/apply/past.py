@@ -85,11 +85,12 @@ def leave_stand_in(state: Transaction, file_id: int, file: FileRecord, is_versio
         _forget(state, file)
         return 0
     check_countable(state, 2 * file.size)
+    digest = file.past.origin_digest or file.digest
     if file.extents:
         extents.hold(state, file.extents, 1)
     else:
         file = extents.composed(state, file, extents.rows_of(state, file_id, file, 0, file.size))
-    history = evolve(file.past, origin=file.past.origin or file_id, is_stand_in=True)
+    history = evolve(file.past, origin=file.past.origin or file_id, origin_digest=digest, is_stand_in=True)
     stand_in = new_id(state)
     _place(state, stand_in, evolve(file, epoch=1, history=history))
     return stand_in

@@ -172,6 +172,7 @@ def describe(file_id: int, file: FileRecord, with_properties: bool = False) -> F
         spec=file.spec,
         version_id=file.past.version_id,
         origin=file.past.origin,
+        origin_digest=file.past.origin_digest,
     )
 
 

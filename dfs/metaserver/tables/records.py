@@ -63,7 +63,8 @@ class History:
     """What only some files have: a version id, a lock, or a past.
 
     :ivar deadline_ms: the cluster time before which its retention does not end.
-    :ivar origin: for a stand-in, also after it was restored, the id that its bytes were stored under.
+    :ivar origin: for a stand-in, also after it was restored, the id that its bytes were stored under.  That file
+        had the digest ``origin_digest``, of which its ETag may be made.
     :ivar stand_in: the latest stand-in that it has left behind.
     :ivar until: the stamp at which it lost its name.  ``snapshot`` is that of the snapshot that holds it.
     """
@@ -76,6 +77,7 @@ class History:
     is_stand_in: bool = False
     holder: Holder = Holder.TRASH
     snapshot: U64 = 0
+    origin_digest: Bytes32 | None = None
 
 
 _NO_HISTORY = History()
