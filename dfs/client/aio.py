@@ -189,6 +189,10 @@ class AsyncioClient:
         """See :meth:`dfs.client.api.Client.at_version`."""
         return AsyncioClient(self._client.at(When(version_id=version_id)))
 
+    def at_deletion(self) -> AsyncioClient:
+        """See :meth:`dfs.client.api.Client.at_deletion`."""
+        return AsyncioClient(self._client.at(When(is_deleted=True)))
+
     upload = _call(api.Client.upload)
     stat = _call(api.Client.stat)
     read = _call(api.Client.read)

@@ -207,6 +207,11 @@ class Client:
         """As :meth:`at`, for one S3 version of a name.  Its reads raise FileNotFound, or DeleteMarker."""
         return Client(evolve(self._context, when=When(version_id=version_id)))
 
+    def at_deletion(self) -> Client:
+        """As :meth:`at`, for the names that were deleted or renamed.  Each has its last file, while the trash, a
+        version, the window or a snapshot keeps that.  Names that have a file now are not found."""
+        return Client(evolve(self._context, when=When(is_deleted=True)))
+
     def fenced_by(self, file_id: int) -> Client:
         """A client whose changes raise Fenced once the file of this id is deleted or replaced.  The cluster checks that
         in the same step as each change, so it also stops those that are under way.  It shares connections as

@@ -224,6 +224,10 @@ class BlockingClient:
         """See :meth:`dfs.client.api.Client.at_version`."""
         return BlockingClient(self._client.at(When(version_id=version_id)))
 
+    def at_deletion(self) -> BlockingClient:
+        """See :meth:`dfs.client.api.Client.at_deletion`."""
+        return BlockingClient(self._client.at(When(is_deleted=True)))
+
     upload = _call(api.Client.upload)
     download = _call(api.Client.download)
     stat = _call(api.Client.stat)

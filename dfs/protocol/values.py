@@ -101,11 +101,13 @@ class Lock:
 class When:
     """Which file a name stands for in a read: the one that it had at ``stamp``, or its version ``version_id``.
 
-    ``exact_in``: refuse with HistoryGone unless that moment of this top folder is exact."""
+    ``exact_in``: refuse with HistoryGone unless that moment of this top folder is exact.
+    ``is_deleted``: instead, a name that has no file now stands for the last one that it had, and no other is found."""
 
     stamp: U64 = 0
     exact_in: Name | None = None
     version_id: U64 | None = None
+    is_deleted: bool = False
 
 
 class CopiesChosenBy(enum.IntEnum):

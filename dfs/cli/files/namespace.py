@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 import glob
 import sys
+from collections import deque
 from collections.abc import AsyncIterator
 from contextlib import suppress
 from fnmatch import fnmatchcase
@@ -26,7 +27,7 @@ from dfs.client.errors import DFSError, FileNotFound, PermissionDenied
 from dfs.client.folders import Folder, is_pattern, under
 from dfs.client.upload.upload import show_digest
 from dfs.protocol.errors import UnknownRequest
-from dfs.protocol.messages import ChunkInfo, FileInfo, Replica
+from dfs.protocol.messages import ChunkInfo, FileInfo, Replica, Usage
 from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.messages.policies import MAX_SCHEMES
 from dfs.protocol.redundancy import Scheme
@@ -45,6 +46,7 @@ def counting_tally(options: argparse.Namespace, label: str = "") -> Tally:
 async def list_files(client: Client, options: argparse.Namespace) -> int:
     """`dfs ls`: one line a file or folder, as it comes."""
     client = await as_of(client, options, options.names or [top_folder(options.prefix)])
+    client = client.at_deletion() if options.deleted else client
     tally, shown = counting_tally(options), 0
     if options.table and not options.json:
         print(COLUMNS.format("size", "copies", "created (UTC)", "name"))
@@ -74,12 +76,49 @@ async def listing(client: Client, options: argparse.Namespace, tally: Tally) -> 
             yield info
     for name in options.names:
         none = True
-        async for found in named_entries(client, name, options.recursive):
+        is_top = name == "/" and not (options.recursive or options.deleted or options.at)
+        async for found in _top_level(client) if is_top else named_entries(client, name, options.recursive):
             none = False
             yield found
-        if none and name.strip("/") and not await is_folder(client, name):
-            hint = f"names in the cluster do not begin with /: try {name.lstrip('/')!r}" if name[0] == "/" else ""
-            tally.failed(name, FileNotFound("there is no such file or folder", hint))
+        if none and name.strip("/"):
+            await _explain_empty(client, options, name, tally)
+
+
+async def _top_level(client: Client) -> AsyncIterator[FileInfo | Folder]:
+    """With the top folders that hold only versions.  They exist as buckets do, and cannot be removed yet."""
+    versioned: deque[str] = deque()
+    with suppress(DFSError):  # older servers have no versions, and the listing below reports any other trouble
+        if not await is_folder(client, "/"):
+            versioned += [each.folder async for each in client.folders.usage() if _has_only_versions(each)]
+    async for found in named_entries(client, "/", False):
+        while versioned and versioned[0].encode() <= found.name.encode():
+            if (folder := versioned.popleft()) != found.name:
+                yield Folder(folder)
+        yield found
+    for folder in versioned:
+        yield Folder(folder)
+
+
+def _has_only_versions(usage: Usage) -> bool:
+    return not usage.files and usage.past is not None and usage.past.versions > 0
+
+
+async def _explain_empty(client: Client, options: argparse.Namespace, name: str, tally: Tally) -> None:
+    """Say why a name lists nothing, unless it is an empty folder.  If deleted files are kept there, point to them."""
+    exists, hint = await is_folder(client, name), ""
+    if name[0] == "/":
+        hint = f"names in the cluster do not begin with /: try {name.lstrip('/')!r}"
+    if not (options.deleted or options.at):
+        with suppress(DFSError):  # older servers have no history
+            if await anext(named_entries(client.at_deletion(), name, False), None):
+                hint = f"{line('ls', '--deleted', name)} shows the deleted files that are kept"
+            if not exists and under(name) == top_folder(under(name)) and (await client.folders.info(name)).exists:
+                exists, hint = True, f"{line('versions', under(name))} shows its versions"
+    if not exists:
+        what = "no deleted file is kept there" if options.deleted else "there is no such file or folder"
+        tally.failed(name, FileNotFound(what, hint))
+    elif hint and not options.json and name[0] != "/":
+        print_error(0, f"{under(name)} has no files", hint, False)
 
 
 async def named_entries(client: Client, name: str, recursive: bool) -> AsyncIterator[FileInfo | Folder]:
@@ -398,7 +437,8 @@ def _list_flags(parser: Parser) -> None:
   dfs ls                 every file
   dfs ls /               the files and folders of the top level
   dfs ls -l reports/     those of a folder, with sizes
-  dfs ls 'reports/*.csv' what matches; quote the pattern""",
+  dfs ls 'reports/*.csv' what matches; quote the pattern
+  dfs ls --deleted /     the top folders in which deleted files are kept""",
     )
     flags.read_from(parser)
     parser.add_argument(
@@ -410,6 +450,9 @@ def _list_flags(parser: Parser) -> None:
     )
     parser.add_argument("-r", "-R", "--recursive", action="store_true", help="list every file below the folders")
     parser.add_argument("--limit", type=flags.not_negative, metavar="N", help="list at most N names")
+    parser.add_argument(
+        "--deleted", action="store_true", help="list the deleted files that can be restored, and the folders with any"
+    )
     at_flags(parser)
 
 
@@ -441,6 +484,8 @@ def _stat_flags(parser: Parser) -> None:
 def _check_list(options: argparse.Namespace) -> None:
     if options.names and options.prefix:
         raise UsageError("give either --prefix or plain names, not both", "")
+    if options.deleted and options.at is not None:
+        raise UsageError("--deleted does not work with --at", "`dfs diff NAME --from TIME` shows what went since")
 
 
 def _check_rename(options: argparse.Namespace) -> None:

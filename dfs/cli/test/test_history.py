@@ -18,6 +18,7 @@ from dfs.cli.output import Bar
 from dfs.cli.parse import parse
 from dfs.cli.run import exit_code_of
 from dfs.client.admin.status import status
+from dfs.metaserver.tables import history
 from dfs.protocol.messages import Right
 from dfs.protocol.values import Properties
 from dfs.runtime.options import SHARED
@@ -305,6 +306,24 @@ class KeepingTests(HistoryCase):
         self.dfs("expire p --versions-after 1s")
         self.wait(60)
         self.dfs("versions p/", 3)
+
+    def test_deleted_files_can_be_found(self):
+        """`dfs ls` leads to what is left only as versions or in the trash, and shows the last file of each name."""
+        self.patch(history, "FEW", 2)
+        self.dfs("versioning q --enable")
+        for content in b"1", b"22", b"333":
+            self.put("p/sub/c", content)
+        self.dfs("rm q/d p/sub/c")
+        self.assertEqual((self.dfs("ls /"), self.dfs("ls q")), ("p/\nq/\n", ""))
+        self.assertIn("`dfs versions q/`", self.err)
+        self.dfs("ls p/sub", 3)
+        self.assertIn("`dfs ls --deleted p/sub`", self.err)
+        self.assertEqual((self.dfs("ls --deleted /"), self.dfs("ls --deleted p")), ("p/\nq/\n", "p/sub/\n"))
+        found = [(each["name"], each["size"]) for each in self.document("ls --deleted")]
+        self.assertEqual(found, [("p/sub/c", 3), ("q/d", 1)])
+        self.assertIn("p/sub/c", self.dfs("ls --deleted -l 'p/*/c'"))
+        self.dfs("ls --deleted p/a", 3)
+        self.dfs("ls --deleted --at 5s", 2)
 
     def test_ages(self):
         """An age may be given in years, and the sentence for a bad one suggests only forms that are accepted."""

@@ -25,6 +25,7 @@ from dfs.protocol.messages.folders import top_folder
 from dfs.protocol.values import MAX_NAME, MAX_PROPERTIES, When, check_name, length_of
 
 MAX_NAMES = 2000  # that one page looks at; it may be empty then
+FEW = 64  # former files of a name that one scan reads
 
 Clocks = Sequence[tuple[int, NumberRecord]]
 
@@ -106,8 +107,25 @@ def list_snapshots(store: IKeyValueStore, folder: str) -> m.Snapshots:
 # ---- names at a stamp
 
 
-def _file_at(store: IKeyValueStore, name: str, stamp: int) -> tuple[int, FileRecord] | None:
-    file_id = queries.named(store, name)
+def _last_file(store: IKeyValueStore, name: str) -> tuple[int, FileRecord] | None:
+    """The last former file of a name.  The store cannot scan backwards, so a long history is bisected."""
+    rows, end = schema.FORMER.page(store, FEW, name + "\0"), NEVER
+    if not rows:
+        return None
+    until, last = rows[-1]
+    while len(rows) == FEW and until + 1 < end:  # no row lies at ``end`` or behind it
+        middle = (until + end) // 2
+        if later := schema.FORMER.page(store, 1, name + "\0", start=(name, middle)):
+            until, last = later[0]
+        else:
+            end = middle
+    return last.number, queries.readable_file(store, last.number)
+
+
+def _file_at(store: IKeyValueStore, name: str, when: When) -> tuple[int, FileRecord] | None:
+    file_id, stamp = queries.named(store, name), when.stamp
+    if when.is_deleted:
+        return _last_file(store, name) if file_id is None else None
     if file_id is not None and (file := queries.readable_file(store, file_id)).since <= stamp:
         return file_id, file
     for _, row in schema.FORMER.page(store, 1, name + "\0", start=(name, min(stamp + 1, NEVER))):
@@ -128,7 +146,9 @@ def get_file(store: IKeyValueStore, request: m.GetFile) -> m.FileInfo:
     if when.version_id is not None:
         return describe(*version_file(getter(store), name, when.version_id), request.properties)
     _check_exact(store, when)
-    if (found := _file_at(store, name, when.stamp)) is None:
+    if (found := _file_at(store, name, when)) is None:
+        if when.is_deleted:
+            raise FileNotFound(f"no deleted file named {name!r} is kept")
         raise FileNotFound(f"there was no file named {name!r} at that moment")
     return describe(*found, request.properties)
 
@@ -175,7 +195,7 @@ def list_files(store: IKeyValueStore, request: m.ListFiles) -> m.FilePage:
         if len(files) + len(folders) == request.limit or size > PAGE_BYTES:
             break
         token = name.encode()
-        if (found := _file_at(store, name, when.stamp)) is None:
+        if (found := _file_at(store, name, when)) is None:
             continue
         size += len(token) + ROW_BYTES + length_of(found[1].properties)
         if folder := _folder_of(name, prefix, request.delimiter):
