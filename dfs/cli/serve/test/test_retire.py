@@ -1,0 +1,58 @@
+"""What `dfs retire` waits for before it judges the free space."""
+
+from types import SimpleNamespace
+
+from twisted.internet.defer import Deferred
+from twisted.internet.task import Clock
+from twisted.trial.unittest import SynchronousTestCase
+
+from dfs.cli.errors import CommandFailed
+from dfs.cli.serve import retire
+from dfs.protocol.values import NodeState
+
+
+def answering(answer):
+    async def ask():
+        return answer
+
+    return ask
+
+
+class HeartbeatTests(SynchronousTestCase):
+    def setUp(self):
+        """Five disks with 10 bytes each, of which a new leader has not heard yet.  The last one is dead."""
+        self.nodes = [
+            SimpleNamespace(name=f"nas-{number}", state=state, bytes=10, total=0, free=0)
+            for number, state in enumerate([NodeState.ALIVE] * 4 + [NodeState.DEAD], 1)
+        ]
+        servers = [{"name": node.name, "address": "10.0.0.1:7101", "disk": None} for node in self.nodes]
+        client = SimpleNamespace(
+            monitor=SimpleNamespace(status=answering({"chunk_servers": servers})),
+            operator=SimpleNamespace(nodes=answering(self.nodes)),
+            folders=SimpleNamespace(coding=answering(SimpleNamespace(policies=()))),
+        )
+        self.clock, self.printed = Clock(), []
+        self.patch(retire, "print_json", self.printed.append)
+        options = SimpleNamespace(names=["nas-1"], dry_run=True, json=True)
+        self.retiring = Deferred.fromCoroutine(retire.retire(client, options, self.clock))
+
+    def report(self, *nodes):
+        for node in nodes:
+            node.total, node.free = 100, 4
+        self.clock.advance(retire.POLL)
+
+    def test_waits_for_live_disks(self):
+        """It judges the room once every live disk has reported its own, and does not wait for a dead one."""
+        self.report(*self.nodes[:3])
+        self.assertNoResult(self.retiring)
+        self.report(self.nodes[3])
+        self.assertEqual(self.successResultOf(self.retiring), 0)
+        self.assertEqual(self.printed, [{"disks": ["nas-1"], "bytes": 10, "retired": False}])
+
+    def test_wait_ends(self):
+        """A disk that never reports counts as full after a while."""
+        self.report(*self.nodes[:3])
+        self.clock.advance(retire.REPORTS - 2 * retire.POLL)
+        self.assertNoResult(self.retiring)
+        self.clock.advance(2 * retire.POLL)
+        self.assertIn("only 8 B free", self.failureResultOf(self.retiring, CommandFailed).value.message)
