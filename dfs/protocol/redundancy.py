@@ -227,6 +227,18 @@ def machines_survived(scheme: Scheme, machines: Sequence[int]) -> int:
     return 0
 
 
+def drives_survived(scheme: Scheme, machines: Sequence[int], drives: Sequence[int]) -> int:
+    """How many physical disks may be lost, whichever they are.  ``drives`` is the number of chunk servers on each.
+
+    Placement does not know that servers share a disk, so each of them may hold a piece of the same chunk."""
+    most, lost = crowding(scheme, machines) or scheme.pieces, 0
+    for count, servers in enumerate(sorted(drives, reverse=True)):
+        lost += min(most, servers)
+        if lost > scheme.parity:
+            return count
+    return max(0, len(drives) - 1)
+
+
 def best_scheme(machines: Sequence[int]) -> Scheme:
     """What ``auto`` chooses: the cheapest of the usual schemes that survives a machine, if there are several."""
     for scheme in (Scheme(4, 2), Scheme(3, 2), Scheme(2, 2), Scheme(2, 1)):

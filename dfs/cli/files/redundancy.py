@@ -16,6 +16,7 @@ from dfs.cli.files.folders import folder_named
 from dfs.cli.output import count, print_json, printable, table
 from dfs.client.api import Client
 from dfs.client.concurrency import pause
+from dfs.gateway.console.cluster.layout import Layout
 from dfs.protocol.errors import BadRequest
 from dfs.protocol.messages import Coding, FolderPolicy
 from dfs.protocol.messages.folders import top_folder
@@ -54,6 +55,8 @@ async def redundancy(client: Client, options: argparse.Namespace, reactor: IReac
         _show(found, coding, options)
     elif options.wait and not options.dry_run and not options.json:
         print(_progress(coding))
+    if not options.json and Layout(await client.monitor.status()).noun != "disk":
+        print("Each chunk server counts as a disk here, but some share a physical disk and would fail together.")
     return 5 if options.wait and not options.dry_run and coding.waiting_bytes else 0
 
 

@@ -15,6 +15,7 @@ from attrs import frozen
 from dfs.client.admin.problems import is_named
 from dfs.client.admin.status import disk_state
 from dfs.gateway.console.cluster.words import listed
+from dfs.protocol.redundancy import Scheme, drives_survived
 from dfs.runtime.local_cluster import disk_of, machine_of
 
 Status = dict[str, Any]
@@ -103,6 +104,7 @@ def _disk(server: dict[str, Any], starter: Starter) -> Disk:
 
 class Layout:
     """:ivar machines: the disks by host.
+    :ivar drives: how many of the disks that are not lost lie on each drive.
     :ivar noun: "disk", or "server" if some of them share a drive.
     """
 
@@ -114,8 +116,14 @@ class Layout:
         for disk in self.disks:
             self.machines.setdefault(disk.host, []).append(disk)
         drives = [disk.drive for disk in self.disks if not disk.is_lost]
-        self.drive_count = len(set(drives))
+        self.drives = list(Counter(drives).values())
+        self.drive_count = len(self.drives)
         self.noun = "disk" if self.drive_count == len(drives) else "server"
+
+    def survived(self, scheme: Scheme) -> int:
+        """How many lost drives the files of a scheme survive for certain."""
+        machines = [sum(not disk.is_lost for disk in disks) for disks in self.machines.values()]
+        return drives_survived(scheme, machines, self.drives)
 
     def in_state(self, *states: str) -> list[Disk]:
         return [disk for disk in self.disks if disk.state in states]

@@ -288,13 +288,14 @@ class SettingsTests(FamilyCase):
         self.page.get_by_label("1 copy").check()
         self.look("schemes")
         self.press("Save")
-        self.sees("dialog", "With 1 copy they survive no lost disk.")
+        self.sees("dialog", "With 1 copy they survive no lost server.")
         self.look("lower")
         self.press("Cancel")
         self.assertIsNone(self.document("redundancy", "family")["folders"][0]["scheme"])
         self.page.get_by_label("Erasure code 4+2").check()
         self.press("Save")
-        self.says("Redundancy", "Erasure code 4+2Survives the loss of 2 disks")
+        self.says("Redundancy", "Erasure code 4+2Survives no lost disk")
+        self.says("Redundancy", "Some servers share a disk")
         self.says("Redundancy", "1.5× the space")
 
     def history(self):

@@ -10,6 +10,7 @@ from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.gateway.console import archive, past
+from dfs.gateway.console.cluster import layout
 from dfs.gateway.console.routes import API, CALLS
 from dfs.gateway.test.simulated import GatewayCase
 from dfs.protocol.messages import FileInfo, Right, Rule
@@ -119,6 +120,19 @@ class PastTests(ConsoleCase):
         self.assertEqual(self.call("POST restore-folder", **span)["restored"], 3)
         self.assertEqual(self.contents("top/"), before)
 
+    def test_deleted_bucket_gets_its_settings(self):
+        """A bucket that is restored from the Deleted page has its quota again."""
+        run, folders = self.cluster.run, self.fs.folders
+        run(folders.make("top"))
+        run(folders.set_quota("top", 100))
+        self.store("top/a")
+        self.wait(2)
+        self.delete("top/a", "top/")
+        self.wait(2)
+        (row,) = self.call("GET deleted", search="")["entries"]
+        self.call("POST restore-folder", folder="top/", first=row["first"], last=row["at"])
+        self.assertEqual(self.call("GET settings", folder="top/")["usage"]["quota"], 100)
+
     def test_deleted_versions(self):
         """What is deleted in a bucket with versions is listed and restored too, although it is not in the trash."""
         self.call("POST versioning", **BOX, on=True)
@@ -209,6 +223,16 @@ CHANGES = {
 class SettingsTests(ConsoleCase):
     def shown(self, by=None):
         return self.call("GET settings", by=by, **BOX) | {"complete_from": None}
+
+    def test_shared_disk(self):
+        """Where all servers share one disk, the settings promise as little as the Safety page."""
+        self.store("box/old")
+        self.assertEqual(self.shown()["redundancy"]["scheme"]["disks"], 2)
+        one = layout._disk
+        self.patch(layout, "_disk", lambda *given: evolve(one(*given), drive=("", 1)))
+        for by in None, self.user_with(Right.LIST):
+            redundancy = self.shown(by)["redundancy"]
+            self.assertEqual((redundancy["scheme"]["disks"], redundancy["shares_disks"]), (0, True))
 
     def test_rights_and_questions(self):
         """A reader changes nothing.  What lowers safety or cannot be undone is made only after a question."""

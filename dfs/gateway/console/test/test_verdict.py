@@ -286,3 +286,13 @@ class TokenTests(SynchronousTestCase):
         self.assertFalse(token.is_valid(b"other", "link", 99))
         for change in ({"subject": 8}, {"expires": 101}):
             self.assertFalse(evolve(token, **change).is_valid(b"key", "link", 99))
+
+
+class SharedDiskTests(SynchronousTestCase):
+    def test_survived(self):
+        """What the settings promise for a scheme counts physical disks, however many servers each has."""
+        for hosts, devices, scheme, survived in (
+            ("aaaa", (1, 2, 3, 4), THREE, 2), ("aaaa", (1, 1, 1, 1), THREE, 0), ("aaaa", (1, 1, 2, 2), THREE, 1),
+            ("aaaa", (1, 1, 1, 2), CODED, 0), ("aabc", (1, 1, 1, 1), THREE, 2), ("aa", (1, 2), THREE, 1),
+        ):  # fmt: skip
+            self.assertEqual(Layout(status(hosts=hosts, devices=devices)).survived(scheme), survived, (hosts, devices))
