@@ -104,10 +104,13 @@ class FakeClient:
     def __init__(self, cluster: FakeCluster) -> None:
         self._cluster = cluster
         self.trees = FakeTrees(cluster)
-        self.folders = SimpleNamespace(rename=self._as_older_servers, schemes=self._copies)
+        self.folders = SimpleNamespace(rename=self._as_older_servers, schemes=self._copies, usage=self.at_deletion)
         self.history = SimpleNamespace(moment=self._as_older_servers)
 
     async def _as_older_servers(self, *arguments: Any) -> None:
+        raise UnknownRequest("this node knows no such message")
+
+    def at_deletion(self) -> None:
         raise UnknownRequest("this node knows no such message")
 
     async def _copies(self, files: list[m.FileInfo]) -> list[Scheme]:

@@ -198,8 +198,9 @@ class UndoTests(HistoryCase):
 
     def test_removed_top_folder(self):
         """A top folder that was removed or renamed gets its settings back once, even if it was over its quota."""
-        for line in "mkdir p", "quota set p 1", "expire p --after 30d", "redundancy p 2 --yes":
+        for line in "mkdir p", "quota set p 1", "expire p --after 30d":
             self.dfs(line)
+        self.cluster.run(self.fs.folders.set_redundancy("p", "2"))
         before = self.settings_of("p/")
         for mistake, scope in ("rm -r p", "/"), ("mv -r p moved", "p"):
             self.wait(10)
@@ -211,7 +212,7 @@ class UndoTests(HistoryCase):
 
     def test_settings_of_that_moment(self):
         """An undo takes the settings that ended next after its moment, keeps newer ones, and makes nothing public."""
-        for line in "quota set p 100", "expire p --after 30d":
+        for line in "mkdir p", "quota set p 100", "expire p --after 30d":
             self.dfs(line)
         self.cluster.run(self.fs.users.set_public("p/", Right.READ))
         self.wait(10)
@@ -224,7 +225,7 @@ class UndoTests(HistoryCase):
 
     def test_settings_end_with_the_past(self):
         """The settings of a removed folder are kept for as long as the trash or a snapshot keeps its files."""
-        for line in "quota set p 100", "quota set q 100", "snapshot create p good", "rm -r p", "rm -r q":
+        for line in "mkdir p", "mkdir q", "quota set p 9", "quota set q 9", "snapshot create p good", "rm -r p q":
             self.dfs(line)
         self.wait(50)
         self.assertEqual([len(self.cluster.run(self.fs.folders.info(name)).removals) for name in "pq"], [1, 0])

@@ -2,9 +2,8 @@
 
 from __future__ import annotations
 
-from typing import Any
-
 from os.path import commonprefix
+from typing import Any
 
 from twisted.internet.task import deferLater
 

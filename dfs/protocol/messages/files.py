@@ -205,7 +205,8 @@ class FileInfo:
 
     ``created_ms`` is when its bytes were stored.  ``changed_ms`` is when it last got its name or other properties, or
     0 if that was the same moment; use :attr:`last_change_ms`.  ``version_id`` is its S3 version, 0 for "null".  A file
-    that stands in for another one in the past has that one's id as its ``origin``, and its digest as ``origin_digest``."""
+    that stands in for another one in the past has that one's id as its ``origin``, and its digest as
+    ``origin_digest``."""
 
     name: Name
     file_id: FileId
