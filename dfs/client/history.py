@@ -31,7 +31,7 @@ from dfs.protocol.errors import (
     QuotaExceeded,
 )
 from dfs.protocol.messages.files import FileInfo
-from dfs.protocol.messages.folders import HistorySettings, Removal, Schedule, top_folder
+from dfs.protocol.messages.folders import FolderRemoval, HistorySettings, Schedule, top_folder
 from dfs.protocol.messages.history import Moment, Retention, Snapshot
 from dfs.protocol.values import NOTHING, Lock, Properties, When, with_checksums
 
@@ -221,7 +221,7 @@ class History:
             left = await anext(old, None) if found.before else left
             right = await anext(new, None) if found.after else right
 
-    async def removed_folders(self, prefix: str, since: Past) -> dict[str, Removal]:
+    async def removed_folders(self, prefix: str, since: Past) -> dict[str, FolderRemoval]:
         """The top folders that were there at a moment and have lost their settings since, by being removed or renamed.
 
         :param prefix: a top folder with its ``/``, or "" for all.  Any other prefix gives none.

@@ -9,7 +9,7 @@ from dfs.metaserver.tables import queries, schema
 from dfs.metaserver.tables.records import ExpiryRecord, FileRecord, FolderRecord, UsageRecord
 from dfs.protocol.errors import BadRequest, FileNotFound, Unavailable
 from dfs.protocol.messages import Expiry, FileInfo, FolderRename, Usage, UsagePage
-from dfs.protocol.messages.folders import MAX_REMOVALS, FolderInfo, PastUsage, Removal, top_folder
+from dfs.protocol.messages.folders import MAX_REMOVALS, FolderInfo, FolderRemoval, PastUsage, top_folder
 from dfs.protocol.values import Properties
 
 STEP = 256  # names that one log entry renames, counts or expires
@@ -36,7 +36,7 @@ def get_folder(store: IKeyValueStore, folder: str) -> FolderInfo:
     past = (schema.USAGE.get(store, folder) or UsageRecord()).past or PastUsage()
     exists = bool(first or past.versions)
     removed = schema.REMOVALS.page(store, MAX_REMOVALS, folder + "\0")
-    removals = tuple(Removal(stamp, bool(row.settings.public.rules(folder))) for stamp, row in removed)
+    removals = tuple(FolderRemoval(stamp, bool(row.settings.public.rules(folder))) for stamp, row in removed)
     return FolderInfo(exists, marker is not None, first.created_ms if first else 0, settings, past, removals)
 
 

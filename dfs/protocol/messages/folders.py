@@ -88,7 +88,7 @@ class FolderSettings:
 
 
 @record
-class Removal:
+class FolderRemoval:
     """The folder was removed or renamed at this stamp, and the settings that it had are still kept."""
 
     stamp: U64
@@ -112,7 +112,7 @@ class FolderInfo:
     created_ms: U64
     settings: FolderSettings
     past: PastUsage = PastUsage()
-    removals: Annotated[tuple[Removal, ...], AtMost(MAX_REMOVALS)] = ()
+    removals: Annotated[tuple[FolderRemoval, ...], AtMost(MAX_REMOVALS)] = ()
 
 
 @record
@@ -135,7 +135,7 @@ class RemoveFolder:
 
 @record
 class RestoreSettings:
-    """Give a top folder the settings that it lost by the Removal of this stamp, except public access and those that
+    """Give a top folder the settings that it lost by the removal of this stamp, except public access and those that
     were set again.  That removal and all later ones are forgotten."""
 
     operation: Operation
