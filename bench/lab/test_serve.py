@@ -19,6 +19,7 @@ from twisted.trial.unittest import SkipTest
 from bench.chaos.places import NotPermitted
 from bench.lab.disks import LoopDisk
 from bench.lab.network import Network, address
+from dfs.cli.serve.launcher import STOP_LIMIT
 from dfs.gateway.notify.test.receiver import Receiver
 from dfs.test.functional.served import ServeCase, Served, Traffic
 
@@ -196,6 +197,20 @@ class StoryTests(ServeCase):
             finally:
                 disk.thaw()
             self.until(self.is_whole, "the end of all alarms", 120)
+
+    def test_frozen_record(self) -> None:
+        """A write of the supervisor's own record that hangs does not keep `dfs serve` from ending."""
+        one, frozen, new = (self.disk(f"disk{number}") for number in range(1, 4))
+        self.dir = str(one.path)
+        self.serving(self.start([str(one.path), str(frozen.path)], self.on(1))).stop()
+        frozen.freeze()
+        try:
+            served = self.start([str(disk.path) for disk in (one, frozen, new)], self.on(1))  # each records the new one
+            self.until(lambda: "is a new disk" in served.errors and "does not answer" in served.errors, "the write", 60)
+            served.process.terminate()
+            self.assertEqual(served.process.wait(STOP_LIMIT), 0)
+        finally:
+            frozen.thaw()
 
     def test_dead_disk_is_let_go(self) -> None:
         """A disk that fails under a chunk server and a member can be unmounted while their process goes on."""

@@ -8,7 +8,7 @@
 - :mod:`~dfs.cli.serve.admission`: whether an empty folder is a new disk (pure);
 - :mod:`~dfs.cli.serve.machine`: the disks of this machine and what they know together;
 - :mod:`~dfs.cli.serve.network`: this machine's address and ports;
-- :mod:`~dfs.cli.serve.launcher`: forks the hosts after the imports, and shares the servers out;
+- :mod:`~dfs.cli.serve.launcher`: the first process; forks the supervisor and the hosts, and shares the servers out;
 - :mod:`~dfs.cli.serve.host`: a process that runs several servers;
 - :mod:`~dfs.cli.serve.servers`: which servers run, with which flags;
 - :mod:`~dfs.cli.serve.steward`: keeps the cluster in step with the disks;

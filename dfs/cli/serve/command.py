@@ -147,7 +147,7 @@ def _check(options: argparse.Namespace) -> None:
 
 
 def _before(options: argparse.Namespace) -> None:
-    """Fork the launcher while there is neither a reactor nor a thread."""
+    """Split into launcher and supervisor while there is neither a reactor nor a thread."""
     settings = settings_of(options)
     if settings[PROTECT] == "off":
         raise SettingError("`dfs serve` makes protected clusters only, because S3 needs logins: unset DFS_PROTECT")
@@ -189,6 +189,17 @@ def doors_of(options: argparse.Namespace, interface: str, tell: Callable[[str], 
 
 
 async def serve(options: argparse.Namespace, settings: Settings, runtime: Runtime) -> int:
+    finish = (lambda code: None) if options.install else options.launcher.finish
+    try:
+        code = await _serve(options, settings, runtime)
+    except CommandFailed as error:
+        finish(error.exit_code)
+        raise
+    finish(code)
+    return code
+
+
+async def _serve(options: argparse.Namespace, settings: Settings, runtime: Runtime) -> int:
     tell = partial(_tell, settings[LOG_FORMAT] == "json")
     if options.address and (reason := network.why_not_free(Address(options.address, 0))):
         raise CommandFailed(f"--address {options.address}: {reason}", "name an address of this machine", 2)
@@ -226,7 +237,7 @@ async def serve(options: argparse.Namespace, settings: Settings, runtime: Runtim
     try:
         return await service.run(stop_signals(), is_new=not is_there, must_recover=options.recover, first=first)
     except LauncherGone:
-        raise CommandFailed("the process that starts the servers was killed", "start `dfs serve` again") from None
+        raise CommandFailed("`dfs serve` was killed, so its servers have ended", "start it again") from None
 
 
 SERVE = Command(serve, _flags, check=_check, before=_before)

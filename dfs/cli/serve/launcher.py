@@ -1,8 +1,11 @@
 """Starts the servers in a few :mod:`hosts <dfs.cli.serve.host>`, and decides which servers share one.
 
-The hosts are forks of the launcher, a process that has imported the servers, so they share much of their memory. The
-launcher is forked before `dfs serve` has a reactor or a thread, and never gets either. When `dfs serve` ends, even by
-SIGKILL, the launcher and the hosts end too.
+The process that the user started becomes the *launcher*, once it has imported the servers. Everything else is a fork of
+it, and so shares much of its memory: the hosts, and the *supervisor*, which goes on with the command and gives the
+launcher its orders.
+
+The launcher has no thread and touches no disk. That matters because a process cannot end while one of its threads hangs
+in the kernel: the launcher always can. When it ends, even by SIGKILL, all the others end too.
 """
 
 from __future__ import annotations
@@ -15,6 +18,7 @@ import select
 import signal
 import socket
 import sys
+import time
 import traceback
 from collections.abc import Sequence
 from contextlib import suppress
@@ -28,10 +32,14 @@ from dfs.cli.serve.members import VOTERS
 
 SHARED_MODULES = (*PLUGINS.values(), "Crypto.Hash.SHA256", "Crypto.Protocol.KDF", "dfs.kv.semidbm_store")
 PR_SET_PDEATHSIG, PR_SET_NAME = 1, 15
+STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM)
+
+STOP_LIMIT = 50.0
+"""Seconds after SIGTERM or Ctrl-C by which `dfs serve` has ended, whatever hangs. Its systemd unit waits 60."""
 
 
 class LauncherGone(Exception):
-    """The launcher was killed, and with it all servers."""
+    """`dfs serve` was killed, and with it all servers."""
 
 
 def default_processes() -> int:
@@ -83,7 +91,9 @@ class _Link:
 
 
 class Launcher:
-    """:param processes: how many hosts the servers share.
+    """The supervisor's side. Creating it forks, and returns only in the supervisor.
+
+    :param processes: how many hosts the servers share.
     :param disks: how many disks were named.
     """
 
@@ -101,18 +111,25 @@ class Launcher:
         self._failed: set[str] = set()
         self._count = 0
         sys.stdout.flush()
-        parent = os.getpid()
-        if os.fork() == 0:
+        launcher = os.getpid()
+        signal.pthread_sigmask(signal.SIG_BLOCK, STOP_SIGNALS)  # until the launcher can pass them on
+        if supervisor := os.fork():
             try:
                 self._socket.close()
-                _end_with(parent, "dfs launcher", signal.SIGKILL)
-                os.setsid()  # Ctrl-C is for `dfs serve`, which stops the servers in order
                 os.chdir("/")
-                _serve_orders(theirs, log)
-            except BaseException:  # noqa: BLE001 - a fork must never return into its parent's code
+                _serve_orders(theirs, log, _Supervisor(supervisor))
+            except BaseException:  # noqa: BLE001 - only the supervisor may return into the command
                 traceback.print_exc()
             os._exit(1)
         theirs.close()
+        signal.pthread_sigmask(signal.SIG_UNBLOCK, STOP_SIGNALS)
+        signal.signal(signal.SIGUSR1, _end_soon)  # until then it unlocks the disks that answer
+        _end_with(launcher, "dfs supervisor", signal.SIGUSR1)
+
+    def finish(self, code: int) -> None:
+        """The supervisor is about to exit with this code. If it cannot, `dfs serve` ends without it."""
+        with suppress(LauncherGone):
+            self._ask({"exit": code})
 
     def start(self, name: str, plugin: str, arguments: Sequence[str], requires: str = "") -> Start:
         """A server that has failed before gets a host of its own, so that repeated failures harm no neighbour.
@@ -200,19 +217,73 @@ def _end_with(parent: int, name: str, how: signal.Signals) -> None:
         os._exit(1)
 
 
-def _serve_orders(orders: socket.socket, log: Log) -> NoReturn:
+def _end_soon(*_: object) -> None:
+    signal.setitimer(signal.ITIMER_REAL, 2 * LAST_WAIT)
+
+
+@define
+class _Supervisor:
+    """What the launcher knows of the supervisor. ``code`` is the exit code that it has announced."""
+
+    pid: int
+    deadline: float | None = None
+    code: int | None = None
+
+    def pass_on(self, number: int, _: object) -> None:
+        self._end_within(STOP_LIMIT)
+        with suppress(ProcessLookupError):
+            os.kill(self.pid, number)
+
+    def announces(self, code: int) -> None:
+        self.code = code
+        self._end_within(2 * LAST_WAIT)
+
+    def _end_within(self, seconds: float) -> None:
+        self.deadline = min(self.deadline or float("inf"), time.monotonic() + seconds)
+
+    def time_left(self) -> float | None:
+        """None if it need not end. If its time is over, the launcher exits."""
+        if self.deadline is None:
+            return None
+        if (left := self.deadline - time.monotonic()) > 0:
+            return left
+        if self.code is not None:
+            os._exit(self.code)
+        _fail(f"the servers did not stop within {STOP_LIMIT:.0f} s, so they are killed; check the disks")
+
+    def has_ended(self, code: int) -> NoReturn:
+        if code >= 0:
+            os._exit(code)
+        _fail(f"the supervisor of the servers was killed by {signal.strsignal(-code)!r}; start `dfs serve` again")
+
+
+def _fail(sentence: str) -> NoReturn:
+    with suppress(OSError):
+        if select.select([], [2], [], 0)[1]:  # a full pipe must not keep the launcher from ending
+            os.write(2, f"dfs: {sentence}\n".encode())
+    os._exit(1)
+
+
+def _serve_orders(orders: socket.socket, log: Log, supervisor: _Supervisor) -> NoReturn:
     woken, wake = os.pipe2(os.O_NONBLOCK)
-    signal.signal(signal.SIGTERM, signal.SIG_IGN)
+    for number in STOP_SIGNALS:
+        signal.signal(number, supervisor.pass_on)
     signal.signal(signal.SIGCHLD, lambda *_: None)
     signal.set_wakeup_fd(wake)
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, STOP_SIGNALS)
     links: dict[int, _Link] = {}  # by pid; the host's end, on which its exit is reported
-    me = os.getpid()
+    me, watched = os.getpid(), [orders.fileno(), woken]
+    os.write(wake, b"\0")  # the supervisor may have ended before there was a handler
     while True:
-        ready = select.select([orders.fileno(), woken], [], [])[0]
+        ready = select.select(watched, [], [], supervisor.time_left())[0]
         if woken in ready:
             os.read(woken, 4096)
-        while links and (ended := os.waitpid(-1, os.WNOHANG))[0]:
+        while (ended := os.waitpid(-1, os.WNOHANG))[0]:
             code = os.waitstatus_to_exitcode(ended[1])
+            if ended[0] == supervisor.pid:
+                supervisor.has_ended(code)
+            if ended[0] not in links:  # as process 1 of a container it inherits orphans
+                continue
             words = f"it was killed by {signal.strsignal(-code)!r}" if code < 0 else f"it ended with exit code {code}"
             # SIGKILL comes from outside, often for lack of memory, and separate hosts would need more of that.
             _report_end(links.pop(ended[0]).socket, words, has_failed=code != -signal.SIGKILL)
@@ -220,8 +291,12 @@ def _serve_orders(orders: socket.socket, log: Log) -> NoReturn:
             continue
         datagram, descriptors, _, _ = socket.recv_fds(orders, MAX_DATAGRAM, 1)
         if not datagram:
-            os._exit(0)
+            watched.remove(orders.fileno())
+            continue
         order = json.loads(datagram)
+        if "exit" in order:
+            supervisor.announces(order["exit"])
+            continue
         if "kill" in order:
             for pid in [pid for pid, link in links.items() if link.number == order["kill"]]:
                 os.kill(pid, signal.SIGKILL)
@@ -243,14 +318,20 @@ def _serve_orders(orders: socket.socket, log: Log) -> NoReturn:
 
 
 def _report_end(link: socket.socket, words: str, has_failed: bool) -> None:
-    with link, suppress(OSError):  # `dfs serve` has closed its end if it ended the host itself
+    with link, suppress(OSError):  # the supervisor has closed its end if it ended the host itself
         link.send(json.dumps({"words": words, "has_failed": has_failed}).encode())
 
 
 def _become_host(launcher: int, name: str, orders: socket.socket, log: Log) -> NoReturn:
     """A host ends in order when its connection is closed. If it fails to, an alarm ends it soon after the launcher."""
-    for number in (signal.SIGTERM, signal.SIGCHLD, signal.SIGALRM):
+
+    def hang_up(*_: object) -> None:
+        _end_soon()
+        orders.shutdown(socket.SHUT_RD)  # a supervisor that hangs keeps its end open
+
+    os.setsid()  # Ctrl-C is for the supervisor, which stops the servers in order
+    for number in (*STOP_SIGNALS, signal.SIGCHLD, signal.SIGALRM):
         signal.signal(number, signal.SIG_DFL)
-    signal.signal(signal.SIGHUP, lambda *_: signal.setitimer(signal.ITIMER_REAL, 2 * LAST_WAIT))
+    signal.signal(signal.SIGHUP, hang_up)
     _end_with(launcher, name, signal.SIGHUP)
     Host(orders, log).run()

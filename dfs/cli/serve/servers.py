@@ -12,7 +12,7 @@ from dfs.cli.cluster.supervisor import Ending, Supervisor
 from dfs.cli.serve import network
 from dfs.cli.serve.disk import Disk
 from dfs.cli.serve.host import MIRROR, STOP_TIMEOUT
-from dfs.cli.serve.launcher import Launcher, Start
+from dfs.cli.serve.launcher import STOP_LIMIT, Launcher, Start
 from dfs.cli.serve.machine import Machine
 from dfs.cli.serve.record import CHUNKS, METADATA, DiskRecord
 from dfs.client.concurrency import pause
@@ -22,6 +22,7 @@ from dfs.runtime.interfaces import Runtime
 from dfs.runtime.local_cluster import DISK_FILE
 
 KILL_TIMEOUT = 2.0  # a server that waits for a hanging disk never ends
+STOP_ALL = STOP_LIMIT - 10.0  # seconds for all servers; the rest is for unlocking the disks
 POLL = 0.02
 GATEWAY = "gateway"
 
@@ -172,8 +173,9 @@ class Servers:
 
     async def stop(self) -> None:
         """Stop the mirrors and the gateway, then the chunk servers, then the members."""
+        latest = self._reactor.seconds() + STOP_ALL
         for plugin in (MIRROR, "dfs-s3", "dfs-chunk", "dfs-meta"):
-            end = self._reactor.seconds() + STOP_TIMEOUT + KILL_TIMEOUT
+            end = min(latest, self._reactor.seconds() + STOP_TIMEOUT + KILL_TIMEOUT)
             while self.runs(plugin) and self._reactor.seconds() < end:
                 for running in self._running.values():
                     if running.wanted.plugin == plugin:

@@ -84,8 +84,10 @@ class Service:
                 await pause(self._runtime.reactor, self._interval() / 4)
         finally:
             stewarding.cancel()
-            await self._servers.stop()
-            await self._machine.release()
+            try:
+                await self._servers.stop()
+            finally:
+                await self._machine.release()
         if not failures[0].check(CancelledError):
             failures[0].raiseException()
         if not signals:

@@ -202,7 +202,7 @@ class MoreTests(TrafficCase):
         """Servers that fail leave their process without a trace and get their own, and their neighbours go on."""
         disks = one, *_ = self.disks("one", "two", "three", "four")
         served = self.serve(1, disks, "--processes", "2", "--verbose")
-        self.assertEqual(sorted(served.family().values())[:2], ["dfs launcher", "gateway"])
+        self.assertEqual(sorted(served.family().values())[:2], ["dfs supervisor", "gateway"])
         self.assertEqual(len(served.family()), 4)
         storage, traffic = served.pid_of("storage"), self.traffic(1)
         for name in ("chunks", "metadata"):
