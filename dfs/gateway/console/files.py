@@ -22,9 +22,9 @@ from dfs.gateway.console.tokens import LIFETIMES, SCOPE, Token, day_of
 from dfs.gateway.http import HttpError, Request, Response
 from dfs.gateway.memory import stream
 from dfs.gateway.s3 import conditions, metadata
+from dfs.gateway.s3.auth.signature import UNSIGNED, Signature
 from dfs.gateway.s3.errors import S3Error
 from dfs.gateway.s3.payload import Payload
-from dfs.gateway.s3.signature import UNSIGNED, Signature
 from dfs.protocol.messages import FileInfo, Right
 from dfs.runtime.units import format_size
 

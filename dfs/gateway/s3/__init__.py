@@ -9,10 +9,8 @@ headers      which headers are refused, because no operation would obey them
 payload      a request's body: ``aws-chunked``, and every check of its bytes
 conditions   If-Match and the like, and ranges
 metadata     headers as properties of a file, and back
-authentication, signature, signature_v2
-             who sent a request
-forms, form_data, form_policy
-             uploads by a browser's form
+auth/        who sent a request
+forms/       uploads by a browser's form
 bucket_policy
              a policy as rules for guests, and back
 checksums, documents, errors

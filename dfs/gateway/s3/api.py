@@ -15,25 +15,25 @@ from dfs.gateway.s3 import (
     cors,
     deletes,
     encryption,
-    forms,
     lifecycle,
     listing,
     locks,
     multipart,
     objects,
     public,
-    signature_v2,
     tags,
     versions,
 )
-from dfs.gateway.s3.authentication import sender_of
+from dfs.gateway.s3.auth import signature_v2
+from dfs.gateway.s3.auth.authentication import sender_of
+from dfs.gateway.s3.auth.signature import LINK_PARAMETERS
 from dfs.gateway.s3.buckets import fixed
 from dfs.gateway.s3.call import Buckets, Call
 from dfs.gateway.s3.documents import answer
 from dfs.gateway.s3.errors import S3Error, translate
+from dfs.gateway.s3.forms.upload import read_form
 from dfs.gateway.s3.headers import check_headers
 from dfs.gateway.s3.metadata import header_value
-from dfs.gateway.s3.signature import LINK_PARAMETERS
 from dfs.gateway.services import Services
 from dfs.protocol.errors import DFSError, FileNotFound, PermissionDenied
 from dfs.protocol.values import MAX_NAME
@@ -195,7 +195,7 @@ class S3:
         name, operation = OPERATIONS.get(route, ("Unknown", None))
         request.exchange.operation = name
         if name == FORM:
-            form = await forms.read_form(services, request, bucket)
+            form = await read_form(services, request, bucket)
             sender, request, key, operation = form.sender, form.request, form.key, form.store
             _check_name(bucket, key)
         else:

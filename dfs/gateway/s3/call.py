@@ -13,7 +13,7 @@ from dfs.client.api import Client
 from dfs.codec.record import record
 from dfs.gateway.http import Request
 from dfs.gateway.s3 import checksums, documents
-from dfs.gateway.s3.authentication import Sender
+from dfs.gateway.s3.auth.authentication import Sender
 from dfs.gateway.s3.errors import S3Error, number
 from dfs.gateway.s3.metadata import properties_of
 from dfs.gateway.s3.payload import Payload

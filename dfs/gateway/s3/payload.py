@@ -19,9 +19,9 @@ from twisted.internet.defer import Deferred
 from dfs.client.upload.sources import StreamSource, from_iterator
 from dfs.gateway.http import Request
 from dfs.gateway.s3 import checksums
+from dfs.gateway.s3.auth.signature import ALGORITHM, UNSIGNED, ChunkVerifier, Signature
 from dfs.gateway.s3.checksums import Checksum
 from dfs.gateway.s3.errors import S3Error, number
-from dfs.gateway.s3.signature import ALGORITHM, UNSIGNED, ChunkVerifier, Signature
 from dfs.protocol.limits import MAX_MEDIUM, MAX_SMALL
 from dfs.protocol.values import CHECKSUM, ETAG, Properties
 from dfs.runtime.interfaces import IThreads

@@ -18,12 +18,12 @@ if __name__ == "__main__":
     import atheris
 
 with atheris.instrument_imports() if __name__ == "__main__" else nullcontext():
+    from dfs.gateway.s3.auth.signature_v2 import read_link
     from dfs.gateway.s3.bucket_policy import parse_policy, render_policy
     from dfs.gateway.s3.documents import answer
     from dfs.gateway.s3.errors import S3Error
-    from dfs.gateway.s3.form_data import FormData
-    from dfs.gateway.s3.form_policy import parse_form_policy
-    from dfs.gateway.s3.signature_v2 import read_link
+    from dfs.gateway.s3.forms.data import FormData
+    from dfs.gateway.s3.forms.policy import parse_form_policy
 
 FORM_TYPE = "multipart/form-data; boundary=BOUNDARY"
 

@@ -3,7 +3,7 @@
 from random import Random
 from types import SimpleNamespace
 
-from dfs.gateway.s3.form_data import MAX_FIELDS
+from dfs.gateway.s3.forms.data import MAX_FIELDS
 from dfs.gateway.test.fuzz import FORM_TYPE, form_body
 from dfs.gateway.test.simulated import BOX, GatewayCase, outcome
 from dfs.metaserver.access.user_keys import UserKeys

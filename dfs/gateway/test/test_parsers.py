@@ -15,7 +15,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.gateway.s3.bucket_policy import ARN, parse_policy, render_policy
 from dfs.gateway.s3.errors import S3Error
-from dfs.gateway.s3.form_policy import parse_form_policy
+from dfs.gateway.s3.forms.policy import parse_form_policy
 from dfs.gateway.test import fuzz
 from dfs.protocol.messages import Right, Rule
 from dfs.protocol.messages.public import MAX_POLICY, merged

@@ -6,9 +6,9 @@ from functools import reduce
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.gateway.http import Request, parse_query
+from dfs.gateway.s3.auth.signature import ChunkVerifier, Signature, presign, read_signature, verify
 from dfs.gateway.s3.errors import S3Error
 from dfs.gateway.s3.payload import ChunkDecoder
-from dfs.gateway.s3.signature import ChunkVerifier, Signature, presign, read_signature, verify
 
 NOW = 1369353600
 KEY = reduce(

@@ -9,9 +9,8 @@ from typing import TypeVar
 from attrs import field, frozen
 
 from dfs.gateway.http import Request
-from dfs.gateway.s3 import signature_v2
-from dfs.gateway.s3.errors import S3Error
-from dfs.gateway.s3.signature import (
+from dfs.gateway.s3.auth import signature_v2
+from dfs.gateway.s3.auth.signature import (
     ALGORITHM,
     UNSIGNED,
     Signature,
@@ -20,6 +19,7 @@ from dfs.gateway.s3.signature import (
     verify,
     verify_form,
 )
+from dfs.gateway.s3.errors import S3Error
 from dfs.gateway.services import Services
 from dfs.protocol.errors import PermissionDenied, UnknownRequest
 from dfs.protocol.security.logins import ANONYMOUS, access_key_id

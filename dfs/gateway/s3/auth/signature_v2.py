@@ -13,8 +13,8 @@ from urllib.parse import quote, unquote, urlsplit
 from attrs import frozen
 
 from dfs.gateway.http import Request
+from dfs.gateway.s3.auth.signature import ALGORITHM, moment_of
 from dfs.gateway.s3.errors import S3Error
-from dfs.gateway.s3.signature import ALGORITHM, moment_of
 from dfs.protocol.messages.users import MAX_SIGNED
 
 OPERATIONS = ("GetObject", "HeadObject", "PutObject", "DeleteObject", "UploadPart")

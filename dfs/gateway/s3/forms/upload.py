@@ -14,11 +14,11 @@ from attrs import evolve, frozen
 
 from dfs.gateway.http import Request, Response
 from dfs.gateway.s3 import documents, metadata, objects, tags
-from dfs.gateway.s3.authentication import Sender, signer_of_form
+from dfs.gateway.s3.auth.authentication import Sender, signer_of_form
 from dfs.gateway.s3.call import Call
 from dfs.gateway.s3.errors import S3Error
-from dfs.gateway.s3.form_data import MAX_FIELDS, STEP, FormData
-from dfs.gateway.s3.form_policy import ANY_SIZE, parse_form_policy
+from dfs.gateway.s3.forms.data import MAX_FIELDS, STEP, FormData
+from dfs.gateway.s3.forms.policy import ANY_SIZE, parse_form_policy
 from dfs.gateway.services import Services
 from dfs.protocol.limits import MAX_SMALL
 
