@@ -200,13 +200,13 @@ class StoryTests(ServeCase):
 
     def test_frozen_record(self) -> None:
         """A write of the supervisor's own record that hangs does not keep `dfs serve` from ending."""
-        one, frozen, new = (self.disk(f"disk{number}") for number in range(1, 4))
-        self.dir = str(one.path)
-        self.serving(self.start([str(one.path), str(frozen.path)], self.on(1))).stop()
+        one, frozen = self.disk("disk1"), self.disk("disk2")
+        self.dir, words = str(one.path), [str(one.path), str(frozen.path)]
+        self.serving(self.start(words, self.on(1))).stop()
         frozen.freeze()
         try:
-            served = self.start([str(disk.path) for disk in (one, frozen, new)], self.on(1))  # each records the new one
-            self.until(lambda: "is a new disk" in served.errors and "does not answer" in served.errors, "the write", 60)
+            served = self.start(words, self.on(1))  # each start writes the record
+            self.until(lambda: "does not answer" in served.errors, "the write that hangs", 60)
             served.process.terminate()
             self.assertEqual(served.process.wait(STOP_LIMIT), 0)
         finally:
