@@ -4,7 +4,7 @@
 
     interfaces.py      IThreads, ILane, and Runtime: what a server is given to run on
     real.py            the Runtime of production; threads.py: real threads; clock.py: a monotonic reactor
-    reactors.py        several reactors that take turns on one thread, for servers that share a process
+    reactors.py        several reactors that share one event loop, for servers that share a process
     ticker.py          calls at fixed intervals; timeout.py: deadlines; backoff.py: waiting before the next try
     locks.py           a lock and a semaphore for long queues
     address.py         host and port; how to connect to them; names.py: looking host names up

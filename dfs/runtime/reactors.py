@@ -1,73 +1,153 @@
-"""Several reactors that take turns on one thread.
+"""Several reactors that share one event loop on one thread.
 
 Each server of a shared process has a reactor of its own, so all its timers and sockets can be dropped without touching
-those of its neighbours. The descriptor of an epoll set is readable when one of its members is ready, so one outer set
-waits for all reactors.
+those of its neighbours. The reactors share one epoll set, one heap of timers and one queue of calls from threads.
+
+A small request is some twenty events, and Twisted's own loop spent about twenty Python calls on each: on log contexts,
+on comparing timers, and on its wake-up pipe. This loop spends about five.
 
 A reactor is changed only in its own turn. Everybody else, on this thread too, uses its ``callFromThread``.
 """
 
 from __future__ import annotations
 
-import math
+import ctypes
+import os
 import select
-import time
+from collections import deque
+from collections.abc import Callable
+from heapq import heapify, heappop, heappush
+from itertools import count
+from time import monotonic
 from typing import Any
 
+from twisted.internet.base import DelayedCall
+from twisted.internet.epollreactor import EPollReactor
 from twisted.logger import Logger
-
-from dfs.runtime.clock import install_monotonic
 
 _log = Logger()
 
+LONGEST_WAIT = 3600.0  # seconds; epoll refuses a wait of weeks
+FEW_CANCELLED = 100  # timers that are not worth a pass over the heap
 
-class Reactors:
+_eventfd_write = ctypes.PyDLL(None).eventfd_write
+"""It never blocks, so it keeps the interpreter lock. A thread that gave the lock away here would take it back from the
+reactor that it has just woken, only to go to sleep."""
+_eventfd_write.argtypes = [ctypes.c_int, ctypes.c_uint64]
+
+
+class Loop:
     """:ivar current: the reactor whose turn it is, or was last."""
 
     def __init__(self) -> None:
-        self.current: Any = None
-        self._poller = select.epoll()
-        self._reactors: dict[int, Any] = {}  # by the descriptor of their epoll set
-        self._due: dict[int, float] = {}  # when their first timer is due
+        self.current: SharedReactor | None = None
+        self.poller = select.epoll()
+        self.owners: dict[int, SharedReactor] = {}  # by descriptor; the last reactor that watched it
+        self.timers: list[tuple[float, int, DelayedCall, SharedReactor]] = []
+        self._cancelled = 0
+        self._order = count()
+        self._calls: deque[tuple[SharedReactor, Callable[..., Any], tuple[Any, ...], dict[str, Any]]] = deque()
+        self._is_waiting = False
+        self._waker = os.eventfd(0, os.EFD_NONBLOCK | os.EFD_CLOEXEC)
+        self.poller.register(self._waker, select.EPOLLIN | select.EPOLLET)  # each write is an edge, so nobody reads
 
-    def add(self, reactor: Any) -> None:
-        """Run a new EPollReactor from now on."""
-        install_monotonic(reactor)
-        reactor.startRunning(installSignalHandlers=False)
-        descriptor = reactor._poller.fileno()
-        self._poller.register(descriptor, select.EPOLLIN)
-        self._reactors[descriptor], self._due[descriptor] = reactor, 0.0
+    def schedule(self, reactor: SharedReactor, timer: DelayedCall) -> None:
+        """Also for a timer that was moved. Its former entry is known by its time, and is dropped when it comes up."""
+        if reactor.running:
+            heappush(self.timers, (timer.time, next(self._order), timer, reactor))
 
-    def remove(self, reactor: Any) -> None:
-        """Close its connections and ports, and never run its timers. Threads may still call it until :func:`close`."""
-        descriptor = reactor._poller.fileno()
-        self._poller.unregister(descriptor)
-        del self._reactors[descriptor], self._due[descriptor]
+    def note_cancelled(self, _: DelayedCall) -> None:
+        self._cancelled += 1
+
+    def call(self, reactor: SharedReactor, function: Callable[..., Any], arguments: Any, keywords: Any) -> None:
+        """From any thread, or from a signal handler."""
+        self._calls.append((reactor, function, arguments, keywords))
+        if self._is_waiting:
+            self._is_waiting = False
+            _eventfd_write(self._waker, 1)
+
+    def remove(self, reactor: SharedReactor) -> None:
+        """Close its connections and ports. Its timers, and calls that threads still make, never run."""
         former, self.current = self.current, reactor
+        reactor.running = False
         reactor.disconnectAll()
         self.current = former
+        for descriptor in [each for each, owner in self.owners.items() if owner is reactor]:
+            del self.owners[descriptor]
+        self._drop_timers()
 
     def run_once(self) -> None:
-        """Wait until a reactor has work, and give one turn to each that has."""
-        wait = min(self._due.values()) - time.monotonic()
-        ready = dict(self._poller.poll(None if wait == math.inf else max(0.0, wait)))
-        now = time.monotonic()
-        for descriptor, reactor in list(self._reactors.items()):
-            if descriptor in self._due and (descriptor in ready or self._due[descriptor] <= now):
-                self.current = reactor
-                try:
-                    if descriptor in ready:
-                        reactor.doIteration(0)
-                    reactor.runUntilCurrent()
-                except Exception:  # noqa: BLE001 - as Twisted's own loop does
-                    _log.failure("unexpected error in the reactor")
-                if descriptor in self._due:
-                    delay = reactor.timeout()
-                    self._due[descriptor] = math.inf if delay is None else time.monotonic() + delay
+        """Wait until there is work. Then serve the ready descriptors, the calls of threads, and the due timers."""
+        timers, calls = self.timers, self._calls
+        self._is_waiting = True  # set before the look at the calls, so that a later call wakes us
+        wait = 0.0 if calls else timers[0][0] - monotonic() if timers else LONGEST_WAIT
+        events = self.poller.poll(min(max(0.0, wait), LONGEST_WAIT))
+        self._is_waiting = False
+        try:
+            for descriptor, event in events:
+                if (owner := self.owners.get(descriptor)) and (ready := owner._selectables.get(descriptor)):
+                    self.current = owner
+                    owner._doReadOrWrite(ready, descriptor, event)
+            for _ in range(len(calls)):
+                reactor, function, arguments, keywords = calls.popleft()
+                if reactor.running:
+                    self.current = reactor
+                    function(*arguments, **keywords)
+            now = monotonic()
+            while timers and timers[0][0] < now:
+                time, _, timer, self.current = heappop(timers)
+                if timer.cancelled or timer.called or timer.time != time:
+                    continue
+                if timer.delayed_time:
+                    timer.activate_delay()
+                    self.schedule(self.current, timer)
+                else:
+                    timer.called = 1
+                    timer.func(*timer.args, **timer.kw)
+        except (Exception, SystemExit):  # noqa: BLE001 - as Twisted's own loop does; what is left runs in the next turn
+            _log.failure("unexpected error in the reactor")
+        if self._cancelled > FEW_CANCELLED + len(timers) // 2:
+            self._drop_timers()
+
+    def _drop_timers(self) -> None:
+        """Those that will never run."""
+        self.timers[:] = [each for each in self.timers if not each[2].cancelled and each[3].running]
+        heapify(self.timers)
+        self._cancelled = 0
 
 
-def close(reactor: Any) -> None:
-    """Give back the descriptors of a reactor that was removed, once no thread will call it any more."""
-    waker, reactor.waker = reactor.waker, None
-    waker.connectionLost(None)
-    reactor._poller.close()
+class SharedReactor(EPollReactor):
+    """It runs from the start, whenever its loop does. Its clock is monotonic (see :mod:`dfs.runtime.clock`)."""
+
+    seconds = staticmethod(monotonic)  # type: ignore[assignment]
+
+    def __init__(self, loop: Loop) -> None:
+        super().__init__()
+        self._poller.close()
+        self._loop, self._poller = loop, loop.poller
+        self.startRunning(installSignalHandlers=False)
+
+    def installWaker(self) -> None:
+        """The loop has one for all."""
+
+    def addReader(self, reader: Any) -> None:
+        self._loop.owners[reader.fileno()] = self
+        super().addReader(reader)
+
+    def addWriter(self, writer: Any) -> None:
+        self._loop.owners[writer.fileno()] = self
+        super().addWriter(writer)
+
+    def callFromThread(self, f: Callable[..., Any], *args: object, **kwargs: object) -> None:  # type: ignore[override]
+        self._loop.call(self, f, args, kwargs)
+
+    def callLater(self, delay: float, callable: Callable[..., Any], *args: object, **kw: object) -> DelayedCall:
+        timer = DelayedCall(monotonic() + delay, callable, args, kw, self._loop.note_cancelled, self._moved, monotonic)
+        self._loop.schedule(self, timer)
+        return timer
+
+    def _moved(self, timer: DelayedCall) -> None:
+        self._loop.schedule(self, timer)
+
+    def getDelayedCalls(self) -> list[Any]:
+        return list({timer: None for _, _, timer, owner in self._loop.timers if owner is self and timer.active()})

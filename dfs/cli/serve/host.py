@@ -24,15 +24,14 @@ from typing import Any, NoReturn
 
 from attrs import define, evolve, field
 from twisted.internet.defer import Deferred, maybeDeferred
-from twisted.internet.epollreactor import EPollReactor
 from twisted.logger import LogEvent, Logger, LogLevel, formatEvent, globalLogBeginner
 
 from dfs.disk.errors import DiskError
 from dfs.disk.keys import WARNING
 from dfs.disk.real import OpenFiles
-from dfs.runtime import reactors
 from dfs.runtime.daemon import settle
 from dfs.runtime.logging import format_json
+from dfs.runtime.reactors import Loop, SharedReactor
 from dfs.runtime.real import serving_runtime
 from dfs.runtime.threads import PoolThreads, owner_of
 
@@ -96,11 +95,11 @@ class Guest:
     :ivar words: why it stops.
     """
 
-    def __init__(self, order: dict[str, Any], on_stopped: Callable[[Guest], None]) -> None:
+    def __init__(self, loop: Loop, order: dict[str, Any], on_stopped: Callable[[Guest], None]) -> None:
         self.number: int = order["start"]
         self.name: str = order["name"]
         self.words, self.has_failed = "", False
-        self.reactor: Any = EPollReactor()
+        self.reactor: Any = SharedReactor(loop)
         self.threads = PoolThreads(self.reactor, owner=self.name)
         self._order, self._on_stopped = order, on_stopped
         self._files: OpenFiles = set()
@@ -164,25 +163,22 @@ class Host:
     """:param orders: its connection to `dfs serve`."""
 
     def __init__(self, orders: socket.socket, log: Log) -> None:
-        from twisted.internet import reactor
-
-        self._reactor: Any = reactor
+        self._loop = Loop()
+        self._reactor: Any = SharedReactor(self._loop)
         self._orders, self._log = orders, log
-        self._reactors = reactors.Reactors()
         self._guests: dict[int, Guest] = {}
         self._releases: dict[Guest, threading.Thread] = {}
 
     def run(self) -> NoReturn:
         settle()
         globalLogBeginner.beginLoggingTo([self._observe], redirectStandardIO=False, discardBuffer=True)  # type: ignore[list-item]
-        self._reactors.add(self._reactor)
         self._reactor.addReader(self)
         signal.signal(signal.SIGTERM, lambda *_: self._reactor.callFromThread(self._stop_all))
         while True:
-            self._reactors.run_once()
+            self._loop.run_once()
 
     def _observe(self, event: LogEvent) -> None:
-        guests, current = list(self._guests.values()), self._reactors.current
+        guests, current = list(self._guests.values()), self._loop.current
         name = owner_of(threading.current_thread()) or next((g.name for g in guests if g.reactor is current), "dfs")
         self._log.write(name, event)
 
@@ -203,8 +199,7 @@ class Host:
             self._leave()
         order = json.loads(datagram)
         if "start" in order:
-            guest = self._guests[order["start"]] = Guest(order, self._stopped)
-            self._reactors.add(guest.reactor)
+            guest = self._guests[order["start"]] = Guest(self._loop, order, self._stopped)
             guest.reactor.callFromThread(lambda: Deferred.fromCoroutine(guest.start()))
         elif (number := order["stop"]) in self._guests:
             self._report(server=number, is_stopping=True)
@@ -231,7 +226,7 @@ class Host:
         if guest in self._releases or guest.number not in self._guests:
             return
         guest.threads.stop()  # type: ignore[unused-awaitable]
-        self._reactors.remove(guest.reactor)
+        self._loop.remove(guest.reactor)
         self._releases[guest] = thread = threading.Thread(target=self._release, args=(guest,), daemon=True)
         thread.start()
 
@@ -240,7 +235,6 @@ class Host:
         self._reactor.callFromThread(self._forget, guest)
 
     def _forget(self, guest: Guest) -> None:
-        reactors.close(guest.reactor)
         del self._guests[guest.number], self._releases[guest]
         self._report(server=guest.number, words=guest.words, has_failed=guest.has_failed)
         self._reactor.callLater(1.0, gc.collect)  # frees its memory, and closes connections that it had paused
