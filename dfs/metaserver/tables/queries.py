@@ -488,9 +488,7 @@ def copies(store: IKeyValueStore, file_id: int, index: int) -> ChunkCopies | Non
 
 def shards(store: IKeyValueStore, file_id: int, index: int, scheme: Scheme) -> tuple[ChunkRecord, ...]:
     """The records of a coded chunk's shards, by position.  Each has one while the scheme is in force."""
-    first = scheme.indexes(index)[0]
-    pairs = store.scan(schema.CHUNKS.key(file_id, first), schema.CHUNKS.key(file_id, first + 15) + b"\0", scheme.pieces)
-    return tuple(schema.CHUNKS.codec.decode(value) for _, value in pairs)
+    return tuple([record for each in scheme.indexes(index) if (record := chunk(store, file_id, each))])
 
 
 def in_force(store: IKeyValueStore, file_id: int, index: int) -> ChunkCopies | None:
