@@ -100,7 +100,7 @@ class ChunkServer(Service):
         self.store: ChunkStore | None = None
         self.service: ChunkService | None = None
         self.port: IListeningPort | None = None
-        self._file_server: IListeningPort | None = None
+        self._file_server: short_circuit.FileServer | None = None
         self._folder: OpenFolder | None = None
         self._factory: ServerFactory | None = None
         self._leader: LeaderCaller | None = None
@@ -329,9 +329,10 @@ class ChunkServer(Service):
             await self._starting
         if self._probing is not None:
             self._probing[0].stop()
-        for port in (self.port, self._file_server):
-            if port is not None:
-                await self._closed(port)
+        if self._file_server is not None:
+            self._file_server.connectionLost()
+        if self.port is not None:
+            await self._closed(self.port)
         if self.service is not None:
             await self._drained(self.service)
         if self._reporters is not None:

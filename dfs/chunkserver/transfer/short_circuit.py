@@ -3,28 +3,29 @@
 The reader reads and verifies the file itself (doc/adr/short-circuit-reads.md); the descriptor is read-only, and stays
 good when the replica is deleted meanwhile.  A replica that is not listed, or has no file of its own, is refused with
 one byte: then the reader asks over the network, where errors are explained.  A connection lasts PATIENCE seconds at
-most; when too many are open, readers use the network."""
+most; when too many are open, readers use the network.
+
+The sockets are used without Twisted's transports.  These took four turns of the reactor for one question, which was
+more than the rest of the work for a shard of 1 MiB."""
 
 from __future__ import annotations
 
 import socket
 import struct
 from collections.abc import Callable
+from contextlib import ExitStack, suppress
 from typing import Any
 
-from twisted.internet.defer import Deferred
-from twisted.internet.error import CannotListenError
-from twisted.internet.interfaces import IListeningPort, IReactorUNIX
-from twisted.internet.protocol import Factory, Protocol
+from twisted.internet.interfaces import IDelayedCall, IReactorUNIX
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from dfs.chunkserver.store.store import ChunkStore
 from dfs.chunkserver.transfer.traffic import ClientTraffic
-from dfs.disk.interfaces import IDiskFile, IFilePassing
+from dfs.disk.errors import DiskError
+from dfs.disk.interfaces import IDisk, IFilePassing
 from dfs.protocol.errors import BadRequest, DFSError
 from dfs.protocol.short_circuit import ELSEWHERE, HERE, Question, decode_question, question_length, socket_name
-from dfs.protocol.values import ChunkRef
 
 _log = Logger()
 
@@ -32,6 +33,8 @@ MOST_OPEN = 128
 """Connections at once: each is two descriptors."""
 
 PATIENCE = 5.0
+REST = 1.0  # seconds without accepting, when the process has no descriptor left
+READ = 4096  # bytes; a question has a few hundred
 
 _PEER = struct.Struct("iII")  # process, user, group
 
@@ -39,123 +42,137 @@ Check = Callable[[Question, int], None]
 """Raises DFSError unless this user of the machine may have the file."""
 
 
-class FileRequest(Protocol):
-    """One request for a file."""
+class Watched:
+    """A socket that the reactor may watch for reading."""
 
-    transport: Any
+    def __init__(self, reactor: Any, watched: socket.socket) -> None:
+        self._reactor, self._socket = reactor, watched
+        self._timer: IDelayedCall | None = None
+        self.fileno = watched.fileno
+        watched.setblocking(False)
 
-    def __init__(self, server: FileServer) -> None:
-        self._server = server
-        self._question = b""
-        self._answering: Deferred[None] | None = None
-        self._file: IDiskFile | None = None
-        self._opening = self._over = False
+    def logPrefix(self) -> str:
+        return "short circuit"
 
-    def connectionMade(self) -> None:
-        self._server.open.add(self)
-        self._late = self._server.reactor.callLater(PATIENCE, self.transport.abortConnection)
+    def _stop_watching(self) -> None:
+        self._reactor.removeReader(self)
+        if self._timer is not None and self._timer.active():
+            self._timer.cancel()
 
-    def dataReceived(self, data: bytes) -> None:
-        self._question += data
-        if len(self._question) < question_length(self._question):
-            return
-        if self._answering is not None:
-            self.transport.abortConnection()
-            return
+    def connectionLost(self, reason: Failure | None = None) -> None:
+        self._stop_watching()
+        self._socket.close()
+
+
+class FileRequest(Watched):
+    """One connection, which carries one question.  Once that is whole, only :func:`_answer` uses the socket."""
+
+    def __init__(self, server: FileServer, peer: socket.socket) -> None:
+        super().__init__(server.reactor, peer)
+        self._server, self._question = server, b""
+
+    def doRead(self) -> None:
+        try:
+            received = self._socket.recv(READ)
+        except BlockingIOError:
+            return self._wait()
+        except ConnectionError:
+            received = b""
+        self._question += received
+        if received and len(self._question) < question_length(self._question):
+            return self._wait()
         try:
             question = decode_question(self._question)
         except BadRequest:
-            self.transport.abortConnection()
-            return
-        self._answering = Deferred.fromCoroutine(self._answer(question)).addErrback(self._failed)
+            return self.connectionLost()
+        if self._timer is not None:
+            self._stop_watching()
+        _, uid, _ = _PEER.unpack(self._socket.getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _PEER.size))
+        disk, path = self._server.store.disk, self._server.path_for(question, uid)
+        self._answering = disk.run(_answer, disk.files, path, self._socket).addBoth(self._answered)
 
-    async def _answer(self, question: Question) -> None:
-        self._opening = True
-        try:
-            if self._is_allowed(question):
-                self._file = await self._server.open_file(question.ref)
-        finally:
-            self._opening = False
-        if self._over:
-            self._leave()
-            return
-        if self._file is not None:
-            self.transport.sendFileDescriptor(self._server.files.descriptor(self._file))
-        self.transport.write(ELSEWHERE if self._file is None else HERE)
-        self.transport.loseConnection()  # once that is sent
+    def _wait(self) -> None:
+        """The question has seldom not come by the time its connection is accepted."""
+        if self._timer is None:
+            self._timer = self._reactor.callLater(PATIENCE, self.connectionLost)
+            self._reactor.addReader(self)
 
-    def _is_allowed(self, question: Question) -> bool:
-        peer = self.transport.getHandle().getsockopt(socket.SOL_SOCKET, socket.SO_PEERCRED, _PEER.size)
-        _, uid, _ = _PEER.unpack(peer)
-        try:
-            self._server.check(question, uid)
-        except DFSError:
-            return False  # the ordinary read that follows is told why
-        return True
-
-    def _failed(self, failure: Failure) -> None:
-        _log.failure("a short-circuit read failed", failure)
-        self.transport.abortConnection()
-
-    def connectionLost(self, reason: Failure | None = None) -> None:
-        """What was sent is the reader's now."""
-        self._over = True
-        if self._late.active():
-            self._late.cancel()
-        if not self._opening:
-            self._leave()
-
-    def _leave(self) -> None:
+    def _answered(self, outcome: Failure | None) -> None:
         """Only now is the place free: a thread that opens a file on a sick disk counts as long as it hangs."""
         self._server.open.discard(self)
-        file, self._file = self._file, None
-        if file is not None:
-            self._closing = self._server.store.disk.run(file.close)
+        if outcome is not None:
+            _log.failure("a short-circuit read failed", outcome)
+
+    def connectionLost(self, reason: Failure | None = None) -> None:
+        super().connectionLost()
+        self._server.open.discard(self)
 
 
-class FileServer(Factory):
-    """Makes an :class:`FileRequest` of each connection, up to MOST_OPEN.
+def _answer(disk: IDisk, path: str | None, peer: socket.socket) -> None:
+    """On a thread.  If the file cannot be opened, the ordinary read that follows looks into that."""
+    with suppress(DiskError, ConnectionError), peer, ExitStack() as stack:
+        passed = []
+        if path is not None:
+            with suppress(DiskError):
+                file = disk.open(path, writable=False)
+                stack.callback(file.close)
+                passed = [(socket.SOL_SOCKET, socket.SCM_RIGHTS, struct.pack("i", IFilePassing(disk).descriptor(file)))]
+        peer.sendmsg([HERE if passed else ELSEWHERE], passed, socket.MSG_NOSIGNAL)
+
+
+class FileServer(Watched):
+    """Makes a :class:`FileRequest` of each connection to a listening socket, up to MOST_OPEN.
 
     :ivar open: those that are open now, or whose file is still being opened.
     """
 
-    noisy = False
-
     def __init__(
-        self, reactor: Any, store: ChunkStore, files: IFilePassing, traffic: ClientTraffic, check: Check
+        self, reactor: Any, listening: socket.socket, store: ChunkStore, traffic: ClientTraffic, check: Check
     ) -> None:
-        self.reactor, self.store, self.files, self.check = reactor, store, files, check
+        super().__init__(reactor, listening)
+        self.reactor, self.store = reactor, store
         self.open: set[FileRequest] = set()
-        self._traffic = traffic
+        self._traffic, self._check = traffic, check
+        reactor.addReader(self)
 
-    def buildProtocol(self, addr: object) -> FileRequest | None:
-        return FileRequest(self) if len(self.open) < MOST_OPEN else None
-
-    async def open_file(self, ref: ChunkRef) -> IDiskFile | None:
-        """The file of a listed replica that has one of its own, open for reading."""
-        held = self.store.index.get(ref)
-        if held is None or self.store.index.place(ref) is not None:
-            return None
+    def doRead(self) -> None:
         try:
-            disk = self.store.disk
-            file: IDiskFile = await disk.run(disk.files.open, disk.layout.path(ref), False, False, False)
+            peer, _ = self._socket.accept()
+        except (BlockingIOError, ConnectionError):
+            return
+        except OSError as error:
+            _log.warn("short-circuit reads pause for a second: {error}", error=error)
+            self.reactor.removeReader(self)
+            self._timer = self.reactor.callLater(REST, self.reactor.addReader, self)
+            return
+        if len(self.open) >= MOST_OPEN:
+            return peer.close()
+        self.open.add(request := FileRequest(self, peer))
+        request.doRead()
+
+    def path_for(self, question: Question, uid: int) -> str | None:
+        """Of a listed replica that has a file of its own, if this user may read it.  The ordinary read that follows a
+        refusal is told why."""
+        try:
+            self._check(question, uid)
         except DFSError:
-            return None  # the ordinary read that follows looks into it
+            return None
+        held = self.store.index.get(question.ref)
+        if held is None or self.store.index.place(question.ref) is not None:
+            return None
         self._traffic.count(held.length)
-        return file
+        return self.store.disk.layout.path(question.ref)
 
 
 def listen(
     reactor: Any, cluster: bytes, node: str, store: ChunkStore, traffic: ClientTraffic, check: Check
-) -> IListeningPort | None:
+) -> FileServer | None:
     """Listen for requests, where this machine can pass files."""
-    files: Any = store.disk.files
-    if not IReactorUNIX.providedBy(reactor) or not IFilePassing.providedBy(files):
+    if not IReactorUNIX.providedBy(reactor) or not IFilePassing.providedBy(store.disk.files):
         return None
-    factory = FileServer(reactor, store, files, traffic, check)
     try:
-        port: IListeningPort = reactor.listenUNIX(socket_name(cluster, node), factory)
-    except CannotListenError as error:
-        _log.warn("short-circuit reads are turned off: {error}", error=error.socketError)
+        listening = socket.create_server(socket_name(cluster, node), family=socket.AF_UNIX, backlog=MOST_OPEN)  # type: ignore[arg-type]
+    except OSError as error:
+        _log.warn("short-circuit reads are turned off: {error}", error=error)
         return None
-    return port
+    return FileServer(reactor, listening, store, traffic, check)

@@ -1,145 +1,134 @@
 """Files that are passed to readers on the same machine: which, and to how many."""
 
-from __future__ import annotations
-
-from typing import Any
+import errno
+import os
+import socket
 
 from twisted.internet.defer import Deferred
-from twisted.python.failure import Failure
+from twisted.internet.testing import MemoryReactorClock
 
 from dfs.chunkserver.test.fakes import REF, opened
 from dfs.chunkserver.test.packed import PACK
 from dfs.chunkserver.test.storecase import CONTENT, StoreCase
 from dfs.chunkserver.transfer import short_circuit
-from dfs.chunkserver.transfer.short_circuit import MOST_OPEN, PATIENCE, FileRequest, FileServer
+from dfs.chunkserver.transfer.short_circuit import MOST_OPEN, PATIENCE, REST
 from dfs.chunkserver.transfer.traffic import ClientTraffic
-from dfs.disk.errors import DiskError
-from dfs.disk.interfaces import IDiskFile
-from dfs.protocol.short_circuit import ELSEWHERE, HERE, encode_question
-from dfs.protocol.values import ChunkRef
-
-
-class Files:
-    """Remembers the files whose descriptors were asked for."""
-
-    def __init__(self) -> None:
-        self.passed: list[IDiskFile] = []
-
-    def descriptor(self, file: IDiskFile) -> int:
-        self.passed.append(file)
-        return 99
-
-
-class Transport:
-    """What a connection was told to do, in order."""
-
-    def __init__(self) -> None:
-        self.events: list[object] = []
-
-    def getHandle(self):
-        return self
-
-    def getsockopt(self, level, option, length):
-        return bytes(length)
-
-    def sendFileDescriptor(self, descriptor: int) -> None:
-        self.events.append(descriptor)
-
-    def write(self, data: bytes) -> None:
-        self.events.append(data)
-
-    def loseConnection(self) -> None:
-        self.events.append("close")
-
-    def abortConnection(self) -> None:
-        self.events.append("abort")
+from dfs.disk.real import RealDisk
+from dfs.protocol.errors import Forbidden
+from dfs.protocol.short_circuit import ELSEWHERE, HERE, encode_question, socket_name
 
 
 class PassingTests(StoreCase):
-    def setUp(self) -> None:
+    def setUp(self):
         super().setUp()
-        self.files = Files()
-        self.factory = FileServer(self.clock, self.store, self.files, ClientTraffic(), lambda question, uid: None)
+        self.files, self.is_allowed = set(), True
+        self.disk, self.reactor, self.cluster = RealDisk(self.files), MemoryReactorClock(), os.urandom(16)
+        self.store = self.reopened()
+        self.server = self.listen(self.reactor)
+        self.addCleanup(self.server.connectionLost)
 
-    def connect(self) -> tuple[FileRequest, list[object]]:
-        """A reader's connection, and what it is told."""
-        asked = self.factory.buildProtocol(None)
-        assert asked is not None
-        transport: Any = Transport()
-        asked.makeConnection(transport)
-        return asked, transport.events
+    def listen(self, reactor):
+        return short_circuit.listen(reactor, self.cluster, "chunk-1", self.store, ClientTraffic(), self.check)
 
-    def ask(self, ref: ChunkRef = REF) -> list[object]:
-        """The answer to one question, which comes in two parts."""
-        asked, events = self.connect()
-        question = encode_question(ref)
-        asked.dataReceived(question[:7])
-        asked.dataReceived(question[7:])
-        asked.connectionLost(Failure(ConnectionError()))
-        return events
+    def check(self, question, uid):
+        if not self.is_allowed or uid != os.geteuid():
+            raise Forbidden("no")
 
-    def test_passed(self) -> None:
+    def connect(self, *parts):
+        """A reader that sends the first part before it is accepted, and the others later."""
+        reader = socket.socket(socket.AF_UNIX)
+        self.addCleanup(reader.close)
+        reader.connect(socket_name(self.cluster, "chunk-1"))
+        reader.setblocking(False)
+        if parts:
+            reader.send(parts[0])
+        self.server.doRead()
+        for part in parts[1:]:
+            reader.send(part)
+            self.turn()
+        return reader
+
+    def turn(self):
+        for each in self.reactor.getReaders():
+            each.doRead()
+
+    def ask(self):
+        """The answer to a question that comes in two parts, and the descriptors that came with it."""
+        question = encode_question(REF)
+        reader = self.connect(question[:7], question[7:])
+        answer, descriptors, _, _ = socket.recv_fds(reader, 9, 9)
+        for each in descriptors:
+            self.addCleanup(os.close, each)
+        self.assertEqual(reader.recv(1), b"")
+        return answer, descriptors
+
+    def assert_nothing_kept(self):
+        kept = self.server.open, self.reactor.getDelayedCalls(), self.reactor.getReaders()
+        self.assertEqual(kept, (set(), [], [self.server]))
+
+    def test_passed(self):
         """The file of a replica is passed for reading only, and is closed here once it is sent."""
         self.put()
-        self.assertEqual(self.ask(), [99, HERE, "close"])
-        (file,) = self.files.passed
-        self.assertRaises(DiskError, file.pread, 1, 0)
-        self.assertEqual(self.factory.open, set())
+        before = set(self.files)
+        answer, (descriptor,) = self.ask()
+        self.assertEqual((answer, os.pread(descriptor, len(CONTENT), 0), self.files), (HERE, CONTENT, before))
+        self.assertRaises(OSError, os.pwrite, descriptor, b"x", 0)
+        self.assert_nothing_kept()
 
-    def test_read_only(self) -> None:
-        """Nobody can write to a replica through the file that he was passed."""
+    def test_elsewhere(self):
+        """What is not held, is forbidden, cannot be opened or is packed is refused: the ordinary way says why."""
+        self.assertEqual(self.ask(), (ELSEWHERE, []))
         self.put()
-        asked, _ = self.connect()
-        asked.dataReceived(encode_question(REF))
-        (file,) = self.files.passed
-        self.assertEqual(file.pread(len(CONTENT), 0), CONTENT)
-        self.assertRaises(DiskError, file.pwrite, [b"x"], 0)
-        asked.connectionLost(Failure(ConnectionError()))
-
-    def test_elsewhere(self) -> None:
-        """What is not held, is packed with others, or cannot be opened is refused: the ordinary way says why."""
-        self.assertEqual(self.ask(), [ELSEWHERE, "close"])
-        self.put()
+        self.is_allowed = False
+        self.assertEqual(self.ask(), (ELSEWHERE, []))
+        self.is_allowed = True
         self.disk.unlink(self.layout.path(REF))
-        self.assertEqual(self.ask(), [ELSEWHERE, "close"])
-        self.factory.store = self.store = self.successResultOf(
+        self.assertEqual(self.ask(), (ELSEWHERE, []))
+        self.server.store = self.store = self.successResultOf(
             Deferred.fromCoroutine(opened(self.runtime, self.disk, self.mktemp(), rules=PACK))
         )
         self.put(content=b"small")
-        self.assertEqual(self.ask(), [ELSEWHERE, "close"])
+        self.assertEqual(self.ask(), (ELSEWHERE, []))
 
-    def test_strangers(self) -> None:
-        """Who says nothing is let go after a while, who talks nonsense at once; when all places are held the next is
-        refused, and nothing is kept of any of them (S43)."""
-        silent, told = self.connect()
+    def test_strangers(self):
+        """A silent peer is let go after a while, one that talks nonsense or leaves at once.  When all places are held
+        the next is refused, and nothing is kept of any of them (S43)."""
         for junk in (b"x" * 100, encode_question(REF)[::-1]):
-            asked, events = self.connect()
-            asked.dataReceived(junk)
-            self.assertEqual(events, ["abort"])
-            asked.connectionLost(Failure(ConnectionError()))
-        self.clock.advance(PATIENCE)
-        self.assertEqual(told, ["abort"])
-        silent.connectionLost(Failure(ConnectionError()))
-        held = [self.connect()[0] for _ in range(MOST_OPEN)]
-        self.assertIsNone(self.factory.buildProtocol(None))
-        for asked in held:
-            asked.connectionLost(Failure(ConnectionError()))
-        self.assertEqual((self.factory.open, self.clock.getDelayedCalls()), (set(), []))
+            self.assertEqual(self.connect(junk).recv(1), b"")
+        self.connect(encode_question(REF)[:7]).close()
+        self.turn()
+        self.assert_nothing_kept()
+        silent = [self.connect() for _ in range(MOST_OPEN)]
+        self.assertEqual(self.connect().recv(1), b"")
+        self.assertRaises(BlockingIOError, silent[0].recv, 1)
+        self.reactor.advance(PATIENCE)
+        self.assertEqual({each.recv(1) for each in silent}, {b""})
+        self.assert_nothing_kept()
 
-    def test_a_disk_that_hangs(self) -> None:
+    def test_a_disk_that_hangs(self):
         """While a file is being opened its place is held, though the reader has gone: those who come again and again
         make no queue before a sick disk (S23, S43)."""
         self.put()
         self.threads.held = True
-        asked, events = self.connect()
-        asked.dataReceived(encode_question(REF))
-        asked.connectionLost(Failure(ConnectionError()))
-        self.assertEqual(self.factory.open, {asked})
+        self.connect(encode_question(REF)).close()
+        self.reactor.advance(PATIENCE)
+        self.assertEqual(len(self.server.open), 1)
         self.threads.held = False
         self.threads.release()
-        self.assertEqual((self.factory.open, events, self.files.passed), (set(), [], []))
+        self.assert_nothing_kept()
 
-    def test_no_such_sockets(self) -> None:
-        """Where reactor or disk cannot pass files nothing listens, and that is no error."""
-        port = short_circuit.listen(self.clock, b"c" * 16, "chunk-1", self.store, ClientTraffic(), self.factory.check)
-        self.assertIsNone(port)
+    def test_no_descriptor_left(self):
+        """The server rests for a second instead of being woken for the same connection again and again."""
+
+        def refuse(_):
+            raise OSError(errno.EMFILE, "Too many open files")
+
+        self.patch(socket.socket, "accept", refuse)
+        self.connect()
+        self.assertEqual(self.reactor.getReaders(), [])
+        self.reactor.advance(REST)
+        self.assert_nothing_kept()
+
+    def test_no_such_sockets(self):
+        """Where the reactor cannot pass files, or the name is taken, nothing listens, and that is no error."""
+        self.assertEqual([self.listen(self.clock), self.listen(self.reactor)], [None, None])
