@@ -55,20 +55,20 @@ class ByteSemaphore:
     """Bytes that several may hold at once, given in the order of asking.  Who asks for more than there are gets all."""
 
     def __init__(self, size: int) -> None:
-        self._size = self._free = size
+        self.size = self._free = size
         self._is_giving = False
         self._waiting: deque[tuple[int, Deferred[None]]] = deque()
 
     def acquire(self, count: int) -> Deferred[None]:
         """Fires when they are held; cancelling it asks no more."""
         waiting: Deferred[None] = Deferred(lambda _: self._forget(waiting))
-        self._waiting.append((min(count, self._size), waiting))
+        self._waiting.append((min(count, self.size), waiting))
         self._give()
         return waiting
 
     def release(self, count: int) -> None:
         """Give back what :meth:`acquire` gave for the same number."""
-        self._free += min(count, self._size)
+        self._free += min(count, self.size)
         self._give()
 
     def _forget(self, waiting: Deferred[None]) -> None:

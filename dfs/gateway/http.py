@@ -36,7 +36,7 @@ from dfs.protocol.connection.transport import rest_of
 from dfs.protocol.errors import DFSError
 from dfs.runtime.interfaces import Runtime
 
-PIECE = 256 << 10  # bytes of one read from a socket, and of one write to TLS
+PIECE = 512 << 10  # bytes of one read from a socket, and of one write to TLS
 TLS_RECORD = 16 << 10
 HIGH_WATER = 1 << 20  # bytes received and not yet taken at which the sender of a large body is paused
 LOW_WATER = ALLOWANCE // 2  # the same, and the bytes of one read, while the request has no share of the memory

@@ -61,6 +61,7 @@ class Runtime:
     :ivar descriptors: how many files and connections may be open at once.
     :ivar names: the host names that were looked up.
     :ivar seals_loopback: whether connections within this machine are encrypted too.
+    :ivar cores: processors of the machine.
     """
 
     reactor: Any
@@ -71,3 +72,4 @@ class Runtime:
     descriptors: int = UNBOUNDED
     names: Names = Factory(lambda self: Names(self.reactor, self.threads.run), takes_self=True)
     seals_loopback: bool = False
+    cores: int = 2

@@ -40,6 +40,7 @@ def real_runtime(reactor: Any, threads: PoolThreads | None = None) -> Runtime:
         entropy=os.urandom,
         names=Names(reactor, threads.workers("names", LOOKUPS).run),  # slow ones keep no disk waiting
         seals_loopback=encrypt == "always",
+        cores=os.cpu_count() or 1,
     )
 
 

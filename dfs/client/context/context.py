@@ -49,6 +49,7 @@ from dfs.protocol.messages.table import rights_of
 from dfs.protocol.security.credentials import Credential
 from dfs.protocol.values import FileId, NodeState, ReadGrant, Target, When
 from dfs.runtime.interfaces import Runtime
+from dfs.runtime.locks import Semaphore
 
 A = TypeVar("A")
 
@@ -134,6 +135,7 @@ class Context:
     ``renewed``: by file, grants to read that replace those in the chunk lists of files that are open for long.
     ``decoded``: by chunk id, the last chunks that had to be decoded from shards.
     ``upload_memory``: what uploads share, of UPLOAD_MEMORY bytes.
+    ``coders``: places for chunks that are being coded.  Coding all at once would leave the disks idle meanwhile.
     ``hedge_after``: seconds without an answer after which a second replica is asked beside the first."""
 
     runtime: Runtime
@@ -155,9 +157,14 @@ class Context:
     fence: int = 0  # changes are refused once the file of this id has lost its name
     renewed: dict[FileId, ReadGrant] = field(init=False, factory=dict)
     decoded: dict[bytes, list[memoryview]] = field(factory=dict)
+    coders: Semaphore = field()
     policies: Policies = field(init=False)
     _latest: Obstacle = field(init=False, factory=Obstacle)
     _older: Older = field(factory=Older)
+
+    @coders.default
+    def _coders(self) -> Semaphore:
+        return Semaphore(max(1, self.runtime.cores // 2))
 
     @policies.default
     def _policies(self) -> Policies:

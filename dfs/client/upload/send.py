@@ -155,6 +155,7 @@ class ChunkSender:
             self._put.write(block)
             self._sent += block.length
             self._moved(block.length)
+        batch.clear()  # the Deferred that brought it lives until the answer comes
 
     def _checked(self, written: ChunkWritten) -> ChunkWritten:
         if (written.length, written.sha256) != (self._content.length, self._content.sha256()):

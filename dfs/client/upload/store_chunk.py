@@ -9,7 +9,7 @@ In a coded folder the first try sends shards (:mod:`dfs.client.upload.stripe`). 
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Collection
+from collections.abc import Callable, Collection
 from functools import partial
 
 from attrs import evolve, frozen
@@ -105,8 +105,11 @@ class ChunkUploader:
         """The bytes that a chunk holds while it is stored.  One that is coded is held whole, with its parity."""
         return body.memory if self._scheme is None else memory_to_code(body, self._scheme)
 
-    async def store(self, body: ChunkBody) -> Stored:
-        """Make one chunk durable.  Raises DFSError."""
+    async def store(self, body: ChunkBody, shards_sent: Callable[[], None]) -> Stored:
+        """Make one chunk durable.  Raises DFSError.
+
+        :param shards_sent: called if the chunk was coded, once it holds no more memory than its body.
+        """
         known = self._durable.pop(body.index, None)
         if known is None:
             placement = await self._placements.take(body.index)
@@ -117,14 +120,16 @@ class ChunkUploader:
             return Stored(known.sha256, 0, body.length, False)
         patience = self._trying[body.index] = Patience(self._context)
         try:
-            stored = await self._store_new(body, placement, patience)
+            stored = await self._store_new(body, placement, patience, shards_sent)
         finally:
             del self._trying[body.index]
         for other in self._trying.values():
             other.start_anew()
         return stored
 
-    async def _store_new(self, body: ChunkBody, placement: Placement, patience: Patience) -> Stored:
+    async def _store_new(
+        self, body: ChunkBody, placement: Placement, patience: Patience, shards_sent: Callable[[], None]
+    ) -> Stored:
         avoid: deque[str] = deque(maxlen=AVOIDED)
         if body.length >= LARGE and placement.scheme is None:
             await self._context.find_nearest({target.address: target.name for target in placement.targets})
@@ -134,7 +139,7 @@ class ChunkUploader:
         while placement.committed is None:
             try:
                 if placement.scheme is not None:
-                    return Stored(await self._put_shards(placement, body), body.length, 0, False)
+                    return Stored(await self._put_shards(placement, body, shards_sent), body.length, 0, False)
                 written = await self._put(placement, body, may_leave=not avoid)
             except DFSError as error:
                 self._judge(error, placement, patience)
@@ -198,10 +203,11 @@ class ChunkUploader:
     def _description(self, placement: Placement, body: ChunkBody) -> Description:
         return Description(evolve(self._label, name=placement.note + self._label.name), body.last, 0)
 
-    async def _put_shards(self, placement: Placement, body: ChunkBody) -> bytes:
+    async def _put_shards(self, placement: Placement, body: ChunkBody, all_sent: Callable[[], None]) -> bytes:
         """The SHA-256 of the chunk, which is committed."""
         description, moved = self._description(placement, body), partial(self._moved, body.index)
-        return await StripeWriter(self._context, self._granted.file_id, placement, description, moved).write(body)
+        writer = StripeWriter(self._context, self._granted.file_id, placement, description, moved)
+        return await writer.write(body, all_sent)
 
     async def _put(self, placement: Placement, body: ChunkBody, may_leave: bool) -> ChunkWritten:
         """:param may_leave: the put fails if the link to its primary turns out to be slow."""

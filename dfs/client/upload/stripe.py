@@ -1,9 +1,10 @@
 """Stores one chunk as shards: the writer codes it, and sends each shard straight to its server.
 
-The chunk is read once and stays in memory with its parity.  No server ever sees the whole chunk, so the writer proves
-the shards itself before it sends any.  It hashes the chunk and the shards first.  Then it decodes the chunk from the
-last k shards, which include all parity, and compares the result with the bytes that it has hashed.  Each server
-compares its shard with that shard's hash, so what is durable is what was proven.
+The chunk is read once and stays in memory with its parity until it is sent.  No server ever sees the whole chunk, so
+the writer proves the shards itself before it sends any.  It computes the CRCs first, and then the hashes of the chunk
+and the shards.  Last it decodes the chunk from the last k shards, which include all parity, and compares the result
+with the bytes that it has hashed.  A byte that changes in memory before its CRC fails the proof, and one that changes
+later fails the CRC at its server.  So what is durable is what was proven.
 
 All k+m shards must become durable.  If anything fails, the caller writes copies under a new generation.
 """
@@ -11,13 +12,14 @@ All k+m shards must become durable.  If anything fails, the caller writes copies
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Callable, Sequence
+from collections import deque
+from collections.abc import Callable
 from functools import partial
 
 from attrs import frozen
 from twisted.internet.defer import Deferred, succeed
 
-from dfs.client.concurrency import every, gather
+from dfs.client.concurrency import every, gather, locked
 from dfs.client.context import Context
 from dfs.client.upload.send import ChunkSender
 from dfs.client.upload.sources import READ, BufferedBody, ChunkBody
@@ -51,14 +53,14 @@ GRACE = 5.0
 
 @frozen
 class Shard:
-    """The content of one put, ready to be sent."""
+    """The content of one put, ready to be sent.  It lets go of each block that it hands out."""
 
-    blocks: Sequence[Block]
+    blocks: deque[Block]
     length: int
     digest: bytes
 
     def read(self, offset: int) -> Deferred[list[Block]]:
-        return succeed([self.blocks[offset // BLOCK]])
+        return succeed([self.blocks.popleft()])
 
     def sha256(self) -> bytes:
         return self.digest
@@ -73,7 +75,7 @@ def code(body: ChunkBody, scheme: Scheme) -> tuple[bytes, list[Shard]]:
         rows.append([*data, *(memoryview(each) for each in erasure.parity(data, range(k, scheme.pieces)))])
     shards, whole = [], hashlib.sha256()
     for position, views in enumerate(zip(*rows, strict=True)):
-        blocks = [block for at, view in enumerate(views) for block in cut_blocks(view, at * BLOCK)]
+        blocks = deque([block for at, view in enumerate(views) for block in cut_blocks(view, at * BLOCK)])
         digest = hashlib.sha256()
         for at, view in enumerate(views):
             if position < k:
@@ -119,12 +121,15 @@ class StripeWriter:
         self._durable = 0
         self._began, self._deadline = 0.0, float("inf")
 
-    async def write(self, body: ChunkBody) -> bytes:
-        """Returns the SHA-256 of the chunk once it is committed.  Raises DFSError, which names the servers to avoid."""
-        sha256: bytes
-        sha256, shards = await self._context.runtime.threads.run(code, body, self._scheme)
+    async def write(self, body: ChunkBody, all_sent: Callable[[], None]) -> bytes:
+        """Returns the SHA-256 of the chunk once it is committed.  Raises DFSError, which names the servers to avoid.
+
+        :param all_sent: called when the shards have left this process, and wait for their disks.
+        """
+        coding, is_held = partial(self._code, body), isinstance(body, BufferedBody)
+        sha256, shards = await (locked(self._context.coders, coding) if is_held else coding())  # a file may hang
         label = ShardLabel(self._scheme.parity, body.length, sha256, self._description).encode()
-        moved = partial(self._count, body.length, shards[0].length * len(shards))
+        moved = partial(self._count, body.length, shards[0].length * len(shards), all_sent)
         self._began = self._seconds()
         try:
             puts = [self._put(position, shard, label, moved) for position, shard in enumerate(shards)]
@@ -136,11 +141,17 @@ class StripeWriter:
             raise
         return sha256
 
-    def _count(self, length: int, total: int, count: int) -> None:
+    async def _code(self, body: ChunkBody) -> tuple[bytes, list[Shard]]:
+        coded: tuple[bytes, list[Shard]] = await self._context.runtime.threads.run(code, body, self._scheme)
+        return coded
+
+    def _count(self, length: int, total: int, all_sent: Callable[[], None], count: int) -> None:
         """Progress is told in bytes of the chunk, which has ``length`` of them; its shards have ``total``."""
         self._sent += count
         told, self._told = self._told, self._sent * length // total
         self._moved(self._told - told)
+        if self._sent == total:
+            all_sent()
 
     async def _put(
         self, position: int, shard: Shard, label: Description, moved: Callable[[int], None]

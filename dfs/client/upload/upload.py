@@ -8,6 +8,7 @@ ends the upload at once.
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
+from functools import partial
 from typing import Any
 
 from attrs import evolve
@@ -23,7 +24,7 @@ from dfs.client.results import UploadResult
 from dfs.client.upload.begin import PARALLEL, SENDERS, UploadOptions, abort_upload, begin, create, with_scheme
 from dfs.client.upload.manifest import Manifest, ManifestFolder
 from dfs.client.upload.sources import ChunkBody, ISource, PathSource
-from dfs.client.upload.store_chunk import ChunkUploader
+from dfs.client.upload.store_chunk import ChunkUploader, Stored
 from dfs.protocol.errors import DFSError, StaleEpoch, UploadGone
 from dfs.protocol.limits import MAX_SMALL
 from dfs.protocol.messages import CommitFile, CommittedChunk, FileInfo, Lease, RenewLease, UploadGranted
@@ -123,20 +124,31 @@ class Upload:
             await gather(self._context.runtime.reactor, [self._work() for _ in range(workers)])
 
     async def _work(self) -> None:
-        memory = self._memory
         while (body := await locked(self._taking, self._take)) is not None:
-            try:
-                stored = await self._storing.store(body)
-            except Exception:
-                memory.release(self._storing.memory_for(body))
-                raise
-            memory.release(self._storing.memory_for(body))
+            stored = await self._store(body)
             self._hashes[body.index] = stored.sha256
             self.size += body.length
             self.sent += stored.sent
             self.resumed += stored.resumed
             self.degraded = self.degraded or stored.degraded
             del body  # else each worker that waits keeps the bytes of a chunk, beyond the bound
+
+    async def _store(self, body: ChunkBody) -> Stored:
+        """Its memory is given back as early as can be, so the next chunk is coded while this one waits for disks."""
+        held = min(self._storing.memory_for(body), self._memory.size)
+
+        def keep(count: int) -> None:
+            nonlocal held
+            spare, held = max(0, held - count), min(held, count)
+            self._memory.release(spare)
+
+        try:
+            stored = await self._storing.store(body, partial(keep, body.memory))
+        except Exception:
+            keep(0)
+            raise
+        keep(0)
+        return stored
 
     async def _take(self) -> ChunkBody | None:
         """The next body, with its memory.  One worker at a time, so an upload holds no more than one without: and a
