@@ -134,7 +134,7 @@ class ChunkService:
         elif isinstance(request, PutShard):
             self._check_put(request)
             self._check_shard_grant(connection, request)
-            payload = ShardPayload(self._services, request, self._gate.sign_receipt)
+            payload = ShardPayload(self._services, request, self._gate.sign_receipt, connection.is_local)
         else:
             self._check_put(request)
             self._check_grant(connection, request)

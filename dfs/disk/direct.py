@@ -90,8 +90,8 @@ class DirectFile(RealFile):
         self._pages, self._bypasses = pages, False
         self._mode = threading.Lock()  # O_DIRECT belongs to the descriptor, so no other call may run while it is set
 
-    def bypass_cache(self) -> None:
-        self._bypasses = True
+    def bypass_cache(self, bypasses: bool = True) -> None:
+        self._bypasses = bypasses
 
     def pread(self, length: int, offset: int) -> bytes:
         with self._mode:

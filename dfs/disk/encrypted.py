@@ -210,8 +210,8 @@ class EncryptedFile:
     def sync(self) -> None:
         self._file.sync()
 
-    def bypass_cache(self) -> None:
-        self._file.bypass_cache()
+    def bypass_cache(self, bypasses: bool = True) -> None:
+        self._file.bypass_cache(bypasses)
 
     def begin_writeback(self, length: int, offset: int) -> None:
         self._file.begin_writeback(length, START + offset)

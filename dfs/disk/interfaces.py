@@ -74,8 +74,9 @@ class IDiskFile(Interface):
         """fdatasync: when it returns, bytes and length are durable (the *name* is not:
         see :meth:`IDisk.sync_folder`).  Raises SyncFailed, which is final for this file."""
 
-    def bypass_cache() -> None:
-        """A hint: what is written from now on will not be read soon, so it need not stay in the system's memory."""
+    def bypass_cache(bypasses: bool = True) -> None:
+        """A hint: what is written from now on will not be read soon, so it need not stay in the system's memory.
+        False takes the hint back."""
 
     def begin_writeback(length: int, offset: int) -> None:
         """Have the system begin to write a range to the disk, so that the next :meth:`sync` finds less to do.  Promises

@@ -26,8 +26,8 @@ import shutil
 import socket
 import stat as modes
 import sys
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager, suppress
+from collections.abc import Sequence
+from contextlib import suppress
 from typing import Any
 
 from zope.interface import implementer
@@ -82,23 +82,33 @@ if _sync_file_range is not None:
     _sync_file_range.argtypes = [ctypes.c_int, ctypes.c_int64, ctypes.c_int64, ctypes.c_uint]
 
 
-@contextmanager
-def translated(path: str) -> Iterator[None]:
-    """Raise the system's errors within as ours, naming ``path``."""
-    try:
-        yield
-    except OSError as error:
-        number = error.errno or 0
-        raise ERRORS.get(number, DiskError)(path, error.strerror or str(error), number) from error
+class translated:  # noqa: N801 - named as contextlib names its contexts
+    """A context in which the system's errors are raised as ours, naming ``path``.  Every system call has one, and
+    as a generator it would cost more than most of these."""
+
+    __slots__ = ("_path",)
+
+    def __init__(self, path: str) -> None:
+        self._path = path
+
+    def __enter__(self) -> None:
+        """Only the end has work."""
+
+    def __exit__(self, _: object, error: BaseException | None, __: object) -> None:
+        if isinstance(error, OSError):
+            raise self._ours(error.strerror or str(error), error.errno or 0) from error
+
+    def _ours(self, reason: str, number: int) -> DiskError:
+        return ERRORS.get(number, DiskError)(self._path, reason, number)
 
 
-@contextmanager
-def syncing(path: str) -> Iterator[None]:
-    """Raise any of the system's errors within as SyncFailed."""
-    try:
-        yield
-    except OSError as error:
-        raise SyncFailed(path, f"sync failed: {error.strerror or error}", error.errno or 0) from error
+class syncing(translated):  # noqa: N801
+    """The same, but each error becomes SyncFailed."""
+
+    __slots__ = ()
+
+    def _ours(self, reason: str, number: int) -> DiskError:
+        return SyncFailed(self._path, f"sync failed: {reason}", number)
 
 
 def sync_descriptor(descriptor: int) -> None:
@@ -183,7 +193,7 @@ class RealFile:
 
     def _write_all(self, pieces: Sequence[bytes | memoryview | bytearray], offset: int) -> int:
         """Write at most IOV_MAX pieces, going on after a short write where it stopped."""
-        wanted = sum(memoryview(piece).nbytes for piece in pieces)
+        wanted = sum([memoryview(piece).nbytes for piece in pieces])
         written = os.pwritev(self._descriptor, pieces, offset)
         while written < wanted:
             count = os.pwritev(self._descriptor, rest_of(pieces, written), offset + written)
@@ -229,7 +239,7 @@ class RealFile:
             self._failure = failure
             raise
 
-    def bypass_cache(self) -> None:
+    def bypass_cache(self, bypasses: bool = True) -> None:
         """Only the files of dfs.disk.direct do."""
 
     def begin_writeback(self, length: int, offset: int) -> None:

@@ -87,7 +87,7 @@ class Loop:
             for descriptor, event in events:
                 if (owner := self.owners.get(descriptor)) and (ready := owner._selectables.get(descriptor)):
                     self.current = owner
-                    owner._doReadOrWrite(ready, descriptor, event)
+                    owner._doReadOrWrite(ready, descriptor, event)  # type: ignore[no-untyped-call]
             for _ in range(len(calls)):
                 reactor, function, arguments, keywords = calls.popleft()
                 if reactor.running:
@@ -119,10 +119,10 @@ class Loop:
 class SharedReactor(EPollReactor):
     """It runs from the start, whenever its loop does. Its clock is monotonic (see :mod:`dfs.runtime.clock`)."""
 
-    seconds = staticmethod(monotonic)  # type: ignore[assignment]
+    seconds = staticmethod(monotonic)
 
     def __init__(self, loop: Loop) -> None:
-        super().__init__()
+        super().__init__()  # type: ignore[no-untyped-call]
         self._poller.close()
         self._loop, self._poller = loop, loop.poller
         self.startRunning(installSignalHandlers=False)
@@ -132,13 +132,13 @@ class SharedReactor(EPollReactor):
 
     def addReader(self, reader: Any) -> None:
         self._loop.owners[reader.fileno()] = self
-        super().addReader(reader)
+        super().addReader(reader)  # type: ignore[no-untyped-call]
 
     def addWriter(self, writer: Any) -> None:
         self._loop.owners[writer.fileno()] = self
-        super().addWriter(writer)
+        super().addWriter(writer)  # type: ignore[no-untyped-call]
 
-    def callFromThread(self, f: Callable[..., Any], *args: object, **kwargs: object) -> None:  # type: ignore[override]
+    def callFromThread(self, f: Callable[..., Any], *args: object, **kwargs: object) -> None:
         self._loop.call(self, f, args, kwargs)
 
     def callLater(self, delay: float, callable: Callable[..., Any], *args: object, **kw: object) -> DelayedCall:

@@ -48,7 +48,7 @@ class RecordFile:
     def sync(self) -> None:
         raise self._read_only()
 
-    def bypass_cache(self) -> None:
+    def bypass_cache(self, bypasses: bool = True) -> None:
         """Nothing is ever written."""
 
     def begin_writeback(self, length: int, offset: int) -> None:

@@ -42,7 +42,8 @@ _NAME = re.compile(r"([0-9]{8})\.seg")
 @record
 class SmallPut:
     """One small replica to store: its bytes, the client's checksums (one for each piece) and SHA-256, and what the
-    footer says of the file, None where nobody told.  ``hashes`` is False where the SHA-256 was already compared."""
+    footer says of the file, None where nobody told.  ``hashes`` is False where the SHA-256 was already compared.
+    ``is_spare`` is True where readers will ask another replica first."""
 
     ref: ChunkRef
     content: bytes | memoryview
@@ -50,6 +51,7 @@ class SmallPut:
     sha256: bytes
     description: Description | None = None
     hashes: bool = True
+    is_spare: bool = False
 
     def check(self) -> None:
         """Compare the bytes with checksum and hash.  Raises ReplicaCorrupt."""
@@ -67,10 +69,11 @@ class SmallPut:
 
 @record
 class Record:
-    """A replica to append: ``body`` is what its file would be."""
+    """A replica to append: ``body`` is what its file would be.  A spare one need not stay in the kernel's cache."""
 
     held: HeldReplica
     body: bytes
+    is_spare: bool = False
 
     @property
     def size(self) -> int:
@@ -200,6 +203,7 @@ class SegmentWriter:
             pieces += (segment_format.encode_head(head), each.body, bytes(size - BODY - len(each.body)))
             places.append(place)
             at += size
+        segment.file.bypass_cache(all(each.is_spare for each in group))
         try:
             segment.file.pwrite(pieces, 0 if fresh else start)
         except DiskError as error:
@@ -339,7 +343,7 @@ def perform(writer: SegmentWriter, cluster: bytes, work: Sequence[Work]) -> list
     for at, each in enumerate(work):
         if isinstance(each, NewRecord):
             try:
-                add = Record(each.put.held(each.number), body_of(cluster, each.put, each.number))
+                add = Record(each.put.held(each.number), body_of(cluster, each.put, each.number), each.put.is_spare)
             except DFSError as error:
                 outcomes[at] = error
                 continue

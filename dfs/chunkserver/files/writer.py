@@ -31,6 +31,8 @@ from dfs.disk.sparse import write_sparse
 from dfs.protocol.blocks import first_unsound, piece_crc
 from dfs.protocol.errors import BadRequest, NoSpace, ReplicaCorrupt
 from dfs.protocol.interfaces import Block
+from dfs.protocol.limits import MAX_MEDIUM
+from dfs.protocol.redundancy import data_of, is_shard, position_of
 from dfs.protocol.values import PIECE, ChunkRef, Description
 
 RESERVE = 64 << 20
@@ -103,7 +105,7 @@ class ChunkWriter:
         Raises ReplicaCorrupt (bytes do not match their checksums), BadRequest (a gap, too long),
         NoSpace, DiskError.
         """
-        file = self._opened(is_streamed=True)
+        file = self._opened()
         start = self._length
         pieces: list[memoryview] = []
         for block in blocks:
@@ -128,7 +130,6 @@ class ChunkWriter:
 
         When this returns, file and name are on disk.  Raises as :meth:`append`; SyncFailed is final for the disk.
         """
-        self._opened(is_streamed=False)
         self.append(blocks)
         self.compare(length, sha256)
         self._publish(sha256, number)
@@ -164,9 +165,8 @@ class ChunkWriter:
         """Bytes that the file will still take."""
         return max(0, self._promised - self._length)
 
-    def _opened(self, is_streamed: bool) -> IDiskFile:
-        """The temporary file, made at the first write; refuses when the disk is nearly full.  A chunk that comes
-        in one piece is short, so it stays in the cache for its first readers."""
+    def _opened(self) -> IDiskFile:
+        """The temporary file, made at the first write; refuses when the disk is nearly full."""
         if self._file is None:
             wanted = self._limit if self._expected is None else self._expected
             self._promised = wanted + footers.footer_length(wanted, self._description)
@@ -179,7 +179,7 @@ class ChunkWriter:
                     "needed"
                 )
             self._file = self._disk.open(self._temporary, create=True, exclusive=True)
-            if is_streamed:
+            if not is_read_soon(self._ref, wanted, self._description):
                 self._file.bypass_cache()
         return self._file
 
@@ -215,6 +215,16 @@ class ChunkWriter:
             self._disk.sync_folder(self._layout.folder(ref))
         self._file = None
         self._under_way.discard(self)
+
+
+def is_read_soon(ref: ChunkRef, length: int, description: Description | None) -> bool:
+    """Whether a replica should stay in the kernel's cache.  A short file is often read right after its upload, and
+    would wait for the disk for most of that read.  Parity is hardly ever read."""
+    if is_shard(ref.index) and position_of(ref.index) >= data_of(ref.index):
+        return False
+    if description is not None and description.label.size is not None:
+        return description.label.size <= MAX_MEDIUM
+    return length * data_of(ref.index) < MAX_MEDIUM  # the chunks of a stream have at least so many bytes
 
 
 def coming(under_way: set[ChunkWriter]) -> int:

@@ -107,17 +107,20 @@ class BlockQueue:
     """Blocks that were received and wait for this disk.
 
     :param taken: called when some were written.
+    :param length: of all, if the sender told it.  The last blocks wait for the end, which is right behind them, so
+        that one call on a thread does for both.
     :ivar waiting: their bytes, with those that are being written.
     :ivar end: length and SHA-256 of all, once all are here.
     :ivar busy_since: when the disk was given what it works on; None while it has nothing to do.
     """
 
-    def __init__(self, clock: IReactorTime, taken: Callable[[], None]) -> None:
+    def __init__(self, clock: IReactorTime, taken: Callable[[], None], length: int | None = None) -> None:
         self.waiting = 0
         self.end: tuple[int, bytes] | None = None
         self.busy_since: float | None = None
         self._clock, self._taken = clock, taken
         self._blocks: deque[Block] = deque()
+        self._length, self._has_all = length, False
         self._writing = 0
         self._failure: DFSError | None = None
         self._wake: Deferred[None] | None = None
@@ -125,6 +128,7 @@ class BlockQueue:
     def add(self, block: Block) -> None:
         self._blocks.append(block)
         self.waiting += block.length
+        self._has_all = block.offset + block.length == self._length
 
     def kick(self) -> None:
         """Something was added, or all is here."""
@@ -145,7 +149,7 @@ class BlockQueue:
             self.waiting -= self._writing
             self._writing = 0
             self._taken()
-        while self._failure is None and not self._blocks and self.end is None:
+        while self._failure is None and self.end is None and not self._has_work():
             self._wake = Deferred()
             await self._wake
         self.busy_since = self._clock.seconds()
@@ -157,6 +161,9 @@ class BlockQueue:
             self._writing += batch[-1].length
         return batch, self.end is not None and not self._blocks
 
+    def _has_work(self) -> bool:
+        return bool(self._blocks) and not (self._has_all and self.waiting <= BATCH)
+
     def close(self) -> None:
         """Nobody reads any more."""
         self.busy_since = None
@@ -167,11 +174,13 @@ class Payload(Protocol):
     """What a put carries.
 
     :ivar count: of chunks.
+    :ivar length: bytes of all, if they are known.
     :ivar is_clients: whether a client writes, not a copy for repair.
     :ivar is_bounded: all of it may wait in memory: its sender is never paused.
     """
 
     count: int
+    length: int | None
     is_clients: bool
     is_bounded: bool
 
@@ -207,18 +216,17 @@ class ChunkPayload:
     count = 1
     is_bounded = False
 
-    def __init__(self, services: PutServices, request: PutChunk, is_forwarded: bool = False) -> None:
+    def __init__(self, services: PutServices, request: PutChunk, is_hashed: bool = False) -> None:
         """Raises DiskFailed.  The request's tree and grant were checked by the caller.
 
-        :param is_forwarded: the sender proved to be a chunk server of this cluster.
+        :param is_hashed: the sender's word for the SHA-256 is enough, as that of a chunk server of this cluster is.
         """
-        self.request = request
+        self.request, self.length = request, request.length
         self.ref = ChunkRef(request.file_id, request.index, request.generation)
         self.is_clients = request.grant.kind != GrantKind.COPY
         self._services = services
-        is_secondary = is_forwarded and self.is_clients
-        self._vouches = self.is_clients and not is_forwarded and len(request.targets) > 1
-        hashes = services.all_hash or not is_secondary
+        self._vouches = self.is_clients and not is_hashed and len(request.targets) > 1
+        hashes = services.all_hash or not (is_hashed and self.is_clients)
         self._writing = services.store.begin(self.ref, request.limit, request.length, described(request), hashes)
         self._end = (0, b"")
 
@@ -282,7 +290,7 @@ class Put:
         self._clock = services.runtime.reactor
         self.answer: Deferred[object] = Deferred(lambda _: self.fail(Cancelled("the sender cancelled the put")))
         self.finished: Deferred[None] = Deferred()
-        self._blocks = BlockQueue(self._clock, self._flow)
+        self._blocks = BlockQueue(self._clock, self._flow, payload.length)
         self._own: Sequence[HeldReplica | DFSError] | None = None
         self._failure: DFSError | None = None
         self._answered = self._decided = self._paused = self._idle = self._disk_hangs = False

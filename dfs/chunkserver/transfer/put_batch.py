@@ -7,6 +7,8 @@ Each chunk has an outcome of its own.  One that is bad, or that has no quorum, i
 
 Every server compares the SHA-256 of a small chunk.  That of a medium chunk is compared by the primary, before it
 forwards the end of the stream.  If it is wrong the whole batch fails, because the children would not notice.
+
+Only the primary keeps a packed medium chunk in the kernel's cache.  It is recorded first, and readers ask it first.
 """
 
 from __future__ import annotations
@@ -77,6 +79,7 @@ class BatchPayload:
         :param is_forwarded: the sender proved to be a chunk server of this cluster.
         """
         self.request, self.count = request, len(request.chunks)
+        self.length: int | None = sum([chunk.length for chunk in request.chunks])
         self._services = services
         self._hashes = services.all_hash or not is_forwarded
 
@@ -92,7 +95,7 @@ class BatchPayload:
         return [await files.pop(0) if chunk.length > MAX_PACKED else next(packed) for chunk in chunks]
 
     async def _receive(self, blocks: BlockQueue) -> list[memoryview]:
-        length, received, last = sum(chunk.length for chunk in self.request.chunks), 0, False
+        length, received, last = self.length or 0, 0, False
         pieces: list[memoryview] = []
         while not last:
             batch, last = await blocks.read()
@@ -108,7 +111,9 @@ class BatchPayload:
     def _small_put(self, chunk: SmallChunk, content: Sequence[memoryview]) -> SmallPut:
         ref, crcs = ChunkRef(chunk.file_id, 0, chunk.generation), (chunk.crc, *chunk.more_crcs)
         whole = content[0] if len(content) == 1 else b"".join(content)
-        return SmallPut(ref, whole, crcs, chunk.sha256, self._description(chunk), hashes=chunk.length <= SMALL)
+        is_small = chunk.length <= SMALL
+        is_spare = not is_small and self.request.position > 0
+        return SmallPut(ref, whole, crcs, chunk.sha256, self._description(chunk), is_small, is_spare)
 
     async def _put_file(self, chunk: SmallChunk, content: Sequence[memoryview]) -> HeldReplica | DFSError:
         """A chunk that is too long to be packed."""
@@ -129,8 +134,9 @@ class BatchPayload:
         return [outcome.replicas for outcome in answer.outcomes]
 
     def commit_of(self, at: int, replicas: Sequence[DurableReplica]) -> ChunkCommit:
-        chunk = self.request.chunks[at]
-        return ChunkCommit(chunk.file_id, 0, chunk.generation, chunk.length, chunk.sha256, tuple(replicas))
+        chunk, primary = self.request.chunks[at], self.request.targets[0].node
+        in_order = sorted(replicas, key=lambda replica: replica.node != primary)
+        return ChunkCommit(chunk.file_id, 0, chunk.generation, chunk.length, chunk.sha256, tuple(in_order))
 
     async def commit(self, own: Sequence[HeldReplica | DFSError], quorum: Quorum) -> ChunksWritten:
         outcomes: list[DFSError | bool] = [

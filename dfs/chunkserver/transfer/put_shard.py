@@ -1,7 +1,10 @@
 """One shard that a writer has coded itself.
 
-It is stored like a chunk with a single target, and this server compares its SHA-256.  The chunk cannot be committed
-here, because no server sees all of its shards.  So the answer carries a receipt, which the writer shows to metadata.
+It is stored like a chunk with a single target.  The chunk cannot be committed here, because no server sees all of its
+shards.  So the answer carries a receipt, which the writer shows to metadata.
+
+This server compares the shard's SHA-256, unless the writer has just computed it on the same machine.  The CRCs are
+compared in any case (doc/adr/checksums.md).
 """
 
 from __future__ import annotations
@@ -23,12 +26,15 @@ class ShardPayload(ChunkPayload):
     """The caller has checked the grant's signature.  Raises BadRequest, Forbidden, DiskFailed.
 
     :param sign: signs a receipt with the cluster's key.
+    :param is_local: the writer is on this machine.
     """
 
-    def __init__(self, services: PutServices, request: PutShard, sign: Callable[[Receipt], bytes]) -> None:
+    def __init__(
+        self, services: PutServices, request: PutShard, sign: Callable[[Receipt], bytes], is_local: bool
+    ) -> None:
         self._label, self._sign = _checked_label(request), sign
         alone = evolve(request, targets=(request.targets[request.position],), position=0, quorum=1, commit=False)
-        super().__init__(services, alone)
+        super().__init__(services, alone, is_hashed=is_local)
 
     async def commit(self, own: Sequence[HeldReplica | DFSError], quorum: Quorum) -> ChunkWritten:
         written, ref, label = await super().commit(own, quorum), self.ref, self._label

@@ -171,7 +171,7 @@ def listen(
     if not IReactorUNIX.providedBy(reactor) or not IFilePassing.providedBy(store.disk.files):
         return None
     try:
-        listening = socket.create_server(socket_name(cluster, node), family=socket.AF_UNIX, backlog=MOST_OPEN)  # type: ignore[arg-type]
+        listening = socket.create_server(socket_name(cluster, node), family=socket.AF_UNIX, backlog=MOST_OPEN)
     except OSError as error:
         _log.warn("short-circuit reads are turned off: {error}", error=error)
         return None

@@ -229,10 +229,12 @@ class SharedRequests:
 
     async def get(self, info: FileInfo, chunk: ChunkInfo) -> bytes:
         """One try to get a small chunk whole, compared with the committed SHA-256.  It goes to a server that is about
-        to be asked for others, if one of these is as good as any.  Raises DFSError."""
+        to be asked for others, if one of these is as good as any.  A medium chunk is read from its first replica,
+        which has it in the kernel's cache.  Raises DFSError."""
         sound = self._best(chunk.replicas)
         if not sound:
             raise ReplicaNotFound("no replica is known")
+        sound = sound[:1] if chunk.length > MAX_SMALL else sound
         replica = next((each for each in sound if each.node in self._to_ask), None)
         if replica is None:
             replica = sound[int(self.context.runtime.random.random() * len(sound))]

@@ -156,8 +156,8 @@ class SimulatedFile:
         self._inode.sync()
         self._disk.synced(self._inode)
 
-    def bypass_cache(self) -> None:
-        self._bypasses = True
+    def bypass_cache(self, bypasses: bool = True) -> None:
+        self._bypasses = bypasses
 
     def begin_writeback(self, length: int, offset: int) -> None:
         """Does nothing: it promises nothing, and a crash may keep unsynced bytes anyway."""

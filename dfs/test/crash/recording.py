@@ -171,8 +171,8 @@ class RecordedFile:
         self._file.sync()
         self._recorder.note(Sync(self._inode))
 
-    def bypass_cache(self) -> None:
-        self._bypasses = True
+    def bypass_cache(self, bypasses: bool = True) -> None:
+        self._bypasses = bypasses
 
     def begin_writeback(self, length: int, offset: int) -> None:
         self._file.begin_writeback(length, offset)

@@ -25,6 +25,7 @@ from dfs.chunkserver.test.fakes import (
 from dfs.chunkserver.test.streams import FakeConnection, FakeIncoming, FakePool, FakePut
 from dfs.chunkserver.transfer.forward import PENDING_HIGH
 from dfs.chunkserver.transfer.put import GRACE, HIGH, PATIENCE, ChunkPayload, Put, PutServices
+from dfs.chunkserver.transfer.put_shard import ShardPayload
 from dfs.chunkserver.transfer.test.test_targets import targets
 from dfs.disk.errors import DiskFull
 from dfs.disk.real import RealDisk
@@ -39,8 +40,10 @@ from dfs.protocol.errors import (
     StaleGeneration,
 )
 from dfs.protocol.interfaces import IBlockSink
-from dfs.protocol.messages import ChunkCommit, ChunkWritten, PutChunk
-from dfs.protocol.values import BLOCK, Grant, GrantKind
+from dfs.protocol.messages import ChunkCommit, ChunkWritten, PutChunk, PutShard
+from dfs.protocol.redundancy import Scheme, ShardLabel
+from dfs.protocol.security.labels import label_evidence
+from dfs.protocol.values import BLOCK, Description, Grant, GrantKind, Label
 
 CONTENT = content_of(5 * BLOCK + 77)
 GRANT = Grant(GrantKind.PUT, REF.file_id, REF.index, REF.generation, 0, 0, b"m" * 32)
@@ -70,9 +73,8 @@ class PutCase(SynchronousTestCase):
     async def finish_all(self, commits: Sequence[ChunkCommit]) -> list[DFSError | bool]:
         raise AssertionError("a single chunk is committed alone")
 
-    def put(self, *parents: int, quorum: int = 2, commit: bool = True, forwarded=False, all_hash=False) -> Put:
-        """A put to nodes n1 (us), n2, ... with these parents."""
-        services = PutServices(
+    def services(self, all_hash):
+        return PutServices(
             self.runtime,
             "n1",
             self.store,
@@ -82,7 +84,11 @@ class PutCase(SynchronousTestCase):
             self.finish_all,
             all_hash,
         )
-        request = PutChunk(*REF_FIELDS, None, 8 << 20, targets(*parents), 0, quorum, commit, GRANT)
+
+    def put(self, *parents: int, quorum=2, commit=True, forwarded=False, all_hash=False, length=None) -> Put:
+        """A put to nodes n1 (us), n2, ... with these parents."""
+        services = self.services(all_hash)
+        request = PutChunk(*REF_FIELDS, length, 8 << 20, targets(*parents), 0, quorum, commit, GRANT)
         return Put(services, ChunkPayload(services, request, forwarded), self.stream)
 
     def send(self, put: Put, content: bytes = CONTENT) -> None:
@@ -122,6 +128,35 @@ class HashTests(PutCase):
         self.failureResultOf(self.with_wrong_hash(self.put(0, quorum=1, forwarded=True, all_hash=True)), ReplicaCorrupt)
         self.failureResultOf(self.with_wrong_hash(self.put(0, quorum=1, forwarded=True), b"small"), ReplicaCorrupt)
         self.successResultOf(self.with_wrong_hash(self.put(0, quorum=1, forwarded=True)))
+
+    def test_last_block_waits_for_the_end(self):
+        """A chunk of known length that fits into one batch takes one call on a thread."""
+        content = CONTENT[:BLOCK]
+        put = self.put(0, quorum=1, length=len(content))
+        put.block_received(blocks_of(content)[0])
+        self.assertEqual((self.replicas(), put.buffered), ([], BLOCK))
+        put.end_received(len(content), sha256_of(content))
+        self.assertEqual(self.written(put).length, BLOCK)
+
+    def test_shard_is_hashed_unless_its_writer_is_local(self):
+        """A wrong SHA-256 is found if the shard crossed a network or DFS_WRITE_HASH is all, a wrong CRC always."""
+        file = Label("a", None, 16 << 20, 3)
+        label = ShardLabel(2, 2 * len(CONTENT), bytes(32), Description(file, True, 0))
+        grant = evolve(GRANT, kind=GrantKind.SHARDS, evidence=label_evidence(file))
+        place = REF.file_id, Scheme(2, 2).indexes(0)[0], REF.generation
+        lengths = len(CONTENT), len(CONTENT)
+        request = PutShard(*place, *lengths, targets(0, 0, 0, 0), 0, 2, False, grant, label.encode())
+
+        def put(is_local, all_hash=False):
+            services = self.services(all_hash)
+            return Put(services, ShardPayload(services, request, lambda receipt: bytes(32), is_local), self.stream)
+
+        self.failureResultOf(self.with_wrong_hash(put(is_local=False)), ReplicaCorrupt)
+        self.failureResultOf(self.with_wrong_hash(put(is_local=True, all_hash=True)), ReplicaCorrupt)
+        spoilt = put(is_local=True)
+        spoilt.block_received(evolve(blocks_of(CONTENT)[0], pieces=(memoryview(bytes(BLOCK)),)))
+        self.failureResultOf(spoilt.answer, ReplicaCorrupt)
+        self.successResultOf(self.with_wrong_hash(put(is_local=True)))
 
     def test_secondary_compares_crcs(self):
         """Bytes that changed on the way from the primary are refused."""

@@ -18,7 +18,7 @@ from dfs.chunkserver.transfer.put import GRACE, PATIENCE, Put, PutServices
 from dfs.chunkserver.transfer.put_batch import BatchPayload
 from dfs.chunkserver.transfer.test.test_targets import targets
 from dfs.disk.errors import DiskFull, SyncFailed
-from dfs.disk.real import RealDisk
+from dfs.disk.real import RealDisk, RealFile
 from dfs.protocol.blocks import cut_blocks, piece_crcs
 from dfs.protocol.errors import (
     Cancelled,
@@ -157,6 +157,27 @@ class MediumTests(BatchCase):
         self.send(put)
         self.failureResultOf(put.answer, ReplicaCorrupt)
         self.assertEqual((self.child(2).ended, self.child(3).ended, self.held()), (None, None, []))
+
+    def test_primary_is_recorded_first(self):
+        """Readers ask the first replica, so that is the one in the cache, even if the children were quicker."""
+        self.threads.held, self.contents = True, [content_of(length) for length in LENGTHS]
+        self.send(self.put(0, 0, 0))
+        self.finish(3)
+        self.finish(2)
+        self.threads.held = False
+        self.threads.release()
+        self.assertEqual({commit.replicas[0].node for commit in self.commits}, {targets(0)[0].node})
+
+    def test_only_the_primary_caches(self):
+        """A secondary writes packed medium chunks past the kernel's cache, and small ones into it."""
+        hints = []
+        self.patch(RealFile, "bypass_cache", lambda file, bypasses=True: hints.append(bypasses))
+        for number, (position, length) in enumerate([(0, 300_000), (1, 300_000), (1, 4096)], 1):
+            self.contents = [content_of(length)]
+            request = self.request(0, 0, quorum=1)
+            (chunk,) = request.chunks
+            self.send(self.begin(evolve(request, position=position, chunks=(evolve(chunk, file_id=number),))))
+        self.assertEqual(hints, [False, True, False])
 
     def test_damage_on_the_way(self) -> None:
         """A secondary finds a flipped bit in a later piece by its CRC, and refuses only those chunks."""

@@ -190,7 +190,7 @@ class _File:
             raise SyncFailed(self.path, "injected")
         self._inode.durable = bytearray(self._inode.now)
 
-    def bypass_cache(self) -> None:
+    def bypass_cache(self, bypasses: bool = True) -> None:
         """It has none."""
 
     def begin_writeback(self, length: int, offset: int) -> None:
