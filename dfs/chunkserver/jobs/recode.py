@@ -4,8 +4,9 @@ The job gets the whole chunk into memory, from one copy or from k shards, and co
 Only then does it write anything.  So wrong bytes never spread, whatever was wrong with the sources or the decoder.
 
 Without outputs the job is a proof, which metadata needs before it removes the former pieces of a chunk.  Every source
-is read and compared with its recorded hash.  The data shards must give the committed SHA-256, and the last k shards,
-which include all parity, must decode to them.
+is read, and its footer must name the recorded hash.  The data shards must give the committed SHA-256, and the last k
+shards, which include all parity, must decode to them.  That fixes every byte of every shard, so the shards are hashed
+one by one only after a failed proof, to find the one that is to blame.
 """
 
 from __future__ import annotations
@@ -74,11 +75,20 @@ class Recoding:
         if not is_shard(sources[0].index):
             for source in sources:  # one at a time, because each is as large as the chunk
                 await self._all([source], self._read)
-        elif len(found := await self._all(sources, self._read)) == len(sources):
-            if not await self._runtime.threads.run(is_proven, found, self._job.length, self._job.sha256):
-                raise ReplicaCorrupt(WRONG)
+        else:
+            found = await self._all(sources, self._fetch)
+            if self._error is not None or not await self._is_proven(found):
+                fetched = [source for source in sources if source.index in found]
+                await self._all(fetched, lambda source: self._compare(source, found[source.index]))
+                raise self._error or ReplicaCorrupt(WRONG)
         if self._error is not None:
             raise self._error
+
+    async def _is_proven(self, found: Mapping[int, Parts]) -> bool:
+        try:
+            return await self._runtime.threads.run(is_proven, found, self._job.length, self._job.sha256)
+        except ReplicaCorrupt:
+            return False
 
     async def _write(self, order: Recode) -> None:
         job = self._job
@@ -157,26 +167,40 @@ class Recoding:
 
     async def _read(self, source: PieceOrder) -> Parts:
         """One piece, compared with its recorded hash."""
-        ref, length, name = self._ref(source), piece_length(source.index, self._job.length), source.target.name
-        if source.target.node == self._node:
-            blocks = await self._read_here(ref)
-        else:
-            blocks = await connected(self._pool, source.target, lambda connection: _get(connection, ref, length))
-        content = [piece for block in blocks for piece in block.pieces]
-        sha256 = await self._runtime.threads.run(erasure.sha256_of, content)
-        if (sum(map(len, content)), sha256) != (length, source.sha256):
-            raise ReplicaCorrupt(f"{name} holds other bytes than are recorded", nodes=(name,))
+        content = await self._fetch(source)
+        await self._compare(source, content)
         return content
 
-    async def _read_here(self, ref: ChunkRef) -> list[Block]:
+    async def _compare(self, source: PieceOrder, content: Parts) -> None:
+        if await self._runtime.threads.run(erasure.sha256_of, content) != source.sha256:
+            raise _not_as_recorded(source)
+
+    async def _fetch(self, source: PieceOrder) -> Parts:
+        """One piece that has the recorded length, and the recorded hash in its footer.  Its bytes are not hashed."""
+        ref, length = self._ref(source), piece_length(source.index, self._job.length)
+        if source.target.node == self._node:
+            blocks, sha256 = await self._read_here(ref)
+        else:
+            blocks, sha256 = await connected(self._pool, source.target, lambda server: _get(server, ref, length))
+        if (sum(block.length for block in blocks), sha256) != (length, source.sha256):
+            raise _not_as_recorded(source)
+        return [piece for block in blocks for piece in block.pieces]
+
+    async def _read_here(self, ref: ChunkRef) -> tuple[list[Block], bytes]:
         reading = await self._store.open_reader(ref)
         try:
-            return [block for at in range(0, reading.footer.length, READ) for block in await reading.read(at, READ)]
+            offsets = range(0, reading.footer.length, READ)
+            return [block for at in offsets for block in await reading.read(at, READ)], reading.footer.sha256
         finally:
             reading.close()
 
     def _ref(self, piece: PieceOrder) -> ChunkRef:
         return ChunkRef(self._job.file_id, piece.index, self._job.generation)
+
+
+def _not_as_recorded(source: PieceOrder) -> ReplicaCorrupt:
+    name = source.target.name
+    return ReplicaCorrupt(f"{name} holds other bytes than are recorded", nodes=(name,))
 
 
 class _Made:
@@ -191,12 +215,15 @@ class _Made:
 
 @implementer(IBlockSink)
 class _Blocks:
-    """Keeps a stream of at most ``length`` bytes in memory."""
+    """Keeps a stream of at most ``length`` bytes in memory.
+
+    :ivar done: fires with the hash that ended the stream, or with its error.
+    """
 
     def __init__(self, length: int) -> None:
         self._room = length
         self._blocks: list[Block] = []
-        self.done: Deferred[list[Block] | DFSError] = Deferred()
+        self.done: Deferred[bytes | DFSError] = Deferred()
 
     def block_received(self, block: Block) -> None:
         self._room -= block.length
@@ -204,19 +231,26 @@ class _Blocks:
             self._blocks.append(block)
 
     def end_received(self, length: int, sha256: bytes) -> None:
-        self.done.callback(self._blocks)
+        self.done.callback(sha256)
 
     def stream_failed(self, error: DFSError) -> None:
         self.done.callback(error)
 
+    def take(self) -> list[Block]:
+        """The sink forgets them.  An ended stream refers to it until the next garbage collection, and would keep
+        hundreds of MiB of receive buffers from being used again."""
+        blocks, self._blocks = self._blocks, []
+        return blocks
 
-async def _get(connection: IConnection, ref: ChunkRef, length: int) -> list[Block]:
+
+async def _get(connection: IConnection, ref: ChunkRef, length: int) -> tuple[list[Block], bytes]:
+    """A whole piece, and the hash in its footer."""
     sink = _Blocks(length)
     await connection.open_get(GetChunk(ref.file_id, ref.index, ref.generation, 0, length), sink, READ_TIMEOUT)
-    outcome = await sink.done
+    outcome, blocks = await sink.done, sink.take()
     if isinstance(outcome, DFSError):
         raise outcome
-    return outcome
+    return blocks, outcome
 
 
 # ---- on a thread
