@@ -40,6 +40,7 @@ from dfs.runtime.daemon import (
 from dfs.runtime.errors import SettingError
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.listening import check_port_free, everywhere
+from dfs.runtime.memory import keep_freed_memory, release_when_idle
 from dfs.runtime.options import (
     DISK_KEY_FILE,
     META,
@@ -149,6 +150,8 @@ def makeService(options: Options) -> IService:
 
 def build(options: Options, runtime: Runtime, end: Callable[[str], None], files: OpenFiles | None = None) -> IService:
     """The server, for twistd and for `dfs serve`.  It calls ``end`` with a sentence when it cannot go on."""
+    keep_freed_memory()
+    release_when_idle(runtime.reactor)
     config = options.config
     disk = DirectDisk(files) if config.direct_writes and config.durable else RealDisk(files)
     return ChunkServer(config, runtime, disk, end)

@@ -22,7 +22,7 @@ from dfs.runtime.daemon import DaemonOptions, setting_flags, spare_garbage_colle
 from dfs.runtime.errors import SettingError
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.listening import check_port_free
-from dfs.runtime.memory import keep_freed_memory
+from dfs.runtime.memory import keep_freed_memory, release_when_idle
 from dfs.runtime.options import GATEWAY_MEMORY, LOG_FORMAT, META, PATIENCE, REPLICATION
 from dfs.runtime.owners import warn_of_open_key
 from dfs.runtime.real import serving_runtime
@@ -126,6 +126,7 @@ def build(
 ) -> IService:
     """The server, for twistd and for `dfs serve`.  A gateway never ends by itself, and keeps no file open."""
     keep_freed_memory()
+    release_when_idle(runtime.reactor)
     found = options.certificate
     if found is not None:
         found.keep_fresh(runtime)

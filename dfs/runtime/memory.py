@@ -1,22 +1,53 @@
-"""How the C library treats the memory of a process that moves chunks."""
+"""How the C library treats the memory of a process that moves chunks.
+
+By itself glibc gives the MiBs of a chunk back to the kernel, and the next chunk pays a page fault for every 4 KiB.
+That is a quarter of the work of a gateway, or of a chunk server that codes.  Other C libraries stay as they are.
+"""
 
 from __future__ import annotations
 
+import time
+from collections.abc import Callable
 from contextlib import suppress
 
-
-def keep_freed_memory() -> None:
-    """Have glibc use freed memory again.  By itself it gives the MiBs of a chunk back to the kernel, and the next chunk
-    pays a page fault for every 4 KiB: a quarter of a gateway's work.  Other C libraries stay as they are."""
-    with suppress(ImportError, AttributeError):
-        from ctypes import CDLL
-
-        for parameter, value in MALLOC.items():
-            CDLL(None).mallopt(parameter, value)
-
+from twisted.internet.interfaces import IReactorTime
 
 MALLOC = {
     -1: 128 << 20,  # M_TRIM_THRESHOLD: so many free bytes are kept
     -3: 8 << 20,  # M_MMAP_THRESHOLD: only larger blocks are mapped each time
     -8: 1,  # M_ARENA_MAX: all threads share what is free
 }
+LOOK_EVERY = 5.0  # seconds
+IDLE = 0.1  # a process that uses a smaller share of one core is idle
+
+
+def _call(name: str, *arguments: int) -> None:
+    with suppress(ImportError, AttributeError):
+        from ctypes import CDLL
+
+        getattr(CDLL(None), name)(*arguments)
+
+
+def keep_freed_memory() -> None:
+    """Have glibc use freed memory again.  A server also calls :func:`release_when_idle`."""
+    for parameter, value in MALLOC.items():
+        _call("mallopt", parameter, value)
+
+
+def release_freed_memory() -> None:
+    _call("malloc_trim", 0)
+
+
+def release_when_idle(
+    clock: IReactorTime,
+    cpu_seconds: Callable[[], float] = time.process_time,
+    release: Callable[[], None] = release_freed_memory,
+) -> None:
+    """Give freed memory back to the kernel whenever the process is idle, for as long as the clock runs."""
+
+    def look(before: float) -> None:
+        if (now := cpu_seconds()) - before < IDLE * LOOK_EVERY:
+            release()
+        clock.callLater(LOOK_EVERY, look, now)
+
+    clock.callLater(LOOK_EVERY, look, cpu_seconds())
