@@ -23,7 +23,7 @@ from dfs.mount.listing import Listing
 from dfs.protocol.errors import UnknownRequest
 from dfs.protocol.messages import FileInfo
 from dfs.protocol.messages.folders import top_folder
-from dfs.protocol.redundancy import DEFAULT_COPIES, Scheme, room
+from dfs.protocol.redundancy import DEFAULT_COPIES, Scheme, room_now
 from dfs.protocol.values import LINK, NodeState, Properties
 
 NEIGHBOURS = 4  # names asked for in a look-up: "a.txt" lies between "a" and "a/"
@@ -252,10 +252,6 @@ class Namespace:
         with suppress(UnknownRequest):  # older servers have no policies
             policy = (await self._client.folders.redundancy(top_folder(self._inodes.root.name))).policy
             scheme = policy.scheme if policy and self._files.options.replication is None else scheme
-        if len(servers) < scheme.pieces:
-            scheme = Scheme.copies(max(1, min(scheme.written_copies, len(servers))))
-        machines: dict[str, list[int]] = {}
-        for each in servers:
-            machines.setdefault(each.address.rpartition(":")[0], []).append(each.free)
-        free = room(scheme, list(machines.values()))
+        disks = [(s.address.rpartition(":")[0], s.disk.device if s.disk else s.name, s.free) for s in servers]
+        free = room_now(scheme, disks)
         return int(sum(each.used for each in servers) / scheme.overhead) + free, free

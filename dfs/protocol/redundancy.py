@@ -19,7 +19,8 @@ from __future__ import annotations
 
 import re
 from bisect import bisect_left
-from collections.abc import Sequence
+from collections import Counter
+from collections.abc import Collection, Hashable, Sequence
 
 from attrs import evolve, frozen
 
@@ -285,6 +286,20 @@ def room(scheme: Scheme, free: Sequence[Sequence[int]]) -> int:
 
     best = bisect_left(range(sum(map(sum, free)) // scheme.pieces + 1), True, key=is_too_much) - 1
     return int(PACKING * scheme.data * best)
+
+
+def room_now(scheme: Scheme, disks: Collection[tuple[str, Hashable, int]]) -> int:
+    """The room that users are told of.  New files get copies while the disks are too few for the scheme.
+
+    :param disks: machine, device and free bytes of each working disk.  Disks on one device share their free bytes.
+    """
+    sharing = Counter((machine, device) for machine, device, _ in disks)
+    machines: dict[str, list[int]] = {}
+    for machine, device, free in disks:
+        machines.setdefault(machine, []).append(free // sharing[machine, device])
+    if len(disks) < scheme.pieces:
+        scheme = Scheme.copies(max(1, min(scheme.written_copies, len(disks))))
+    return room(scheme, list(machines.values()))
 
 
 def does_not_fit(scheme: Scheme, excess: int) -> BadRequest:

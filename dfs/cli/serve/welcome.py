@@ -7,7 +7,7 @@ from collections.abc import Collection, Sequence
 
 from attrs import frozen
 
-from dfs.protocol.redundancy import Scheme, best_scheme, is_weaker, machines_survived
+from dfs.protocol.redundancy import Scheme, best_scheme, is_weaker, machines_survived, room_now
 from dfs.runtime.units import format_size
 
 WORDS = {1: "one copy", 2: "two copies", 3: "three copies"}
@@ -28,12 +28,8 @@ def _machines(drives: Collection[Drive]) -> list[int]:
 
 
 def room(drives: Collection[Drive], scheme: Scheme) -> int:
-    """How many bytes of files fit, if no folder gets two pieces of anything."""
-    sharing = Counter((each.machine, each.device) for each in drives)
-    free = sorted((each.free // sharing[each.machine, each.device] for each in drives), reverse=True)
-    if len(free) < scheme.pieces:
-        return 0
-    return scheme.data * min(sum(free[large:]) // (scheme.pieces - large) for large in range(scheme.pieces))
+    """The bytes of large files that fit."""
+    return room_now(scheme, [(each.machine, each.device, each.free) for each in drives])
 
 
 def survives(drives: Collection[Drive], scheme: Scheme, voters: int) -> str:

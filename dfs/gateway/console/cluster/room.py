@@ -2,14 +2,12 @@
 
 from __future__ import annotations
 
-from collections import Counter
 from collections.abc import Sequence
 from statistics import linear_regression
 
 from dfs.gateway.console.cluster.layout import Layout
-from dfs.protocol import redundancy
 from dfs.protocol.messages import SpaceSample
-from dfs.protocol.redundancy import Scheme
+from dfs.protocol.redundancy import Scheme, room_now
 
 RATE_HOURS = 7 * 24
 LEAST_HOURS = 24  # backups and clean-ups come once a day, so a shorter time says little
@@ -18,13 +16,7 @@ LEAST_HOURS = 24  # backups and clean-ups come once a day, so a shorter time say
 def room(layout: Layout, scheme: Scheme) -> int:
     """Bytes of large files that still fit.  They keep their copies while the disks are too few for the shards."""
     usable = [disk for disk in layout.in_state("alive") if disk.condition in ("sound", "")]
-    sharing = Counter(disk.drive for disk in usable)
-    free: dict[str, list[int]] = {}
-    for disk in usable:
-        free.setdefault(disk.host, []).append(disk.free // sharing[disk.drive])
-    if len(usable) < scheme.pieces:
-        scheme = Scheme.copies(min(scheme.written_copies, len(usable)))
-    return redundancy.room(scheme, list(free.values()))
+    return room_now(scheme, [(disk.host, disk.drive, disk.free) for disk in usable])
 
 
 def used_space(layout: Layout, to_heal: int) -> int:
