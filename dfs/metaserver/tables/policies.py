@@ -9,7 +9,9 @@ shows them, which the reference counts prove.  So bytes may be safer than needed
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
+
+from attrs import evolve
 
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.records import MAX_FOLLOWED, FileRecord, FileState
@@ -26,6 +28,14 @@ def _safety(policy: Policy | None) -> tuple[int, int]:
     """With equal parity, fewer pieces are safer: they can be spread over as many machines."""
     scheme = (policy or USUAL).scheme
     return scheme.parity, -scheme.data
+
+
+def _safest(policies: Sequence[Policy]) -> Policy:
+    """The safest scheme, with the strictest limit for a machine among the policies that have at least as many pieces.
+    A limit that was set for fewer pieces might be impossible to keep."""
+    safest = max(policies, key=_safety)
+    limit = min(each.per_machine for each in policies if each.scheme.pieces >= safest.scheme.pieces)
+    return safest if limit == safest.per_machine else evolve(safest, per_machine=limit)
 
 
 class Policies:
@@ -51,9 +61,11 @@ class Policies:
         if None in policies:  # such a folder is content with whatever survives as much as its new files
             present = scheme_of(self._state, file_id, file)
             kept = Policy(present, present.pieces) if present.parity >= USUAL.scheme.parity else USUAL
-            safest = max([*filter(None, policies), kept], key=_safety)
-            return None if safest is kept and kept is not USUAL else safest
-        return max(policies, key=_safety)
+            known = list(filter(None, policies))
+            if kept is not USUAL and all(_safety(kept) > _safety(each) for each in known):
+                return None
+            return _safest([*known, kept])
+        return _safest(list(filter(None, policies)))
 
     def after_showing(self, file: FileRecord, content_id: int) -> tuple[str, ...] | None:
         """The folders that some content is to follow, given that ``file`` shows it.  None if nothing changes.
