@@ -24,12 +24,13 @@ from dfs.metaserver.apply.uploads import check_new, check_shape
 from dfs.metaserver.leader.allocation import Nodes, Reservation
 from dfs.metaserver.leader.grants import note_for
 from dfs.metaserver.leader.leader import Leader
+from dfs.metaserver.requests import full_disks
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables import multipart, queries
 from dfs.metaserver.tables.records import UploadRecord
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol import messages as m
-from dfs.protocol.errors import BadRequest, DFSError, UploadGone
+from dfs.protocol.errors import BadRequest, DFSError, Unavailable, UploadGone
 from dfs.protocol.interfaces import PeerInfo
 from dfs.protocol.limits import MAX_MEDIUM, MAX_PLACEMENTS, MAX_SMALL, MEDIUM_LEVEL
 from dfs.protocol.messages import (
@@ -86,7 +87,8 @@ class UploadRequests:
         reservation = leader.allocation.reserve()
         placements, striped = reservation.chunks(0, count, command, policy)
         command = evolve(command, placements=placements, striped=striped)
-        return _granted(leader, peer, request, await self._placed(reservation, command, UploadGranted))
+        granted = await self._placed(leader, reservation, command, UploadGranted, request.replication)
+        return _granted(leader, peer, request, granted)
 
     async def resume(self, peer: PeerInfo, request: m.ResumeUpload) -> UploadGranted:
         leader = self._leading()
@@ -98,7 +100,7 @@ class UploadRequests:
         if upload is not None:
             placements, _ = reservation.chunks(0, count, upload)
         command = commands.ResumeUpload(request.operation, request.file_id, placements)
-        granted = await self._placed(reservation, command, UploadGranted)
+        granted = await self._placed(leader, reservation, command, UploadGranted, upload.replication if upload else 1)
         return _granted(leader, peer, upload or await self._existing(request.file_id), granted)
 
     async def allocate(self, peer: PeerInfo, request: m.AllocateChunks) -> Placements:
@@ -112,7 +114,7 @@ class UploadRequests:
         reservation = leader.allocation.reserve()
         placements, striped = reservation.chunks(request.first_index, count, upload, policy)
         command = commands.AllocateChunks(request.file_id, request.epoch, request.first_index, placements, striped)
-        placed = await self._placed(reservation, command, Placements)
+        placed = await self._placed(leader, reservation, command, Placements, upload.replication)
         leader.check()
         leader.leases.granted(request.file_id, request.epoch, leader.now_ms())
         return Placements(_signed(leader, peer, request.file_id, upload, placed))
@@ -128,7 +130,7 @@ class UploadRequests:
         if len(nodes) < upload.quorum:  # better a node that failed before than none
             nodes = reservation.chunk(request.index, upload.replication, length, (), request.preference)
         command = filled(commands.ReplaceChunk, request, nodes=nodes)
-        placed = await self._placed(reservation, command, Placements)
+        placed = await self._placed(leader, reservation, command, Placements, upload.replication)
         leader.check()
         return Placements(_signed(leader, peer, request.file_id, upload, placed))
 
@@ -209,6 +211,7 @@ class UploadRequests:
         finally:
             reservation.answered(taken)
         leader.check()
+        granted = full_disks.explained(leader, request.replication, granted)
         for outcome in granted.outcomes:
             if outcome.granted is not None:
                 leader.leases.granted(outcome.granted.file_id, 1, leader.now_ms())
@@ -308,12 +311,16 @@ class UploadRequests:
         leader.check()
         return policy if policy is not None and policy.scheme == offered else None
 
-    async def _placed(self, reservation: Reservation, command: commands.Command, answer: type[Placed]) -> Placed:
+    async def _placed(
+        self, leader: Leader, reservation: Reservation, command: commands.Command, answer: type[Placed], replication: int
+    ) -> Placed:
         """The answer of a command that carries placements; nodes that it did not take are given back."""
         taken: tuple[m.Placement, ...] = ()
         try:
             placed = await self._database.propose(command, answer)
             taken = placed.placements
+        except Unavailable as error:
+            raise full_disks.refusal(leader, replication) or error from None
         finally:
             reservation.answered(taken)
         return placed

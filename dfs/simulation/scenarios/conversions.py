@@ -9,7 +9,7 @@ from itertools import count
 
 from attrs import evolve
 
-from dfs.client.errors import BadRequest
+from dfs.client.errors import BadRequest, Unavailable
 from dfs.metaserver.placement.policy import RESERVE
 from dfs.metaserver.tables import schema
 from dfs.simulation.cluster.cluster import DATA
@@ -63,6 +63,9 @@ async def with_little_room(env: Environment) -> None:
     for node in env.cluster.chunks.values():
         node.host.disk.capacity = node.host.disk.used + RESERVE - CHUNK
     await env.sleep(1.0)
+    for length in (100, CHUNK):
+        full = await refused(env.client.files.upload(env.content(length), "d/more"), Unavailable)
+        check("the disks are full: 6 of 6" in str(full), f"an upload is told: {full}")
     await converted(env, "4+2")
     await env.sleep(1.0)
     error = await refused(env.client.files.folders.set_redundancy("d", "6"), BadRequest)
