@@ -57,7 +57,7 @@ async def redundancy(client: Client, options: argparse.Namespace, reactor: IReac
         print(_progress(coding))
     if not options.json and Layout(await client.monitor.status()).noun != "disk":
         print("Each chunk server counts as a disk here, but some share a physical disk and would fail together.")
-    return 5 if options.wait and not options.dry_run and coding.waiting_bytes else 0
+    return 5 if options.wait and not options.dry_run and any(_left(coding)) else 0
 
 
 async def _change(
@@ -143,7 +143,7 @@ def _show(found: Sequence[tuple[str, FolderPolicy]], coding: Coding, options: ar
     if options.json:
         folders = [_document(name, each.policy.scheme if each.policy else None, machines) for name, each in found]
         progress = {"waiting_bytes": coding.waiting_bytes, "counting": coding.is_counting, "obstacle": coding.obstacle}
-        progress["exposed_bytes"] = coding.exposed_bytes
+        progress |= {"exposed_bytes": coding.exposed_bytes, "healing_chunks": coding.healing.chunks}
         print_json({"folders": folders, "auto": best_scheme(machines).word, **progress})
         return
     rows: list[tuple[str, ...]] = [("folder", "scheme", "space", "survives")]
@@ -159,6 +159,9 @@ def _show(found: Sequence[tuple[str, FolderPolicy]], coding: Coding, options: ar
 
 
 def _progress(coding: Coding) -> str:
+    if not coding.waiting_bytes and (healing := coding.healing).chunks:
+        said = f"Copies or shards of {count(healing.chunks, 'chunk')} are still to be made or removed"
+        return f"{said}: {printable(healing.obstacle)}." if healing.obstacle else f"{said}."
     if not coding.waiting_bytes:
         return "Stored files are being looked at." if coding.is_counting else "No file waits for a conversion."
     said = f"{'At least ' if coding.is_counting else ''}{format_size(coding.waiting_bytes)} wait for their conversion"
@@ -167,14 +170,19 @@ def _progress(coding: Coding) -> str:
     return said + exposed if coding.exposed_bytes else said
 
 
+def _left(coding: Coding) -> tuple[int, int]:
+    return coding.waiting_bytes, coding.healing.chunks
+
+
 async def _wait(client: Client, reactor: IReactorTime) -> Coding:
-    """Until nothing waits, or until an obstacle has kept everything still for STUCK seconds."""
-    waiting, since = -1, 0.0
+    """Until every file is stored as it is set, or until an obstacle has kept everything still for STUCK seconds."""
+    left, since = (-1, -1), 0.0
     while True:
         coding = await client.folders.coding()
-        if coding.waiting_bytes != waiting:
-            waiting, since = coding.waiting_bytes, reactor.seconds()
-        if not (waiting or coding.is_counting) or (coding.obstacle and reactor.seconds() - since > STUCK):
+        if _left(coding) != left:
+            left, since = _left(coding), reactor.seconds()
+        is_done = not (any(left) or coding.is_counting or coding.healing.is_counting)
+        if is_done or ((coding.obstacle or coding.healing.obstacle) and reactor.seconds() - since > STUCK):
             return coding
         await pause(reactor, POLL)
 
@@ -198,7 +206,7 @@ def _flags(parser: Parser) -> None:
     )
     parser.add_argument("--yes", action="store_true", help="do not ask, even if fewer lost disks are survived")
     parser.add_argument("--dry-run", action="store_true", help="only say what it would cost and survive")
-    parser.add_argument("--wait", action="store_true", help="return when all stored files are converted")
+    parser.add_argument("--wait", action="store_true", help="return when all files are stored as is set")
 
 
 REDUNDANCY = Command(redundancy, _flags)

@@ -409,6 +409,11 @@ class Planner:
         """Whether anything is to be copied now, or is being copied."""
         return bool(self._backlog or self._pending)
 
+    def is_looking(self) -> bool:
+        """Whether chunks that may lack copies, or have too many, are still to be judged."""
+        is_reading = self._request is not None and bool(self._request.chunks)
+        return is_reading or bool(self._looks or self._open_scans) or self._scan_again
+
     def is_short(self) -> bool:
         """Whether some chunk that lacks copies could get one: nothing less urgent is begun meanwhile."""
         known = (self._backlog.most_urgent(), self._scans.again())

@@ -159,6 +159,7 @@ class Trimmer:
         self._waiting: OrderedDict[Key, None] = OrderedDict()
         self._postponed: dict[Key, None] = {}
         self._next_retry = 0.0
+        self._reading = 0
         self._work: dict[Key, Trim] = {}
         self._jobs: dict[int, Key] = {}
         self._trimmed: list[Trimmed] = []
@@ -176,6 +177,10 @@ class Trimmer:
         """Chunks that are being trimmed or known to wait."""
         return len(self._work) + len(self._waiting)
 
+    def unfinished(self) -> int:
+        """As :meth:`busy`, with the chunks that are being read or are to be tried again."""
+        return self.busy() + self._reading + len(self._postponed)
+
     # ---- reading
 
     def request(self, now: float) -> Request | None:
@@ -189,6 +194,7 @@ class Trimmer:
             self._next_retry = now + RETRY_SECONDS
         room = MAX_WORK - len(self._work)
         keys = [self._waiting.popitem(last=False)[0] for _ in range(min(room, len(self._waiting)))]
+        self._reading = len(keys)
         after = self._scan if room >= MAX_WORK // 2 else None
         return Request(tuple(keys), after) if keys or after is not None else None
 
@@ -196,6 +202,7 @@ class Trimmer:
         self, reply: Reply, views: Mapping[int, NodeView], may_delete: Callable[[int], bool], now: float
     ) -> None:
         """The reply to the last request."""
+        self._reading = 0
         if reply.request.after is not None:
             self._scan = reply.after
             if reply.after is None:

@@ -55,13 +55,17 @@ class PolicyRequests:
         if policy.per_machine < least:
             raise BadRequest(f"{policy.scheme} would need {least} pieces on one machine, not {policy.per_machine}")
         roster = self._services.roster
-        entries = (roster.entry(number) for number in roster.numbers() if leader.is_alive(number))
-        older = [entry.record.name for entry in entries if entry is not None and entry.level < SHARDS_LEVEL]
-        if older and policy.scheme.is_coded:
-            raise VersionMismatch(
-                f"{', '.join(older[:8])} must be running, and of a release that knows erasure coding",
-                hint="start or upgrade every chunk server first",
-            )
+        entries = ((number, roster.entry(number)) for number in roster.numbers() if leader.is_alive(number))
+        older = {number: entry for number, entry in entries if entry is not None and entry.level < SHARDS_LEVEL}
+        if not older or not policy.scheme.is_coded:
+            return
+        names = ", ".join(entry.record.name for entry in list(older.values())[:8])
+        if all(not entry.level and leader.state(number) is NodeState.ALIVE for number, entry in older.items()):
+            raise NotReady(f"the leader is new, and has not heard from {names} yet")
+        raise VersionMismatch(
+            f"{names} must be running, and of a release that knows erasure coding",
+            hint="start or upgrade every chunk server first",
+        )
 
     async def _check_room(self, leader: Leader, request: m.SetPolicy) -> None:
         """A scheme that takes less space is never refused, because each chunk that is converted helps."""
@@ -96,11 +100,19 @@ class PolicyRequests:
         obstacle = state.last_walk.obstacle[:500] if state.last_walk.left else ""
         waiting, exposed = state.waiting_bytes()
         progress = waiting, state.is_counting, obstacle
-        return m.Coding(machines(leader), *progress, tuple(policies), exposed, excess, advice)
+        return m.Coding(machines(leader), *progress, tuple(policies), exposed, excess, advice, _healing(leader))
 
     async def schemes(self, request: m.GetSchemes) -> m.Schemes:
         self._leading()
         return m.Schemes(await self._database.read(conversions.schemes, request.file_ids))
+
+
+def _healing(leader: Leader) -> m.HealingLeft:
+    copies, trims = leader.copies, leader.trims
+    chunks = copies.debt().chunks + trims.unfinished()
+    is_stuck = chunks and not (copies.is_busy() or trims.busy())
+    obstacle = (copies.work().reason or "a disk that they need does not answer") if is_stuck else ""
+    return m.HealingLeft(chunks, copies.is_looking(), obstacle[:500])
 
 
 def _rows(scheme: Scheme) -> int:

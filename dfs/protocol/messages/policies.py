@@ -52,6 +52,20 @@ class GetCoding:
 
 
 @record
+class HealingLeft:
+    """Another number of copies is not a conversion.  It is left to repair and trimming, whose backlog this is.
+
+    :ivar chunks: that lack a copy or a shard, or have too many copies.
+    :ivar is_counting: there may be more.
+    :ivar obstacle: why none of them is worked on, or "".
+    """
+
+    chunks: U64 = 0
+    is_counting: bool = False
+    obstacle: Sentence = ""
+
+
+@record
 class Coding:
     """:ivar machines: the number of disks in service on each machine.
     :ivar waiting_bytes: of the chunks that are known to wait for their conversion.
@@ -71,6 +85,7 @@ class Coding:
     exposed_bytes: U64 = 0
     excess_bytes: U64 = 0
     advice: Sentence = ""
+    healing: HealingLeft = HealingLeft()
 
 
 @record
