@@ -12,6 +12,16 @@ from dfs.simulation.scenarios.test.case import ScenarioCase
 from dfs.test.functional.served import ServeCase
 
 MIB = 1 << 20
+FSSPEC = """
+import fsspec, shutil, sys
+meta, path, how = sys.argv[1:]
+files = fsspec.filesystem("dfs", meta=meta)
+if how == "put":
+    files.put_file(path, "media/put")
+else:
+    with open(path, "rb") as source, files.open("media/open", "wb") as target:
+        shutil.copyfileobj(source, target)
+"""
 
 
 class LongScenarios(ScenarioCase):
@@ -72,6 +82,28 @@ class RealTests(ServeCase):
             for name in ("by-s3", "by-mount", "by-command"):
                 self.assert_same(f"media/{name}", path)
             self.dfs("cluster", "up")
+
+    def test_coded_by_every_door(self):
+        """S68: what fsspec, the mount and an S3 multipart upload write is coded when it is acknowledged."""
+        url = self.document("cluster", "up", "-m", "1", "-s", "6")["gateway"]
+        self.dfs("redundancy", "/", "4+2")
+        s3, path = self.s3(url), self.local("big", 17 * MIB + 70_001)
+        mount = Path(self.document("mount", "mounted")["folder"])
+        self.addCleanup(subprocess.run, [fusermount.PROGRAM, "-uzq", mount], stderr=subprocess.DEVNULL)
+        s3.create_bucket(Bucket="media")
+        meta = self.nodes()["meta-1"]["address"]
+        doors = {
+            "parts": lambda: s3.upload_file(path, "media", "parts"),
+            "mount": lambda: shutil.copyfile(path, mount / "media/mount"),
+            "put": lambda: self.python(FSSPEC, meta, path, "put"),
+            "open": lambda: self.python(FSSPEC, meta, path, "open"),
+        }
+        for name, write in doors.items():
+            write()
+            self.assertEqual(self.schemes(f"media/{name}"), {"4+2"}, name)  # a conversion begins ten seconds later
+        self.kill("chunk-1", "chunk-4")
+        for name in doors:
+            self.assert_same(f"media/{name}", path)
 
     def test_kills(self):
         """S67: kill -9 of the leader, of a coding server or of all, during coding, a repair and a change of scheme."""

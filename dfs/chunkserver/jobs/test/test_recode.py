@@ -2,12 +2,17 @@
 
 import hashlib
 from random import Random
+from types import SimpleNamespace
 
+from twisted.internet.defer import maybeDeferred
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.chunkserver.jobs.recode import is_proven, make_pieces
+from dfs.chunkserver.jobs.recode import Recoding, is_proven, make_pieces
+from dfs.protocol.blocks import cut_blocks
 from dfs.protocol.errors import ReplicaCorrupt
+from dfs.protocol.messages import Job, JobKind, PieceOrder, Recode
 from dfs.protocol.redundancy import Scheme
+from dfs.protocol.values import Target
 
 CHUNK = bytearray(Random(1).randbytes(1001))
 KNOWN = len(CHUNK), hashlib.sha256(CHUNK).digest()
@@ -36,3 +41,40 @@ class MakePiecesTests(SynchronousTestCase):
         self.assertTrue(is_proven(shards, *KNOWN))
         self.assertFalse(is_proven(shards | {INDEXES[0]: [bytes(334)]}, *KNOWN))
         self.assertFalse(is_proven({index: shards[index] for index in INDEXES[3:]}, *KNOWN))
+
+
+class Store:
+    """Holds the bytes and the footer's hash of each shard, by index.  All CRCs are right."""
+
+    def __init__(self, held):
+        self.held = held
+
+    async def open_reader(self, ref):
+        content, sha256 = b"".join(self.held[ref.index][0]), self.held[ref.index][1]
+
+        async def read(offset, length):
+            return cut_blocks(memoryview(content), offset)
+
+        return SimpleNamespace(footer=SimpleNamespace(length=len(content), sha256=sha256), read=read, close=list)
+
+
+class ProofTests(SynchronousTestCase):
+    def setUp(self):
+        self.made = make_pieces({0: [CHUNK]}, *KNOWN, INDEXES)
+
+    def prove(self, changed, indexes=INDEXES):
+        """The code of the result, and the shards that it blames."""
+        sources = tuple(PieceOrder(index, Target(1, "here", "here:1"), self.made[index][1]) for index in indexes)
+        job = Job(1, JobKind.RECODE, 1, 0, 1, *KNOWN, (), None, recode=Recode(sources))
+        runtime = SimpleNamespace(threads=SimpleNamespace(run=maybeDeferred))
+        result = self.successResultOf(Recoding(runtime, Store(self.made | changed), None, 1, job).run())
+        return result.code, [each.index for each in result.recoded.failed]
+
+    def test_culprit(self):
+        """A shard with other bytes, or with another hash in its footer, fails the proof and is named (S63)."""
+        self.assertEqual(self.prove({}), (0, []))
+        for indexes in (INDEXES, INDEXES[1:]):
+            for index in indexes:
+                parts, sha256 = self.made[index]
+                for wrong in (([bytes(334)], sha256), (parts, bytes(32))):
+                    self.assertEqual(self.prove({index: wrong}, indexes), (ReplicaCorrupt.code, [index]))

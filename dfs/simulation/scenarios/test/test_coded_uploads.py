@@ -33,6 +33,10 @@ class CodedUploadScenarios(ScenarioCase):
         """An upload goes on when the leader dies at any step (S68)."""
         self.play("S68", "the leader is killed under shards")
 
+    def test_everything_killed(self):
+        """An upload is resumed after its writer and all servers died at any step (S68)."""
+        self.play("S68", "everything is killed under shards")
+
     def test_rebuild(self):
         """Files come back from a writer's shards on encrypted disks, with their properties (S68)."""
         self.play("S68", "a rebuild from a writer's shards")
