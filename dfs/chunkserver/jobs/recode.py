@@ -86,7 +86,7 @@ class Recoding:
 
     async def _is_proven(self, found: Mapping[int, Parts]) -> bool:
         try:
-            return await self._runtime.threads.run(is_proven, found, self._job.length, self._job.sha256)
+            return bool(await self._runtime.threads.run(is_proven, found, self._job.length, self._job.sha256))
         except ReplicaCorrupt:
             return False
 

@@ -312,7 +312,7 @@ class UploadRequests:
         return policy if policy is not None and policy.scheme == offered else None
 
     async def _placed(
-        self, leader: Leader, reservation: Reservation, command: commands.Command, answer: type[Placed], replication: int
+        self, leader: Leader, reservation: Reservation, command: commands.Command, answer: type[Placed], copies: int
     ) -> Placed:
         """The answer of a command that carries placements; nodes that it did not take are given back."""
         taken: tuple[m.Placement, ...] = ()
@@ -320,7 +320,7 @@ class UploadRequests:
             placed = await self._database.propose(command, answer)
             taken = placed.placements
         except Unavailable as error:
-            raise full_disks.refusal(leader, replication) or error from None
+            raise full_disks.refusal(leader, copies) or error from None
         finally:
             reservation.answered(taken)
         return placed
