@@ -85,6 +85,7 @@ def conversion(cluster: LocalCluster, path: str) -> None:
 
     report("upload of three copies", *measure("upload", "--file", path, "--name", "large/file"))
     download("download from copies")
+    warm(2 * size)
     report("conversion with its proof", *measure("redundancy", "large", "4+2", "--wait"))
     print(f"{'space':32} {stored(cluster) / size:5.3f} times the file")
     report("upload of shards", *measure("upload", "--file", path, "--name", "large/second"))

@@ -276,13 +276,17 @@ class GrantKind(enum.IntEnum):
     SHARDS = 4  # to put each shard of a chunk; the grant names the index of the first
 
 
+PROOF_FOLLOWS = 1
+"""In a grant to COPY: a proof will read the piece from the disk before anything is removed, so the put need not."""
+
+
 @record
 class Grant:
     """Leave from metadata for one operation on one generation of a chunk.
 
     ``expires_ms`` is cluster time.  ``evidence`` is, for DELETE, the log index of the entry that ended
-    the file; for PUT what stands for the file's label (dfs.protocol.security.labels); else 0.  ``mac`` is HMAC-SHA256
-    over the encoded rest, under the cluster's grant key.
+    the file; for PUT what stands for the file's label (dfs.protocol.security.labels); for COPY it may be
+    PROOF_FOLLOWS; else it is 0.  ``mac`` is HMAC-SHA256 over the encoded rest, under the cluster's grant key.
     """
 
     kind: GrantKind

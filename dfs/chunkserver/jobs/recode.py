@@ -4,9 +4,9 @@ The job gets the whole chunk into memory, from one copy or from k shards, and co
 Only then does it write anything.  So wrong bytes never spread, whatever was wrong with the sources or the decoder.
 
 Without outputs the job is a proof, which metadata needs before it removes the former pieces of a chunk.  Every source
-is read, and its footer must name the recorded hash.  The data shards must give the committed SHA-256, and the last k
-shards, which include all parity, must decode to them.  That fixes every byte of every shard, so the shards are hashed
-one by one only after a failed proof, to find the one that is to blame.
+is read from its disk, past the cache, and its footer must name the recorded hash.  The data shards must give the
+committed SHA-256, and the last k shards, which include all parity, must decode to them.  That fixes every byte of every
+shard, so the shards are hashed one by one only after a failed proof, to find the one that is to blame.
 """
 
 from __future__ import annotations
@@ -18,7 +18,7 @@ from twisted.internet.defer import Deferred, DeferredList
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
-from dfs.chunkserver.files.reader import READ, Digest
+from dfs.chunkserver.files.reader import READ, Digest, WantedRange
 from dfs.chunkserver.store.store import ChunkStore
 from dfs.chunkserver.transfer.forward import Pool, connected
 from dfs.chunkserver.transfer.send import copy_request, send_copy
@@ -179,18 +179,21 @@ class Recoding:
         """One piece that has the recorded length, and the recorded hash in its footer.  Its bytes are not hashed."""
         ref, length = self._ref(source), piece_length(source.index, self._job.length)
         if source.target.node == self._node:
-            blocks, sha256 = await self._read_here(ref)
+            blocks, sha256 = await self._read_here(ref, length)
         else:
             blocks, sha256 = await connected(self._pool, source.target, lambda server: _get(server, ref, length))
         if (sum(block.length for block in blocks), sha256) != (length, source.sha256):
             raise _not_as_recorded(source)
         return [piece for block in blocks for piece in block.pieces]
 
-    async def _read_here(self, ref: ChunkRef) -> tuple[list[Block], bytes]:
-        reading = await self._store.open_reader(ref)
+    async def _read_here(self, ref: ChunkRef, length: int) -> tuple[list[Block], bytes]:
+        is_proof = not (self._job.recode and self._job.recode.outputs)
+        reading = await self._store.open_reader(ref, WantedRange(0, length, from_disk=is_proof))
         try:
-            offsets = range(0, reading.footer.length, READ)
-            return [block for at in offsets for block in await reading.read(at, READ)], reading.footer.sha256
+            blocks = await reading.read(0, READ) if reading.footer.length == length else []
+            if blocks and length > READ:
+                blocks = blocks + await reading.read(READ, length - READ)
+            return blocks, reading.footer.sha256
         finally:
             reading.close()
 

@@ -36,7 +36,8 @@ MOST_A_HOST = 128
 """Of these for one address: no stranger has all places."""
 
 SERVERS = "chunk servers"
-"""Stands for the address of all of them.  Their reads are for coding and repair, which must not yield to themselves."""
+"""Stands for the address of all of them.  Their reads are for coding and repair, which must not yield to themselves.
+They come from the disk and not from the system's cache, because a proof must see what is stored."""
 
 
 class BatchContent:
@@ -89,7 +90,8 @@ class Gets:
         ref = ChunkRef(request.file_id, request.index, request.generation)
         self._hosts[host] += 1
         try:
-            reading = await self._store.open_reader(ref, WantedRange(request.offset, request.length))
+            wanted = WantedRange(request.offset, request.length, from_disk=host == SERVERS)
+            reading = await self._store.open_reader(ref, wanted)
         except BaseException:
             self._leave(host)
             raise

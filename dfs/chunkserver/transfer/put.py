@@ -8,7 +8,7 @@ pace and memory stays within a bound: for one put at most HIGH, one receive buff
 and one block here, and one transport's high-water mark (1 MiB) for each child.
 
 The primary compares the SHA-256 before it forwards the end of the stream, so its children need compare CRCs only.
-A copy is read back from the disk and compared before anybody hears that it is durable.
+A copy is read back from the disk and compared before anybody hears that it is durable, unless a proof follows.
 
 A member beyond the quorum is dropped after GRACE seconds without progress, when its connection ends, or when its link
 is silent or far slower than that of another child (dfs.protocol.connecting.paths); repair brings its replica later.
@@ -60,7 +60,7 @@ from dfs.protocol.messages import (
     PutChunks,
     PutLabelled,
 )
-from dfs.protocol.values import ChunkRef, Description, GrantKind
+from dfs.protocol.values import PROOF_FOLLOWS, ChunkRef, Description, GrantKind
 from dfs.runtime.interfaces import Runtime
 
 _log = Logger()
@@ -245,7 +245,7 @@ class ChunkPayload:
                 self._writing.compare(*self._end)
             forward_end()
             held = await self._writing.finish(batch, *self._end)
-            if self.request.grant.kind == GrantKind.COPY:  # what was there before may go on our word
+            if not self.is_clients and self.request.grant.evidence != PROOF_FOLLOWS:  # others may go on our word
                 await self._services.store.verify(self.ref)
             return [held]
         except Exception:

@@ -63,7 +63,7 @@ from dfs.protocol.messages import (
     Survivor,
 )
 from dfs.protocol.redundancy import Policy, Scheme, piece_length
-from dfs.protocol.values import FileId, Generation, NodeNumber
+from dfs.protocol.values import PROOF_FOLLOWS, FileId, Generation, NodeNumber
 from dfs.raft.errors import RaftError
 
 _log = Logger()
@@ -314,7 +314,9 @@ class Conversion:
                 return "the file was deleted"
             known = {index: piece.record.sha256 for index, piece in chunk.by_index.items() if piece.numbers}
             place = chunk.file_id, chunk.chunk.generation
-            outputs = tuple(leader.piece_to_write(*place, to.index, to.node, known.get(to.index)) for to in targets)
+            outputs = tuple(
+                leader.piece_to_write(*place, to.index, to.node, known.get(to.index), PROOF_FOLLOWS) for to in targets
+            )
             recode = Recode(self._to_read(chunk, sources), outputs, chunk.goal.scheme.parity)
             result = await self._recode(writer, chunk, recode)
         finally:

@@ -173,11 +173,13 @@ class Leader:
         found = ((index, self.services.roster.target(node), sha256) for index, node, sha256 in held)
         return tuple(PieceOrder(index, target, sha256) for index, target, sha256 in found if target)[:MAX_PIECES]
 
-    def piece_to_write(self, file_id: int, generation: int, index: int, node: int, sha256: bytes | None) -> PieceOrder:
+    def piece_to_write(
+        self, file_id: int, generation: int, index: int, node: int, sha256: bytes | None, evidence: int = 0
+    ) -> PieceOrder:
         """An output of a RECODE job, with its grant.  Raises Unavailable if the node was removed."""
         if (target := self.services.roster.target(node)) is None:
             raise Unavailable(f"node {node} was removed")
-        grant = self.grants.sign(GrantKind.COPY, file_id, index, generation, spread=Spread((target,), 1))
+        grant = self.grants.sign(GrantKind.COPY, file_id, index, generation, evidence, Spread((target,), 1))
         return PieceOrder(index, target, sha256 or bytes(32), grant)
 
     async def policies(self, most: int) -> list[FolderPolicy]:

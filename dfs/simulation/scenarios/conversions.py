@@ -3,15 +3,18 @@
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from functools import partial
 from itertools import count
 
 from attrs import evolve
 
+from dfs.chunkserver.store.store import ChunkStore
 from dfs.client.errors import BadRequest, Unavailable
 from dfs.metaserver.placement.policy import RESERVE
 from dfs.metaserver.tables import schema
+from dfs.protocol.redundancy import Scheme
+from dfs.protocol.values import ChunkRef
 from dfs.simulation.cluster.cluster import DATA
 from dfs.simulation.cluster.disk_view import clone
 from dfs.simulation.cluster.inspection import leader_of, store_of
@@ -70,6 +73,34 @@ async def with_little_room(env: Environment) -> None:
     await env.sleep(1.0)
     error = await refused(env.client.files.folders.set_redundancy("d", "6"), BadRequest)
     check("would find no room" in str(error), f"it says {error}")
+
+
+async def written_wrongly(env: Environment) -> None:
+    """Each shard in turn reaches its disk with a flipped bit, while the system's cache has the right bytes.  The proof
+    notices, so all shards are sound when the copies go."""
+    stores = {name: server.store for name, server in env.cluster.chunk_servers() if server.store}
+    for index in Scheme(2, 2).indexes(0):
+        await converted(env, "3")
+        await env.put(name := f"d/{index}", CHUNK)
+        await (client := env.client.files).folders.set_redundancy("d", "2+2")
+        file_id, found = (await client.stat(name)).file_id, list[tuple[str, ChunkRef]]()
+        while not found:
+            await env.sleep(LOOK / 8)
+            found = [(node, ref) for node, ref in _held(stores) if (ref.file_id, ref.index) == (file_id, index)]
+        node, ref = found[0]
+        env.cluster.chunks[node].host.disk.flip_bits(stores[node].disk.layout.path(ref), 7, hidden=True)
+        await converted(env)
+        for node, ref in _held(stores):
+            verdict = await outcome(stores[node].verify(ref))
+            check(not isinstance(verdict, Exception), f"the copies went although {node} says: {verdict}")
+        await client.delete(name)
+        del env.stored[name]
+        await env.until(lambda: not _held(stores), 60.0, "the shards are deleted")
+
+
+def _held(stores: Mapping[str, ChunkStore]) -> list[tuple[str, ChunkRef]]:
+    pages = ((node, store.index.page(b"", 99)[0]) for node, store in stores.items())
+    return [(node, ChunkRef(each.file_id, each.index, each.generation)) for node, page in pages for each in page]
 
 
 # ---- bytes that files of several folders show
@@ -214,6 +245,7 @@ async def killed_at_each_step(victims: Victims, env: Environment) -> None:
 
 SCENARIOS = (
     Scenario("S63", "coding with little room", with_little_room, SIX),
+    Scenario("S63", "a disk writes a shard wrongly", written_wrongly, evolve(SIX, chunk_servers=4, segments=False)),
     Scenario("S66", "files leave a folder with one copy", shared_bytes, evolve(SIX, keep_deleted=20.0)),
     Scenario("S66", "a folder is lowered beside a copy", lowered_beside_a_copy, SIX),
     Scenario("S67", "the leader dies at each step", partial(killed_at_each_step, the_leader), SIX),

@@ -49,7 +49,8 @@ class Store:
     def __init__(self, held):
         self.held = held
 
-    async def open_reader(self, ref):
+    async def open_reader(self, ref, wanted):
+        assert wanted.from_disk, "a proof must not be content with the cache"
         content, sha256 = b"".join(self.held[ref.index][0]), self.held[ref.index][1]
 
         async def read(offset, length):

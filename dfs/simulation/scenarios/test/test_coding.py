@@ -60,6 +60,10 @@ class CodingScenarios(ScenarioCase):
         """A chunk is recovered from shards of a scheme that no policy names (S65)."""
         self.play("S65", "a change of scheme is forgotten")
 
+    def test_written_wrongly(self):
+        """The proof reads each shard from its disk, and not from the system's cache (S63)."""
+        self.play("S63", "a disk writes a shard wrongly")
+
     def test_little_room(self):
         """A cluster that is full of copies is coded, and a conversion that would not fit is refused (S63)."""
         self.play("S63", "coding with little room")
