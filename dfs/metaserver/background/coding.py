@@ -313,10 +313,7 @@ class Conversion:
             if not (await self._database.propose(BeginPieces(*self._key, tuple(targets)), Changed)).count:
                 return "the file was deleted"
             known = {index: piece.record.sha256 for index, piece in chunk.by_index.items() if piece.numbers}
-            place = chunk.file_id, chunk.chunk.generation
-            outputs = tuple(
-                leader.piece_to_write(*place, to.index, to.node, known.get(to.index), PROOF_FOLLOWS) for to in targets
-            )
+            outputs = tuple(self._to_write(chunk, to, known.get(to.index)) for to in targets)
             recode = Recode(self._to_read(chunk, sources), outputs, chunk.goal.scheme.parity)
             result = await self._recode(writer, chunk, recode)
         finally:
@@ -395,6 +392,12 @@ class Conversion:
         leader.check()
         for target in targets:
             limit.began(writer, target.node, length, seconds())
+
+    def _to_write(self, chunk: Pieces, target: PlacedPiece, sha256: bytes | None) -> PieceOrder:
+        """A shard that the scheme in force shares with the goal counts before the proof, so its put reads it back."""
+        evidence = 0 if target.index in chunk.scheme.indexes(chunk.index) else PROOF_FOLLOWS
+        place = chunk.file_id, chunk.chunk.generation, target.index, target.node
+        return self._leader.piece_to_write(*place, sha256, evidence)
 
     def _to_read(self, chunk: Pieces, held: Sequence[tuple[int, int]]) -> tuple[PieceOrder, ...]:
         return self._leader.pieces_to_read((index, node, chunk.by_index[index].record.sha256) for index, node in held)
