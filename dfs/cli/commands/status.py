@@ -14,6 +14,8 @@ from dfs.client.admin.problems import problems
 from dfs.client.admin.status import disk_state, folder_schemes, has_shards
 from dfs.client.admin.status import status as status
 from dfs.client.logins import Login
+from dfs.gateway.console.cluster.layout import Layout
+from dfs.gateway.console.cluster.room import room
 from dfs.protocol.redundancy import DEFAULT_COPIES, Scheme, is_weaker, machines_survived
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.units import format_duration, format_size
@@ -56,6 +58,8 @@ def redundancy_lines(document: dict[str, Any]) -> list[str]:
     parts = [f"as {default}"]
     if others := len(schemes.keys() - {"/"}):
         parts.append(f"{count(others, 'folder')} set separately")
+    if document.get("chunk_servers"):
+        parts.append(f"room for about {format_size(room(Layout(document), default))}")
     if found["waiting_bytes"]:
         why = f" ({printable(found['obstacle'])})" if found["obstacle"] else ""
         parts.append(f"{format_size(found['waiting_bytes'])} wait for their conversion{why}")

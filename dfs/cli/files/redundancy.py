@@ -55,6 +55,8 @@ async def redundancy(client: Client, options: argparse.Namespace, reactor: IReac
         _show(found, coding, options)
     elif options.wait and not options.dry_run and not options.json:
         print(_progress(coding))
+    elif options.wait and not options.dry_run and any(_left(coding)):
+        print(f"dfs: {_progress(coding)}", file=sys.stderr)
     if not options.json and Layout(await client.monitor.status()).noun != "disk":
         print("Each chunk server counts as a disk here, but some share a physical disk and would fail together.")
     return 5 if options.wait and not options.dry_run and any(_left(coding)) else 0
@@ -91,6 +93,8 @@ async def _change(
         print(f"Stored files stay as they are, and new files get {USUAL}.")
     else:
         print(*_sentences(name, scheme, machines, options.dry_run), sep="\n")
+        if not (options.dry_run or options.wait):
+            print("Stored files are converted in the background; `dfs redundancy` shows how far that is.")
         if plan.excess_bytes:
             print(f"About {format_size(plan.excess_bytes)} will stay as they are, because some disks are too small.")
         if plan.advice:
@@ -106,8 +110,6 @@ def _sentences(name: str, scheme: Scheme, machines: Sequence[int], is_dry: bool)
         said.append("No disk is spare, so a lost disk is only repaired once you add another.")
     if len(machines) > 1 and not machines_survived(scheme, machines):
         said.append("While one machine is down, some files cannot be read.")
-    if not is_dry:
-        said.append("Stored files are converted in the background; `dfs redundancy` shows how far that is.")
     return said
 
 

@@ -39,7 +39,7 @@ class CodingTests(RealClusterCase):
         self.assertEqual(self.schemes("media/big"), {"4+2"}, self.dfs("stat", "--name", "media/big"))
         self.until(lambda: self.stored() <= 1.55 * os.path.getsize(path), "the end of the copies", 120)
         self.dfs("fsck", "--deep")
-        self.assertIn("1 folder set separately", self.dfs("status"))
+        self.assertRegex(self.dfs("status"), r"1 folder set separately; room for about [1-9]")
         self.kill("chunk-2", "chunk-5")
         self.assert_same("media/big", path)
         self.upload(path, "media/again")
