@@ -315,6 +315,7 @@ class Watch:
             self._timer = self._reactor.callLater(self._timeout / 4, self._look)
 
     def stop(self) -> None:
-        """Idempotent."""
+        """Idempotent.  It lets go of its owner, whose blocks would otherwise wait for the garbage collector."""
         if self._timer.active():
             self._timer.cancel()
+        self._mark = self._expired = lambda: None
