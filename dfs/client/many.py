@@ -27,6 +27,7 @@ from dfs.client.small.write_files import Write, sync_file, write_files
 from dfs.client.upload.begin import REPLACE, UploadOptions, has_copies, has_same_bytes, is_stored, verify_finished
 from dfs.client.upload.sources import BufferedBody, PathSource, properties_of
 from dfs.client.upload_route import upload_any
+from dfs.codec.record import record
 from dfs.disk.errors import DiskError
 from dfs.disk.interfaces import IDisk
 from dfs.protocol.errors import DFSError, FileExists, FileNotFound, Unavailable
@@ -63,7 +64,7 @@ PathOf = Callable[[FileInfo], Awaitable[str]]
 """Gives the path for a file of the cluster, its folder made.  Raises LocalFileError where it has none."""
 
 
-@frozen
+@record
 class LocalFile:
     """A local file as it was read: its bytes, if it is small, or why it could not be."""
 

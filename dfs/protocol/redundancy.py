@@ -25,6 +25,7 @@ from collections.abc import Collection, Hashable, Sequence
 from attrs import evolve, frozen
 
 from dfs.codec.fields import U8
+from dfs.codec.record import record
 from dfs.protocol.errors import BadRequest
 from dfs.protocol.values import (
     MAX_NAME,
@@ -178,7 +179,7 @@ def can_be_coded(index: int, length: int, name: str) -> bool:
     return length > PIECE and index < MAX_CODED_CHUNKS and len(name.encode()) + LABEL_ROOM <= MAX_NAME
 
 
-@frozen
+@record
 class ShardLabel:
     """What a shard says of its chunk, so that a rebuild needs nothing but shards.
 

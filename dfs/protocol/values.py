@@ -118,7 +118,7 @@ class CopiesChosenBy(enum.IntEnum):
     FOLDER = 2
 
 
-@frozen
+@record
 class FileSpec:
     """What a writer asks the cluster to guarantee for a new file.  It travels whole from the request to the record.
 
@@ -298,7 +298,7 @@ class Grant:
     mac: Bytes32
 
 
-@frozen
+@record
 class ReadGrant:
     """Permission for one session to read the chunks of one file, until ``expires_ms`` of cluster time."""
 
@@ -321,7 +321,7 @@ class Label:
     replication: U8
 
 
-@frozen
+@record
 class PartKey:
     """Which part of which multipart upload.  Number 0 is a recipe of the file ``owner``, from ``first_row`` on;
     metadata vouches for its ``sha256`` in the label, so no client can store a recipe of its own making."""

@@ -12,11 +12,10 @@ from collections.abc import Callable, Collection, Iterator
 from itertools import islice
 from urllib.parse import quote, unquote
 
-from attrs import frozen
-
 from dfs.cli.connect import KEY_FILE
 from dfs.client.download.download import is_partial
 from dfs.client.folders import under
+from dfs.codec.record import record
 from dfs.runtime.local_cluster import CLUSTER_FILE
 
 UNREADABLE = "check its permissions, then run the same command again with --skip-same"
@@ -25,7 +24,7 @@ PAGE = 256
 """Names found by one call on a thread."""
 
 
-@frozen
+@record
 class Skipped:
     """A path whose files are not uploaded, and why; ``failed``: files are missing that nobody left out on purpose,
     and ``hint`` says what to do."""

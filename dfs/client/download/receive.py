@@ -14,12 +14,12 @@ import hashlib
 from collections.abc import Callable
 from contextlib import suppress
 
-from attrs import frozen
 from twisted.internet.defer import CancelledError, Deferred, execute
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
 from dfs.client.destination import Destination, MemoryDestination, PieceDestination
+from dfs.codec.record import record
 from dfs.protocol.blocks import block_is_sound
 from dfs.protocol.errors import Cancelled, DFSError, ReplicaCorrupt
 from dfs.protocol.interfaces import Block, IBlockSink, IIncomingStream
@@ -30,7 +30,7 @@ BATCH = 1 << 20
 HIGH_WATER = 4 << 20
 
 
-@frozen
+@record
 class Expected:
     """What a stream must bring: bytes ``start`` to ``end`` at least, none at or beyond ``limit`` (the chunk's length);
     ``sha256`` of all of them when a whole chunk is read, b"" for a range (checksums only)."""

@@ -18,6 +18,7 @@ from dfs.client.concurrency import cancellable
 from dfs.client.context import Context
 from dfs.client.destination import Destination
 from dfs.client.download.receive import ChunkSink, Expected
+from dfs.codec.record import record
 from dfs.protocol.errors import Cancelled, InternalError, ReplicaCorrupt
 from dfs.protocol.interfaces import IConnection
 from dfs.protocol.messages import ChunkHead, ChunkInfo, GetChunk, Replica, ShownBy
@@ -44,7 +45,7 @@ def ranks(context: Context, replicas: Sequence[Replica]) -> dict[str, tuple[int,
     }
 
 
-@frozen
+@record
 class ChunkRange:
     """Bytes ``offset`` to ``offset + length`` of a chunk of the named file."""
 

@@ -10,17 +10,16 @@ import posixpath
 from collections.abc import Sequence
 from contextlib import suppress
 
-from attrs import frozen
-
 from dfs.client.download.download import check_replaceable, lock_partial, partial_path, restore_properties, unwritable
 from dfs.client.errors import LocalFileError, OutputExists
+from dfs.codec.record import record
 from dfs.disk.errors import DiskError, Locked
 from dfs.disk.interfaces import IDisk
 from dfs.protocol.errors import DFSError
 from dfs.protocol.values import Properties
 
 
-@frozen
+@record
 class Write:
     """A small file to write."""
 

@@ -6,7 +6,7 @@ import hashlib
 from collections.abc import Awaitable, Callable
 from typing import TypeVar
 
-from attrs import evolve, frozen
+from attrs import evolve
 from twisted.logger import Logger
 
 from dfs.client.concurrency import gather
@@ -17,6 +17,7 @@ from dfs.client.errors import LocalFileChanged, LocalFileError
 from dfs.client.upload.manifest import Manifest, ManifestFolder, manifest_key
 from dfs.client.upload.send import hash_body
 from dfs.client.upload.sources import BufferedBody, FileBody, PathSource
+from dfs.codec.record import record
 from dfs.protocol.errors import FileExists, FileNotFound, InternalError, TooManyParts, UploadGone
 from dfs.protocol.messages import (
     AbortUpload,
@@ -67,7 +68,7 @@ PartOf = Callable[[int, int], FileBody | BufferedBody]
 """Gives the bytes of a local file from an offset on, so many."""
 
 
-@frozen
+@record
 class LateProperties:
     """Properties of which only a part is ``known`` at the start, when the chunks get their label."""
 
@@ -78,7 +79,7 @@ class LateProperties:
         return self.complete(self.known)
 
 
-@frozen
+@record
 class UploadOptions:
     """What the user asked for; ``chunk_size`` and ``parallel`` are None where nobody did."""
 
@@ -184,7 +185,7 @@ async def durable_chunks(context: Context, file_id: FileId) -> dict[int, Committ
     return found
 
 
-@frozen
+@record
 class StartedUpload:
     """Either ``finished`` (it is committed already) or a grant with what is durable.  ``manifest`` is None where none
     is kept; ``saved`` tells whether it lies in its folder already."""

@@ -14,9 +14,10 @@ import re
 from itertools import islice
 from typing import Any
 
-from attrs import asdict, evolve, frozen
+from attrs import asdict, evolve
 
 from dfs.client.errors import LocalFileError
+from dfs.codec.record import record
 from dfs.disk.errors import DiskError, NotFound
 from dfs.disk.interfaces import IDisk
 from dfs.protocol.values import NOTHING
@@ -28,7 +29,7 @@ KEPT = 1000  # manifests beyond this many are forgotten: the oldest that nobody 
 STALE = 7 * 86400.0  # seconds after which nobody is expected to resume an upload
 
 
-@frozen
+@record
 class Manifest:
     """``state`` is ``open`` or ``committed``; ``modified`` and ``size`` are the local file's."""
 

@@ -12,10 +12,10 @@ from io import BytesIO
 from stat import S_IFREG
 from typing import Any, BinaryIO, Protocol
 
-from attrs import frozen
 from zope.interface import Attribute, Interface, implementer
 
 from dfs.client.errors import DFSError, LocalFileChanged, LocalFileError, LocalFileMissing
+from dfs.codec.record import record
 from dfs.disk.errors import DiskError, NotFound
 from dfs.disk.interfaces import FileStat, IDisk, IDiskFile
 from dfs.protocol.values import CHUNK_SIZE, Properties
@@ -52,7 +52,7 @@ class ISource(Interface):
         """Release it."""
 
 
-@frozen
+@record
 class FileBody:
     """A range of a file."""
 
@@ -76,7 +76,7 @@ class FileBody:
         return memoryview(data)
 
 
-@frozen
+@record
 class BufferedBody:
     """Bytes held in memory, in segments of READ (the last one perhaps shorter)."""
 

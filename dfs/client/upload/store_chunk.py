@@ -12,7 +12,7 @@ from collections import deque
 from collections.abc import Callable, Collection
 from functools import partial
 
-from attrs import evolve, frozen
+from attrs import evolve
 
 from dfs.client.concurrency import every, locked
 from dfs.client.context import Context
@@ -25,6 +25,7 @@ from dfs.client.upload.send import BodyContent, ChunkSender, hash_body
 from dfs.client.upload.servers import KnownServers
 from dfs.client.upload.sources import ChunkBody
 from dfs.client.upload.stripe import StripeWriter, memory_to_code
+from dfs.codec.record import record
 from dfs.protocol.connecting.paths import TICK
 from dfs.protocol.errors import (
     BadRequest,
@@ -59,7 +60,7 @@ FINAL = (
 AVOIDED = 8  # as many of the nodes that failed last are avoided
 
 
-@frozen
+@record
 class Stored:
     """A durable chunk: its SHA-256, the bytes sent for it, those found durable, whether copies are missing."""
 

@@ -16,7 +16,6 @@ from collections import deque
 from collections.abc import Callable
 from functools import partial
 
-from attrs import frozen
 from twisted.internet.defer import Deferred, succeed
 
 from dfs.client.concurrency import every, gather, locked
@@ -24,6 +23,7 @@ from dfs.client.context import Context
 from dfs.client.upload.send import ChunkSender
 from dfs.client.upload.sources import READ, BufferedBody, ChunkBody
 from dfs.codec import erasure
+from dfs.codec.record import record
 from dfs.protocol.blocks import cut_blocks
 from dfs.protocol.connecting.paths import TICK
 from dfs.protocol.errors import (
@@ -51,7 +51,7 @@ GRACE = 5.0
 """Seconds for which the last servers are waited for once k shards are durable, or as long again as these took."""
 
 
-@frozen
+@record
 class Shard:
     """The content of one put, ready to be sent.  It lets go of each block that it hands out."""
 

@@ -174,7 +174,7 @@ NOWHERE = Spread()
 _SPREAD = Codec(Spread)
 
 
-@frozen
+@record
 class Receipt:
     """What a chunk server signs when a writer's shard is durable.  ``length`` and ``sha256`` are those of the chunk, as
     the shard's label gives them.  The writer carries the signature to metadata, which would not take its word."""
