@@ -1,6 +1,6 @@
 """This tree, an earlier commit and the peers in alternating rounds: small files and one delete, or a large upload.
 
-    python -m bench.peers.marks small|large --before COMMIT [--rounds N] [--files N] [--size MIB] [--no-peers]
+    python -m bench.peers.marks small|large [--before COMMIT] [--rounds N] [--files N] [--size MIB] [--no-peers]
 
 It prints medians with their spread, and this tree's figure divided by each other one.
 """
@@ -10,6 +10,7 @@ from __future__ import annotations
 import argparse
 import json
 import os
+import signal
 import subprocess
 import sys
 import time
@@ -73,13 +74,15 @@ def measure(options: argparse.Namespace) -> dict[str, dict[str, list[float]]]:
     found: dict[str, dict[str, list[float]]] = {}
     with ExitStack() as stack:
         before = stack.enter_context(TemporaryDirectory(prefix="dfs-before-"))
-        archive = subprocess.check_output(["git", "archive", options.before], cwd=ROOT)
-        subprocess.run(["tar", "x", "-C", before], input=archive, check=True)
         arguments, source = [str(options.files)], os.path.join(before, "source")
         if options.work == "large":
             data.make_file(source, options.size << 20)
             arguments.append(source)
-        sides: dict[str, Round] = {"dfs": partial(ours, ROOT, arguments), "before": partial(ours, before, arguments)}
+        sides: dict[str, Round] = {"dfs": partial(ours, ROOT, arguments)}
+        if options.before:
+            archive = subprocess.check_output(["git", "archive", options.before], cwd=ROOT)
+            subprocess.run(["tar", "x", "-C", before], input=archive, check=True)
+            sides["before"] = partial(ours, before, arguments)
         if not options.no_peers:
             sides |= large_peers(stack, source) if options.work == "large" else small_peers(stack, options.files)
         for number in range(options.rounds):
@@ -87,6 +90,7 @@ def measure(options: argparse.Namespace) -> dict[str, dict[str, list[float]]]:
                 os.sync()
                 for figure, value in side(number).items():
                     found.setdefault(figure, {}).setdefault(name, []).append(value)
+                    print(f"round {number + 1}, {name}: {figure}: {value:.2f}", file=sys.stderr)
     return found
 
 
@@ -94,11 +98,12 @@ def main() -> int:
     """0, or 1 where a peer or the commit is missing."""
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0] if __doc__ else "")
     parser.add_argument("work", choices=("small", "large"))
-    parser.add_argument("--before", required=True, metavar="COMMIT")
+    parser.add_argument("--before", metavar="COMMIT", help="measure this commit too")
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--files", type=int, default=2000)
     parser.add_argument("--size", type=int, default=1024, metavar="MIB")
     parser.add_argument("--no-peers", action="store_true")
+    signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that `timeout` leaves no server behind
     try:
         found = measure(parser.parse_args())
     except (Missing, subprocess.CalledProcessError) as error:
