@@ -71,7 +71,7 @@ HIGH = 4 << 20
 LOW = 1 << 20
 """Bytes below which it goes on."""
 
-BATCH = 1 << 20
+BATCH = 2 << 20
 """Bytes handed to a thread at once."""
 
 GRACE = 5.0
