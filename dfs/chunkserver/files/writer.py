@@ -68,6 +68,7 @@ class ChunkWriter:
     :param description: what the footer says of the file; None where nobody told.
     :param under_way: the writers of this disk that began: its file system does not know what they will still take.
     :param hashes: False compares only the CRCs of a chunk above SMALL bytes (doc/adr/checksums.md).
+    :param is_spare: readers will ask another replica first, so this one need not stay in the kernel's cache.
     """
 
     def __init__(
@@ -82,6 +83,7 @@ class ChunkWriter:
         under_way: set[ChunkWriter],
         description: Description | None = None,
         hashes: bool = True,
+        is_spare: bool = False,
     ) -> None:
         self._disk = disk
         self._layout = layout
@@ -94,7 +96,7 @@ class ChunkWriter:
         self._temporary = layout.temporary(ref, nonce)
         self._file: IDiskFile | None = None
         self._hash = hashlib.sha256()
-        self._hashes = hashes
+        self._hashes, self._is_spare = hashes, is_spare
         self._crcs: list[int] = []
         self._length = 0
         self._promised = 0  # bytes of the file when it is whole
@@ -179,7 +181,7 @@ class ChunkWriter:
                     "needed"
                 )
             self._file = self._disk.open(self._temporary, create=True, exclusive=True)
-            if not is_read_soon(self._ref, wanted, self._description):
+            if self._is_spare or not is_read_soon(self._ref, wanted, self._description):
                 self._file.bypass_cache()
         return self._file
 

@@ -143,29 +143,31 @@ class ChunkStore:
 
     def begin(
         self, ref: ChunkRef, limit: int, expected: int | None, description: Description | None = None,
-        hashes: bool = True,
+        hashes: bool = True, is_spare: bool = False,
     ) -> WriteHandle | SmallWriteHandle:  # fmt: skip
         """A new write.  Raises DiskFailed.
 
         :param limit: the most bytes that the chunk may have.
         :param expected: its length, or None where only the end will tell.
-        :param hashes: see ChunkWriter.
+        :param hashes: see ChunkWriter, also for ``is_spare``.
         """
         self.disk.check_writable()
         dated = self._dated(description)
-        begin_file = partial(self._begin_file, ref, limit, expected, dated, hashes)
+        begin_file = partial(self._begin_file, ref, limit, expected, dated, hashes, is_spare)
         if self._rules.segments and (expected is None or expected <= SMALL):
             return SmallWriteHandle(self.packed, begin_file, ref, limit, expected, dated)
         return begin_file()
 
     def _begin_file(
-        self, ref: ChunkRef, limit: int, expected: int | None, description: Description | None, hashes: bool
-    ) -> WriteHandle:
+        self, ref: ChunkRef, limit: int, expected: int | None, description: Description | None, hashes: bool,
+        is_spare: bool,
+    ) -> WriteHandle:  # fmt: skip
         """A new write with a temporary file of its own."""
         disk, nonce = self.disk, self.disk.entropy(8)
         writer = ChunkWriter(
-            disk.files, disk.layout, ref, limit, expected, nonce, self._rules, self._writers, description, hashes
-        )
+            disk.files, disk.layout, ref, limit, expected, nonce, self._rules, self._writers, description, hashes,
+            is_spare,
+        )  # fmt: skip
         return WriteHandle(disk, self.index, self.numbers, self.locks, self.saved, ref, writer)
 
     def _dated(self, description: Description | None) -> Description | None:

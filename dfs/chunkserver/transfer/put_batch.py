@@ -8,7 +8,7 @@ Each chunk has an outcome of its own.  One that is bad, or that has no quorum, i
 Every server compares the SHA-256 of a small chunk.  That of a medium chunk is compared by the primary, before it
 forwards the end of the stream.  If it is wrong the whole batch fails, because the children would not notice.
 
-Only the primary keeps a packed medium chunk in the kernel's cache.  It is recorded first, and readers ask it first.
+Only the primary keeps a medium chunk in the kernel's cache.  It is recorded first, and readers ask it first.
 """
 
 from __future__ import annotations
@@ -120,7 +120,8 @@ class BatchPayload:
         ref, length = ChunkRef(chunk.file_id, 0, chunk.generation), chunk.length
         block = Block(0, length, (chunk.crc, *chunk.more_crcs), tuple(content))
         try:
-            writing = self._services.store.begin(ref, length, length, self._description(chunk), hashes=False)
+            description, is_spare = self._description(chunk), self.request.position > 0
+            writing = self._services.store.begin(ref, length, length, description, hashes=False, is_spare=is_spare)
             return await writing.finish([block], length, chunk.sha256)
         except DFSError as error:
             return error

@@ -1,6 +1,7 @@
 """One chunk, or a range of it, from whichever replica gives it soundly.
 
-Replicas are tried by health, speed and distance; of equals, the one with the fewest reads of ours first.
+Replicas are tried by health, speed and distance; of equals, the one with the fewest reads of ours first.  For a medium
+file it is the first one that is recorded, which has it in the kernel's cache.
 One that drips is left, once, for one that promises to be done sooner.
 If the first has not answered after a short delay the next is asked beside it and
 the first to answer serves (Dean and Barroso, "The Tail at Scale", 2013); blocks
@@ -27,7 +28,7 @@ from dfs.protocol.errors import (
     DFSError,
     ReplicaCorrupt,
 )
-from dfs.protocol.limits import MAX_SMALL
+from dfs.protocol.limits import MAX_MEDIUM, MAX_SMALL
 from dfs.protocol.messages import Replica, ReportCorrupt
 from dfs.protocol.values import NodeState
 
@@ -96,6 +97,8 @@ class Fetch:
     def _ordered(self, replicas: tuple[Replica, ...]) -> list[Replica]:
         context = self._context
         rank, reads, draw = ranks(context, replicas), context.read_rates.reads, context.runtime.random.random
+        if self._wanted.chunk.index == 0 and MAX_SMALL < self._wanted.chunk.length < MAX_MEDIUM:
+            return sorted(replicas, key=lambda each: rank[each.node])
         return sorted(replicas, key=lambda each: (rank[each.node], reads[each.node], draw()))
 
     async def _attempt(self, remaining: list[Replica], destination: Destination) -> bool:

@@ -169,15 +169,15 @@ class MediumTests(BatchCase):
         self.assertEqual({commit.replicas[0].node for commit in self.commits}, {targets(0)[0].node})
 
     def test_only_the_primary_caches(self):
-        """A secondary writes packed medium chunks past the kernel's cache, and small ones into it."""
+        """A secondary writes medium chunks past the kernel's cache, and small ones into it."""
         hints = []
         self.patch(RealFile, "bypass_cache", lambda file, bypasses=True: hints.append(bypasses))
-        for number, (position, length) in enumerate([(0, 300_000), (1, 300_000), (1, 4096)], 1):
+        for number, (position, length) in enumerate([(0, 300_000), (1, 300_000), (1, 4096), (1, 2 << 20)], 1):
             self.contents = [content_of(length)]
             request = self.request(0, 0, quorum=1)
             (chunk,) = request.chunks
             self.send(self.begin(evolve(request, position=position, chunks=(evolve(chunk, file_id=number),))))
-        self.assertEqual(hints, [False, True, False])
+        self.assertEqual(hints, [False, True, False, True])
 
     def test_damage_on_the_way(self) -> None:
         """A secondary finds a flipped bit in a later piece by its CRC, and refuses only those chunks."""
