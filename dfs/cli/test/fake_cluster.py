@@ -104,7 +104,9 @@ class FakeClient:
     def __init__(self, cluster: FakeCluster) -> None:
         self._cluster = cluster
         self.trees = FakeTrees(cluster)
-        self.folders = SimpleNamespace(rename=self._as_older_servers, schemes=self._copies, usage=self.at_deletion)
+        self.folders = SimpleNamespace(
+            rename=self._as_older_servers, remove=self._as_older_servers, schemes=self._copies, usage=self.at_deletion
+        )
         self.history = SimpleNamespace(moment=self._as_older_servers)
 
     async def _as_older_servers(self, *arguments: Any) -> None:

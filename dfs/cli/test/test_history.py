@@ -210,6 +210,12 @@ class UndoTests(HistoryCase):
             self.assertEqual(self.settings_of("p/"), before)
             self.assertIn("nothing to restore", self.dfs("undo p --to 5s"))
 
+    def test_folder_without_marker(self):
+        """`rm -r` of a top folder ends its settings even if it has no marker.  To delete what it holds does not."""
+        for line in "quota set p 100", "quota set q 100", "rm -r 'p/*' q":
+            self.dfs(line)
+        self.assertEqual([self.settings_of(folder)[2] for folder in ("p/", "q/")], [[100], []])
+
     def test_settings_of_that_moment(self):
         """An undo takes the settings that ended next after its moment, keeps newer ones, and makes nothing public."""
         for line in "mkdir p", "quota set p 100", "expire p --after 30d":
