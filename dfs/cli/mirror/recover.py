@@ -89,6 +89,13 @@ async def _shut_out_mirror(place: FolderPlace, state: State, as_json: bool) -> S
     return state
 
 
+async def _warn_of_newer(place: FolderPlace, saved_ms: int, reason: str) -> None:
+    own, listing = [place.prefix + name for name in OWN_FILES], place.client.list(place.prefix)
+    if newer := sum([info.last_change_ms > saved_ms async for info in listing if info.name not in own]):
+        message = f"the copy keeps {count(newer, 'file')} of a round that did not finish, because {reason}"
+        print_error(0, message, "each file is whole", place.setup.options.json)
+
+
 async def _undo_torn_round(place: FolderPlace, state: State, saved_ms: int, is_confirmed: bool) -> int:
     """Returns how many names it has put back.
 
@@ -96,10 +103,7 @@ async def _undo_torn_round(place: FolderPlace, state: State, saved_ms: int, is_c
     """
     client, prefix, options = place.client, place.prefix, place.setup.options
     if (torn := await _torn_round(place, state)) is None:
-        own = [prefix + name for name in OWN_FILES]
-        if newer := sum([info.last_change_ms > saved_ms async for info in client.list(prefix) if info.name not in own]):
-            message = f"{count(newer, 'file')} of a round that did not finish stay, because the history is too short"
-            print_error(0, message, "each of them is whole", options.json)
+        await _warn_of_newer(place, saved_ms, "the history is too short")
         return 0
     if torn:
         if not is_confirmed:
@@ -122,9 +126,11 @@ async def promote(client: Client, options: argparse.Namespace, settings: Setting
     torn = await _torn_round(place, state) if state.own_stamp and not (options.keep_newer or options.yes) else None
     if torn:
         await _confirm_undo(torn, options, runtime)
-    state = await _shut_out_mirror(place, state, options.json)
+    was_promoted, state = state.is_promoted, await _shut_out_mirror(place, state, options.json)
     if state.own_stamp and not options.keep_newer:
         undone = await _undo_torn_round(place, state, saved_ms, bool(torn))
+    elif state.position and not (options.keep_newer or was_promoted):
+        await _warn_of_newer(place, saved_ms, "it was written through S3")
     await place.save(evolve(state, own_stamp=0))  # from now on, changes are those of users
     await _put_to_use(client, prefix, state, options.json)
     time = show_time(state.position_ms) if state.position else None

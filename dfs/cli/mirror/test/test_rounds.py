@@ -13,6 +13,7 @@ from dfs.cli.errors import CommandFailed, UsageError
 from dfs.cli.main import call
 from dfs.cli.mirror import recover, rounds
 from dfs.cli.mirror.places import FolderPlace, Setup
+from dfs.cli.mirror.run import WATCH_EVERY
 from dfs.cli.mirror.state import FENCE, STATE
 from dfs.cli.output import Bar
 from dfs.cli.parse import parse
@@ -369,6 +370,19 @@ class RoundTests(MirrorCase):
         waiting[0].callback(None)
         self.assertEqual(self.world.run_until(promoting), 0)
         self.assertEqual(self.tree("b/"), finished)
+
+    def test_promote_bucket(self):
+        """A copy that was written through S3 has no fence.  Promotion waits for its mirror, and says what stays."""
+        self.round()
+        state = json.loads(self.do(self.fs.read("b/" + STATE)))
+        self.put(STATE, content=json.dumps(state | {"own_stamp": 0}).encode(), folder="b/")
+        self.do(self.fs.delete("b/" + FENCE))
+        promoting = self.begin("promote dfs:b")
+        self.world.run(WATCH_EVERY)
+        self.assertTrue(json.loads(self.do(self.fs.read("b/" + STATE)))["is_promoted"])
+        self.put("late", folder="b/")
+        self.assertEqual(self.world.run_until(promoting), 0)
+        self.assertRegex(self.errors.getvalue(), "(?s)dfs user revoke.*keeps 1 file")
 
     def test_fence(self):
         """A fenced client changes nothing once its fence is gone, and a file does not keep the fence of its writer."""
