@@ -29,7 +29,7 @@ async def trash(client: Client, options: argparse.Namespace) -> int:
 async def show(client: Client, as_json: bool) -> int:
     """One line a file, those whose time ends first foremost."""
     now = await client.cluster_time_ms()
-    rows: list[tuple[str, ...]] = [("version", "size", "kept for", "name")]
+    rows: list[tuple[str, ...]] = [("file id", "size", "kept for", "name")]
     async for each in client.trash():
         left = max(0.0, (each.ends_ms - now) / 1000)
         if as_json:
@@ -44,7 +44,7 @@ async def show(client: Client, as_json: bool) -> int:
 
 
 async def newest(client: Client, name: str) -> TrashedFile:
-    """The version of a name that was there last, or the version that is named.  Raises FileNotFound."""
+    """The file that had a name last, or the one whose id is given.  Raises FileNotFound."""
     found = [each async for each in client.trash() if name in (each.info.name, str(each.info.file_id))]
     if not found:
         raise FileNotFound(f"no deleted file is called {name!r}", "`dfs trash list` shows them")
@@ -52,7 +52,7 @@ async def newest(client: Client, name: str) -> TrashedFile:
 
 
 def _restore_flags(parser: Parser) -> None:
-    parser.add_argument("name", help="a name (its latest version is restored), or a version from `dfs trash list`")
+    parser.add_argument("name", help="a name, whose last file is restored, or a file id from `dfs trash list`")
     parser.add_argument("--to", metavar="NAME", help="restore it under another name")
 
 

@@ -224,7 +224,8 @@ class NodeRequests:
             waits += state is not NodeState.DEAD and not leader.inventories.may_delete(number)
         if head is not None and head.waiting:
             size = format_size(head.waiting_bytes)
-            found.append(f"{size} of {head.waiting} deleted files can still be read, and restored with `dfs trash`")
+            files = f"{head.waiting} deleted file{'s' * (head.waiting != 1)}"
+            found.append(f"{files} with {size} can be restored with `dfs trash`")
         if deleted := leader.garbage.busy():
             found.append(f"the space of {deleted} deleted files is not free yet")
         if waits:
