@@ -199,18 +199,22 @@ class StoryTests(ServeCase):
             self.until(self.is_whole, "the end of all alarms", 120)
 
     def test_frozen_record(self) -> None:
-        """A write of the supervisor's own record that hangs does not keep `dfs serve` from ending."""
+        """A write of the supervisor's own record that hangs keeps `dfs serve` neither from ending nor from starting."""
         one, frozen = self.disk("disk1"), self.disk("disk2")
         self.dir, words = str(one.path), [str(one.path), str(frozen.path)]
         self.serving(self.start(words, self.on(1))).stop()
         frozen.freeze()
         try:
-            served = self.start(words, self.on(1))  # each start writes the record
-            self.until(lambda: "does not answer" in served.errors, "the write that hangs", 60)
-            served.process.terminate()
-            self.assertEqual(served.process.wait(STOP_LIMIT), 0)
+            hanging = self.start(words, self.on(1))  # each start writes the record
+            self.until(lambda: "does not answer" in hanging.errors, "the write that hangs", 60)
+            hanging.process.terminate()
+            self.assertEqual(hanging.process.wait(STOP_LIMIT), 0)
+            served = self.start(words, self.on(1))
+            self.until(lambda: "still locked" in served.errors or served.process.poll(), "the word of the lock", 30)
+            self.assertIsNone(served.process.poll(), served.errors)
         finally:
             frozen.thaw()
+        self.serving(served)
 
     def test_dead_disk_is_let_go(self) -> None:
         """A disk that fails under a chunk server and a member can be unmounted while their process goes on."""

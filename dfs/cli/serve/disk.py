@@ -38,6 +38,7 @@ HANGS_AFTER = 10.0  # seconds without an answer
 RECOVER_FILE = "recover.requested"
 SET_ASIDE = f"{METADATA}.before-recovery"
 IN_USE = "is in use by another `dfs serve`"
+LEFT_LOCKED = "is still locked by a `dfs serve` that has ended but hangs on it: check the disk and its cable"
 
 
 @frozen
@@ -122,6 +123,25 @@ def _newest_key(path: str, runtime: Runtime, keys: DiskKeys | None) -> bytes:
     return rings.keys.ring.encode()
 
 
+def _has_ended(pid: str) -> bool:
+    with open(f"/proc/{pid}/stat", "rb") as file:
+        return file.read().rpartition(b")")[2].split()[0] == b"Z"
+
+
+def _why_locked(seen: Sighting) -> str:
+    """A process that has exited keeps its locks for as long as one of its threads hangs in the kernel. Blocks."""
+    with suppress(OSError), open("/proc/locks", encoding="ascii") as file:
+        rows = [line.split() for line in file]
+        # The roots of many file systems have the same inode, and btrfs shows another device here than to stat.
+        device, inode = seen.inode or (0, 0)
+        locks = [(row[4], row[5]) for row in rows if row[1] == "FLOCK" and row[5].endswith(f":{inode}")]
+        exact = f"{os.major(device):02x}:{os.minor(device):02x}:{inode}"
+        holders = [pid for pid, place in locks if place == exact] or [pid for pid, _ in locks]
+        if holders and all(map(_has_ended, holders)):
+            return LEFT_LOCKED
+    return IN_USE
+
+
 class Disk:
     """:ivar sighting: the latest look, None before the first.
     :ivar record: what the disk should say, None while it is not in use.
@@ -200,7 +220,7 @@ class Disk:
             self.failure = failure
             if not failure:
                 self.saved, self._saved_secrets = record, secrets
-            elif self.saved is None and failure != IN_USE:
+            elif self.saved is None and failure not in (IN_USE, LEFT_LOCKED):
                 self.saved = before.record  # a full or read-only disk still serves what it holds
         if self.is_present:
             self._last_seen = self._runtime.reactor.seconds()
@@ -210,7 +230,10 @@ class Disk:
         try:
             await self.lane.run(self._write, seen, record, secrets)
         except OSError as error:
-            return IN_USE if error.errno == errno.EAGAIN else f"cannot be written: {error.strerror}"
+            if error.errno == errno.EAGAIN:
+                reason: str = await self.lane.run(_why_locked, seen)
+                return reason
+            return f"cannot be written: {error.strerror}"
         return ""
 
     def _write(self, seen: Sighting, record: DiskRecord, secrets: Mapping[str, bytes]) -> None:

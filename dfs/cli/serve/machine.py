@@ -34,6 +34,9 @@ POLL = 0.02
 SLOW_START = 3.0
 """Seconds that a start waits for a slow disk once another one has answered. It is taken up when it does answer."""
 
+ENDING = 3.5
+"""Seconds that a start waits for a locked disk. The supervisor of a `dfs serve` that has just ended may still run."""
+
 RELEASE_AFTER = 45.0
 """Seconds for which the servers of a failed disk keep running, so that they can report what happened."""
 
@@ -187,6 +190,8 @@ class Machine:
         while waiting := [disk for disk, record in self.in_use() if disk.saved != record and not disk.problem]:
             if self._runtime.reactor.seconds() - begun > SLOW_START and len(waiting) < len(self.in_use()):
                 break
+            await self.tend_once()
+        while any(disk.failure == IN_USE for disk in self.disks) and self._runtime.reactor.seconds() - begun < ENDING:
             await self.tend_once()
         for disk in self.disks:
             if disk.failure == IN_USE:
