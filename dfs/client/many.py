@@ -10,6 +10,7 @@ from __future__ import annotations
 import hashlib
 from collections import deque
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import suppress
 from functools import partial
 
 from attrs import evolve, frozen
@@ -38,6 +39,9 @@ from dfs.runtime.locks import Lock
 
 READ_AHEAD = 16
 """Local files read by one call on a thread."""
+
+MOST_HELD = 1 << 20
+"""Bytes up to which a local file counts as small: it is read whole, and uploaded beside others."""
 
 
 @frozen
@@ -89,11 +93,11 @@ def read_files(disk: IDisk, pairs: Sequence[Pair]) -> list[LocalFile]:
 def _read(disk: IDisk, pair: Pair) -> LocalFile:
     try:
         before = disk.stat(pair.path)
-        if before.length > MAX_SMALL:
+        if before.length > MOST_HELD:
             return LocalFile(pair, None, None)
         file = disk.open(pair.path, writable=False)
         try:
-            content = file.pread(MAX_SMALL + 1, 0)
+            content = file.pread(before.length + 1, 0)
         finally:
             file.close()
         after = disk.stat(pair.path)
@@ -157,21 +161,26 @@ class UploadMany:
         if found.error is not None:
             raise found.error
         options = await self._options_for(found.pair.name)
-        if found.content is None:
+        if found.content is None or len(found.content) > options.chunk_size_for(None):
             return await locked(self._large, lambda: self._upload_large(found.pair, options))
         options, size = evolve(options, properties=found.properties), len(found.content)
-        if self._skip_same and await self._is_there(options, found.content):
+        if self._skip_same and await self._is_there(found.pair, options, found.content):
             return True, size
         try:
             await upload_any(self._requests, found.content, options)
         except FileExists:  # perhaps by another run, since we looked
-            if self._skip_same and await self._is_there(options, found.content):
+            if self._skip_same and await self._is_there(found.pair, options, found.content):
                 return True, size
+            with suppress(LocalFileChanged):  # the same command may be run again, as for a file that can be resumed
+                if size > MAX_SMALL and await self._is_there(found.pair, options, found.content):
+                    return False, size
             raise
         return False, size
 
-    async def _is_there(self, options: UploadOptions, content: bytes) -> bool:
-        """Raises FileExists where it is there with other bytes."""
+    async def _is_there(self, pair: Pair, options: UploadOptions, content: bytes) -> bool:
+        """Raises DFSError where it is there with other bytes, and must not be replaced."""
+        if len(content) > MAX_SMALL:  # it may be stored in several chunks
+            return await self._stored_size(pair, options) is not None
         info = await self._find(options.name)
         if info is None:
             return False

@@ -85,6 +85,22 @@ class UploadManyTests(ManyCase):
         self.assertEqual(self.errors(self.download()), {})
         self.assertEqual(self.differing(), [])
 
+    def test_medium_files(self) -> None:
+        """Files above 64 KiB go side by side too.  A second run finds them stored, unless their bytes differ."""
+        names, trees = [f"medium-{number}" for number in range(8)], self.cluster.client.trees
+        for number, name in enumerate(names):
+            self.cluster.write_file(f"/src/{name}", sample(MAX_SMALL + 1, number))
+        pairs, before = [Pair(f"/src/{name}", name) for name in names], self.cluster.world.clock.now
+        self.cluster.run(trees.upload([Pair("/src/medium-0", "alone")], self.ended.append))
+        between = self.cluster.world.clock.now
+        self.cluster.run(trees.upload(pairs, self.ended.append))
+        self.assertLess(self.cluster.world.clock.now - between, 3 * (between - before))
+        self.cluster.write_file("/src/medium-0", sample(MAX_SMALL + 1, 9))
+        self.ended = []
+        self.cluster.run(trees.upload(pairs, self.ended.append))
+        errors = {end.name: type(end.error) for end in self.ended if end.error}
+        self.assertEqual((len(self.ended), errors), (8, {"medium-0": FileExists}))
+
     def test_failures_are_alone(self) -> None:
         """A name that is taken and a file that cannot be read fail alone; the rest is stored, and what a large file's
         manifest remembers is found (S46, S40)."""
