@@ -23,9 +23,17 @@ from dfs.client.folders import is_marker
 from dfs.client.progress import Meter
 from dfs.client.small.coalesce import Coalescer
 from dfs.client.small.requests import SharedRequests
-from dfs.client.small.small import get_small, open_small
+from dfs.client.small.small import HeldSource, get_small, open_small
 from dfs.client.small.write_files import Write, sync_file, write_files
-from dfs.client.upload.begin import REPLACE, UploadOptions, has_copies, has_same_bytes, is_stored, verify_finished
+from dfs.client.upload.begin import (
+    REPLACE,
+    UploadOptions,
+    has_copies,
+    has_same_bytes,
+    is_stored,
+    verify_finished,
+    with_scheme,
+)
 from dfs.client.upload.sources import BufferedBody, PathSource, properties_of
 from dfs.client.upload_route import upload_any
 from dfs.codec.record import record
@@ -167,7 +175,9 @@ class UploadMany:
         if self._skip_same and await self._is_there(found.pair, options, found.content):
             return True, size
         try:
-            await upload_any(self._requests, found.content, options)
+            # Copies that are converted later would cost more in all, and leave gaps in the segments.
+            is_coded = size > MAX_SMALL and (await with_scheme(self._context, options, size)).scheme is not None
+            await upload_any(self._requests, HeldSource(found.content) if is_coded else found.content, options)
         except FileExists:  # perhaps by another run, since we looked
             if self._skip_same and await self._is_there(found.pair, options, found.content):
                 return True, size
