@@ -110,6 +110,7 @@ class BlockQueue:
     :param length: of all, if the sender told it.  The last blocks wait for the end, which is right behind them, so
         that one call on a thread does for both.
     :ivar waiting: their bytes, with those that are being written.
+    :ivar has_all: only the end is still to come.  The stream must not be paused for this disk then.
     :ivar end: length and SHA-256 of all, once all are here.
     :ivar busy_since: when the disk was given what it works on; None while it has nothing to do.
     """
@@ -120,7 +121,7 @@ class BlockQueue:
         self.busy_since: float | None = None
         self._clock, self._taken = clock, taken
         self._blocks: deque[Block] = deque()
-        self._length, self._has_all = length, False
+        self._length, self.has_all = length, False
         self._writing = 0
         self._failure: DFSError | None = None
         self._wake: Deferred[None] | None = None
@@ -128,7 +129,7 @@ class BlockQueue:
     def add(self, block: Block) -> None:
         self._blocks.append(block)
         self.waiting += block.length
-        self._has_all = block.offset + block.length == self._length
+        self.has_all = block.offset + block.length == self._length
 
     def kick(self) -> None:
         """Something was added, or all is here."""
@@ -162,7 +163,7 @@ class BlockQueue:
         return batch, self.end is not None and not self._blocks
 
     def _has_work(self) -> bool:
-        return bool(self._blocks) and not (self._has_all and self.waiting <= BATCH)
+        return bool(self._blocks) and not (self.has_all and self.waiting <= BATCH)
 
     def close(self) -> None:
         """Nobody reads any more."""
@@ -360,7 +361,7 @@ class Put:
 
     def _flow(self) -> None:
         """Pause or resume the incoming stream."""
-        wanted = self._blocks.waiting > (LOW if self._paused else HIGH)
+        wanted = self._blocks.waiting > (LOW if self._paused else HIGH) and not self._blocks.has_all
         for group, child in self._children.items():
             wanted = wanted or (child.paused and self._quorum.pending(group))
         wanted = wanted and self._failure is None and not self._payload.is_bounded

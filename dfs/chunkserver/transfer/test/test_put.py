@@ -283,6 +283,16 @@ class FlowTests(PutCase):
         self.assertLessEqual(peak, HIGH + BLOCK)
         self.assertEqual(self.written(put).length, len(content))
 
+    def test_end_is_read_after_a_pause(self) -> None:
+        """The last blocks wait for the end of the stream, so they must not keep the stream paused."""
+        self.threads.held = True
+        put = self.put(0, quorum=1, length=5 * BLOCK)
+        for block in blocks_of(CONTENT[: 5 * BLOCK]):
+            put.block_received(block)
+        while self.threads.waiting:
+            self.threads.release()
+        self.assertFalse(self.stream.paused)
+
     def test_straggler_is_dropped(self) -> None:
         """A child beyond the quorum that makes no progress for five seconds is cut off and named (S22, S23)."""
         put = self.put(0, 0, 0)
