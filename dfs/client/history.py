@@ -244,23 +244,26 @@ class History:
         delete: bool = False,
         partial: bool = False,
         differences: Sequence[Difference] | None = None,
+        settings: bool | None = None,
         told: Callable[[Difference, DFSError | None], None] | None = None,
     ) -> UndoResult:
         """Give the names with this prefix the files and properties that they had at a moment.  No bytes are moved.
         It can be repeated after an interruption, and it can be undone itself.
 
-        The :meth:`removed_folders` also get their settings back, except public access and those that were set again.
-
         :param delete: also delete the names that were added since.  The moment must be exact for that.  If a file
             cannot be restored, they are kept: one of them may be that file under a new name.
         :param partial: see :meth:`moment`.
         :param differences: undo only these, as :meth:`diff` gave them.  A name that has changed since is not touched.
+        :param settings: also give the :meth:`removed_folders` their settings back, except public access and those that
+            were set again.  By default that is done only without ``differences``, because a former expiry rule would
+            delete files that the caller did not choose.
         :param told: is called after each name, with the error if it failed.
         """
         moment = await self.moment(prefix, to, partial=partial)
         if delete and not moment.is_exact:
             hint = "leave --delete out, or choose a later time"
             raise BadRequest("some files of that moment are gone, so new names cannot be told from old ones", hint)
+        settings = differences is None if settings is None else settings
         if differences is None:
             differences = [each async for each in self.diff(prefix, moment, partial=True)]
         added = [each for each in differences if each.before is None]
@@ -271,7 +274,8 @@ class History:
         undeleted = await self._undo_all(added, told) if delete else []
         failed += await self._undo_all([each for each, error in over_quota if isinstance(error, QuotaExceeded)], told)
         deleted, kept = (len(added) - len(undeleted), 0) if delete else (0, len(added))
-        folders, refused = await self._restore_settings(prefix, moment, told)  # last, so that no quota is in the way
+        # Settings come last, so that no quota is in the way.
+        folders, refused = await self._restore_settings(prefix, moment, told) if settings else ([], [])
         return UndoResult(len(changed) - len(failed), deleted, kept, (*failed, *undeleted, *refused), tuple(folders))
 
     async def _restore_settings(

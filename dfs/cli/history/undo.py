@@ -121,7 +121,9 @@ async def undo(client: Client, options: argparse.Namespace, runtime: Runtime, ba
         if error is not None:
             tally.failed(step.name, error)
 
-    result = await client.history.undo(scope, moment, delete=options.delete, partial=True, differences=steps, told=told)
+    result = await client.history.undo(
+        scope, moment, delete=options.delete, partial=True, differences=steps, settings=True, told=told
+    )
     bar.end()
     kept += result.kept
     back = undo_line(options, scope, now, "--delete") if result.restored or result.deleted else None

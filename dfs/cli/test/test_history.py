@@ -210,6 +210,20 @@ class UndoTests(HistoryCase):
             self.assertEqual(self.settings_of("p/"), before)
             self.assertIn("nothing to restore", self.dfs("undo p --to 5s"))
 
+    def test_chosen_files_bring_no_settings(self):
+        """To restore some files, as the console does, must not put a former expiry rule on a folder of new files."""
+        for line in "mkdir p", "expire p --after 30d":
+            self.dfs(line)
+        self.wait(10)
+        self.dfs("rm -r p")
+
+        async def restore_one():
+            moment = await self.fs.history.moment("p/", "5s")
+            differences = [each async for each in self.fs.history.diff("p/", moment) if not each.name.endswith("/")]
+            return await self.fs.history.undo("p/", moment, differences=differences[:1])
+
+        self.assertEqual((self.cluster.run(restore_one()).restored, list(self.settings_of("p/")[1])), (1, []))
+
     def test_folder_without_marker(self):
         """`rm -r` of a top folder ends its settings even if it has no marker.  To delete what it holds does not."""
         for line in "quota set p 100", "quota set q 100", "rm -r 'p/*' q":
