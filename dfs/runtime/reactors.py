@@ -131,12 +131,14 @@ class SharedReactor(EPollReactor):
         """The loop has one for all."""
 
     def addReader(self, reader: Any) -> None:
-        self._loop.owners[reader.fileno()] = self
-        super().addReader(reader)  # type: ignore[no-untyped-call]
+        if self.running:  # a paused connection may be resumed while its reactor is removed; nobody would serve it
+            self._loop.owners[reader.fileno()] = self
+            super().addReader(reader)  # type: ignore[no-untyped-call]
 
     def addWriter(self, writer: Any) -> None:
-        self._loop.owners[writer.fileno()] = self
-        super().addWriter(writer)  # type: ignore[no-untyped-call]
+        if self.running:
+            self._loop.owners[writer.fileno()] = self
+            super().addWriter(writer)  # type: ignore[no-untyped-call]
 
     def callFromThread(self, f: Callable[..., Any], *args: object, **kwargs: object) -> None:
         self._loop.call(self, f, args, kwargs)

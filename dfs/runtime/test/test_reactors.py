@@ -1,5 +1,6 @@
 """Reactors that share one event loop, with the real clock, real threads and real sockets."""
 
+import socket
 import threading
 
 from twisted.internet.endpoints import TCP4ClientEndpoint
@@ -81,6 +82,16 @@ class LoopTests(SynchronousTestCase):
         self.one.callLater(0, self.seen.append, 2)
         self.run_until(2)
         self.assertEqual((self.seen, len(self.flushLoggedErrors(ZeroDivisionError))), ([1, 2], 2))
+
+    def test_no_watching_after_removal(self):
+        """A socket that a removed reactor wants to watch would wake the loop for ever."""
+        ours, theirs = socket.socketpair()
+        with ours, theirs:
+            theirs.send(b"x")
+            self.loop.remove(self.one)
+            self.one.addReader(ours)
+            self.one.addWriter(ours)
+            self.assertEqual(self.loop.poller.poll(0), [])
 
     def test_remove(self):
         """A removed reactor loses its connections, timers and calls, and its neighbour goes on."""
