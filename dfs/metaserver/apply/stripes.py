@@ -22,8 +22,9 @@ from dfs.metaserver.apply.trims import stays
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.records import ChunkRecord, UploadRecord
 from dfs.metaserver.tables.transaction import Transaction
+from dfs.protocol.errors import BadRequest
 from dfs.protocol.messages import AddReplicas, ChunkCommit, CodedCommit, CommitOutcome, CommitOutcomes, DurableReplica
-from dfs.protocol.redundancy import Policy, can_be_coded, follows_policy, piece_length
+from dfs.protocol.redundancy import MAX_CODED_CHUNKS, Policy, can_be_coded, follows_policy, piece_length
 
 
 def policy_for_writer(state: Transaction, upload: UploadRecord | CreateUpload) -> Policy | None:
@@ -35,7 +36,15 @@ def policy_for_writer(state: Transaction, upload: UploadRecord | CreateUpload) -
     return policy if owner is not None and follows_policy(upload.replication, owner.spec) else None
 
 
+def check_commit(command: CodedCommit) -> None:
+    """Raises BadRequest unless this chunk can have shards of this scheme."""
+    command.scheme.check()
+    if not command.scheme.is_coded or command.index >= MAX_CODED_CHUNKS:
+        raise BadRequest(f"chunk {command.index} cannot be coded as {command.scheme}")
+
+
 def commit(state: Transaction, command: CodedCommit) -> CommitOutcomes:
+    check_commit(command)
     return CommitOutcomes((_commit(state, command),))
 
 

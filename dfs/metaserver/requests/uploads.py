@@ -19,7 +19,7 @@ from dfs.metaserver.apply import commands
 from dfs.metaserver.apply.answers import RangeReserved
 from dfs.metaserver.apply.batches import NO_MAC
 from dfs.metaserver.apply.commands import filled
-from dfs.metaserver.apply.stripes import policy_for_writer
+from dfs.metaserver.apply.stripes import check_commit, policy_for_writer
 from dfs.metaserver.apply.uploads import check_new, check_shape
 from dfs.metaserver.leader.allocation import Nodes, Reservation
 from dfs.metaserver.leader.grants import note_for
@@ -46,7 +46,7 @@ from dfs.protocol.messages import (
     UploadsFinished,
     UploadsGranted,
 )
-from dfs.protocol.redundancy import FIRST_SHARD, MAX_CODED_CHUNKS, Policy, Scheme
+from dfs.protocol.redundancy import FIRST_SHARD, Policy, Scheme
 from dfs.protocol.security.keys import Receipt
 from dfs.protocol.values import (
     MAX_CHUNK_SIZE,
@@ -138,11 +138,9 @@ class UploadRequests:
         """Raises Forbidden unless the server of each shard has signed what the writer says of it."""
         self._leading()
         chunk = request.chunk
-        chunk.scheme.check()
-        if not chunk.scheme.is_coded or not chunk.scheme.pieces == len(chunk.shards) == len(request.receipts):
+        check_commit(chunk)
+        if not chunk.scheme.pieces == len(chunk.shards) == len(request.receipts):
             raise BadRequest("a coded chunk is committed with all of its shards, and a receipt for each")
-        if chunk.index >= MAX_CODED_CHUNKS:
-            raise BadRequest(f"chunk {chunk.index} cannot be coded")
         for index, shard, mac in zip(chunk.scheme.indexes(chunk.index), chunk.shards, request.receipts, strict=True):
             receipt = Receipt(chunk.file_id, index, chunk.generation, chunk.length, chunk.sha256, shard)
             self._services.keys.check_receipt(receipt, mac)
