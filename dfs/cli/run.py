@@ -28,6 +28,7 @@ from dfs.runtime.errors import SettingError
 INTERRUPTED = 130
 OUTPUT_ERRORS = (errno.ENOSPC, errno.EDQUOT, errno.EFBIG, errno.EIO, errno.EBADF)
 """With these a standard stream refuses what is printed; errors of other files have classes of their own."""
+ECHO = 0.1  # seconds in which a second signal is the first again, passed on by a parent that got it too
 GRACE = 0.7  # seconds that a cancelled command has to let go
 
 
@@ -77,7 +78,7 @@ def run_command(
     install_monotonic(reactor)
     globalLogBeginner.beginLoggingTo([log_nothing], redirectStandardIO=False, discardBuffer=True)
     outcome: list[int] = []
-    interrupted: list[bool] = []
+    interrupted: list[float] = []  # when
 
     async def whole() -> int:
         code = await begin(reactor)
@@ -102,11 +103,12 @@ def run_command(
         reactor.callFromThread(give_up)
 
     def give_up() -> None:
-        if interrupted:
+        if not interrupted:
+            interrupted.append(reactor.seconds())
+            reactor.callLater(GRACE, leave, INTERRUPTED)
+            command.cancel()
+        elif reactor.seconds() > interrupted[0] + ECHO:
             leave(INTERRUPTED)
-        interrupted.append(True)
-        reactor.callLater(GRACE, leave, INTERRUPTED)
-        command.cancel()
 
     def leave(code: int) -> None:
         at_end()
