@@ -150,8 +150,6 @@ class UploadMany:
             else:
                 if skipped:
                     self._meter.skip(size)
-                elif found.content is not None:
-                    self._meter.advance(size)
                 self._told(Ended(found.pair.name, found.pair.path, size, skipped, None))
 
     async def _next(self) -> LocalFile | None:
@@ -183,8 +181,10 @@ class UploadMany:
                 return True, size
             with suppress(LocalFileChanged):  # the same command may be run again, as for a file that can be resumed
                 if size > MAX_SMALL and await self._is_there(found.pair, options, found.content):
+                    self._meter.advance(size)
                     return False, size
             raise
+        self._meter.advance(size)
         return False, size
 
     async def _is_there(self, pair: Pair, options: UploadOptions, content: bytes) -> bool:
