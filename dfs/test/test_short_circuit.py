@@ -47,6 +47,6 @@ class SocketTests(TestCase):
         self.assertFalse(await short_circuit.read(CLUSTER, "another", REF.file_id, chunk, destination))
         await store.delete(REF)
         self.assertFalse(await short_circuit.read(CLUSTER, node, REF.file_id, chunk, destination))
-        await port.stopListening()
+        port.connectionLost()
         self.assertFalse(await short_circuit.read(CLUSTER, node, REF.file_id, chunk, destination))
         await store.disk.idle()

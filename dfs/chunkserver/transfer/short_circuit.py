@@ -2,8 +2,8 @@
 
 The reader reads and verifies the file itself (doc/adr/short-circuit-reads.md); the descriptor is read-only, and stays
 good when the replica is deleted meanwhile.  A replica that is not listed, or has no file of its own, is refused with
-one byte: then the reader asks over the network, where errors are explained.  A connection lasts PATIENCE seconds at
-most; when too many are open, readers use the network.
+one byte: then the reader asks over the network, where errors are explained.  A reader has PATIENCE seconds for its
+question; when too many connections are open, readers use the network.
 
 The sockets are used without Twisted's transports.  These took four turns of the reactor for one question, which was
 more than the rest of the work for a shard of 1 MiB."""
@@ -148,7 +148,11 @@ class FileServer(Watched):
         if len(self.open) >= MOST_OPEN:
             return peer.close()
         self.open.add(request := FileRequest(self, peer))
-        request.doRead()
+        try:
+            request.doRead()
+        except Exception:  # noqa: BLE001 - the reactor would close the listening socket for it
+            _log.failure("a short-circuit read failed")
+            request.connectionLost()
 
     def path_for(self, question: Question, uid: int) -> str | None:
         """Of a listed replica that has a file of its own, if this user may read it.  The ordinary read that follows a
