@@ -3,7 +3,7 @@
     python -m bench.erasure [--only s3 convert objects] [--size MIB]
 
 ``s3`` uploads through the gateway of `dfs serve`, and counts until nothing waits for its conversion.  ``convert`` codes
-a stored file, and downloads it in each form.  ``objects`` tells the space of many small objects.
+a stored file, and downloads it in each form.  ``objects`` tells the space of many small objects that came through S3.
 """
 
 from __future__ import annotations
@@ -20,17 +20,19 @@ from statistics import median
 
 from bench.data import make_file
 from bench.local import LocalCluster, warm
+from bench.peers.processes import pause
 from bench.s3.minio import Samples, Workload, run
 from bench.s3.sides import BUCKET, Dfs
+from dfs.chunkserver.upkeep import compaction
 
 MIB, GIB = 1 << 20, 1 << 30
 OBJECT = 100 << 10
 DOWNLOADS = 5  # of each form; the first reads the disks, and the others the kernel's cache
 
 
-def stored(cluster: LocalCluster) -> int:
-    """Bytes that the disks have allocated for chunks."""
-    folders = (path for name in ("chunks", "segments") for path in Path(cluster.dir).glob(f"chunk-*/data/{name}"))
+def stored(root: str) -> int:
+    """Bytes that the disks below this folder have allocated for chunks."""
+    folders = (path for name in ("chunks", "segments") for path in Path(root).rglob(name))
     return sum(path.stat().st_blocks * 512 for folder in folders for path in folder.rglob("*") if path.is_file())
 
 
@@ -87,7 +89,7 @@ def conversion(cluster: LocalCluster, path: str) -> None:
     download("download from copies")
     warm(2 * size)
     report("conversion with its proof", *measure("redundancy", "large", "4+2", "--wait"))
-    print(f"{'space':32} {stored(cluster) / size:5.3f} times the file")
+    print(f"{'space':32} {stored(cluster.dir) / size:5.3f} times the file")
     report("upload of shards", *measure("upload", "--file", path, "--name", "large/second"))
     download("download from shards")
     for node in cluster.nodes():
@@ -96,13 +98,16 @@ def conversion(cluster: LocalCluster, path: str) -> None:
     download("download with two disks off")
 
 
-def small_objects(cluster: LocalCluster, folder: Path, count: int) -> None:
-    for number in range(count):
-        (folder / str(number)).write_bytes(os.urandom(OBJECT))
-    cluster.dfs("redundancy", "small", "4+2")
-    cluster.dfs("sync", str(folder), "dfs:small")
-    cluster.dfs("redundancy", "--wait")
-    print(f"{count} objects of 100 KiB take {stored(cluster) / count / OBJECT:.3f} times their size")
+def small_objects(count: int) -> None:
+    with Dfs([6]) as side:
+        side._dfs("redundancy", "/", "4+2", "--wait")
+        names = [f"{BUCKET}/{number}" for number in range(count)]
+        run(side, Workload("", OBJECT, 1, 4, {}), "PUT", names, os.urandom(OBJECT), Samples())
+        side.settle()
+        for when, wait in ("once they are coded", 0.0), ("two minutes later", 4 * compaction.INTERVAL):
+            pause(wait)
+            ratio = stored(side.processes.folder) / count / OBJECT
+            print(f"{count} objects of 100 KiB take {ratio:.3f} times their size {when}")
 
 
 def main() -> None:
@@ -125,9 +130,7 @@ def main() -> None:
             with LocalCluster(1, 6) as cluster:
                 conversion(cluster, path)
         if "objects" in options.only:
-            (objects := Path(folder, "objects")).mkdir()
-            with LocalCluster(1, 6) as cluster:
-                small_objects(cluster, objects, options.objects)
+            small_objects(options.objects)
 
 
 if __name__ == "__main__":

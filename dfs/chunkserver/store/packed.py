@@ -49,12 +49,13 @@ _log = Logger()
 @define
 class Usage:
     """Of a segment: its length, the bytes of removed records, whether all of it is whole, and whether it has a summary
-    or can have none."""
+    or can have none.  ``is_converted``: a conversion has removed one of its records since the start."""
 
     length: int
     gone: int
     whole: bool
     summarised: bool
+    is_converted: bool = False
 
 
 class PackedReplicas:
@@ -203,8 +204,13 @@ class PackedReplicas:
         """The segment that is written, 0 for none."""
         return 0 if self._writer is None else self._writer.current
 
+    def note_converted(self, ref: ChunkRef) -> None:
+        """This replica is about to go, because its chunk has got another scheme."""
+        if (place := self._index.place(ref)) is not None and place.segment in self.usage:
+            self.usage[place.segment].is_converted = True
+
     async def abandon(self, number: int) -> None:
-        """Somebody deleted a segment: new replicas go to another one.  Raises DiskFailed."""
+        """If this segment is being written, new replicas go to another one.  Raises DiskFailed."""
         if self._writer is not None and number == self.current:
             await self.groups.add(Exclusive(self._writer.close))
 

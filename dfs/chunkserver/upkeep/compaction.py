@@ -5,6 +5,10 @@ elsewhere with the same number, synced, read back and compared again; only then 
 old one marked as removed, so that it does not come back.  A crash in between leaves replicas in two places, which the
 next start settles (dfs.chunkserver.store.packed).  A segment goes when nothing but removed records is left in it.
 
+Small objects are written as copies and coded soon after, so gaps lie between their shards.  Such a segment is compacted
+for far less than half, once its conversions are over.  What is moved then gets a segment without new copies, so that it
+need not move again.
+
 A replica that turns out to be bad is set aside and told, as if a reader had met it.  A segment with a bad place
 where no record begins is left alone: what is damaged there is kept as it is.
 """
@@ -52,6 +56,10 @@ SPARSE_IF_FULL = 16
 
 FEW = 4
 
+SPARSE_IF_CONVERTED = 16
+WORTH_CLOSING = 8
+"""The segment that is written is closed for the gaps of conversions once these are an eighth of a full one."""
+
 SHORT = 64
 """A segment that nobody writes to any more is moved to another, however full, if it has less than this part of what a
 segment may have."""
@@ -98,6 +106,8 @@ class Compactor:
         self.moved = self.removed = 0
         self._store, self._seconds = store, runtime.reactor.seconds
         self._interval = interval
+        self._converted: dict[int, int] = {}  # by segment, the bytes that were gone a round ago
+        self._settled: set[int] = set()
         self._rounds = Rounds(runtime, interval, self._round, "compaction")
 
     def start(self) -> None:
@@ -108,10 +118,22 @@ class Compactor:
         await self._rounds.stop()
 
     async def _round(self) -> None:
-        end = self._seconds() + self._interval / PART
+        packing, end = self._store.packed, self._seconds() + self._interval / PART
+        self._find_settled()
+        if packing.current in self._settled and packing.usage[packing.current].gone * WORTH_CLOSING >= packing.size:
+            await packing.abandon(packing.current)
         for step in (self.round, self._store.packed.summarise):
             while await step() and self._seconds() < end and not self._rounds.stopped:
                 pass
+        if packing.current and self._settled - packing.usage.keys():
+            await packing.abandon(packing.current)
+
+    def _find_settled(self) -> None:
+        """The segments in which conversions have left gaps, and have removed nothing for a whole round."""
+        before, usage = self._converted, self._store.packed.usage
+        self._converted = {number: each.gone for number, each in usage.items() if each.is_converted}
+        quiet = (number for number, gone in self._converted.items() if before.get(number) == gone)
+        self._settled = {number for number in quiet if is_sparse(usage[number], SPARSE_IF_CONVERTED)}
 
     async def round(self) -> int:
         """Compact the segment that gives back most, if one is due, those first that need no room; its number, 0
@@ -122,7 +144,8 @@ class Compactor:
         due = [
             number
             for number, usage in packing.usage.items()
-            if is_due(usage, packing.size, part) and number != packing.current
+            if is_due(usage, packing.size, SPARSE_IF_CONVERTED if number in self._settled else part)
+            and number != packing.current
         ]
         if not due or self._alone(due):
             return 0
@@ -133,7 +156,8 @@ class Compactor:
     def _alone(self, due: list[int]) -> bool:
         """Whether there is only one short segment, which would just get another number."""
         packing = self._store.packed
-        return len(due) == 1 and not packing.current and not is_sparse(packing.usage[due[0]])
+        has_gaps = due[0] in self._settled or is_sparse(packing.usage[due[0]])
+        return len(due) == 1 and not packing.current and not has_gaps
 
     async def _compact(self, number: int) -> None:
         store, packing = self._store, self._store.packed

@@ -68,6 +68,38 @@ class MediumTests(PackedCase):
         self.assertEqual([len(batch) for batch in compaction.batches(heads)], [2, 2, 1])
 
 
+class ConversionTests(PackedCase):
+    """A quarter of the segment that is being written is removed."""
+
+    rules = evolve(PACK, segment_size=16 * PAGE)
+
+    def segments_after_rounds(self, is_converted):
+        self.successResultOf(self.store.put_small([small(file_id) for file_id in range(1, 9)]))
+        clock, found = Clock(), []
+        compactor = Compactor(fake_runtime(clock), self.store)
+        compactor.start()
+        for file_id in (1, 2, None, None):
+            if file_id and is_converted:
+                self.store.packed.note_converted(ref(file_id))
+            if file_id:
+                self.run_now(self.store.delete(ref(file_id)))
+            clock.advance(INTERVAL)
+            found.append(sorted(self.store.packed.usage))
+        self.run_now(compactor.stop())
+        self.assertTrue(all(map(self.holds, range(3, 9))))
+        return found
+
+    def test_gaps_of_conversions(self):
+        """They go once a round has passed without new ones, and new copies do not join what was moved."""
+        self.assertEqual(self.segments_after_rounds(is_converted=True), [[1], [1], [2], [2]])
+        self.put(9)
+        self.assertEqual(self.store.index.place(ref(9)).segment, 3)
+
+    def test_gaps_of_deletions(self):
+        """As many are not worth the copy, because more of that segment may be deleted at any time."""
+        self.assertEqual(self.segments_after_rounds(is_converted=False), [[1]] * 4)
+
+
 class CompactingTests(CompactingCase):
     def test_space_comes_back(self) -> None:
         """A segment of which half is removed goes when the rest has another place; numbers, digests and bytes stay as
