@@ -40,7 +40,7 @@ from dfs.runtime.daemon import (
 from dfs.runtime.errors import SettingError
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.listening import check_port_free, everywhere
-from dfs.runtime.memory import keep_freed_memory, release_when_idle
+from dfs.runtime.memory import keep_freed_memory, release_when_idle, wipe_freed_memory
 from dfs.runtime.options import (
     DISK_KEY_FILE,
     META,
@@ -152,6 +152,8 @@ def build(options: Options, runtime: Runtime, end: Callable[[str], None], files:
     """The server, for twistd and for `dfs serve`.  It calls ``end`` with a sentence when it cannot go on."""
     keep_freed_memory()
     release_when_idle(runtime.reactor)
+    if options.config.disk_keys is not None:
+        wipe_freed_memory()
     config = options.config
     disk = DirectDisk(files) if config.direct_writes and config.durable else RealDisk(files)
     return ChunkServer(config, runtime, disk, end)

@@ -17,6 +17,7 @@ MALLOC = {
     -3: 8 << 20,  # M_MMAP_THRESHOLD: only larger blocks are mapped each time
     -8: 1,  # M_ARENA_MAX: all threads share what is free
 }
+M_PERTURB = -6
 LOOK_EVERY = 5.0  # seconds
 IDLE = 0.1  # a process that uses a smaller share of one core is idle
 
@@ -32,6 +33,15 @@ def keep_freed_memory() -> None:
     """Have glibc use freed memory again.  A server also calls :func:`release_when_idle`."""
     for parameter, value in MALLOC.items():
         _call("mallopt", parameter, value)
+
+
+def wipe_freed_memory() -> None:
+    """Have glibc overwrite memory when it is freed, and zero it when it is allocated.
+
+    Berkeley DB writes the unused parts of its pages as it got them from malloc.  In a process that it shares with a
+    chunk server, these would hold the plain bytes of files.
+    """
+    _call("mallopt", M_PERTURB, 0xFF)
 
 
 def release_freed_memory() -> None:
