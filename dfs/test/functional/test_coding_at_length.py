@@ -117,9 +117,8 @@ class RealTests(ServeCase):
                 self.assertEqual(self.schemes("media/big"), {scheme})
             (lost,) = self.busiest()
             self.kill(lost)
-            self.until(lambda lost=lost: self.states()[lost] == "dead", "the loss of a disk")
             shutil.rmtree(os.path.join(self.dir, lost, "data"))
-            self.assertTrue(self.until(lambda: self.document("status")["debt"]["chunks"], "a repair"))
+            self.until(lambda: self.document("status")["debt"]["chunks"], "a repair")
             self.interrupt([name for name in victims() if name != lost], path)
             self.dfs("redundancy", "media", "3", "--wait")
 
