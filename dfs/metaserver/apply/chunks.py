@@ -14,7 +14,7 @@ from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import RemoveReplicas
 from dfs.metaserver.apply.uploads import NO_HASH, mark_garbage
 from dfs.metaserver.tables.records import MAX_NODES_OF_A_CHUNK, ChunkRecord, ReplicaRecord, UploadRecord
-from dfs.metaserver.tables.transaction import SparePiece, Transaction
+from dfs.metaserver.tables.transaction import ShortChunk, SparePiece, Transaction
 from dfs.protocol.messages import AddReplicas, ChunkCommit, CommitChunks, CommitOutcome, CommitOutcomes, DurableReplica
 from dfs.protocol.redundancy import chunk_of, is_piece_of, is_shard, piece_length
 from dfs.protocol.values import Generation, may_delete
@@ -111,6 +111,8 @@ def _record(
     state.put_short(item.file_id, item.index, len(nodes), replication, has_died)
     if not replication:
         state.tell(SparePiece(item.file_id, chunk_of(item.index)))
+    elif is_shard(item.index) and len(nodes) > replication:  # a conversion and a repair may both have written it
+        state.tell(ShortChunk(item.file_id, item.index))
 
 
 def _may_return(state: Transaction, item: ChunkCommit, replica: DurableReplica) -> bool:

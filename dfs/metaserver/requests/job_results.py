@@ -132,3 +132,6 @@ def _trimmed(leader: Leader, node: int, result: JobResult) -> None:
     if trim is not None:
         leader.activity.add(EventKind.TRIMMED, node, trim.copies.length, "surplus")
         leader.wake("trims")
+        if trim.copies.coded:  # a surplus replica hides that its siblings are crowded, and may have misled the choice
+            for index in (trim.copies.index, *trim.copies.siblings):
+                leader.copies.short(trim.copies.file_id, index)

@@ -41,7 +41,8 @@ Found = TypeVar("Found", covariant=True)
 
 @frozen
 class ShortChunk:
-    """A chunk has fewer replicas than wanted now, or may have, as some are recorded at dead nodes."""
+    """A chunk has fewer replicas than wanted now, or may have, as some are recorded at dead nodes.  The planner looks
+    at it, so this also tells of a shard that has too many."""
 
     file_id: int
     index: int
