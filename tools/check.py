@@ -38,7 +38,7 @@ BESIDES = (
     "test_other_clients", "ChaosTests.test_run", "test_scripts", "test_drain_kill_trim", "test_grow_shrink_replace",
     "test_minio", "test_web_applications", "test_six_disks", "functional.test_encryption",
     "test_serve.MoreTests", "test_readme", "functional.test_history", "test_coding_at_length",
-    "functional.test_mirror", "test_notices", "test_minorities",
+    "functional.test_mirror", "test_notices", "test_minorities", "test_python_clients", "functional.test_fsspec",
 )  # fmt: skip
 """Long tests that `make test` leaves to `make functional`, to stay under ten minutes on a slow machine."""
 TYPED = ("dfs", "twisted/plugins", "bench", "tools")
