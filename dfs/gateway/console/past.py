@@ -140,11 +140,13 @@ async def undo(call: Call) -> Document:
     return await apply(call, moment, await _collect(call, call.text("seen")), delete)
 
 
-async def apply(call: Call, moment: Moment, differences: list[Difference], delete: bool) -> Document:
+async def apply(
+    call: Call, moment: Moment, differences: list[Difference], delete: bool, settings: bool = False
+) -> Document:
     """Undo these differences.  ``back`` in the answer has the arguments with which :func:`undo` takes that back."""
     history, folder = call.fs.history, call.text("folder")
     before = await history.moment(folder)
-    result = await history.undo(folder, moment, delete=delete, partial=True, differences=differences)
+    result = await history.undo(folder, moment, delete=delete, partial=True, differences=differences, settings=settings)
     back = None
     with suppress(HistoryGone):  # there is no way back if the cluster keeps no trash
         await call.fs.at(before).folders.exists(folder)

@@ -166,7 +166,8 @@ async def restore_folder(call: Call) -> Document:
     differences = [Difference(name, info, None) for name, info in files.items()]
     before = datetime.fromtimestamp(min(max(0, first - 1) / 1000, call.services.runtime.wall_time()), UTC)
     moment = await call.fs.history.moment(folder, before, partial=True)  # a bucket gets the settings that it had then
-    return await past.apply(call, moment, differences, delete=False)
+    is_gone = not await call.fs.folders.exists(folder)  # a former expiry rule must not reach the files of a new one
+    return await past.apply(call, moment, differences, delete=False, settings=is_gone)
 
 
 async def _had_name(fs: Client, file_id: int, name: str) -> bool:

@@ -133,6 +133,20 @@ class PastTests(ConsoleCase):
         self.call("POST restore-folder", folder="top/", first=row["first"], last=row["at"])
         self.assertEqual(self.call("GET settings", folder="top/")["usage"]["quota"], 100)
 
+    def test_new_bucket_keeps_its_settings(self):
+        """The settings of a deleted bucket do not come over a new one of that name."""
+        run, folders = self.cluster.run, self.fs.folders
+        run(folders.make("top"))
+        run(folders.set_quota("top", 100))
+        self.store("top/a")
+        self.wait(2)
+        self.delete("top/a", "top/")
+        self.wait(2)
+        (row,) = self.call("GET deleted", search="")["entries"]
+        self.store("top/new")
+        self.call("POST restore-folder", folder="top/", first=row["first"], last=row["at"])
+        self.assertIsNone(self.call("GET settings", folder="top/")["usage"]["quota"])
+
     def test_deleted_versions(self):
         """What is deleted in a bucket with versions is listed and restored too, although it is not in the trash."""
         self.call("POST versioning", **BOX, on=True)
