@@ -33,7 +33,8 @@ DOWNLOADS = 5  # of each form; the first reads the disks, and the others the ker
 def stored(root: str) -> int:
     """Bytes that the disks below this folder have allocated for chunks."""
     folders = (path for name in ("chunks", "segments") for path in Path(root).rglob(name))
-    return sum(path.stat().st_blocks * 512 for folder in folders for path in folder.rglob("*") if path.is_file())
+    files = {path for folder in folders for path in folder.rglob("*") if path.is_file()}  # the folders may be nested
+    return sum(path.stat().st_blocks * 512 for path in files)
 
 
 def written(side: Dfs) -> int:
