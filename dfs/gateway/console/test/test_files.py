@@ -120,8 +120,8 @@ class PastTests(ConsoleCase):
         self.assertEqual(self.call("POST restore-folder", **span)["restored"], 3)
         self.assertEqual(self.contents("top/"), before)
 
-    def test_deleted_bucket_gets_its_settings(self):
-        """A bucket that is restored from the Deleted page has its quota again."""
+    def quota_after_restore(self, *stored_since):
+        """Of a bucket with a quota of 100 that is deleted, and restored from the Deleted page."""
         run, folders = self.cluster.run, self.fs.folders
         run(folders.make("top"))
         run(folders.set_quota("top", 100))
@@ -130,22 +130,18 @@ class PastTests(ConsoleCase):
         self.delete("top/a", "top/")
         self.wait(2)
         (row,) = self.call("GET deleted", search="")["entries"]
+        for name in stored_since:
+            self.store(name)
         self.call("POST restore-folder", folder="top/", first=row["first"], last=row["at"])
-        self.assertEqual(self.call("GET settings", folder="top/")["usage"]["quota"], 100)
+        return self.call("GET settings", folder="top/")["usage"]["quota"]
+
+    def test_deleted_bucket_gets_its_settings(self):
+        """A bucket that is restored from the Deleted page has its quota again."""
+        self.assertEqual(self.quota_after_restore(), 100)
 
     def test_new_bucket_keeps_its_settings(self):
         """The settings of a deleted bucket do not come over a new one of that name."""
-        run, folders = self.cluster.run, self.fs.folders
-        run(folders.make("top"))
-        run(folders.set_quota("top", 100))
-        self.store("top/a")
-        self.wait(2)
-        self.delete("top/a", "top/")
-        self.wait(2)
-        (row,) = self.call("GET deleted", search="")["entries"]
-        self.store("top/new")
-        self.call("POST restore-folder", folder="top/", first=row["first"], last=row["at"])
-        self.assertIsNone(self.call("GET settings", folder="top/")["usage"]["quota"])
+        self.assertIsNone(self.quota_after_restore("top/new"))
 
     def test_deleted_versions(self):
         """What is deleted in a bucket with versions is listed and restored too, although it is not in the trash."""
