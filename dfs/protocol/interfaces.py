@@ -25,7 +25,7 @@ from dfs.runtime.tcp import TcpInfo
 SPOKEN = (1, 1)
 """The lowest and the highest version of the protocol that this program speaks."""
 
-LEVEL = 5
+LEVEL = 6
 """The highest ``Since`` in this program's messages."""
 
 
