@@ -587,7 +587,10 @@ class Client:
         return Monitor(self._context, self.folders)
 
     def survey(self, prefix: str = "") -> AsyncIterator[Part]:
-        """List every file with the locations of its chunks.  A long file comes in several parts."""
+        """List every file with the locations of its chunks, also those that only the trash or the history keeps.
+
+        A long file comes in several parts.
+        """
         return parts(self._context, prefix)
 
     async def check(

@@ -35,7 +35,9 @@ async def fsck(client: Client, options: argparse.Namespace) -> int:
         else:
             where = "" if finding.index is None else f"  chunk {finding.index}"
             node = f" on {finding.node}" if finding.node else ""
-            print(f"{finding.damage.value}: {printable(finding.name)}{where}{node}: {printable(finding.sentence)}")
+            past = f" (deleted or replaced, id {finding.file_id})" if finding.is_past else ""
+            name = printable(finding.name) + past
+            print(f"{finding.damage.value}: {name}{where}{node}: {printable(finding.sentence)}")
 
     report = await client.check(
         options.prefix,
@@ -72,6 +74,7 @@ def document(finding: Finding) -> dict[str, object]:
         "damage": finding.damage.value,
         "node": finding.node or None,
         "message": finding.sentence,
+        "past": finding.is_past,
     }
 
 
@@ -79,6 +82,7 @@ def summary(report: Report) -> dict[str, object]:
     """The sum for scripts."""
     return {
         "files": report.files,
+        "past_files": report.past,
         "chunks": report.chunks,
         "bytes": report.bytes,
         "replicas_read": report.replicas,
@@ -90,7 +94,8 @@ def summary(report: Report) -> dict[str, object]:
 
 def closing(report: Report, prefix: str, repaired: bool) -> str:
     """The last lines: what was looked at, what was found, what to do."""
-    looked = f"{count(report.files, 'file')}, {count(report.chunks, 'chunk')}, {format_size(report.bytes)}"
+    past = f" ({report.past} deleted or replaced)" if report.past else ""
+    looked = f"{count(report.files, 'file')}{past}, {count(report.chunks, 'chunk')}, {format_size(report.bytes)}"
     if report.replicas:
         looked += f", {report.replicas} replicas read"
     if report.silent and not report.damages:

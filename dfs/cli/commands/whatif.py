@@ -152,6 +152,8 @@ def show(document: dict[str, Any], drain: bool) -> str:
         what = f"{count(document['chunks_lost'], 'chunk')}, {format_size(document['bytes_lost'])}"
         lines.append(f"  files lost      {document['files_lost']} ({what})")
         lines += [f"                  {printable(name)}" for name in document["names"]]
+        if past := document["past_files_lost"]:
+            lines.append(f"                  {count(past, 'file')} that only the trash or the history keeps")
         single = f"{count(document['files_single'], 'file')}, {count(document['chunks_single'], 'chunk')}"
         lines.append(f"  with one copy   {single}")
     room = "" if document["to_copy"] <= document["free"] else ": more than the other nodes have room for"

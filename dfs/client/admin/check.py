@@ -49,7 +49,10 @@ DAMAGE_OF: dict[type[DFSError], Damage] = {
 
 @frozen
 class Finding:
-    """One thing that is wrong; ``index`` None: with the file as a whole; ``node`` "": with the record."""
+    """One thing that is wrong; ``index`` None: with the file as a whole; ``node`` "": with the record.
+
+    :ivar is_past: the file was deleted or replaced, and only the trash or the history keeps it.
+    """
 
     name: str
     file_id: int
@@ -57,6 +60,7 @@ class Finding:
     damage: Damage
     node: str
     sentence: str
+    is_past: bool = False
 
 
 class RecordCheck:

@@ -9,7 +9,7 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable
 
-from attrs import define, field
+from attrs import define, evolve, field
 
 from dfs.client.admin.check import Damage, DeepCheck, Finding, RecordCheck, on_suspect_servers
 from dfs.client.admin.status import failed_servers
@@ -26,7 +26,8 @@ CORRUPT = frozenset((Damage.UNSOUND, Damage.LOST, Damage.BROKEN, Damage.CORRUPT,
 @define
 class Report:
     """All together.  ``replicas`` were read, 0 without ``deep``; ``affected`` counts files with a finding.
-    ``silent`` counts, by server, replicas that were not read and whose server is silent.  They are no findings."""
+    ``silent`` counts, by server, replicas that were not read and whose server is silent.  They are no findings.
+    ``past`` counts those of the ``files`` that only the trash or the history keeps."""
 
     files: int = 0
     chunks: int = 0
@@ -35,6 +36,7 @@ class Report:
     affected: int = 0
     damages: Counter[Damage] = field(factory=Counter)
     silent: Counter[str] = field(factory=Counter)
+    past: int = 0
 
     @property
     def exit_code(self) -> int:
@@ -82,7 +84,8 @@ async def check_files(
             if finding.file_id != last_affected:
                 last_affected = finding.file_id
                 report.affected += 1
-            found(finding)
+            found(evolve(finding, is_past=part.is_past))
+        report.past += part.is_past and part.last
         report.files, report.chunks, report.bytes = record.files, record.chunks, record.bytes
         report.replicas = replicas.replicas
         if progress is not None:

@@ -1,4 +1,4 @@
-"""All committed files with where their chunks lie, a page at a time.
+"""All files that can be read, deleted ones included, with where their chunks lie, a page at a time.
 
 A long file comes in several parts, one after the other; nothing here keeps more than a page.
 """
@@ -22,12 +22,14 @@ class Part:
     """Some chunks of a file and the nodes that they name.
 
     :ivar last: no further part of this file comes.
+    :ivar is_past: it was deleted or replaced, and only the trash or the history keeps it.
     """
 
     info: FileInfo
     chunks: tuple[SurveyedChunk, ...]
     nodes: Mapping[int, SurveyedNode]
     last: bool
+    is_past: bool = False
 
     def scheme(self, chunk: SurveyedChunk) -> Scheme:
         return chunk.stripe.scheme if chunk.stripe else Scheme.copies(self.info.replication)
@@ -71,14 +73,14 @@ async def parts(context: Context, prefix: str = "") -> AsyncIterator[Part]:
         nodes.update({node.number: node for node in page.nodes})
         for file in page.files:
             if held is not None:
-                yield Part(held.info, held.chunks, nodes, held.info.file_id != file.info.file_id)
+                yield evolve(held, last=held.info.file_id != file.info.file_id)
                 held = None
             if file.info.file_id != current:
                 current, shown = file.info.file_id, file.info.name.startswith(prefix)
             if shown:
-                held = Part(file.info, file.chunks, nodes, last=False)
+                held = Part(file.info, file.chunks, nodes, last=False, is_past=file.is_past)
         after = page.next
         if not after:
             if held is not None:
-                yield Part(held.info, held.chunks, nodes, last=True)
+                yield evolve(held, last=True)
             return

@@ -28,6 +28,7 @@ class Losses:
     :ivar to_copy: bytes of the copies to be made until each chunk that is left has its replication again.
     :ivar chunks_without_place: of those short of copies, that want more than there would be nodes.
     :ivar names: of the first files with a lost chunk.
+    :ivar past_files_lost: those of ``files_lost`` that only the trash or the history keeps.  They are not named.
     """
 
     files_lost: int = 0
@@ -40,6 +41,7 @@ class Losses:
     to_copy: int = 0
     already_lost: int = 0
     names: list[str] = field(factory=list)
+    past_files_lost: int = 0
 
 
 class WhatIf:
@@ -75,14 +77,16 @@ class WhatIf:
                 losses.chunks_single += 1
                 self._file_single = True
         if part.last:
-            self._file_ends(part.info.name)
+            self._file_ends(part)
 
-    def _file_ends(self, name: str) -> None:
+    def _file_ends(self, part: Part) -> None:
         losses = self.losses
         losses.files_lost += self._file_lost
         losses.files_single += self._file_single
-        if self._file_lost and len(losses.names) < NAMED:
-            losses.names.append(name)
+        if self._file_lost and part.is_past:
+            losses.past_files_lost += 1
+        elif self._file_lost and len(losses.names) < NAMED:
+            losses.names.append(part.info.name)
         self._file_lost = self._file_single = False
 
 

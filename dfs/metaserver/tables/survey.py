@@ -1,5 +1,8 @@
 """Pages over all committed files and where their chunks are recorded: what `dfs fsck` and `dfs whatif` look at.
 
+Every file that has chunks is shown, with or without a name.  The trash is only the first holder of a deleted file: a
+snapshot, a window or a copy may show the same bytes.
+
 The order is that of file ids and indexes, so a page is a short range of two tables and costs the same whatever the
 cluster holds.  A page is linearizable; over pages, a file that is there throughout is shown whole, and one that comes
 or goes meanwhile may be shown or not.
@@ -40,7 +43,7 @@ class _Page:
     def take(self, file_id: int, raw: bytes, first_index: int) -> bool:
         """Add a file's chunks from an index on, as far as there is room; whether all of them are in."""
         record = schema.FILES.codec.decode(raw)
-        if record.state is FileState.TRASHED or record.extents or record.past.is_stand_in:  # content is shown itself
+        if record.extents or record.past.is_stand_in:  # its content is shown by itself
             self.at = schema.place(file_id, LAST_INDEX)
             self._left -= 1  # it was looked at: a page that is not full is the last one
             return True
@@ -56,7 +59,9 @@ class _Page:
             chunks.append(self._chunk(*schema.place_of(key), schema.CHUNKS.codec.decode(value)))
         if not pairs:
             self._left -= 1  # an empty file is a row too
-        self._files.append(SurveyedFile(info, tuple(chunks)))
+        is_nameless = record.state in (FileState.TRASHED, FileState.HELD)
+        is_past = is_nameless and schema.REFERENCES.get(self._store, file_id) is None
+        self._files.append(SurveyedFile(info, tuple(chunks), is_past))
         complete = len(chunks) == len(pairs)
         self.at = schema.place(file_id, LAST_INDEX if complete else chunks[-1].index)
         return complete

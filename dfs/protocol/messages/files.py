@@ -504,10 +504,15 @@ class SurveyedChunk:
 
 @record
 class SurveyedFile:
-    """Some of a file's chunks, contiguous as they are recorded: a long file goes on in the next page."""
+    """Some of a file's chunks, contiguous as they are recorded: a long file goes on in the next page.
+
+    :ivar is_past: it was deleted or replaced, and no other file shares its bytes.  The trash, a version, a window or a
+        snapshot keeps it.
+    """
 
     info: FileInfo
     chunks: Annotated[tuple[SurveyedChunk, ...], AtMost(MAX_PAGE)]
+    is_past: Annotated[bool, Since(6)] = False
 
 
 @record

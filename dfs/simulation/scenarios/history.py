@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 from dfs.client import Client, Lock, LockMode, Properties, Retention, Schedule, Source
-from dfs.client.admin.check import Finding
+from dfs.client.admin.check import Damage, Finding
+from dfs.client.admin.whatif import WhatIf
 from dfs.client.errors import BadRequest, BadTime, Forbidden, HistoryGone, Locked, PermissionDenied
 from dfs.protocol.messages import ExpiryRule, PastUsage
 from dfs.simulation.cluster.cluster import ClusterSettings
 from dfs.simulation.scenarios import coding
+from dfs.simulation.scenarios.damage import settled_replicas
 from dfs.simulation.scenarios.scenario import Environment, Scenario, check, refused
 
 DAY = 86_400.0
@@ -185,7 +187,46 @@ async def coded_past(env: Environment) -> None:
     await env.until(lambda: not coding.stored_bytes(env), 60.0, "the disks are empty")
 
 
+async def checked_past(env: Environment) -> None:
+    """Whatever keeps a deleted file, fsck and whatif see it, a rotten replica is replaced, and its loss is counted."""
+    files = await env.client.enter()
+    await env.sleep(2.0)
+    await files.history.configure("window", keep=DAY)
+    await files.versions.enable("version")
+    names = [f"{keeper}/a" for keeper in ("copy", "snapshot", "trash", "version", "window")]
+    for name in names:
+        await files.upload(env.content(50_000), name)
+    await files.history.create_snapshot("snapshot", "audit")
+    await files.copy("copy/a", "copy/b")
+    for name in names:
+        await files.delete(name)
+    await settled_replicas(env)
+    names.append("copy/b")  # its recipe is stored too
+
+    everything = WhatIf(lambda node: True, places=0)
+    async for part in files.survey():
+        everything.take(part)
+    losses = everything.losses
+    check((losses.past_files_lost, losses.names) == (4, ["copy/a", "copy/b"]), f"whatif finds {losses}")
+
+    for replica in env.replicas.stored("chunk-1"):
+        replica.rot(env.cluster.chunks["chunk-1"].host.disk, 100)
+    findings: list[Finding] = []
+    report = await files.check("", findings.append, deep=True, repair=True)
+    told = [(each.name, each.damage, each.is_past) for each in findings]
+    check(told == [(name, Damage.CORRUPT, not name.startswith("copy/")) for name in names], f"fsck finds {told}")
+    check((report.files, report.past, report.exit_code) == (6, 4, 6), f"fsck ends with {report}")
+    await settled_replicas(env)
+
+    for node in env.cluster.chunks.values():
+        node.kill()
+    await env.sleep(20.0)
+    lost = (await files.monitor.status())["debt"]["no_copy"]
+    check(lost == 6, f"the leader counts {lost} lost chunks")
+
+
 SCENARIOS = (
+    Scenario("S53", "a checked past", checked_past, ClusterSettings(keep_deleted=DAY), heals=False),
     Scenario("S53", "a coded past", coded_past, coding.SIX),
     Scenario("S52", "a slip of the hand", slip_of_the_hand, ClusterSettings(keep_deleted=10.0)),
     Scenario("S52", "stored again", stored_again, heals=False),

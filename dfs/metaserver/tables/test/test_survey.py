@@ -51,17 +51,18 @@ class SurveyTests(SynchronousTestCase):
         for limit in range(1, 12):
             self.assertEqual(self.rows(limit), expected, limit)
 
-    def test_deleted_files_end_no_page(self) -> None:
-        """Files that are passed over take none of those behind them along."""
+    def test_trash(self) -> None:
+        """A file in the trash can still be read, so it is shown, as a file of the past."""
         self.bench.do(commands.SetTrashTime(60_000))
         names = [str(number) for number in range(10)]
         for name in names:
             self.bench.store_file(name)
         for name in names[1:8:3]:
             self.bench.do(DeleteFile(self.bench.operation(), name, None))
-            names.remove(name)
         for limit in range(1, 12):
             self.assertEqual(self.rows(limit), [(name, 0) for name in names], limit)
+            past = [file.info.name for page in self.pages(limit) for file in page.files if file.is_past]
+            self.assertEqual(past, ["1", "4", "7"], limit)
 
     def test_places_that_a_stream_did_not_need(self) -> None:
         """A stream is given places for more chunks than it turns out to have: they are none of the file's."""

@@ -16,6 +16,10 @@ class HistoryScenarios(ScenarioCase):
         """Windows and snapshots outlive a user with all rights (S53)."""
         self.play("S53", "a stolen key")
 
+    def test_checked_past(self):
+        """Fsck, whatif and healing cover a deleted file from its first day in the trash (S53)."""
+        self.play("S53", "a checked past")
+
     def test_coded_past(self):
         """History works on a coded folder, and all its space comes back (S53)."""
         self.play("S53", "a coded past")
