@@ -32,9 +32,14 @@ sleep 60
 """
 
 
+def fuse_module() -> Path | None:
+    """Of the guest's kernel; None if that is not installed."""
+    return max(MODULES.glob("*/kernel/fs/fuse/fuse.ko"), default=None) if shutil.which(KERNEL) else None
+
+
 def main() -> int:
-    module = max(MODULES.glob("*/kernel/fs/fuse/fuse.ko"), default=None)
-    if module is None or not shutil.which(KERNEL):
+    module = fuse_module()
+    if module is None:
         print("the mount on an older Linux: skipped, because the package user-mode-linux is not installed")
         return 0
     os.sched_setaffinity(0, {max(os.sched_getaffinity(0))})  # the guest's processes only ever wait for each other

@@ -19,16 +19,21 @@ def outlast_cache():
     Event().wait(FRESH + 0.1)
 
 
+def need_fuse(folder):
+    """Raise SkipTest unless something can be mounted on this empty folder."""
+    try:
+        os.close(fusermount.mount(folder, True, False))
+    except LocalFileError as error:
+        raise SkipTest(f"FUSE is not available here: {error.message}") from error
+    fusermount.unmount(folder)
+
+
 class MountCase(cluster.RealClusterCase):
     """The limits of time are wide, because these tests also run in User-Mode Linux, which starts programs slowly."""
 
     def setUp(self):
         super().setUp()
-        try:
-            os.close(fusermount.mount(self.folder, True, False))
-        except LocalFileError as error:
-            raise SkipTest(f"FUSE is not available here: {error.message}") from error
-        fusermount.unmount(self.folder)
+        need_fuse(self.folder)
         self.patch(lifecycle, "START_TIMEOUT", 300)  # commands are forks of this process
         self.patch(cluster, "TIMEOUT", 600)
         times = {"DFS_DEAD_AFTER": "600", "DFS_SUSPECT_AFTER": "60", "DFS_HEARTBEAT_INTERVAL": "2"}
