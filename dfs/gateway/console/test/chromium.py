@@ -1,4 +1,4 @@
-"""The console in headless Chromium, on real processes. `make doors` runs the tests, which are in browser_*.py.
+"""The console in headless Chromium, on real processes. The tests are in browser_*.py: `make test-rest ONLY=browser`.
 
 SCREENSHOTS=FOLDER keeps a picture of each page that a test looks at.
 """
@@ -19,6 +19,7 @@ FLAGS = [
     "--disable-component-update", "--disable-sync", "--no-proxy-server",
     "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.*",
 ]  # fmt: skip
+CHROMIUM = shutil.which("chromium") or shutil.which("chromium-browser") or shutil.which("google-chrome")
 AXE = Path(ROOT, ".build/axe/node_modules/axe-core/axe.min.js")
 VIOLATIONS = """async () => (await axe.run({ preload: false, resultTypes: ["violations"] })).violations
     .flatMap((rule) => rule.nodes.map((node) => `${rule.id}: ${node.html}: ${node.failureSummary}`))"""
@@ -30,6 +31,13 @@ class BrowserCase(ServeCase):
     """:ivar page: the browser's tab.
     :ivar url: the gateway's address.
     """
+
+    def setUp(self):
+        if not CHROMIUM:
+            self.skipTest("Chromium is not installed")
+        if not AXE.exists():
+            self.skipTest("axe-core is not installed")
+        super().setUp()
 
     def open_served(self, *disks, **settings):
         """Run `dfs serve` on folders of these names, and sign in as admin."""
@@ -55,13 +63,10 @@ class BrowserCase(ServeCase):
         self.open_console(self.document("cluster", "status")["gateway"]["url"])
 
     def open_console(self, url):
-        chromium = shutil.which("chromium") or shutil.which("chromium-browser") or shutil.which("google-chrome")
-        self.assertTrue(chromium, "install Chromium")
-        self.assertTrue(AXE.exists(), "`make doors` installs axe-core")
         self.url = url
         playwright = sync_playwright().start()
         self.addCleanup(playwright.stop)
-        browser = playwright.chromium.launch(executable_path=chromium, args=FLAGS)
+        browser = playwright.chromium.launch(executable_path=CHROMIUM, args=FLAGS)
         self.addCleanup(browser.close)
         expect.set_options(timeout=1000 * PATIENCE)
         self.page = page = browser.new_page(viewport={"width": 1200, "height": 700})
