@@ -12,22 +12,28 @@ HOURS ?= 20
 SEED ?= 0
 JOBS ?= $(shell nproc)
 MINUTES ?= 10
+# Groups, or parts of the names of tests.
+ONLY =
 
-.PHONY: help setup demo test lint docs functional doors test-long chaos lab soak planted bench bench-check bench-peers clean
+.PHONY: help setup setup-extras setup-system demo test test-rest lint docs functional doors test-long chaos lab soak planted bench bench-check bench-peers clean
 
 help:
 	@echo 'make demo             a real cluster on this machine: upload, kill, download, heal'
-	@echo 'make test             everything: lint, types, arrows, documents, tests'
+	@echo 'make test             about ten minutes: lint, documents, unit tests, the shorter tests on real processes'
+	@echo 'make test-rest        the other tests on real processes, browser, lab, mount, planted bugs, counts, more seeds'
+	@echo 'make test ONLY=WORDS  only these groups, or the tests with these words in their names, of either target'
+	@echo '                      groups: lint documents units functional browser lab mount planted counts seeds'
+	@echo 'make setup-system     install the Debian packages without which some tests are skipped (root or sudo)'
 	@echo 'make lint             ruff, mypy and the arrows between packages'
 	@echo 'make docs             print what the code declares (messages, settings, ...), check the documents'
-	@echo 'make functional N=10  the tests on real processes, N times, up to the first failure'
+	@echo 'make functional N=10  all tests of dfs/test/functional, N times, up to the first failure'
 	@echo 'make doors            the console in Chromium, all S3 clients; with S3_TESTS=FOLDER, a clone of ceph/s3-tests, that suite too'
 	@echo '                      real programs on a mount; with FSX=PATH and PJDFSTEST=PATH those two programs too'
 	@echo 'make planted          prove that each planted bug turns its test red'
 	@echo 'make soak HOURS=20    so many virtual hours of a simulated cluster under faults, from SEED on'
 	@echo 'make test-long        what takes hours: all graphs, 10,000 crash states, 1,000 seeds twice, blind hunts'
 	@echo 'make chaos            kill, stop, partition and fill up a real cluster for ten minutes'
-	@echo 'make lab              a real cluster on slow, lossy, far and broken links (root, cc, iproute2; else skipped)'
+	@echo 'make lab              a real cluster on bad links and failing disks (root, cc, iproute2; else skipped)'
 	@echo 'make bench            measure this machine and the system on it'
 	@echo 'make bench-check      count what an operation costs: calls, receives, sends, jobs, syncs; none may grow'
 	@echo 'make bench-peers      the same work through SeaweedFS, MooseFS and etcd (root, Debian)'
@@ -37,11 +43,20 @@ setup:
 	@test -n "$(PYTHON)" || { echo 'setup: Python 3.11 or newer is needed (Debian, Ubuntu: apt install python3)'; exit 1; }
 	@$(PYTHON) tools/bootstrap.py
 
+setup-extras: setup
+	@$(RUN) tools/extras.py
+
+setup-system: setup
+	@$(RUN) tools/extras.py --system
+
 demo: setup
 	@DFS_DEAD_AFTER=5 $(RUN) -m dfs.cli.demo
 
 test: setup
-	@$(RUN) tools/check.py
+	@$(RUN) tools/check.py --times $(N) $(ONLY)
+
+test-rest: setup-extras
+	@$(RUN) tools/check.py --rest --times $(N) $(ONLY)
 
 lint: setup
 	@$(RUN) tools/check.py lint
@@ -54,16 +69,12 @@ docs: setup
 	@echo 'messages, errors, limits, settings, records, commands: .build/reference.txt'
 	@$(RUN) tools/check.py documents
 
-functional: setup
+functional: setup-extras
 	@$(RUN) tools/check.py functional --times $(N)
 
-doors: setup
-	@$(RUN) -m pip install -q playwright
-	@npm install --silent --prefix .build/axe axe-core
-	@$(RUN) -m twisted.trial $(wildcard dfs/gateway/console/test/browser_*.py) dfs.test.functional.test_s3_clients
+doors: setup-extras
+	@$(RUN) tools/check.py browser mount test_s3_clients
 	$(if $(S3_TESTS),@$(RUN) -m bench.s3.ceph $(S3_TESTS))
-	@$(RUN) -m bench.mount.programs
-	@$(RUN) -m bench.mount.old_kernel
 	$(if $(FSX),@$(RUN) -m bench.mount.suites --fsx $(FSX))
 	$(if $(PJDFSTEST),@$(RUN) -m bench.mount.suites --pjdfstest $(PJDFSTEST))
 
@@ -74,7 +85,7 @@ chaos: setup
 	@$(RUN) -m bench.chaos --minutes $(MINUTES)
 
 lab: setup
-	@mkdir -p .build && $(RUN) -m twisted.trial --temp-directory=.build/lab bench.lab
+	@$(RUN) tools/check.py lab
 
 planted: setup
 	@$(RUN) tools/planted.py

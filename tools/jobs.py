@@ -1,7 +1,8 @@
 """Run jobs beside one another, each in a fork of this process, and say what each found as soon as it ends.
 
-There are two lanes, since a test on real processes mostly waits where all else computes.  In each lane jobs begin in
-the order in which they are given: the longest should be foremost.
+There are lanes, since a test on real processes mostly waits where all else computes, and a test of the laboratory
+waits for the default time-outs.  In each lane jobs begin in the order in which they are given: the longest should be
+foremost.
 """
 
 from __future__ import annotations
@@ -9,6 +10,7 @@ from __future__ import annotations
 import os
 import pickle
 import tempfile
+import time
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
 from functools import partial
@@ -16,7 +18,7 @@ from typing import IO
 
 from trials import Outcome, start
 
-LANES = {"computing": 2, "waiting": 2}
+LANES = {"computing": 2, "waiting": 2, "lab": 2}
 """How many jobs of each lane run at once."""
 BESIDE = 3
 """The niceness of what computes: tests that measure time go first, and other work of the machine does not stop it."""
@@ -24,19 +26,24 @@ BESIDE = 3
 
 @dataclass(frozen=True)
 class Job:
-    """Something that finds outcomes."""
+    """Something that finds outcomes.
 
-    stage: str
+    :ivar again: runs it a second time, with logs of its own; None where load cannot change the outcome.
+    """
+
+    group: str
     run: Callable[[], list[Outcome]]
     lane: str = "computing"
+    again: Callable[[], list[Outcome]] | None = None
 
 
 @dataclass(frozen=True)
 class Done:
-    """What a job found, and the seconds of CPU time that it took with all that it started and waited for."""
+    """What a job found, how long it took, and its seconds of CPU time with all that it started."""
 
     job: Job
     outcomes: list[Outcome]
+    seconds: float
     cpu: float
 
 
@@ -50,21 +57,21 @@ def find(job: Job, found: IO[bytes]) -> None:
 def run_jobs(jobs: Sequence[Job]) -> Iterator[Done]:
     """Run them all."""
     waiting = {lane: [job for job in jobs if job.lane == lane] for lane in LANES}
-    running: dict[int, tuple[Job, IO[bytes]]] = {}
+    running: dict[int, tuple[Job, IO[bytes], float]] = {}
     free = dict(LANES)
     while running or any(waiting.values()):
         for lane, queue in waiting.items():
             while queue and free[lane]:
                 job = queue.pop(0)
                 found: IO[bytes] = tempfile.TemporaryFile()  # noqa: SIM115 - closed when it was read
-                running[start(partial(find, job, found))] = (job, found)
+                running[start(partial(find, job, found))] = (job, found, time.monotonic())
                 free[lane] -= 1
         pid, status, used = os.wait4(-1, 0)
-        job, found = running.pop(pid)
+        job, found, began = running.pop(pid)
         free[job.lane] += 1
         found.seek(0)
         with found:
-            outcomes = [Outcome(f"a job of {job.stage}", "failed", 0.0, f"it died with status {status}; see above")]
+            outcomes = [Outcome(f"a job of {job.group}", "failed", 0.0, f"it died with status {status}; see above")]
             if status == 0:
                 outcomes = pickle.load(found)  # noqa: S301 - what our own fork wrote
-        yield Done(job, outcomes, used.ru_utime + used.ru_stime)
+        yield Done(job, outcomes, time.monotonic() - began, used.ru_utime + used.ru_stime)

@@ -30,6 +30,7 @@ from jobs import Job, run_jobs
 from trials import BUILD, ROOT, Outcome, execute, run_tests
 
 TIMEOUT = 240.0  # seconds, one test, also beside others
+VERDICTS = {"passed": "seen", "failed": "NOT SEEN", "skipped": "skipped"}
 A_JOB = 12
 """So many bugs are proven by one job."""
 
@@ -45,12 +46,16 @@ class Plant:
     path: Path
     guard: str
     red: str
-    slow: bool
     files: tuple[str, ...]
 
     @property
     def name(self) -> str:
         return self.path.stem
+
+    @property
+    def proof(self) -> str:
+        """The name under which its proof counts."""
+        return f"planted {self.name}"
 
     @property
     def module(self) -> str:
@@ -64,7 +69,7 @@ def read_plant(path: Path) -> Plant:
     heads = [line.lstrip("# ").partition(":") for line in takewhile(lambda line: line.startswith("#"), lines)]
     headers = {key.strip(): value.strip() for key, _, value in heads}
     files = {line[6:].split("\t")[0] for line in lines if line.startswith(("--- a/", "+++ b/"))}
-    return Plant(path, headers.get("guard", ""), headers.get("red", ""), "slow" in headers, tuple(sorted(files)))
+    return Plant(path, headers.get("guard", ""), headers.get("red", ""), tuple(sorted(files)))
 
 
 def read_plants(only: str | None = None) -> list[Plant]:
@@ -115,7 +120,7 @@ def prove(plant: Plant, tree: Path, imported: Imported) -> Outcome:
     began = time.monotonic()
 
     def verdict(outcome: str, detail: str) -> Outcome:
-        return Outcome(f"planted {plant.name}", outcome, time.monotonic() - began, detail)
+        return Outcome(plant.proof, outcome, time.monotonic() - began, detail)
 
     if not plant.guard or not plant.red:
         return verdict("failed", f"{plant.path.name} does not open with '# guard:' and '# red:' lines")
@@ -130,6 +135,8 @@ def prove(plant: Plant, tree: Path, imported: Imported) -> Outcome:
         return verdict("failed", f"{plant.path.name} uses a name that is gone, so any test would go red")
     if any(line.outcome == "failed" and covers(plant.red, line.test) for line in outcomes):
         return verdict("passed", f"{plant.red} goes red")
+    if reason := next((line.detail for line in outcomes if line.outcome == "skipped"), None):
+        return verdict("skipped", f"its test is skipped: {reason}")
     told = "; ".join(f"{line.test} {line.outcome}" for line in outcomes)
     return verdict("failed", f"{plant.red} does not go red: {told}")
 
@@ -162,23 +169,27 @@ def without_bugs(plants: Sequence[Plant], healthy: Path) -> list[Job]:
     reds = sorted({plant.red for plant in plants if plant.red})
     sides = [part for part in (reds[0::2], reds[1::2]) if part]
     return [
-        Job("green", partial(run_tests, f"planted-green-{number}", names, len(names) * TIMEOUT, healthy))
+        Job("planted", partial(run_tests, f"planted-green-{number}", names, len(names) * TIMEOUT, healthy))
         for number, names in enumerate(sides)
     ]
 
 
 def judge(plants: Sequence[Plant], outcomes: Sequence[Outcome]) -> list[Outcome]:
-    """The outcomes, in which no bug counts as seen unless its test passed in the tree as it is."""
-    unsound = {}
-    for plant in plants:
-        mine = [line.outcome for line in outcomes if covers(plant.red, line.test)]
-        if not mine or any(outcome != "passed" for outcome in mine):
-            unsound[f"planted {plant.name}"] = f"{plant.red} does not pass, or does not exist, in the tree as it is"
-    return [
-        Outcome(line.test, "failed", line.seconds, unsound[line.test])
-        if line.test in unsound and line.outcome == "passed" else line
-        for line in outcomes
-    ]  # fmt: skip
+    """The outcomes of the proofs, and whatever else did not pass.
+
+    A bug counts as seen only if its test passed in the tree as it is, and as skipped only if it was skipped there."""
+    healthy = {plant.proof: {line.outcome for line in outcomes if covers(plant.red, line.test)} for plant in plants}
+    reds = {plant.proof: plant.red for plant in plants}
+    judged = []
+    for line in outcomes:
+        if line.test not in healthy:
+            judged += [] if line.outcome == "passed" else [line]
+        elif line.outcome == "failed" or (line.outcome in healthy[line.test] and "failed" not in healthy[line.test]):
+            judged.append(line)
+        else:
+            detail = f"{reds[line.test]} has not {line.outcome}, or does not exist, in the tree as it is"
+            judged.append(Outcome(line.test, "failed", line.seconds, detail))
+    return judged
 
 
 def main() -> int:
@@ -195,9 +206,9 @@ def main() -> int:
     outcomes = [line for line in judge(plants, outcomes) if line.test.startswith("planted ")]
     width = max((len(line.test) for line in outcomes), default=0)
     for line in sorted(outcomes, key=lambda line: line.test):
-        print(f"{line.test:{width}}  {'seen' if line.outcome == 'passed' else 'NOT SEEN':8}  {line.detail}")
-    failed = sum(line.outcome == "failed" for line in outcomes)
-    print(f"{len(outcomes) - failed} passed, {failed} failed")
+        print(f"{line.test:{width}}  {VERDICTS[line.outcome]:8}  {line.detail}")
+    passed, failed, skipped = (sum(line.outcome == outcome for line in outcomes) for outcome in VERDICTS)
+    print(f"{passed} passed, {failed} failed, {skipped} skipped")
     return 1 if failed or not outcomes else 0
 
 

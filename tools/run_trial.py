@@ -9,11 +9,12 @@ from __future__ import annotations
 import json
 import sys
 import time
+from collections.abc import Iterator
 from pathlib import Path
 from typing import Any, TextIO
 
 from twisted.trial.reporter import Reporter
-from twisted.trial.runner import TestLoader, TrialRunner
+from twisted.trial.runner import ErrorHolder, TestLoader, TrialRunner
 
 WORST = ("passed", "skipped", "failed")
 
@@ -74,6 +75,25 @@ class LineReporter(Reporter):
     def addUnexpectedSuccess(self, test: Any, todo: Any = None) -> None:
         super().addUnexpectedSuccess(test, todo)
         self._reported(test, "failed", "it was expected to fail, and passed")
+
+
+def leaves(suite: Any) -> Iterator[Any]:
+    if hasattr(suite, "__iter__"):
+        for part in suite:
+            yield from leaves(part)
+    else:
+        yield suite
+
+
+def find(module: str) -> list[str]:
+    """The names of the tests that trial finds in a module, inherited ones too.
+
+    A module that cannot be imported or has no test stands for itself, so that its run tells what is wrong.
+    """
+    tests = list(leaves(TestLoader().loadByNames([module])))
+    if not tests or any(isinstance(test, ErrorHolder) for test in tests):
+        return [module]
+    return [test.id() for test in tests]
 
 
 def run(out: Path, folder: Path, names: list[str]) -> None:

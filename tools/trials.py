@@ -7,6 +7,7 @@ project itself consists of it imports from the tree that it is to try.
 from __future__ import annotations
 
 import contextlib
+import ctypes
 import gc
 import importlib
 import json
@@ -15,8 +16,9 @@ import shutil
 import signal
 import subprocess
 import sys
+import tempfile
 import traceback
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
 from types import ModuleType
@@ -25,6 +27,8 @@ import run_trial
 
 ROOT = Path(__file__).resolve().parent.parent
 BUILD = ROOT / ".build"
+UNWIND_TIMEOUT = 120.0  # seconds for the cleanups of a test that ran out of time
+PR_SET_CHILD_SUBREAPER = 36
 
 SHARED = (
     "Crypto.Protocol.KDF", "attrs", "automat", "construct", "crc32c", "hypothesis.strategies",
@@ -38,12 +42,16 @@ for name in SHARED:
 
 @dataclass(frozen=True)
 class Outcome:
-    """One counted line: a test, or a check of the lint."""
+    """One counted line: a test, or a check of the lint.
+
+    :ivar unsteady: it passed alone, after it had failed beside others.
+    """
 
     test: str
     outcome: str  # passed, failed or skipped
     seconds: float
     detail: str
+    unsteady: bool = False
 
 
 def environment(cwd: Path) -> dict[str, str]:
@@ -55,6 +63,13 @@ def environment(cwd: Path) -> dict[str, str]:
     return environ
 
 
+def lead_session() -> None:
+    """Begin a session that is as nice as this process.  Linux may share the processors equally among sessions."""
+    os.setsid()
+    with contextlib.suppress(OSError):
+        Path("/proc/self/autogroup").write_text(str(os.nice(0)), encoding="ascii")
+
+
 def execute(arguments: list[str], log: Path, timeout: float, cwd: Path = ROOT) -> int | None:
     """The exit status of a command whose output goes to ``log``; None when it ran out of time.
 
@@ -64,7 +79,7 @@ def execute(arguments: list[str], log: Path, timeout: float, cwd: Path = ROOT) -
     with log.open("w", encoding="utf-8") as output:
         process = subprocess.Popen(
             arguments, stdin=subprocess.DEVNULL, stdout=output, stderr=subprocess.STDOUT, cwd=cwd,
-            env=environment(cwd), start_new_session=True,
+            env=environment(cwd), preexec_fn=lead_session,
         )  # fmt: skip
         try:
             return process.wait(timeout)
@@ -99,7 +114,7 @@ def start(work: Callable[[], None]) -> int:
 
 def settle(log: Path, timeout: float, cwd: Path) -> None:
     """Make this fork what :func:`execute` makes of a command."""
-    os.setsid()
+    lead_session()
     signal.setitimer(signal.ITIMER_REAL, timeout)  # SIGALRM ends it, whatever it hangs in
     output = os.open(log, os.O_WRONLY | os.O_CREAT | os.O_TRUNC)
     for number, descriptor in enumerate((os.open(os.devnull, os.O_RDONLY), output, output)):
@@ -115,6 +130,69 @@ def settle(log: Path, timeout: float, cwd: Path) -> None:
     gc.set_threshold(50_000)  # simulations make many objects and few cycles
 
 
+def unwind_at_timeout() -> None:
+    """In a fork that has settled: at the end of its time the test fails where it stands, and its cleanups run.
+
+    So it shows where it hung, and leaves no mount, loop device or namespace."""
+
+    def unwind(*_: object) -> None:
+        signal.signal(signal.SIGALRM, signal.SIG_DFL)
+        signal.setitimer(signal.ITIMER_REAL, UNWIND_TIMEOUT)
+        raise AssertionError("the test ran out of time here")
+
+    signal.signal(signal.SIGALRM, unwind)
+
+
+def list_tests(modules: Sequence[str]) -> list[str]:
+    """The names of the tests in these modules.  A fork imports them, since this process must stay without them."""
+
+    def work() -> None:
+        settle(BUILD / "list.txt", UNWIND_TIMEOUT, ROOT)
+        json.dump([name for module in modules for name in run_trial.find(module)], found)
+        found.flush()
+
+    with tempfile.TemporaryFile("w+", encoding="utf-8") as found:
+        if os.waitpid(start(work), 0)[1]:
+            return list(modules)  # their runs tell what is wrong
+        found.seek(0)
+        return list(dict.fromkeys(json.load(found)))  # a class that another module imports is found twice
+
+
+def wait_as_parent_of_all(work: Callable[[], None]) -> int:
+    """Do work in a fork, and return its exit status.  The daemons that it starts become children of this process.
+
+    So their CPU time counts as ours, and those that outlive the fork are found and killed."""
+    prctl = ctypes.CDLL(None).prctl
+    prctl(PR_SET_CHILD_SUBREAPER, 1, 0, 0, 0)
+    fork = start(work)
+    try:
+        return reap_until(fork)
+    except KeyboardInterrupt:
+        os.kill(fork, signal.SIGALRM)  # as if its time were over, so that it may clean up
+        reap_until(fork)
+        raise
+    finally:
+        kill_descendants(os.getpid())
+        prctl(PR_SET_CHILD_SUBREAPER, 0, 0, 0, 0)
+
+
+def reap_until(pid: int) -> int:
+    """The exit status of this child.  Others that end before it do not stay as zombies."""
+    while (ended := os.wait())[0] != pid:
+        pass
+    return os.waitstatus_to_exitcode(ended[1])
+
+
+def kill_descendants(pid: int) -> None:
+    """Without waiting for them: one may hang in a frozen file system."""
+    with contextlib.suppress(OSError):
+        for child in map(int, Path(f"/proc/{pid}/task/{pid}/children").read_text(encoding="ascii").split()):
+            with contextlib.suppress(OSError):
+                os.kill(child, signal.SIGSTOP)  # or it might start others meanwhile
+                kill_descendants(child)
+                os.kill(child, signal.SIGKILL)
+
+
 def execute_tests(
     names: list[str], folder: Path, log: Path, timeout: float, cwd: Path, prepare: Callable[[], None]
 ) -> int | None:
@@ -125,14 +203,7 @@ def execute_tests(
         prepare()
         run_trial.run(folder / "tests.jsonl", folder / "temp", names)
 
-    pid = start(work)
-    status = None
-    try:
-        status = os.waitstatus_to_exitcode(os.waitpid(pid, 0)[1])
-    finally:
-        if status is None or status < 0:
-            with contextlib.suppress(ProcessLookupError):
-                os.killpg(pid, signal.SIGKILL)
+    status = wait_as_parent_of_all(work)
     return None if status == -signal.SIGALRM else status
 
 

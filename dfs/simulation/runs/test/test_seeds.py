@@ -61,7 +61,7 @@ class SeedTests(SynchronousTestCase):
         self.assertGreater(done, 20, "these seeds show nothing")
 
     def test_first_seeds(self) -> None:
-        """The promise is kept under faults drawn from seeds 0 to 4.  `make test-long` runs a thousand."""
+        """The promise is kept under faults drawn from seeds 0 to 4.  `make test-rest` runs more."""
         self.check(range(5))
 
 

@@ -1,0 +1,201 @@
+"""tools/check.py and .ci/run: what they choose, run again, print and count.  Most tests run them on a tiny tree."""
+
+from __future__ import annotations
+
+import os
+import shutil
+import subprocess
+import sys
+import tempfile
+from pathlib import Path
+from textwrap import dedent, indent
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from dfs.test.functional.served import is_running
+from dfs.test.pieces import ROOT
+
+HEAD = """\
+import os, signal, subprocess, threading
+from pathlib import Path
+from twisted.trial.unittest import SkipTest, SynchronousTestCase
+
+def note(word):
+    'How often it was noted, this time included.'
+    with open(os.environ["NOTES"], "a") as file:
+        print(word, file=file)
+    return Path(os.environ["NOTES"]).read_text().split().count(str(word))
+
+class Tests(SynchronousTestCase):
+"""
+FUNCTIONAL = "dfs/test/functional/test_new.py"
+PATCH = """\
+# guard: the answer
+# red: dfs.room.test.test_answer.Tests.test_it
+--- a/dfs/answer.py
++++ b/dfs/answer.py
+@@ -1 +1 @@
+-ANSWER = 42
++ANSWER = 41
+"""
+
+
+def run(tree: Path, *command: str, **environment: str) -> subprocess.CompletedProcess[str]:
+    return subprocess.run(
+        command, cwd=tree, env=os.environ | environment, stdin=subprocess.DEVNULL, capture_output=True, text=True,
+        check=False, timeout=300,
+    )  # fmt: skip
+
+
+class TreeCase(SynchronousTestCase):
+    def setUp(self) -> None:
+        self.tree = Path(tempfile.mkdtemp(prefix="dfs-tree-"))
+        self.addCleanup(shutil.rmtree, self.tree)
+
+    def write(self, name: str, text: str) -> None:
+        path = self.tree / name
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.write_text(text)
+
+    def ends(self, done: subprocess.CompletedProcess[str], code: int, last_line: str) -> str:
+        self.assertEqual((done.returncode, done.stdout.splitlines()[-1:]), (code, [last_line]), done)
+        return done.stdout
+
+
+class RunnerTests(TreeCase):
+    def setUp(self) -> None:
+        super().setUp()
+        shutil.copytree(ROOT / "tools", self.tree / "tools")
+        self.write("tools/allowed_skips.txt", "* | no root\nplanted * | its test is skipped: *\n")
+
+    def module(self, name: str, more: str = "", **bodies: str) -> None:
+        """Write a module of tests, each given by its name and its body."""
+        tests = (f"    def test_{test}(self):\n{indent(dedent(body), ' ' * 8)}\n" for test, body in bodies.items())
+        self.write(name, HEAD + "".join(tests) + more)
+        for folder in Path(name).parents[:-1]:
+            (self.tree / folder / "__init__.py").touch()
+
+    def check(self, *words: str) -> subprocess.CompletedProcess[str]:
+        return run(self.tree, sys.executable, "tools/check.py", *words, NOTES=str(self.tree / "notes"))
+
+    def notes(self) -> list[str]:
+        return (self.tree / "notes").read_text().split()
+
+    def test_unsteady(self) -> None:
+        """A test on real processes that fails runs again after all others.  If it passes, its failure is printed."""
+        self.module(FUNCTIONAL, a="assert note('a') > 1, 'too early'", b="note('b')")
+        self.module("bench/lab/test_new.py", c="note('c')")
+        out = self.ends(self.check("functional", "lab"), 0, "3 passed, 0 failed, 0 skipped")
+        self.assertEqual((sorted(self.notes()), self.notes()[-1]), (["a", "a", "b", "c"], "a"))
+        self.assertIn("too early", out.partition("UNSTEADY dfs.test.functional.test_new.Tests.test_a")[2])
+        self.assertIn("unsteady dfs.test.functional.test_new.Tests.test_a", out.splitlines())
+
+    def test_failed(self) -> None:
+        """A test that fails again, or is skipped then, counts as one failure.  A unit test has no second run."""
+        self.module(
+            FUNCTIONAL, a="note('a'); assert False", b="assert note('b') > 1; raise SkipTest('no root')", c="pass"
+        )
+        self.module("dfs/room/test/test_new.py", unit="assert note('unit') > 1")
+        self.ends(self.check("functional", "units"), 1, "1 passed, 3 failed, 0 skipped")
+        self.assertEqual(sorted(self.notes()), ["a", "a", "b", "b", "unit"])
+
+    def test_many_failures(self) -> None:
+        """When five tests have failed twice, the others count as failed without a second run."""
+        self.module(FUNCTIONAL, **{f"n{number}": "note('x'); assert False" for number in range(7)})
+        self.ends(self.check("functional"), 1, "0 passed, 7 failed, 0 skipped")
+        self.assertEqual(len(self.notes()), 7 + 5)
+
+    def test_skips(self) -> None:
+        """A skip is printed with its reason, and fails unless it is listed."""
+        self.module(FUNCTIONAL, a="raise SkipTest('no root')", b="raise SkipTest('no wish')")
+        out = self.ends(self.check("functional"), 1, "0 passed, 1 failed, 1 skipped")
+        self.assertIn("skipped dfs.test.functional.test_new.Tests.test_a: no root", out.splitlines())
+
+    def test_found(self) -> None:
+        """Inherited tests are found.  A module that cannot be imported or has no test fails, and so does a death."""
+        self.module(FUNCTIONAL, "class More(Tests): pass", a="pass")
+        self.module("dfs/test/functional/test_broken.py", "import nothing_of_this_name", a="pass")
+        self.module("dfs/test/functional/test_dying.py", a="os._exit(0)")
+        self.write("dfs/test/functional/test_empty.py", "")
+        self.assertIn("nothing_of_this_name", self.ends(self.check("functional"), 1, "2 passed, 3 failed, 0 skipped"))
+
+    def test_words(self) -> None:
+        """Words choose tests by a part of their names, or one test of a module.  A word that finds none is refused."""
+        self.module(FUNCTIONAL, apple="note('apple')", pear="note('pear')")
+        self.module("dfs/room/test/test_new.py", a="note('a')", b="note('b')")
+        self.ends(self.check("apple", "dfs.room.test.test_new.Tests.test_b"), 0, "2 passed, 0 failed, 0 skipped")
+        self.assertEqual(sorted(self.notes()), ["apple", "b"])
+        self.assertEqual(self.check("apple", "plum").returncode, 2)
+
+    def test_out_of_time(self) -> None:
+        """A test that runs out of time shows where, and cleans up.  A daemon that it leaves is killed."""
+        hang = """
+            self.addCleanup(note, 'cleaned')
+            note(int(subprocess.check_output('setsid sleep 100 > /dev/null & echo $!', shell=True)))
+            signal.setitimer(signal.ITIMER_REAL, 0.1)
+            threading.Event().wait(100)
+        """
+        self.module(FUNCTIONAL, a=hang)
+        self.assertIn("ran out of time", self.ends(self.check("functional"), 1, "0 passed, 1 failed, 0 skipped"))
+        self.assertEqual(self.notes()[1::2], ["cleaned", "cleaned"])
+        self.assertFalse(is_running(int(self.notes()[0])))
+
+    def test_planted(self) -> None:
+        """A bug is seen if its test passes without it and fails with it, and skipped only if that skips anyway."""
+        run(self.tree, "git", "init", "-q")
+        self.write(".gitignore", ".build\n__pycache__\n")
+        self.write("dfs/answer.py", "ANSWER = 42\n")
+        self.write("planted/room/wrong.patch", PATCH)
+        for body, code, last_line in [
+            ("assert ANSWER == 42", 0, "1 passed, 0 failed, 0 skipped"),
+            ("pass", 1, "0 passed, 1 failed, 0 skipped"),
+            ("assert False", 1, "0 passed, 2 failed, 0 skipped"),
+            ("raise SkipTest('no root')", 0, "0 passed, 0 failed, 2 skipped"),
+            ("if ANSWER != 42: raise SkipTest('no root')", 1, "0 passed, 1 failed, 0 skipped"),
+        ]:
+            self.module("dfs/room/test/test_answer.py", "from dfs.answer import ANSWER", it=body)
+            self.ends(self.check("planted"), code, last_line)
+
+
+class CoverageTests(SynchronousTestCase):
+    def listed(self, *words: str) -> list[str]:
+        done = run(ROOT, sys.executable, "tools/check.py", "--list", *words)
+        self.assertEqual(done.returncode, 0, done.stderr)
+        return [line.split(maxsplit=1)[1] for line in done.stdout.splitlines()]
+
+    def test_every_test_runs_once(self) -> None:
+        """Each module of tests and each planted bug of this tree runs in `make test` or in `make test-rest`."""
+        quick, rest = self.listed(), self.listed("--rest")
+        self.assertEqual(len({*quick, *rest}), len(quick) + len(rest))
+        paths = [
+            path.relative_to(ROOT)
+            for pattern in ("dfs/**/test_*.py", "dfs/**/browser_*.py", "bench/**/test_*.py", "tools/**/test_*.py")
+            for path in ROOT.glob(pattern)
+        ]
+        wanted = {".".join(path.with_suffix("").parts) for path in paths}
+        wanted |= {f"planted {path.stem}" for path in ROOT.glob("planted/**/*.patch")}
+        self.assertEqual(wanted - {found for name in quick + rest for found in (name, name.rsplit(".", 2)[0])}, set())
+        for story in ("test_readme", "test_short_story"):
+            self.assertTrue(any(name.endswith(story) for name in quick), story)
+
+
+class ScriptTests(TreeCase):
+    def ci(self, test: str, rest: str) -> subprocess.CompletedProcess[str]:
+        """Run .ci/run with these recipes for its two targets, on a machine where nothing can be installed."""
+        shutil.copytree(ROOT / ".ci", self.tree / ".ci", dirs_exist_ok=True)
+        self.write("Makefile", f"setup-system:\n\t@false\ntest:\n\t@{test}\ntest-rest:\n\t@{rest}\n")
+        return run(self.tree, "bash", ".ci/run", MAKEFLAGS="")
+
+    def test_sum(self) -> None:
+        """The last line counts both targets."""
+        done = self.ci("echo 5 passed, 0 failed, 1 skipped", "echo 2 passed, 0 failed, 3 skipped")
+        self.ends(done, 0, "7 passed, 0 failed, 4 skipped")
+
+    def test_rest_after_failure(self) -> None:
+        """The rest runs also after `make test` has failed."""
+        done = self.ci("echo 5 passed, 2 failed, 0 skipped; false", "echo 2 passed, 0 failed, 0 skipped")
+        self.ends(done, 1, "7 passed, 2 failed, 0 skipped")
+
+    def test_broken_off(self) -> None:
+        """A target that counts nothing, or fails without counting a failure, is one failure."""
+        self.ends(self.ci("true", "echo 2 passed, 0 failed, 0 skipped; false"), 1, "2 passed, 2 failed, 0 skipped")

@@ -1,0 +1,87 @@
+"""Install what some tests need beyond `make setup`.  What cannot be had is said, and its tests are skipped.
+
+    python tools/extras.py [--system]
+
+Playwright goes into .venv, and axe-core and MinIO into .build/.  With --system, Debian's packages are installed too.
+The tests of the other S3 clients install those themselves (dfs/gateway/test/clients/installed.py).
+"""
+
+from __future__ import annotations
+
+import argparse
+import importlib.util
+import shutil
+import tomllib
+
+from bootstrap import APT_TIMEOUT, LOG, ROOT, apt_install, install, run, say
+
+AXE = ROOT / ".build" / "axe"
+MINIO = ROOT / ".build" / "minio"
+PACKAGES = {
+    "cc": "gcc libc6-dev",
+    "chromium": "chromium",
+    "fish": "fish",
+    "fusermount3": "fuse3",
+    "git": "git",
+    "linux.uml": "user-mode-linux",
+    "losetup": "mount",
+    "mkfs.ext4": "e2fsprogs",
+    "npm": "npm",
+    "rsync": "rsync",
+    "sqlite3": "sqlite3",
+    "strace": "strace",
+    "tc": "iproute2",
+    "vim": "vim",
+    "zsh": "zsh",
+}
+"""Debian's packages, by a program that they bring."""
+
+
+def could_not(what: str) -> None:
+    say(f"{what} cannot be installed ({LOG.relative_to(ROOT)} tells why); tests that need it are skipped")
+
+
+def install_packages() -> None:
+    """One by one, so that a package that cannot be had keeps no other away."""
+    for program, packages in PACKAGES.items():
+        if not shutil.which(program):
+            say(f"installing {packages}")
+            if not apt_install(*packages.split()):
+                could_not(packages)
+
+
+def install_playwright() -> None:
+    if not importlib.util.find_spec("playwright"):
+        project = tomllib.loads((ROOT / "pyproject.toml").read_text(encoding="utf-8"))["project"]
+        if not install(*project["optional-dependencies"]["test-browser"]):
+            could_not("Playwright")
+
+
+def install_axe() -> None:
+    if not (AXE / "node_modules" / "axe-core" / "axe.min.js").exists():
+        if not run(["npm", "install", "--no-audit", "--no-fund", "--prefix", str(AXE), "axe-core@4"], APT_TIMEOUT):
+            could_not("axe-core, which comes by npm,")
+
+
+def install_minio() -> None:
+    if not shutil.which("minio") and not (MINIO / "bin" / "minio").exists():
+        shutil.rmtree(MINIO, ignore_errors=True)  # of an install that was cut short
+        create = ["micromamba", "create", "-qy", "-p", str(MINIO), "--override-channels", "-c", "conda-forge"]
+        if not run([*create, "minio-server"], APT_TIMEOUT):
+            could_not("MinIO, which comes by micromamba,")
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description="Install what some tests need beyond `make setup`.")
+    parser.add_argument("--system", action="store_true", help="also Debian's packages; needs root or sudo")
+    options = parser.parse_args()
+    LOG.parent.mkdir(exist_ok=True)
+    if options.system:
+        install_packages()
+    install_playwright()
+    install_axe()
+    install_minio()
+
+
+if __name__ == "__main__":
+    main()
