@@ -13,9 +13,10 @@ from twisted.trial.unittest import SkipTest, SynchronousTestCase
 from bench.chaos.places import NotPermitted
 from bench.lab.cluster import wait_until
 from bench.lab.disks import DiskCluster, LoopDisk, run
+from dfs.chunkserver.files.segment_format import MAX_PACKED
 
 FILES = 20
-LENGTH = 200_000
+LENGTH = MAX_PACKED + 1  # so that each replica is a file of its own, which the tests count
 
 
 class DiskCase(SynchronousTestCase):
@@ -32,8 +33,13 @@ class DiskCase(SynchronousTestCase):
             raise SkipTest(str(error)) from error
         self.disk, self.dfs, self.must = self.cluster.disk, self.cluster.dfs, self.cluster.must
         (self.folder / "files").mkdir()
-        for number in range(FILES):
+        self.files = 0
+        self.store_files()
+
+    def store_files(self):
+        for number in range(self.files, self.files + FILES):
             (self.folder / "files" / str(number)).write_bytes(os.urandom(LENGTH))
+        self.files += FILES
         self.must("sync", "files", "dfs:files")
 
     def server(self):
@@ -51,14 +57,20 @@ class DiskCase(SynchronousTestCase):
 
     def assert_readable(self):
         self.must("sync", "dfs:files", "back")
-        names = [str(number) for number in range(FILES)]
+        names = [str(number) for number in range(self.files)]
         self.assertEqual(filecmp.cmpfiles(self.folder / "files", self.folder / "back", names, shallow=False)[0], names)
 
 
 class ChunkServerTests(DiskCase):
+    def setUp(self):
+        super().setUp()
+        while not any(self.cluster.data.glob("chunks/*/*/*.chunk")):  # placement is a draw, and this disk is small
+            self.assertLess(self.files, 20 * FILES, "no replica is placed on the disk")
+            self.store_files()
+
     def assert_healed_after(self, accident):
         before, began = self.copies_elsewhere(), time.monotonic()
-        self.assertLess(before, 3 * FILES)
+        self.assertLess(before, 3 * self.files)
         accident()
         self.wait_for_alarm("has failed")
         alarmed = time.monotonic() - began
@@ -71,7 +83,7 @@ class ChunkServerTests(DiskCase):
         healing = time.monotonic() - began
         print(f"alarm after {alarmed:.0f} s, first copy after {healing:.0f} s ", end="")
         self.assertTrue(alarmed < 30 and healing < 60, (alarmed, healing))
-        wait_until(lambda: self.copies_elsewhere() == 3 * FILES and not self.dfs("fsck").returncode)
+        wait_until(lambda: self.copies_elsewhere() == 3 * self.files and not self.dfs("fsck").returncode)
         self.assert_readable()
 
     def assert_returns(self):
@@ -118,7 +130,7 @@ class ChunkServerTests(DiskCase):
         """A disk that the kernel has made read-only is emptied, and its server stays alive."""
         self.disk.make_read_only()
         self.wait_for_alarm("takes no more writes")
-        wait_until(lambda: self.copies_elsewhere() == 3 * FILES)
+        wait_until(lambda: self.copies_elsewhere() == 3 * self.files)
         self.assertEqual(self.server()["state"], "alive")
         self.assert_readable()
 
