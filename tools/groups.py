@@ -29,7 +29,7 @@ PROCESSES_TIMEOUT = 900.0  # one test on real processes
 COMMAND_TIMEOUT = 600.0
 TYPED = ("dfs", "twisted/plugins", "bench", "tools")
 DOCUMENTS = "dfs.test.test_documents"
-SEEDS = range(5, 25)
+SEEDS = range(5, 40)
 """Of random clusters.  The unit tests have those below."""
 FOCUSED_SEEDS = range(5)
 """Of the short runs that exercise one feature."""
