@@ -151,9 +151,7 @@ class LayoutTests(ClusterCase):
     def test_ports(self) -> None:
         """Ports that somebody listens on are not taken, and none the kernel may give to outgoing connections."""
         taken = layouts.free_ports(1, Random(5))[0]
-        with socket.socket() as other:
-            other.bind(("127.0.0.1", taken))
-            other.listen()
+        with socket.create_server(("127.0.0.1", taken)):
             self.assertNotIn(taken, layouts.free_ports(3, Random(5)))
         self.assertTrue(all(20_000 <= port < 32_768 for port in layouts.free_ports(50, Random(6))))
 
@@ -269,9 +267,7 @@ class ProcessTests(ClusterCase):
     def test_port_taken_since(self) -> None:
         """A port that somebody took between planning and starting is a sentence that names the node."""
         layout = self.plan()
-        with socket.socket() as other:
-            other.bind(("127.0.0.1", layout.nodes[0].port))
-            other.listen()
+        with socket.create_server(("127.0.0.1", layout.nodes[0].port)):
             error = self.assertRaises(CommandFailed, start_nodes, layout, [layout.nodes[0]])
         self.assertIn(f"the port of meta-1, {layout.nodes[0].port}, is in use", error.message)
 

@@ -74,7 +74,7 @@ class MembershipTests(RealClusterCase):
     def plan_member(self, name: str) -> None:
         """What `dfs cluster add meta` does first."""
         layout = config.must_read(self.dir)
-        (port,) = config.free_ports(1, Random(1))
+        (port,) = config.free_ports(1, Random())
         node = config.Node(name, "meta", f"127.0.0.1:{port}", os.path.join(self.dir, name), joined=True)
         config.write(evolve(layout, nodes=(*layout.nodes, node)))
 
