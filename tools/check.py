@@ -20,7 +20,7 @@ from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from pathlib import Path
 
-from groups import Group, all_groups, chosen_plants, quick
+from groups import Group, all_groups, chosen_plants, quick, second_run
 from jobs import Done, Job, run_jobs
 from planted import judge
 from trials import BUILD, ROOT, Outcome
@@ -86,10 +86,17 @@ def run_again(failed: Sequence[Done]) -> list[Done]:
     return final
 
 
+def split(done: Done) -> list[Done]:
+    """In a batch of unit tests, each failed test on real processes becomes a job of its own that can run again."""
+    apart = [] if done.job.again else [line for line in failures(done.outcomes) if line.on_processes]
+    others = replace(done, outcomes=[line for line in done.outcomes if line not in apart])
+    return [others, *(Done(replace(done.job, again=second_run(line.test)), [line], 0.0, 0.0) for line in apart)]
+
+
 def run(jobs: Sequence[Job]) -> list[Done]:
     """Run jobs, and tell what failed as soon as it is known."""
     final, doubtful = [], []
-    for done in run_jobs(jobs):
+    for done in (part for whole in run_jobs(jobs) for part in split(whole)):
         if failures(done.outcomes) and done.job.again:
             tell("FAILED beside others, and runs again at the end:", failures(done.outcomes))
             doubtful.append(done)

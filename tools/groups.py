@@ -138,10 +138,14 @@ def run_on_processes(name: str, suffix: str = "") -> list[Outcome]:
     return run_tests(name + suffix, [name], PROCESSES_TIMEOUT, prepare=unwind_at_timeout)
 
 
+def second_run(name: str) -> Callable[[], list[Outcome]]:
+    return partial(run_on_processes, name, "-again")
+
+
 def process_jobs(group: str, lane: str, names: Sequence[str]) -> list[Job]:
     """A job for each test, since each has a cluster of its own."""
     return [
-        Job(group, partial(run_on_processes, name), lane, again=partial(run_on_processes, name, "-again"))
+        Job(group, partial(run_on_processes, name), lane, again=second_run(name))
         for name in sorted(names, key=lambda name: not name.endswith(LONGEST))
     ]
 

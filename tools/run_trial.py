@@ -33,17 +33,20 @@ class LineReporter(Reporter):
         super().__init__(*args, **kwargs)
         self._running: str | None = None
         self._outcome, self._detail, self._began = "passed", "", 0.0
+        self._on_processes = False
 
     def startTest(self, method: Any) -> None:
         super().startTest(method)
         self._running, self._outcome, self._detail = method.id(), "passed", ""
+        case = getattr(method, "_originalTest", method)  # trial wraps a SynchronousTestCase
+        self._on_processes = getattr(case, "on_processes", False)
         self._began = time.perf_counter()
 
     def stopTest(self, method: Any) -> None:
         super().stopTest(method)
         if self._running is not None:
             self._record(self._running, self._outcome, time.perf_counter() - self._began, self._detail)
-        self._running = None
+        self._running, self._on_processes = None, False
 
     def _reported(self, test: Any, outcome: str, detail: str) -> None:
         if self._running is None:
@@ -53,7 +56,7 @@ class LineReporter(Reporter):
 
     def _record(self, test: str, outcome: str, seconds: float, detail: str) -> None:
         line = {"test": test, "outcome": outcome, "seconds": round(seconds, 4), "detail": detail}
-        self.out.write(json.dumps(line) + "\n")
+        self.out.write(json.dumps(line | {"on_processes": self._on_processes}) + "\n")
         self.out.flush()
 
     def addError(self, test: Any, error: Any) -> None:

@@ -44,6 +44,7 @@ for name in SHARED:
 class Outcome:
     """One counted line: a test, or a check of the lint.
 
+    :ivar on_processes: the test says by an attribute of this name that it runs real servers.
     :ivar unsteady: it passed alone, after it had failed beside others.
     """
 
@@ -51,6 +52,7 @@ class Outcome:
     outcome: str  # passed, failed or skipped
     seconds: float
     detail: str
+    on_processes: bool = False
     unsteady: bool = False
 
 

@@ -99,6 +99,13 @@ class RunnerTests(TreeCase):
         self.ends(self.check("functional", "units"), 1, "1 passed, 3 failed, 0 skipped")
         self.assertEqual(sorted(self.notes()), ["a", "a", "b", "b", "unit"])
 
+    def test_unsteady_among_units(self) -> None:
+        """A test on real processes in a batch of unit tests runs again too, without the others of its batch."""
+        self.module("dfs/room/test/test_new.py", "    on_processes = True", a="assert note('a') > 1", b="note('b')")
+        out = self.ends(self.check("units"), 0, "2 passed, 0 failed, 0 skipped")
+        self.assertEqual(self.notes(), ["a", "b", "a"])
+        self.assertIn("unsteady dfs.room.test.test_new.Tests.test_a", out.splitlines())
+
     def test_many_failures(self) -> None:
         """When five tests have failed twice, the others count as failed without a second run."""
         self.module(FUNCTIONAL, **{f"n{number}": "note('x'); assert False" for number in range(7)})

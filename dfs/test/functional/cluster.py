@@ -56,6 +56,7 @@ class RealClusterCase(SynchronousTestCase):
     """Each test has a folder, and stops what it started whatever happens."""
 
     timeout = 240
+    on_processes = True  # tools/check.py runs such a test once more if it fails, also outside this folder
 
     def setUp(self) -> None:
         self.folder = tempfile.mkdtemp(prefix="dfs-functional-")
