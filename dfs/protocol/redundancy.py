@@ -219,6 +219,16 @@ def crowding(scheme: Scheme, machines: Sequence[int]) -> int | None:
     return next((most for most in limits if sum(min(most, disks) for disks in machines) >= scheme.pieces), None)
 
 
+def losses_survived(scheme: Scheme, pieces: Collection[int]) -> int:
+    """How many places may be lost, whichever they are, by a chunk that has so many pieces in each."""
+    left = sum(pieces)
+    for count, lost in enumerate(sorted(pieces, reverse=True)):
+        left -= lost
+        if left < scheme.data:
+            return count
+    return 0
+
+
 def machines_survived(scheme: Scheme, machines: Sequence[int]) -> int:
     """How many machines may be lost, whichever they are, if the pieces are spread evenly."""
     most, lost = crowding(scheme, machines) or scheme.pieces, 0

@@ -21,6 +21,7 @@ from dfs.protocol import messages
 from dfs.protocol.limits import MAX_COMMITS, MAX_PLACEMENTS, MAX_TOGETHER, Sentence
 from dfs.protocol.messages import ChunkCommit, FinishedUpload, NewUpload, Operation
 from dfs.protocol.messages.chunks import DurableReplicas
+from dfs.protocol.messages.safety import MAX_LABELS, DiskLabel
 from dfs.protocol.messages.users import User, UserName
 from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import MAX_REPLICATION, NOTHING, Name, PartKey, Properties, Replaces, Spec
@@ -217,6 +218,11 @@ class CollectGarbage:
 
 
 @frozen
+class LabelDisks:
+    labels: Annotated[tuple[DiskLabel, ...], AtMost(MAX_LABELS)]
+
+
+@record
 class RegisterNode:
     name: Short
     incarnation: Bytes16

@@ -19,6 +19,7 @@ from dfs.metaserver.apply.commands import (
     EndMaintenance,
     ForgetNode,
     ForgetReplicas,
+    LabelDisks,
     NodeDied,
     NodeDrained,
     NodeReturned,
@@ -37,7 +38,7 @@ from dfs.metaserver.tables.quoting import quoted
 from dfs.metaserver.tables.records import Balancing, DesiredState, MemberRecord, NodeRecord, NumberRecord, Standing
 from dfs.metaserver.tables.transaction import NodeChanged, Transaction
 from dfs.protocol.errors import BadRequest, Forbidden, Unavailable
-from dfs.protocol.messages import EventKind
+from dfs.protocol.messages import Done, EventKind
 
 OF_LATE_MS = 3_600_000
 MOST_RETURNS = 16
@@ -295,8 +296,18 @@ def forget(state: Transaction, command: ForgetNode) -> Changed:
     state.put(schema.NODE_ADMIN, command.node, None)
     if state.number(schema.NODE_NAMES, record.name) == command.node:
         state.put(schema.NODE_NAMES, record.name, None)
+        if state.has(schema.LABELS, record.name):
+            state.put(schema.LABELS, record.name, None)
     state.tell(NodeChanged(command.node))
     return Changed(1)
+
+
+def label(state: Transaction, command: LabelDisks) -> Done:
+    """Only a chunk server that exists gets a label, so the table is no larger than that of the nodes."""
+    for each in command.labels:
+        if state.has(schema.NODE_NAMES, each.name):
+            state.put(schema.LABELS, each.name, each)
+    return Done()
 
 
 def set_balancing(state: Transaction, command: SetBalancing) -> Changed:

@@ -168,6 +168,7 @@ COMMANDS: dict[int, Row] = {
     180: Row(m.SetPublic, 5, users.set_public),
     200: Row(m.ChangeNotifyTarget, 5, notify.change_target),
     201: Row(m.RecordSpace, 5, space.record_space),
+    210: Row(c.LabelDisks, 6, nodes.label),
 }
 
 FORMS: Forms = {

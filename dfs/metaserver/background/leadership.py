@@ -33,12 +33,12 @@ from dfs.metaserver.background import (
 )
 from dfs.metaserver.cluster.identity import members as pinned_members
 from dfs.metaserver.leader.clock import ClusterClock
-from dfs.metaserver.leader.inventories import FUTURE_ALARM
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.leader.periodic import Periodic
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables import queries
 from dfs.protocol.errors import DFSError
+from dfs.protocol.messages import ProblemKind
 from dfs.raft.errors import RaftError
 
 _log = Logger()
@@ -57,6 +57,7 @@ JOBS: dict[str, tuple[float, Round]] = {
     "coding": (0.2, coding.round),
     "node admin": (0.5, node_admin.round),
     "warnings": (2.0, warnings.round),
+    "census": (0.2, lambda leader: leader.census.step()),
     "events": (2.0, housekeeping.record_events),
     "expired uploads": (1.0, housekeeping.expire_uploads),
     "multipart uploads": (5.0, housekeeping.end_multiparts),
@@ -90,7 +91,7 @@ class Leadership:
 
     def start(self) -> None:
         """Load, then serve and do the periodic jobs."""
-        self.leader.services.alarms.clear(FUTURE_ALARM)  # it is raised again if it still holds
+        self.leader.services.alarms.clear(ProblemKind.METADATA_OUTDATED)  # it is raised again if it still holds
         self._loading = Deferred.fromCoroutine(self._load_until_done()).addErrback(self._not_loaded)
 
     def stop(self) -> None:
@@ -98,8 +99,8 @@ class Leadership:
         self.leader.active = self.leader.loaded = False
         for job in self.leader.periodic.values():
             job.stop()
-        for group in (warnings.GROUP, mirrors.GROUP):
-            self.leader.services.alarms.replace(group, {})
+        for kind in (*warnings.FINDERS, ProblemKind.MIRROR):  # the next leader raises its own
+            self.leader.services.alarms.replace(kind, {})
         if self._loading is not None:
             self._loading.cancel()
 

@@ -4,18 +4,17 @@ from __future__ import annotations
 
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.tables.mirrors import list_mirrors
+from dfs.protocol.messages import ProblemKind
 from dfs.protocol.messages.mirrors import MirrorLag
 from dfs.runtime.units import format_duration
-
-GROUP = "mirrors"
 
 
 async def round(leader: Leader) -> bool:
     services = leader.services
     mirrors = await services.database.look(list_mirrors, services.wall_ms())
     if leader.active:
-        found = {f"mirror {each.mirror.name}": alarm for each in mirrors if (alarm := _alarm(each))}
-        services.alarms.replace(GROUP, found, {f"mirror {each.mirror.name}": each.mirror.folder for each in mirrors})
+        found = {each.mirror.name: alarm for each in mirrors if (alarm := _alarm(each))}
+        services.alarms.replace(ProblemKind.MIRROR, found, {each.mirror.name: each.mirror.folder for each in mirrors})
     return False
 
 

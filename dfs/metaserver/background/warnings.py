@@ -1,17 +1,18 @@
 """Alarms about chunk servers: chunks with a single copy and no place for another, a drain that finds no place, servers
-that do not reach one another, new folders."""
+that do not reach one another, new folders, and folders that `dfs serve` cannot use."""
 
 from __future__ import annotations
 
 from dfs.metaserver.leader.leader import Leader
+from dfs.protocol.messages import ProblemKind
 from dfs.protocol.values import NodeState
 
-GROUP = "healing"
-"""Of these alarms; they end with the leadership, for the next leader raises its own."""
+REPORT_LASTS = 30.0  # seconds for which a report of `dfs serve` counts
 
 
 async def round(leader: Leader) -> bool:
-    leader.services.alarms.replace(GROUP, {**_singles(leader), **_drains(leader), **_links(leader), **_folders(leader)})
+    for kind, find in FINDERS.items():
+        leader.services.alarms.replace(kind, find(leader))
     return False
 
 
@@ -21,7 +22,7 @@ def _singles(leader: Leader) -> dict[str, str]:
     if not debt.single or not work.unplaceable or work.backlog or work.copying:
         return {}
     return {
-        "singles": f"chunks with a single copy and no server for another: {debt.single} ({work.reason}); start the "
+        "": f"chunks with a single copy and no server for another: {debt.single} ({work.reason}); start the "
         "chunk servers that are down, or add one"
     }
 
@@ -36,7 +37,7 @@ def _drains(leader: Leader) -> dict[str, str]:
         left = planner.drains.left(number)
         if left is not None and left.chunks and leader.state(number) is NodeState.DRAINING:
             name = leader.services.roster.name(number)
-            found[f"drain {number}"] = (
+            found[name] = (
                 f"the drain of {name} is stuck, because no other server can take {left.chunks} chunks: {work.reason}; "
                 f"add a chunk server, or run `dfs node undrain {name}`"
             )
@@ -46,7 +47,7 @@ def _drains(leader: Leader) -> dict[str, str]:
 def _links(leader: Leader) -> dict[str, str]:
     name, found = leader.services.roster.name, {}
     for source, target in leader.copies.links.reported(leader.services.seconds(), leader.liveness.heard_last):
-        found[f"pair {source} {target}"] = (
+        found[f"{name(source)} to {name(target)}"] = (
             f"{name(source)} cannot reach {name(target)}, although both reach the leader: copies use other servers; "
             "check the network between them"
         )
@@ -57,9 +58,26 @@ def _folders(leader: Leader) -> dict[str, str]:
     """Servers that came back with another folder: the former one may lie on a disk that is not mounted."""
     found = {}
     for number, record in leader.services.roster.replaced():
-        found[f"folder {number}"] = (
+        found[f"{record.name}/{number}"] = (
             f"{record.name} was started with another folder (chunks in the old one: {record.chunks}): if the old disk "
             f"is not mounted, stop {record.name}, mount it and start it again; if the folder is lost, run `dfs node "
             f"remove {record.name}/{number}`"
         )
     return found
+
+
+def _unused(leader: Leader) -> dict[str, str]:
+    since = leader.services.seconds() - REPORT_LASTS
+    leader.unused_folders = {host: report for host, report in leader.unused_folders.items() if report[0] > since}
+    reports = leader.unused_folders.items()
+    return {f"{host}:{each.path}": each.sentence for host, (_, folders) in reports for each in folders}
+
+
+FINDERS = {
+    ProblemKind.HEALING: _singles,
+    ProblemKind.DRAIN: _drains,
+    ProblemKind.BROKEN_LINK: _links,
+    ProblemKind.REPLACED_FOLDER: _folders,
+    ProblemKind.UNUSED_FOLDER: _unused,
+}
+"""Each gives the sentences of its kind of alarm, by subject."""

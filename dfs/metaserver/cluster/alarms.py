@@ -1,4 +1,4 @@
-"""Alarms: what an operator must know now.  Sentences in `dfs status`, each also logged once."""
+"""Alarms: what an operator must know now.  Each is sent with the status, and logged once."""
 
 from __future__ import annotations
 
@@ -7,25 +7,30 @@ from collections.abc import Callable, Container, Mapping
 from twisted.logger import Logger
 
 from dfs.protocol.limits import MAX_ALARMS
+from dfs.protocol.messages import Alarm, ProblemKind
+
+Key = tuple[ProblemKind, str]
 
 _log = Logger()
 
 
 class Alarms:
-    """By key, so that one problem gives one sentence; beyond the limit an alarm is only logged."""
+    """One alarm for each kind and subject.  Beyond the limit an alarm is only logged."""
 
     def __init__(self) -> None:
-        self._sentences: dict[str, str] = {}
-        self._servers: dict[str, int] = {}
-        self._folders: dict[str, str] = {}
-        self._groups: dict[str, set[str]] = {}
+        self._sentences: dict[Key, str] = {}
+        self._servers: dict[Key, int] = {}
+        self._folders: dict[Key, str] = {}
 
-    def set(self, key: str, sentence: str, critical: bool = False, server: int | None = None) -> None:
+    def set(
+        self, kind: ProblemKind, subject: str, sentence: str, critical: bool = False, server: int | None = None
+    ) -> None:
         """The alarm begins, or goes on.
 
         :param critical: it is logged as critical.
         :param server: the chunk server that it is about: once that one is removed the alarm ends.
         """
+        key = kind, subject
         if self._sentences.get(key) != sentence:
             tell = _log.critical if critical else _log.error
             tell("alarm: {sentence}", sentence=sentence)
@@ -34,33 +39,37 @@ class Alarms:
             if server is not None:
                 self._servers[key] = server
 
-    def clear(self, key: str) -> None:
+    def clear(self, kind: ProblemKind, subject: str = "") -> None:
         """The alarm ends; idempotent."""
+        key = kind, subject
         sentence = self._sentences.pop(key, None)
         self._servers.pop(key, None)
         self._folders.pop(key, None)
         if sentence is not None:
             _log.info("alarm cleared: {sentence}", sentence=sentence)
 
-    def replace(self, group: str, sentences: Mapping[str, str], folders: Mapping[str, str] | None = None) -> None:
-        """These are all alarms of the group now, by key: the others of it end.
+    def replace(
+        self, kind: ProblemKind, sentences: Mapping[str, str], folders: Mapping[str, str] | None = None
+    ) -> None:
+        """These are all alarms of the kind now, by subject: the others of it end.
 
-        :param folders: by key, the top folder that an alarm is about.  Only those who may see it are shown the alarm.
+        :param folders: by subject, the top folder that an alarm is about.  Only those who may see it get the alarm.
         """
-        for key in self._groups.get(group, set()) - sentences.keys():
-            self.clear(key)
-        for key, sentence in sentences.items():
-            self.set(key, sentence)
-        self._folders |= {key: folder for key, folder in (folders or {}).items() if key in sentences}
-        self._groups[group] = set(sentences)
+        for key in [key for key in self._sentences if key[0] is kind and key[1] not in sentences]:
+            self.clear(*key)
+        for subject, sentence in sentences.items():
+            self.set(kind, subject, sentence)
+            if folders and (kind, subject) in self._sentences:
+                self._folders[kind, subject] = folders[subject]
 
-    def sentences(self, servers: Container[int], may_see: Callable[[str], bool] = lambda _: True) -> tuple[str, ...]:
+    def present(self, servers: Container[int], may_see: Callable[[str], bool] = lambda _: True) -> tuple[Alarm, ...]:
         """The present alarms, the oldest first.
 
         :param servers: the chunk servers that exist.
         :param may_see: whether the reader may know of a top folder.
         """
         for key in [key for key, server in self._servers.items() if server not in servers]:
-            self.clear(key)
+            self.clear(*key)
         hidden = {key for key, folder in self._folders.items() if not may_see(folder)}
-        return tuple(sentence for key, sentence in self._sentences.items() if key not in hidden)
+        shown = ((key, sentence) for key, sentence in self._sentences.items() if key not in hidden)
+        return tuple(Alarm(kind.value, subject, sentence) for (kind, subject), sentence in shown)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from dfs.metaserver.cluster.alarms import Alarms
 from dfs.metaserver.cluster.roster import Roster
 from dfs.protocol.errors import CHECK_MTU
+from dfs.protocol.messages import ProblemKind
 from dfs.protocol.values import NodeState
 
 
@@ -14,7 +15,8 @@ def review_paths(roster: Roster, alarms: Alarms, now: float) -> None:
     def lives(number: int) -> bool:
         return roster.opinion(number, now) not in (NodeState.SUSPECT, NodeState.DEAD)
 
-    sentences: dict[str, str] = {}
+    slow_links: dict[str, str] = {}
+    lossy_links: dict[str, str] = {}
     slow: set[int] = set()
     for reporter, rates in roster.bad_paths.items():
         for node, rate in rates.items():
@@ -23,13 +25,14 @@ def review_paths(roster: Roster, alarms: Alarms, now: float) -> None:
             here, there = roster.name(reporter), roster.name(node)
             if rate:
                 slow.add(node)
-                sentences[f"slow {node}"] = (
+                slow_links[there] = (
                     f"{there} is slow: {here} reaches it with {rate * 8 / 1e6:.2g} Mbit/s, so uploads go on without it;"
                     " check its link"
                 )
             else:
                 pair = " and ".join(sorted((here, there)))
-                sentences[f"mtu {pair}"] = f"large messages do not pass between {pair}, but small ones do: {CHECK_MTU}"
+                lossy_links[pair] = f"large messages do not pass between {pair}, but small ones do: {CHECK_MTU}"
     roster.changed |= slow ^ roster.slow
     roster.slow = slow
-    alarms.replace("paths", sentences)
+    alarms.replace(ProblemKind.SLOW_LINK, slow_links)
+    alarms.replace(ProblemKind.MTU, lossy_links)

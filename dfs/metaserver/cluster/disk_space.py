@@ -13,11 +13,10 @@ from dfs.metaserver.cluster.alarms import Alarms
 from dfs.metaserver.cluster.members import Members
 from dfs.metaserver.cluster.peers import Peers
 from dfs.protocol.errors import Unavailable
-from dfs.protocol.messages import DiskInfo, GetRoom, RoomFound
+from dfs.protocol.messages import DiskInfo, GetRoom, ProblemKind, RoomFound
 
 LITTLE = 2  # times the free space at which the log waits
 ENOUGH = 3  # times that: a segment of the log, which comes and goes, makes no difference
-ALARM = "room"
 
 
 class DiskSpace:
@@ -48,11 +47,10 @@ class DiskSpace:
         self.is_short = free < ENOUGH * self._spare
         if self.is_short:
             least = LITTLE * self._spare >> 20
-            self._alarms.set(
-                ALARM, f"{self.node}: less than {least} MiB are free in {self._folder}; free some space there"
-            )
+            sentence = f"{self.node}: less than {least} MiB are free in {self._folder}; free some space there"
+            self._alarms.set(ProblemKind.METADATA_SPACE, self.node, sentence)
         else:
-            self._alarms.clear(ALARM)
+            self._alarms.clear(ProblemKind.METADATA_SPACE, self.node)
 
 
 class ClusterDiskSpace:

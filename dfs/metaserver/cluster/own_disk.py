@@ -12,11 +12,11 @@ from dfs.disk.interfaces import IDisk
 from dfs.disk.probe import Condition, DiskState, DiskWatch, Probe, describe
 from dfs.metaserver.cluster.alarms import Alarms
 from dfs.metaserver.config import MetaConfig
+from dfs.protocol.messages import ProblemKind
 from dfs.protocol.messages.health import DiskInfo, disk_info
 from dfs.runtime.interfaces import ILane, Runtime
 from dfs.runtime.ticker import Ticker
 
-ALARM = "own disk"
 WITNESSES = ("raft/identity", "raft/term-and-vote")
 
 
@@ -57,10 +57,11 @@ class OwnDisk:
     def _found(self, condition: Condition) -> None:
         info = self.info
         if info is None or condition.state is DiskState.SOUND:
-            self._alarms.clear(ALARM)
+            self._alarms.clear(ProblemKind.METADATA_DISK, self._config.node)
             return
         self._alarms.set(
-            ALARM,
+            ProblemKind.METADATA_DISK,
+            self._config.node,
             f"{self._config.node}: the disk of {info.folder} {describe(condition)}. This metadata server cannot store"
             " changes. Check the disk, its cable and its mount; if the disk is lost, replace the member"
             " (doc/machines.md)",

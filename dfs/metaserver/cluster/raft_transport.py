@@ -26,6 +26,7 @@ from dfs.metaserver.cluster.members import Members
 from dfs.protocol.connecting.link import Link
 from dfs.protocol.errors import DFSError, Disconnected, Forbidden
 from dfs.protocol.interfaces import IConnection, Identity, IService
+from dfs.protocol.messages import ProblemKind
 from dfs.protocol.values import Purpose, Role
 from dfs.raft.interfaces import IRaftTransport
 from dfs.raft.node import RaftNode
@@ -147,7 +148,8 @@ class RaftTransport:
             return
         self._strangers.add(member)
         self._alarms.set(
-            f"folder {member}",
+            ProblemKind.METADATA_FOLDER,
+            member,
             f"{member} was started with another folder than before, so the others ignore it: if its disk is not "
             "mounted, mount it and start it again; if the folder is lost, replace the member",
         )
@@ -155,7 +157,7 @@ class RaftTransport:
 
     def _is_known(self, member: str) -> None:
         self._strangers.discard(member)
-        self._alarms.clear(f"folder {member}")
+        self._alarms.clear(ProblemKind.METADATA_FOLDER, member)
 
     def _link(self, purpose: Purpose, member: str) -> Link:
         link = self._links.get((purpose, member))

@@ -9,9 +9,7 @@ from dfs.metaserver.cluster.alarms import Alarms
 from dfs.metaserver.cluster.members import Members
 from dfs.metaserver.cluster.peers import Peers
 from dfs.metaserver.database import Database
-from dfs.protocol.messages import Checkpoints, GetCheckpoints
-
-ALARM = "state hash"
+from dfs.protocol.messages import Checkpoints, GetCheckpoints, ProblemKind
 
 
 class StateCheck:
@@ -31,9 +29,9 @@ class StateCheck:
             seen[member] = {each.index: each.state_hash for each in answer.checkpoints}
         difference, compared = compare(seen)
         if difference is not None:
-            self._alarms.set(ALARM, difference.sentence(), critical=True)
+            self._alarms.set(ProblemKind.METADATA_DIFFERS, "", difference.sentence(), critical=True)
         elif set(compared) >= set(self._members):
-            self._alarms.clear(ALARM)
+            self._alarms.clear(ProblemKind.METADATA_DIFFERS)
         return False
 
     def _own(self, _store: IKeyValueStore) -> dict[int, bytes]:

@@ -11,6 +11,7 @@
     leases.py         which uploads still have a writer
     reserved_ids.py   ids for small files, and who was granted them
     conversions.py    chunks that wait for another scheme, and their jobs
+    census.py         what the stored chunks survive
     clock.py          cluster time
     activity.py       what healing did, for the log of events
     periodic.py       how a periodic job runs

@@ -23,7 +23,6 @@ EVERY = 6 * 3600.0  # seconds between two inventories of one node
 QUIET = 2.0  # seconds from the last file that a rebuild recorded until inventories are asked for
 SETTLING = 600.0  # seconds for which healing waits for these inventories at most
 FIRST_PLACE = bytes(12)  # where every inventory begins
-FUTURE_ALARM = "replicas from the future"
 
 
 @define

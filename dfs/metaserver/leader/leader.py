@@ -27,6 +27,7 @@ from dfs.metaserver.healing.trimmer import Trimmer
 from dfs.metaserver.healing.verifications import Verifications
 from dfs.metaserver.leader.activity import Activity
 from dfs.metaserver.leader.allocation import Allocation
+from dfs.metaserver.leader.census import CensusTaker
 from dfs.metaserver.leader.clock import ClusterClock
 from dfs.metaserver.leader.conversions import Conversions
 from dfs.metaserver.leader.grants import Grants
@@ -41,7 +42,7 @@ from dfs.metaserver.services import Services
 from dfs.metaserver.tables import conversions, queries
 from dfs.metaserver.tables.records import NodeAdminRecord
 from dfs.protocol.errors import NotReady, Unavailable
-from dfs.protocol.messages import FolderPolicy, Job, JobKind, PieceOrder
+from dfs.protocol.messages import FolderPolicy, Job, JobKind, PieceOrder, UnusedFolder
 from dfs.protocol.messages.chunks import MAX_PIECES
 from dfs.protocol.redundancy import chunk_of
 from dfs.protocol.security.keys import Spread
@@ -60,6 +61,7 @@ class Leader:
     :ivar copies, trims, stale, garbage: which copies to make, which surplus, outdated and deleted replicas to remove.
     :ivar conversions: chunks that are to get another scheme.
     :ivar verifications: replicas that nodes are asked to read again.
+    :ivar unused_folders: by host, when its `dfs serve` last reported, and the folders that it cannot use.
     :ivar periodic: its periodic jobs by name.
     """
 
@@ -86,6 +88,8 @@ class Leader:
         self.verifications = Verifications(first_job(term, JobKind.VERIFY))
         self.conversions = Conversions(first_job(term, JobKind.COPY) + (1 << 29))
         self.removals = Removals()
+        self.census = CensusTaker(services)
+        self.unused_folders: dict[str, tuple[float, tuple[UnusedFolder, ...]]] = {}
         self.copies.on_surplus = self.trims.offer
         self.copies.on_unplaceable = self._unplaceable
         self.head = Cached(services.database, queries.head)

@@ -14,6 +14,7 @@
     multipart.py        multipart uploads; recipes of composed files
     explain.py          why a chunk is not healed yet
     status.py           `dfs status`; answered by any member at any time
+    safety.py           what the files survive; the labels of disks
     metrics.py          monitoring: counters, gateways, the overview of the console
     notify.py           targets of notifications, and the gateway that sends them
     nodes.py            operators: chunk servers, rebalancing, redundancy, events

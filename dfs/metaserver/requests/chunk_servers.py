@@ -34,7 +34,7 @@ from dfs.metaserver.tables.records import NodeRecord, Standing
 from dfs.protocol.errors import Forbidden, NotReady, Unavailable
 from dfs.protocol.interfaces import PeerInfo
 from dfs.protocol.limits import MAX_CHUNK_SERVERS
-from dfs.protocol.messages import Heartbeat, HeartbeatAnswer, Register, Registered
+from dfs.protocol.messages import Heartbeat, HeartbeatAnswer, ProblemKind, Register, Registered
 from dfs.protocol.messages.keys import NOISE_LEVEL, GetProtection, Protection
 from dfs.protocol.redundancy import SHARDS_LEVEL
 from dfs.protocol.values import NodeNumber, NodeState
@@ -106,20 +106,20 @@ class ChunkServerRequests:
             return  # this member has never heard the old process: all were started again, at a new address
         if entry is None or entry.heard is None or entry.heard <= since:
             raise Unavailable(sentence, hint="a node that moved is accepted once its old process has stopped")
-        services.alarms.set(f"clone {number}", sentence, server=number)
+        services.alarms.set(ProblemKind.CLONE, request.name, sentence, server=number)
         raise Forbidden(sentence, hint="stop one of the two, and give each node a folder of its own")
 
     def _refuse_restored(self, known: _Known, request: Register) -> None:
         """Raises Unavailable."""
-        highest, key = known.record.highest, f"put back {known.number}"
+        highest = known.record.highest
         if request.number >= highest:
-            self._services.alarms.clear(key)
+            self._services.alarms.clear(ProblemKind.OUTDATED_FOLDER, request.name)
             return
         sentence = (
             f"the folder of {request.name} ends at change {request.number}, but the cluster has seen change {highest}: "
             "it was restored from an older copy"
         )
-        self._services.alarms.set(key, sentence, server=known.number)
+        self._services.alarms.set(ProblemKind.OUTDATED_FOLDER, request.name, sentence, server=known.number)
         raise Unavailable(
             sentence, hint="start it with an empty folder and keep this one; the cluster makes new copies"
         )
@@ -141,7 +141,7 @@ class ChunkServerRequests:
         is_new_process = leader.liveness.boot(number) != request.boot
         leader.liveness.registered(number, request.boot, now)
         self._services.roster.registered(number, request.total, request.free, now)
-        self._services.alarms.clear(f"clone {number}")
+        self._services.alarms.clear(ProblemKind.CLONE, request.name)
         leader.inventories.registered(number, is_new_process)
         if is_new_process:
             leader.jobs.restarted(number)
@@ -185,7 +185,7 @@ class ChunkServerRequests:
             return self._answer(leader, register=True)
         if heard is Beat.CONFLICT:
             sentence = f"the folder of {peer.name} is used by two processes at once, one of them at {peer.address}"
-            services.alarms.set(f"clone {node}", sentence, server=node)
+            services.alarms.set(ProblemKind.CLONE, peer.name, sentence, server=node)
             raise Forbidden(sentence, hint="stop one of the two immediately")
         if heard is Beat.RETURNED:
             await services.database.propose(NodeReturned(node), Changed)

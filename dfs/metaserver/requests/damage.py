@@ -92,15 +92,14 @@ class DamageRequests:
         return Done()
 
     async def report_health(self, peer: PeerInfo, report: m.ReportHealth) -> Done:
-        roster, alarms, key = self._services.roster, self._services.alarms, f"disk {report.node}"
+        roster, alarms = self._services.roster, self._services.alarms
         roster.check_speaker(peer, report.node, report.incarnation)
         roster.health(report)
         name = roster.name(report.node)
         if sentence := disk_alarm(name, report, self._services.config.dead_after):
-            alarms.set(key, sentence, server=report.node)
+            alarms.set(m.ProblemKind.DISK, name, sentence, server=report.node)
         else:
-            for number in {report.node, *roster.find_all(name)}:  # also of the disk that this one has replaced
-                alarms.clear(f"disk {number}")
+            alarms.clear(m.ProblemKind.DISK, name)  # also that of the disk which this one has replaced
         leader = self._leader()
         if leader is not None and leader.loaded:
             leader.node_changed(report.node)

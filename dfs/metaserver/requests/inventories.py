@@ -15,13 +15,20 @@ from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import RemoveReplicas
 from dfs.metaserver.healing.inventory_diff import compare, is_recorded
 from dfs.metaserver.healing.stale import Stale
-from dfs.metaserver.leader.inventories import FIRST_PLACE, FUTURE_ALARM, Turn
+from dfs.metaserver.leader.inventories import FIRST_PLACE, Turn
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.services import Services
 from dfs.protocol.errors import Forbidden
 from dfs.protocol.interfaces import PeerInfo
 from dfs.protocol.limits import MAX_COMMITS
-from dfs.protocol.messages import AddReplicas, CompareInventory, Inventory, InventoryDiffers, InventoryTaken
+from dfs.protocol.messages import (
+    AddReplicas,
+    CompareInventory,
+    Inventory,
+    InventoryDiffers,
+    InventoryTaken,
+    ProblemKind,
+)
 
 _log = Logger()
 
@@ -108,17 +115,17 @@ class InventoryRequests:
         if not leader.inventories.is_behind:
             _log.critical("{sentence}", sentence=sentence)
         leader.inventories.is_behind = True
-        self._services.alarms.set(FUTURE_ALARM, sentence)
+        self._services.alarms.set(ProblemKind.METADATA_OUTDATED, "", sentence)
 
     def _end_if_whole(self, leader: Leader, node: int, turn: Turn) -> None:
         if not leader.inventories.end_if_whole(node, turn):
             return
-        key, name = f"unknown replicas {node}", self._services.roster.name(node)
+        name = self._services.roster.name(node)
         if turn.unknown:
             sentence = (
                 f"{name} holds {turn.unknown} replicas that metadata has no record of; they are kept: if the metadata "
                 "was lost or restored from an older state, `dfs rebuild` finds their files"
             )
-            self._services.alarms.set(key, sentence, server=node)
+            self._services.alarms.set(ProblemKind.UNKNOWN_REPLICAS, name, sentence, server=node)
         else:
-            self._services.alarms.clear(key)
+            self._services.alarms.clear(ProblemKind.UNKNOWN_REPLICAS, name)

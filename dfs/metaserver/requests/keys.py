@@ -15,6 +15,7 @@ from dfs.metaserver.services import Services
 from dfs.protocol import messages as m
 from dfs.protocol.errors import Forbidden, PermissionDenied
 from dfs.protocol.interfaces import PeerInfo
+from dfs.protocol.messages import ProblemKind
 from dfs.protocol.messages.keys import NOISE_LEVEL, Claim, ClaimKind, RingHolder
 from dfs.protocol.security.credentials import TICKET_LIFETIME, session_of
 from dfs.protocol.security.ring_store import RingStore
@@ -86,7 +87,7 @@ class KeyRequests:
         since = self._services.seconds() - ALARM_FOR
         self._shut_out = {name: came for name, came in self._shut_out.items() if came > since}
         advice = "holds a retired key: give it the key file that `dfs key retire` wrote, and restart it"
-        self._services.alarms.replace("keys", {f"key of {name}": f"{name} {advice}" for name in self._shut_out})
+        self._services.alarms.replace(ProblemKind.RETIRED_KEY, {name: f"{name} {advice}" for name in self._shut_out})
 
     async def _round(self) -> bool:
         self._warn()

@@ -10,7 +10,16 @@ from dfs.metaserver.services import Services
 from dfs.metaserver.tables import schema
 from dfs.protocol.counters import RequestCounters
 from dfs.protocol.errors import Busy
-from dfs.protocol.messages import CopyRoute, Done, GetMetrics, GetOverview, MetaMetrics, Overview, ReportGateway
+from dfs.protocol.messages import (
+    CopyRoute,
+    Done,
+    GetMetrics,
+    GetOverview,
+    MetaMetrics,
+    Overview,
+    ProblemKind,
+    ReportGateway,
+)
 from dfs.protocol.messages.metrics import MAX_GATEWAYS, GatewayInfo
 from dfs.protocol.messages.trends import GetTrends, RecordSpace, Trends
 from dfs.protocol.values import NodeState
@@ -64,12 +73,12 @@ class MetricsRequests:
             for name, (heard, report) in sorted(self._gateways.items())
         )
         alarms = {
-            f"gateway {each.name}": f"the gateway {each.name} has stopped without notice, so S3 and the console may be"
+            each.name: f"the gateway {each.name} has stopped without notice, so S3 and the console may be"
             f" down at {each.url}; start it again and read its log"
             for each in found
             if each.is_silent
         }
-        self._services.alarms.replace("gateways", alarms)
+        self._services.alarms.replace(ProblemKind.GATEWAY, alarms)
         return found
 
     async def record_space(self, request: RecordSpace) -> Done:

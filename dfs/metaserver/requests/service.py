@@ -38,6 +38,7 @@ from dfs.metaserver.requests.multipart import MultipartRequests
 from dfs.metaserver.requests.nodes import NodeRequests
 from dfs.metaserver.requests.notify import NotifyRequests
 from dfs.metaserver.requests.policies import PolicyRequests, without_shards
+from dfs.metaserver.requests.safety import SafetyRequests
 from dfs.metaserver.requests.status import StatusRequests
 from dfs.metaserver.requests.uploads import UploadRequests
 from dfs.metaserver.requests.users import UserRequests
@@ -89,6 +90,7 @@ class MetaService:
             NodeRequests(services, self.leading),
             NotifyRequests(services, self.leading),
             PolicyRequests(services, self.leading),
+            SafetyRequests(services, self.leading),
             UploadRequests(services, self.leading),
             UserRequests(services, self.leading, self.guard.guests),
         )

@@ -28,11 +28,13 @@ from dfs.protocol.messages import (
     Checkpoint,
     Checkpoints,
     ChunkServerInfo,
+    DiskLabel,
     Done,
     GatewayInfo,
     GetCheckpoints,
     GetStatus,
     MetaMember,
+    ProblemKind,
     ReportStop,
     Right,
     Status,
@@ -66,6 +68,7 @@ class View:
     pins: dict[str, bytes]
     free: int | None  # bytes of the disk
     outgrown: str  # the alarm of a store near its limit
+    labels: tuple[DiskLabel, ...]
 
 
 class StatusRequests:
@@ -118,24 +121,25 @@ class StatusRequests:
         """Members that need a snapshot and do not get one fall behind, or stop everything: that is an alarm (S33)."""
         raft = self._raft()
         now = {
-            f"snapshot {each.name}": f"{each.name} is behind, and sending it a snapshot keeps failing: {each.trouble}"
+            each.name: f"{each.name} is behind, and sending it a snapshot keeps failing: {each.trouble}"
             for each in raft.progress
             if each.trouble
         }
         if raft.lacks_tables:
             waits = f"{raft.node} lost its tables and needs a copy: check that the other metadata servers run"
-            now[f"snapshot {raft.node}"] = waits
-        self._services.alarms.replace("snapshots", now)
+            now[raft.node] = waits
+        self._services.alarms.replace(ProblemKind.METADATA_BEHIND, now)
 
     def _tell_unled(self) -> None:
         """An election takes a moment; what takes longer needs an operator, who may see this server alone."""
         raft, now = self._raft(), self._services.seconds()
         if raft.leader is not None or self._led_at is None:
             self._led_at = now
-            self._services.alarms.clear("leader")
+            self._services.alarms.clear(ProblemKind.NO_LEADER, raft.node)
         elif now - self._led_at >= UNLED and raft.members:
             self._services.alarms.set(
-                "leader",
+                ProblemKind.NO_LEADER,
+                raft.node,
                 f"{raft.node}: no metadata server leads, so nothing can be stored: check that a majority of "
                 f"{', '.join(sorted(raft.members))} are running and can reach one another",
             )
@@ -152,7 +156,7 @@ class StatusRequests:
         """A member that stopped on an error is an alarm until it runs again or is removed."""
         raft = self._raft()
         self._stopped = {name: why for name, why in self._stopped.items() if name in (*raft.members, *raft.learners)}
-        self._services.alarms.replace("stopped", {f"stopped {name}": why for name, why in self._stopped.items()})
+        self._services.alarms.replace(ProblemKind.MEMBER, self._stopped)
 
     def _refresh(self) -> None:
         if self._reading is None:
@@ -176,7 +180,8 @@ class StatusRequests:
         self._read_at = self._services.seconds()
         self._services.identities.read(self._view.pins)
         self._services.disk_space.found(self._view.free)
-        self._services.alarms.replace("store", {"store": self._view.outgrown} if self._view.outgrown else {})
+        outgrown = {self._services.config.node: self._view.outgrown} if self._view.outgrown else {}
+        self._services.alarms.replace(ProblemKind.METADATA_STORE, outgrown)
         for number, record in self._view.nodes:
             self._services.roster.recorded(number, record)
         if self._leader() is None:  # a leader follows its tables by itself
@@ -187,7 +192,8 @@ class StatusRequests:
         machine, free = self._services.machine, self._services.disk_space.measure()
         nodes = queries.nodes_page(store, 0, MAX_CHUNK_SERVERS)
         outgrown = store_limit.warning(self._services.config.node, store)
-        return View(machine.head, machine.state_hash(), tuple(nodes), members(store), free, outgrown)
+        labels = tuple(queries.labels(store).values())
+        return View(machine.head, machine.state_hash(), tuple(nodes), members(store), free, outgrown, labels)
 
     async def status(self, _: GetStatus, user: User) -> Status:
         """A gateway gets all alarms, because it sends the notifications."""
@@ -195,6 +201,7 @@ class StatusRequests:
             await self._moment()
         raft, view, services = self._raft(), self._view, self._services
         config, head = services.config, view.head if view is not None else None
+        alarms = services.alarms.present(services.roster, lambda top: user.gateway or user.may(Right.LIST, top))
         return Status(
             cluster_id=config.cluster_id,
             node=config.node,
@@ -211,7 +218,9 @@ class StatusRequests:
             debt_bytes=self._debt.bytes,
             debt_single_copy=self._debt.single,
             gateways=self._gateways(),
-            alarms=services.alarms.sentences(services.roster, lambda top: user.gateway or user.may(Right.LIST, top)),
+            alarms=tuple(alarm.sentence for alarm in alarms),
+            typed_alarms=alarms,
+            labels=view.labels if view is not None else (),
         )
 
     def _members(self, raft: RaftStatus) -> tuple[MetaMember, ...]:

@@ -16,6 +16,7 @@
     conversions   reading which chunks differ from the scheme of their folder
     quoting       names in remembered sentences
     survey        all files with their chunks, page by page
+    census        all chunks, counted by which losses they survive
     overlay       changes of one run of entries over what the store holds
     recent        records that were lately written or read, for lookups on the reactor
     transaction   typed reading and writing for the rules of dfs.metaserver.apply

@@ -28,9 +28,11 @@ from dfs.metaserver.tables.records import (
     UploadRecord,
 )
 from dfs.protocol.errors import BadRequest, FileNotFound
+from dfs.protocol.limits import MAX_CHUNK_SERVERS
 from dfs.protocol.messages import (
     ChunkInfo,
     ChunkPage,
+    DiskLabel,
     Extent,
     ExtentPage,
     FileInfo,
@@ -400,6 +402,11 @@ def _replica(store: IKeyValueStore, number: int, states: States, known: dict[int
 def nodes_page(store: IKeyValueStore, after: int = 0, limit: int = MAX_PAGE) -> list[tuple[int, NodeRecord]]:
     """Nodes by number, above ``after``."""
     return schema.NODES.page(store, limit, start=(after + 1,))
+
+
+def labels(store: IKeyValueStore) -> dict[str, DiskLabel]:
+    """By the name of the chunk server."""
+    return dict(schema.LABELS.page(store, MAX_CHUNK_SERVERS))
 
 
 def uploads_page(store: IKeyValueStore, after: int = 0, limit: int = MAX_PAGE) -> list[tuple[int, UploadRecord]]:

@@ -8,6 +8,7 @@ from dfs.metaserver.tables import records as r
 from dfs.metaserver.tables.table import Table
 from dfs.protocol.messages.history import Change
 from dfs.protocol.messages.mirrors import Mirror
+from dfs.protocol.messages.safety import DiskLabel
 from dfs.protocol.redundancy import FIRST_SHARD
 
 HEAD = Table(b"M", "", r.Head)
@@ -64,6 +65,7 @@ NODES = Table(b"D", "I", r.NodeRecord)  # node
 NODE_NAMES = Table(b"K", "n", r.NumberRecord)  # name: the node that has it now
 INCARNATIONS = Table(b"I", "s", r.NumberRecord)  # incarnation: its node
 NODE_ADMIN = Table(b"L", "I", r.NodeAdminRecord)  # node
+LABELS = Table(b"=", "n", DiskLabel)  # name of a chunk server
 MEMBERS = Table(b"P", "n", r.MemberRecord)  # name of a metadata member, or of a pin
 EVENTS = Table(b"E", "Q", r.EventRecord)  # sequence
 EVENTS_AND_BALANCE = Table(b"O", "", r.EventsAndBalance)

@@ -14,6 +14,7 @@
     nodes     operators: drain, maintenance, rebalancing, events, redundancy
     machines  invitations; the certificate authority
     members   metadata servers: membership, status, checkpoints
+    safety    alarms, the census of chunks, the labels of disks
     metrics   counters of requests; the overview of the console
     trends    used space and traffic over time
     notify    where notifications of problems go
@@ -53,5 +54,6 @@ from dfs.protocol.messages.public import *
 from dfs.protocol.messages.rebuild import *
 from dfs.protocol.messages.recipes import *
 from dfs.protocol.messages.removal import *
+from dfs.protocol.messages.safety import *
 from dfs.protocol.messages.trends import *
 from dfs.protocol.messages.users import *

@@ -10,6 +10,7 @@ from dfs.codec.record import record
 from dfs.protocol.limits import MAX_ALARMS, MAX_CHECKPOINTS, MAX_CHUNK_SERVERS, MAX_META_MEMBERS, Sentence
 from dfs.protocol.messages.health import DiskInfo
 from dfs.protocol.messages.metrics import MAX_GATEWAYS, GatewayInfo
+from dfs.protocol.messages.safety import Alarm, DiskLabel
 from dfs.protocol.values import Address, NodeName, NodeState
 
 
@@ -162,7 +163,8 @@ class ChunkServerInfo:
 
 @record
 class Status:
-    """One metadata node's view.  ``leader`` is a node name or None; ``applied`` is the answerer's own."""
+    """One metadata node's view.  ``leader`` is a node name or None; ``applied`` is the answerer's own.
+    ``alarms`` has the sentences of ``typed_alarms``, for clients of earlier releases."""
 
     cluster_id: Bytes16
     node: NodeName
@@ -180,3 +182,5 @@ class Status:
     debt_single_copy: U64
     alarms: Annotated[tuple[Sentence, ...], AtMost(MAX_ALARMS)]
     gateways: Annotated[tuple[GatewayInfo, ...], AtMost(MAX_GATEWAYS), Since(5)] = ()
+    typed_alarms: Annotated[tuple[Alarm, ...], AtMost(MAX_ALARMS), Since(6)] = ()
+    labels: Annotated[tuple[DiskLabel, ...], AtMost(MAX_CHUNK_SERVERS), Since(6)] = ()

@@ -201,6 +201,8 @@ REQUESTS: dict[int, Entry] = {
     0x7A: _client(m.GetOverview, m.Overview, ANY_USER),
     0xCD: _client(m.RecordSpace, m.Done, Rights(rank=Rank.GATEWAY)),
     0xCE: _client(m.GetTrends, m.Trends, ANY_USER),
+    0xAE: _client(m.GetSafety, m.Safety, ANY_USER),
+    0xAF: _client(m.ReportDisks, m.Done, Rights(rank=Rank.GATEWAY)),
     0x79: _client(m.ReportGateway, m.Done, Rights(rank=Rank.GATEWAY)),
     0x13: _client(m.ListEvents, m.EventPage, ADMIN_READ),
     0x18: _client(m.Survey, m.SurveyPage, ADMIN_READ),
@@ -347,6 +349,7 @@ ANSWERS: dict[int, type[Any]] = {
     0xFC: m.ReservedAborted,
     0x160: m.Notifications,
     0x16A: m.Trends,
+    0x170: m.Safety,
 }
 
 TABLE = REQUESTS | {code: Entry(cls) for code, cls in ANSWERS.items()}

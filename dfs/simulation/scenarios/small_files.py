@@ -8,6 +8,7 @@ from dfs.client.api import Client
 from dfs.client.errors import FileExists
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.tables import schema
+from dfs.protocol.messages import ProblemKind
 from dfs.simulation.cluster.inspection import leader_of
 from dfs.simulation.scenarios.scenario import Environment, Scenario, check, ending, outcome
 
@@ -118,7 +119,7 @@ async def interrupted(env: Environment) -> None:
     env.heal()
     await env.sleep(10.0)
     services = (await leadership(env)).services
-    alarms = [each for each in services.alarms.sentences(services.roster.numbers()) if "no record" in each]
+    alarms = [each for each in services.alarms.present(services.roster) if each.kind == ProblemKind.UNKNOWN_REPLICAS]
     check(not alarms, f"there is an alarm: {alarms}")
     check(replicas(env) == before + 3, "bytes were deleted while their range was open")
     await env.until(lambda: replicas(env) == before, 60.0, "the bytes are deleted")

@@ -106,7 +106,7 @@ class GuardTests(SynchronousTestCase):
         """Of all requests a guest may ask only who it is, and a user without rules only how the cluster stands."""
         self.assertEqual(self.allowed(None), {m.GetAccess, m.Echo})
         cluster = {m.GetStatus, m.GetMembers, m.ListNodes, m.GetRedundancy, m.GetMetrics, m.GetOverview}
-        cluster |= {m.GetTrends}
+        cluster |= {m.GetTrends, m.GetSafety}
         cluster |= {m.GetAuthority, m.ListPublic, m.ListMirrors}  # the lists are cut down to what the user may list
         self.assertEqual(self.allowed(self.user().login), {m.GetAccess, m.Echo, m.GetTicket, m.ReportCorrupt, *cluster})
 

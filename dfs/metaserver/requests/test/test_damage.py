@@ -93,8 +93,8 @@ class DamageTests(SynchronousTestCase):
         term = self.cluster.leader().term
         assert term is not None
         services = term.services
-        self.assertEqual(len(services.alarms.sentences(services.roster)), 1)
+        self.assertEqual(len(services.alarms.present(services.roster)), 1)
         services.roster.forget(chunk.node)
-        self.assertEqual(services.alarms.sentences(services.roster), ())
-        services.alarms.set("room", "there is none")
-        self.assertEqual(services.alarms.sentences(()), ("there is none",))
+        self.assertEqual(services.alarms.present(services.roster), ())
+        services.alarms.set(m.ProblemKind.METADATA_SPACE, "meta-1", "there is none")
+        self.assertEqual(services.alarms.present(()), (m.Alarm("metadata-space", "meta-1", "there is none"),))

@@ -1,0 +1,59 @@
+"""What clients ask to tell how safe the files are, and what `dfs serve` reports of its disks."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+
+from dfs.disk.probe import DiskState
+from dfs.metaserver.apply.commands import LabelDisks
+from dfs.metaserver.leader.leader import Leader
+from dfs.metaserver.services import Services
+from dfs.metaserver.tables import conversions, queries
+from dfs.metaserver.tables.census import Place
+from dfs.protocol import messages as m
+from dfs.protocol.redundancy import DEFAULT_COPIES
+from dfs.protocol.values import NodeState
+
+
+class SafetyRequests:
+    """:param leading: the present leadership; raises NotLeader or Unavailable."""
+
+    def __init__(self, services: Services, leading: Callable[[], Leader]) -> None:
+        self._services, self._database, self._leading = services, services.database, leading
+
+    async def safety(self, request: m.GetSafety) -> m.Safety:
+        leader = self._leading()
+        policy = (await self._database.look(conversions.policy_of, "")).policy
+        labels = await self._database.look(queries.labels)
+        if await leader.census.begin_if_due(_places(leader, labels), request.recount):
+            await leader.run("census")
+        scheme = policy.scheme if policy else None
+        quorum = self._services.config.write_quorum.of(scheme.written_copies if scheme else DEFAULT_COPIES)
+        return m.Safety(scheme, quorum, leader.census.result(_places(leader, labels)))
+
+    async def report_disks(self, report: m.ReportDisks) -> m.Done:
+        """Only labels that are new become a command.  Raises UnknownRequest until all members are upgraded."""
+        leader, roster = self._leading(), self._services.roster
+        entries = (roster.entry(number) for number in roster.numbers())
+        own = {entry.record.name for entry in entries if entry is not None and entry.record.machine == report.host}
+        if own:
+            leader.unused_folders[report.host] = self._services.seconds(), report.unused
+        known = await self._database.look(queries.labels)
+        new = [label for label in report.present if label != known.get(label.name)]
+        new += [label for label in report.absent if label.name not in known]
+        if new := [label for label in new if label.name in own][: m.MAX_LABELS]:
+            await self._database.propose(LabelDisks(tuple(new)), m.Done)
+        return m.Done()
+
+
+def _places(leader: Leader, labels: Mapping[str, m.DiskLabel]) -> dict[int, Place]:
+    """The chunk servers that are not lost.  Those of one machine that have not told their drive may share one."""
+    roster, now, places = leader.services.roster, leader.services.seconds(), {}
+    for number in roster.numbers():
+        entry, heard = roster.entry(number), leader.liveness.state(number, now)
+        if entry is not None and heard is not NodeState.DEAD and entry.disk_state is not DiskState.FAILED:
+            machine, drive = entry.record.machine, m.drive_of(labels.get(entry.record.name), entry.disk)
+            has_spoken = heard is NodeState.ALIVE and entry.heard is not None
+            is_sure = has_spoken and leader.state(number) is not NodeState.MAINTENANCE
+            places[number] = Place((machine, drive), machine, is_sure)
+    return places

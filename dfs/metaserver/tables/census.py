@@ -1,0 +1,93 @@
+"""Counts the chunks of all files by which losses they survive, a page at a time."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Hashable, Iterable, Mapping, Sequence
+from typing import NamedTuple
+
+from attrs import define, field, frozen
+
+from dfs.kv.interfaces import IKeyValueStore
+from dfs.metaserver.tables import queries, schema
+from dfs.protocol.limits import MAX_CHUNK_SERVERS
+from dfs.protocol.redundancy import Scheme, is_shard, losses_survived
+
+PAGE = 200  # rows that are read at a time; meanwhile no command is applied
+LAST_INDEX = 0xFFFFFFFF
+
+
+@frozen
+class Place:
+    """A chunk server that is not lost.  Servers with one ``drive`` fail together.  ``is_sure``: it answers now."""
+
+    drive: Hashable
+    machine: str
+    is_sure: bool
+
+
+class Margin(NamedTuple):
+    """How safe a chunk is, in the terms of dfs.protocol.messages.ChunkGroup."""
+
+    scheme: Scheme
+    left: int
+    sure: int
+    disks: int
+    machines: int
+
+
+@define
+class Tally:
+    chunks: Counter[Margin] = field(factory=Counter)
+    bytes: Counter[Margin] = field(factory=Counter)
+
+
+def margin(scheme: Scheme, holders: Iterable[Sequence[int]], places: Mapping[int, Place]) -> Margin:
+    """:param holders: the nodes of each copy or shard.  Of a shard that is being moved only one replica counts."""
+    pieces = [found for nodes in holders if (found := [places[node] for node in nodes if node in places])]
+    sure = [first for each in pieces if (first := next((place for place in each if place.is_sure), None))]
+    return Margin(
+        scheme,
+        min(len(pieces), scheme.pieces),
+        min(len(sure), scheme.pieces),
+        min(scheme.parity, losses_survived(scheme, Counter(place.drive for place in sure).values())),
+        min(scheme.parity, losses_survived(scheme, Counter(place.machine for place in sure).values())),
+    )
+
+
+def count_page(store: IKeyValueStore, after: bytes, places: Mapping[int, Place]) -> tuple[Tally, bytes | None]:
+    """The chunks behind a place, and where the next page begins; None after the last one.
+
+    Chunks of uploads in progress and of files that have ended are left out.
+    """
+    tally, left = Tally(), PAGE
+    pairs = schema.CHUNKS.scan(store, PAGE, after=after)
+    known_id, file = -1, None
+    for key, raw in pairs:
+        if left <= 0:
+            return tally, after
+        file_id, index = schema.place_of(key)
+        if file_id != known_id:
+            known_id, file, left = file_id, schema.FILES.get(store, file_id), left - 1
+        if file is None or is_shard(index):  # the shards of a file lie behind its chunks, and were read with them
+            after = schema.place(file_id, LAST_INDEX)
+            continue
+        after, chunk = schema.place(file_id, index), schema.CHUNKS.codec.decode(raw)
+        if not chunk.committed:
+            continue
+        holders: list[Sequence[int]] = [(node,) for node in chunk.nodes]
+        if chunk.scheme is not None:
+            holders = [shard.nodes for shard in queries.shards(store, file_id, index, chunk.scheme)]
+            left -= len(holders)
+        found = margin(chunk.scheme or Scheme.copies(file.replication), holders, places)
+        tally.chunks[found] += 1
+        tally.bytes[found] += chunk.length
+    return tally, after if len(pairs) == PAGE else None
+
+
+def changes(store: IKeyValueStore) -> Hashable:
+    """A value that differs once a file or a replica was added or removed."""
+    head = queries.head(store)
+    nodes = queries.nodes_page(store, 0, MAX_CHUNK_SERVERS)
+    files = head and (head.stamp, head.files, head.uploads, head.garbage, head.chunks)
+    return files, tuple((number, node.chunks, node.highest) for number, node in nodes)

@@ -1,0 +1,146 @@
+"""What a client needs to tell how safe the files are: alarms, the census of chunks, and the labels of disks."""
+
+from __future__ import annotations
+
+import enum
+from typing import Annotated
+
+from dfs.codec.fields import U8, U64, AtMost, Text
+from dfs.codec.record import record
+from dfs.protocol.limits import Sentence
+from dfs.protocol.messages.health import DiskInfo
+from dfs.protocol.redundancy import Scheme
+from dfs.protocol.values import Address, NodeName
+
+MAX_GROUPS = 1024
+MAX_LABELS = 256  # disks of one machine in one report
+MAX_LABEL = 512  # bytes of each text of a label
+
+
+class ProblemKind(enum.StrEnum):
+    """What is wrong.  Webhooks and metrics show these words, so they never change.  Each comment names the subject."""
+
+    # Found by clients (dfs.client.health), which also merge alarms of these kinds into their own findings.
+    NO_LEADER = "no-leader"  # none; of an alarm, the member that knows no leader
+    MACHINE = "machine"  # its host
+    DISK = "disk"  # its chunk server
+    MEMBER = "member"  # the metadata server
+    UNREADABLE = "unreadable"  # none
+    HEALING = "healing"  # none
+    CONVERSION = "conversion"  # none
+    FULL = "full"  # none
+    TOO_FEW_DISKS = "too-few-disks"  # none
+    TRASH = "trash"  # none
+    # Raised by metadata servers.
+    METADATA_DISK = "metadata-disk"  # the member
+    METADATA_SPACE = "metadata-space"  # the member
+    METADATA_FOLDER = "metadata-folder"  # the member
+    METADATA_BEHIND = "metadata-behind"  # the member
+    METADATA_STORE = "metadata-store"  # the member
+    METADATA_DIFFERS = "metadata-differs"  # none
+    METADATA_OUTDATED = "metadata-outdated"  # none
+    CLONE = "clone"  # the chunk server
+    OUTDATED_FOLDER = "outdated-folder"  # the chunk server
+    REPLACED_FOLDER = "replaced-folder"  # the former chunk server, as NAME/NUMBER
+    UNUSED_FOLDER = "unused-folder"  # HOST:PATH
+    UNKNOWN_REPLICAS = "unknown-replicas"  # the chunk server
+    DRAIN = "drain"  # the chunk server
+    SLOW_LINK = "slow-link"  # the chunk server
+    BROKEN_LINK = "broken-link"  # both chunk servers
+    MTU = "mtu"  # both chunk servers
+    RETIRED_KEY = "retired-key"  # the server
+    GATEWAY = "gateway"  # its name
+    MIRROR = "mirror"  # its name
+    OTHER = "other"  # an alarm of an older or a newer release
+
+
+@record
+class Alarm:
+    """Something that a metadata server knows to be wrong.  ``kind`` and ``subject`` identify it for as long as it
+    lasts.  ``kind`` is a ProblemKind, sent as text so that a client can show the alarms of a newer server."""
+
+    kind: NodeName
+    subject: Sentence
+    sentence: Sentence
+
+
+@record
+class DiskLabel:
+    """How an owner finds the disk of the chunk server ``name``.  ``path`` is the folder that `dfs serve` was given.
+    Folders of one machine with the same ``drive`` fail together.  A text is empty where the system does not tell it."""
+
+    name: NodeName
+    path: Annotated[str, Text(MAX_LABEL)]
+    drive: Annotated[str, Text(MAX_LABEL)] = ""
+    model: Annotated[str, Text(MAX_LABEL)] = ""
+    serial: Annotated[str, Text(MAX_LABEL)] = ""
+
+
+def drive_of(label: DiskLabel | None, disk: DiskInfo | None) -> str:
+    """What the servers of one machine that fail together have in common.  It is "" if nothing is known."""
+    return label.drive if label and label.drive else str(disk.device) if disk else ""
+
+
+@record
+class UnusedFolder:
+    """A folder that `dfs serve` was given and cannot use.  ``sentence`` names it and says why."""
+
+    path: Annotated[str, Text(MAX_LABEL)]
+    sentence: Sentence
+
+
+@record
+class ReportDisks:
+    """`dfs serve` tells the leader of its machine's disks, every few seconds.  The labels are stored, so a disk keeps
+    its label while it is missing.  That of an ``absent`` disk is taken only if the disk has none yet."""
+
+    host: Address
+    present: Annotated[tuple[DiskLabel, ...], AtMost(MAX_LABELS)]
+    absent: Annotated[tuple[DiskLabel, ...], AtMost(MAX_LABELS)]
+    unused: Annotated[tuple[UnusedFolder, ...], AtMost(MAX_LABELS)]
+
+
+@record
+class ChunkGroup:
+    """Chunks that are equally safe, and the ``bytes`` of files in them.
+
+    ``left`` of the copies or shards of each are on disks that are not lost, and ``sure`` ones on disks that answer now.
+    By the sure ones, each chunk can be read after the loss of any ``disks`` drives, or of any ``machines`` machines.
+    """
+
+    scheme: Scheme
+    left: U8
+    sure: U8
+    disks: U8
+    machines: U8
+    chunks: U64
+    bytes: U64
+
+
+@record
+class Census:
+    """The chunks of all files, also of those that only the trash, a version or a snapshot holds, the weakest first.
+    ``age_ms`` is 0 if no file or replica has changed since they were counted."""
+
+    groups: Annotated[tuple[ChunkGroup, ...], AtMost(MAX_GROUPS)]
+    age_ms: U64
+
+
+@record
+class GetSafety:
+    """The leader answers with Safety.  It counts the chunks anew when a disk has changed its state.  After a change of
+    files it does so only if that is quick, or with ``recount``."""
+
+    recount: bool
+
+
+@record
+class Safety:
+    """:ivar scheme: the cluster's default, None if none is set.
+    :ivar write_quorum: how many disks must take a chunk of a new file that follows the default.
+    :ivar census: None until the chunks are counted with the disks as they are now.
+    """
+
+    scheme: Scheme | None
+    write_quorum: U8
+    census: Census | None
