@@ -28,6 +28,7 @@ from dfs.runtime.local_cluster import DISK_FILE
 
 UNIT_FILE = "/etc/systemd/system/dfs.service"
 USER = "dfs"
+ADD_USER = ("useradd", "--system", "--create-home", "--home-dir=/var/lib/dfs", "--shell=/usr/sbin/nologin", USER)
 KEPT_FLAGS = ("address", "gateway", "https", "cert", "cert_key", "external_url", "name", "meta", "processes")
 MARK = "# Written by `dfs serve --install`. Run that again to change it."
 UNIT = """{mark}
@@ -118,14 +119,20 @@ def _choose_user(disks: Sequence[str]) -> pwd.struct_passwd:
         try:
             return pwd.getpwuid(owner)
         except KeyError:
-            hint = f"give the disks to one, as in `chown -R {USER} {' '.join(disks)}`"
-            raise CommandFailed(f"{disks[0]} belongs to {owner}, which is no user of this system", hint) from None
+            steps = [*([] if _has_user() else [ADD_USER]), ("chown", "-R", f"{USER}:", *disks)]
+            lines = " and ".join(f"`sudo {shlex.join(step)}`" for step in steps)
+            message = f"{disks[0]} is owned by uid {owner}, which has no account here"
+            raise CommandFailed(message, f"run {lines}, and then this command again") from None
     caller = os.environ.get("SUDO_USER")
     if caller and not _may(pwd.getpwnam("nobody"), [sys.executable, "-P", "-c", "import dfs.cli.entry"]):
         return pwd.getpwnam(caller)
-    if not any(user.pw_name == USER for user in pwd.getpwall()):
-        _run("useradd", "--system", "--create-home", "--home-dir=/var/lib/dfs", "--shell=/usr/sbin/nologin", USER)
+    if not _has_user():
+        _run(*ADD_USER)
     return pwd.getpwnam(USER)
+
+
+def _has_user() -> bool:
+    return any(user.pw_name == USER for user in pwd.getpwall())
 
 
 def _may(user: pwd.struct_passwd, command: list[str]) -> bool:

@@ -27,6 +27,11 @@ VERSION = 1
 CHUNKS = "chunks"
 METADATA = "metadata"
 MAX_FILE = 1 << 20
+KEEP = (
+    "if `dfs status` says that no file is lost without this disk, erase it and it is filled again; "
+    "otherwise keep it as it is, and see doc/recovery.md"
+)
+"""What to do with a disk that has files and no usable record. It may hold their only copies."""
 
 
 @frozen
@@ -102,7 +107,7 @@ def decode(content: bytes) -> DiskRecord:
         disks = {name: KnownDisk(**each) for name, each in notes.pop("disks").items()}
         return DiskRecord(notes=Notes(disks, **notes), **fields)
     except (json.JSONDecodeError, UnicodeDecodeError, KeyError, TypeError, AttributeError):
-        raise ValueError("is damaged: erase the disk, and it is filled again from the others") from None
+        raise ValueError(f"is damaged: {KEEP}") from None
 
 
 def read_file(folder: int, name: str) -> bytes:
