@@ -3,6 +3,7 @@
 import atexit
 import filecmp
 import os
+import re
 import tempfile
 import time
 from contextlib import ExitStack
@@ -137,7 +138,7 @@ class ChunkServerTests(DiskCase):
     def test_filled(self):
         """A full disk is sound: it is shown as full, uploads go elsewhere, and nothing is copied away."""
         before, filler = self.copies_elsewhere(), self.disk.fill()
-        wait_until(lambda: f"{self.cluster.data} (FULL)" in self.dfs("status").stdout, 1.0)
+        wait_until(lambda: re.search(rf"(?m){self.cluster.data} .* full$", self.dfs("status").stdout), 1.0)
         probe = self.cluster.data / "probe"
         for _ in range(2):
             written = probe.read_bytes()

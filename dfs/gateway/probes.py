@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-from dfs.client.admin.problems import problems
 from dfs.client.concurrency import locked
 from dfs.client.errors import DFSError
 from dfs.gateway.console.call import within
@@ -46,7 +45,5 @@ class Probes:
             self._looked = reactor.seconds()
 
     async def _judge(self) -> str:
-        status = await (await self._services.client()).monitor.status()
-        if status["leader"] is None or all(server["state"] == "dead" for server in status["chunk_servers"]):
-            return "unavailable"
-        return "degraded" if problems(status) else "ok"
+        health = await (await self._services.client()).monitor.health(counts=False)
+        return "unavailable" if not health.is_serving else "degraded" if health.problems else "ok"

@@ -22,8 +22,11 @@ from dfs.cli.connect import KEY_FILE, LOCK_FILE, cluster_folder, is_served_disk,
 from dfs.cli.errors import CommandFailed
 from dfs.cli.output import count, print_json, table
 from dfs.client import logins
+from dfs.client.admin.monitor import gather_facts
+from dfs.client.admin.status import look
 from dfs.client.concurrency import cancellable, pause
 from dfs.client.errors import DFSError
+from dfs.client.health.judge import judge
 from dfs.disk.errors import DiskError, Exists, Locked
 from dfs.disk.real import RealDisk
 from dfs.protocol.connecting.dial import connect as dial
@@ -242,7 +245,7 @@ async def wait_serving(
     missing, addresses = sorted(names), [node.address for node in layout.of_kind("meta")]
     while runtime.reactor.seconds() < end:
         try:
-            document = await cluster_status.status(runtime, addresses, layout.login())
+            document = (await look(runtime, addresses, layout.login())).document()
         except DFSError:
             document = {"leader": None, "meta": [], "chunk_servers": []}
         alive = {server["name"] for server in document["chunk_servers"] if server["state"] in SERVING}
@@ -284,10 +287,11 @@ async def status(options: argparse.Namespace, runtime: Runtime, say: Say) -> int
     layout = layouts.must_read(cluster_folder(options))
     pids = {node.name: running_pid(node) for node in layout.processes}
     try:
-        document = await cluster_status.status(runtime, layout.own_addresses(), layout.login())
+        seen = await look(runtime, layout.own_addresses(), layout.login())
+        document, health = seen.document(), judge(await gather_facts(runtime, seen, layout.login()))
+        shown = cluster_status.show(health, document, cluster_status.cluster_flags(options))
     except (DFSError, SettingError) as error:
-        document = None
-        problem = str(error)
+        document, shown = None, str(error)
     if options.json:
         nodes = [{"name": n.name, "kind": n.kind, "address": n.address, "pid": pids[n.name]} for n in layout.nodes]
         gateway = {"url": layout.url, "pid": pids["gateway"]} if layout.gateway else None
@@ -296,7 +300,7 @@ async def status(options: argparse.Namespace, runtime: Runtime, say: Say) -> int
     rows: list[tuple[str, ...]] = [("node", "address", "process")]
     rows += [(n.name, n.address, f"pid {pids[n.name]}" if pids[n.name] else "stopped") for n in layout.processes]
     say(table(rows) + "\n")
-    say(cluster_status.show(document) if document is not None else problem)
+    say(shown)
     return 0
 
 

@@ -13,10 +13,10 @@ from dfs.cli import flags
 from dfs.cli.command import Action, Command, Parser
 from dfs.cli.output import count, print_json, table
 from dfs.client.admin.nodes import Operator
-from dfs.client.admin.status import in_order
 from dfs.client.api import Client
 from dfs.client.errors import FileNotFound
-from dfs.protocol.messages import NodeAnswer, NodeChange, NodeInfo
+from dfs.client.health.words import in_order
+from dfs.protocol.messages import NodeAnswer, NodeChange, NodeInfo, ProblemKind
 from dfs.protocol.values import NodeState
 from dfs.runtime.units import format_duration, format_size
 
@@ -76,8 +76,8 @@ async def _wait(client: Client, number: int, options: argparse.Namespace, clock:
         if line != shown and not options.json:
             print(line, flush=True)
         shown = line
-        alarms = (await client.status()).alarms
-        stuck = next((alarm for alarm in alarms if alarm.startswith(f"the drain of {info.name} ")), "")
+        alarms = {(each.kind, each.subject): each.sentence for each in (await client.status()).typed_alarms}
+        stuck = alarms.get((ProblemKind.DRAIN, info.name), "")
         if stuck and not told and not options.json:
             print(stuck, flush=True)
         told = stuck

@@ -1,4 +1,4 @@
-"""`dfs status`: the document of :mod:`dfs.client.admin.status`, for people."""
+"""`dfs status`: the Health and the status document, for people and for scripts."""
 
 from __future__ import annotations
 
@@ -6,27 +6,34 @@ import argparse
 from collections.abc import Sequence
 from typing import Any
 
+from attrs import asdict
+
 from dfs.cli.command import Command, Parser
 from dfs.cli.commands.exposure import exposure, exposure_lines
 from dfs.cli.connect import folder_login
 from dfs.cli.output import count, print_json, printable, table
-from dfs.client.admin.problems import problems
-from dfs.client.admin.status import disk_state, folder_schemes, has_shards
-from dfs.client.admin.status import status as status
-from dfs.client.logins import Login
-from dfs.gateway.console.cluster.layout import Layout
-from dfs.gateway.console.cluster.room import room
-from dfs.protocol.redundancy import DEFAULT_COPIES, Scheme, is_weaker, machines_survived
+from dfs.client.admin.monitor import gather_facts
+from dfs.client.admin.status import disk_state, look
+from dfs.client.health import Advice, Health, Problem
+from dfs.client.health.judge import judge
+from dfs.client.health.layout import Disk, Layout, Starter
+from dfs.client.health.words import joined, rounded
+from dfs.disk.probe import DiskState
+from dfs.protocol.redundancy import Scheme
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.units import format_duration, format_size
 
 OPEN = "open: whoever reaches the ports may read, write and delete; `dfs protect on` ends that"
 AT_REST = "all encrypted; a chunk server without encryption is refused"
+CONDITIONS = {DiskState.SOUND: "", DiskState.READ_ONLY: "READ-ONLY", DiskState.FAILED: "FAILED"}
 
 
 def repair(document: dict[str, Any]) -> str:
     """How many copies are missing, and how fast they are made, in one line."""
     debt, healing = document["debt"], document.get("healing")
+    if document["leader"] is None:
+        return "not known without a leader"
+    has_shards = any(Scheme.parse(each).is_coded for each in document.get("redundancy", {}).get("folders", {}).values())
     if not debt["chunks"]:
         if any(disk_state(each) == "failed" and each["state"] != "dead" for each in document.get("chunk_servers", ())):
             return "not begun: a disk has failed, and may still come back"
@@ -34,11 +41,11 @@ def repair(document: dict[str, Any]) -> str:
         return "nothing to do as far as known, still counting" if is_counting else "nothing to do"
     chunks = f"{count(debt['chunks'], 'chunk')} ({format_size(debt['bytes'])})"
     parts = [f"{chunks} with too few copies, {debt['single_copy']} with only one"]
-    if has_shards(document):
+    if has_shards:
         missing = f"missing copies and shards: {debt['chunks']} ({format_size(debt['bytes'])})"
         parts = [f"{missing}, {debt['single_copy']} of chunks that can lose no more"]
     if debt.get("no_copy"):
-        parts.append(f"{debt['no_copy']} {'OF UNREADABLE CHUNKS' if has_shards(document) else 'WITH NONE'}")
+        parts.append(f"{debt['no_copy']} {'OF UNREADABLE CHUNKS' if has_shards else 'WITH NONE'}")
     if healing is None:
         return parts[0]
     if healing["aside"]:
@@ -49,36 +56,25 @@ def repair(document: dict[str, Any]) -> str:
     return f"{line}; limited by: {healing['limit']}" if healing["limit"] else line
 
 
-def redundancy_lines(document: dict[str, Any]) -> list[str]:
-    """Nothing for a cluster without policies that is too small to gain by one."""
-    if "redundancy" not in document:
-        return []
-    found, schemes = document["redundancy"], folder_schemes(document)
-    default, advised = schemes.get("/", Scheme.copies(DEFAULT_COPIES)), Scheme.parse(found["advised"])
-    parts = [f"as {default}"]
-    if others := len(schemes.keys() - {"/"}):
-        parts.append(f"{count(others, 'folder')} set separately")
-    if document.get("chunk_servers"):
-        parts.append(f"room for about {format_size(room(Layout(document), default))}")
-    if found["waiting_bytes"]:
-        why = f" ({printable(found['obstacle'])})" if found["obstacle"] else ""
-        parts.append(f"{format_size(found['waiting_bytes'])} wait for their conversion{why}")
-    if found["exposed_bytes"]:
-        parts.append(f"{format_size(found['exposed_bytes'])} of them are less safe than their folder asks for")
-    if gain := _gain(default, advised, found["machines"]):
-        parts.append(f"`dfs redundancy / {advised.word}` would {gain}")
-    return [f"stored  {'; '.join(parts)}"] if schemes or gain else []
-
-
-def _gain(default: Scheme, advised: Scheme, machines: Sequence[int]) -> str:
-    """Why the advised scheme is better, or "".  It must not be less safe in any way."""
-    if is_weaker(advised, default, machines):
+def stored(health: Health, document: dict[str, Any]) -> str:
+    """The default scheme, the room, and how far conversions are."""
+    room, coding = health.room, document.get("redundancy", {})
+    if room is None:
         return ""
-    if (survived := machines_survived(advised, machines)) > machines_survived(default, machines):
-        return f"survive the loss of {count(survived, 'machine')}, at {advised.overhead:.2f} times the files' size"
-    if advised.overhead < default.overhead and advised.is_coded:
-        return f"take {1 - advised.overhead / default.overhead:.0%} less space"
-    return "be safer" if advised.parity > default.parity else ""
+    parts = [f"as {room.scheme}"]
+    if others := len(coding.get("folders", {}).keys() - {"/"}):
+        parts.append(f"{count(others, 'folder')} set separately")
+    if health.can_upload is False:
+        parts.append("uploads are refused")
+    elif room.written != room.scheme:
+        parts.append(f"new files get {room.written} while disks are missing")
+    if room.fits:
+        lasts = "" if room.full_in is None else f", which lasts about {rounded(room.full_in)}"
+        parts.append(f"room for about {format_size(room.fits)}{lasts}")
+    if coding.get("waiting_bytes"):
+        why = f" ({coding['obstacle']})" if coding["obstacle"] else ""
+        parts.append(f"{format_size(coding['waiting_bytes'])} wait for their conversion{why}")
+    return "; ".join(parts)
 
 
 def mirror_line(mirror: dict[str, Any]) -> str:
@@ -104,103 +100,141 @@ def leader_line(document: dict[str, Any]) -> str:
     return f"leader  {leads or 'none (election)'}, term {document['term']}"
 
 
-def silent(document: dict[str, Any]) -> str:
-    """What lies on servers that were not heard of late: nobody knows yet whether it is lost."""
-    servers = [server for server in document["chunk_servers"] if server["state"] == "suspect"]
-    if not servers:
-        return ""
-    names = ", ".join(server["name"] for server in servers)
-    replicas = sum(server["chunks"] for server in servers)
-    return f"{names}: {count(replicas, 'replica')} there cannot be reached; they are made anew if that lasts"
-
-
-def shared_machines(document: dict[str, Any]) -> str:
-    """What the loss of one machine would mean where copies have to share it; "" where they need not."""
-    servers = [server for server in document["chunk_servers"] if server["state"] != "dead"]
-    machines = {server["address"].rpartition(":")[0] for server in servers}
-    if len(machines) == 1 < len(servers):
-        return "all chunk servers run on one machine: if it is lost, so is every copy"
-    if len(machines) == 2 < len(servers):
-        return "chunk servers run on two machines: if one is lost, some chunks may keep a single copy"
-    return ""
-
-
 def disk_line(disk: dict[str, Any]) -> str:
     """One line about a disk that is not sound; ``disk`` is an item of dfs.client.admin.status.bad_disks."""
     what = "has failed" if disk["state"] == "failed" else "takes no more writes"
     return f"{disk['node']}: the disk of {printable(disk['folder'])} {what}; `dfs status` says what to do"
 
 
-def _folder(server: dict[str, Any]) -> str:
-    """The last column: the data folder, and what is wrong with its disk."""
-    if not server.get("disk"):
+def _advice_lines(advice: Advice, cluster: Sequence[str]) -> list[str]:
+    return [joined(advice.text, advice.reason), *(f"    {line}" for line in advice.lines(cluster))]
+
+
+def _labelled(label: str, lines: Sequence[str]) -> list[str]:
+    return [f"{'' if number else label:8}{printable(line)}" for number, line in enumerate(lines)]
+
+
+def problem_lines(problem: Problem, cluster: Sequence[str] = ()) -> list[str]:
+    """:param cluster: the flags by which the reader's `dfs` finds this cluster."""
+    todo = (line for each in problem.advice for line in _advice_lines(each, cluster))
+    return _labelled("PROBLEM", [joined(problem.summary, problem.effect), *todo])
+
+
+def _disk_row(disk: Disk, layout: Layout) -> dict[str, str]:
+    space = "full" if not disk.room else "nearly full" if disk.is_nearly_full else ""
+    is_known = disk.has_reported and not disk.is_lost
+    notes = (
+        CONDITIONS[disk.condition] or (space if disk.is_working else ""),
+        "metadata" * any(member.disk == disk.name for member in layout.members),
+        "encrypted" * disk.is_encrypted,
+    )
+    return {
+        "disk": disk.name,
+        "machine": layout.machine_name(disk.host) if layout.starter is Starter.SERVE else disk.address,
+        "folder": printable(disk.path) or "-",
+        "state": "silent" if disk.is_in_doubt and not disk.has_reported else disk.state.name.lower(),
+        "rack": printable(disk.rack),
+        "used": format_size(disk.used) if is_known else "-",
+        "free": format_size(disk.free) if is_known else "-",
+        "chunks": str(disk.chunks) if is_known else "-",
+        "notes": ", ".join(filter(None, notes)),
+        "model": printable(disk.hardware),
+    }
+
+
+def _disk_table(layout: Layout) -> str:
+    """Columns that are empty for all disks are left out."""
+    rows = [_disk_row(disk, layout) for disk in layout.disks]
+    heads = [head for head in rows[0] if any(row[head] for row in rows)]
+    return table([tuple(heads), *(tuple(row[head] or "-" for head in heads) for row in rows)])
+
+
+def _member_folder(member: dict[str, Any]) -> str:
+    if not member["disk"]:
         return "-"
-    state = disk_state(server)
-    if state == "sound":
-        state = "full" if server.get("free") == 0 else ""
-    notes = ", ".join(filter(None, (state.upper(), "encrypted" if server["disk"]["encrypted"] else "")))
-    return printable(server["disk"]["folder"]) + (f" ({notes})" if notes else "")
+    state = disk_state(member).replace("sound", "").upper()
+    notes = ", ".join(filter(None, (state, "encrypted" * member["disk"]["encrypted"])))
+    return printable(member["disk"]["folder"]) + (f" ({notes})" if notes else "")
 
 
-def show(document: dict[str, Any]) -> str:
-    """The same for people."""
-    lines = [
-        leader_line(document),
-        f"files   {document['files']}, {format_size(document['bytes'])}",
-        f"repair  {repair(document)}",
-        *redundancy_lines(document),
-        *(f"mirror  {mirror_line(each)}" for each in document.get("mirrors", ())),
-    ]
+def _servers(document: dict[str, Any]) -> list[str]:
+    """What only those need who look into the metadata servers and gateways."""
+    meta: list[tuple[str, ...]] = [("metadata", "address", "role", "applied", "folder")]
+    for each in document["meta"]:
+        applied = "-" if each["applied"] is None else str(each["applied"])
+        meta.append((each["name"], each["address"], each["role"], applied, _member_folder(each)))
+    lines = [leader_line(document), table(meta)]
+    lines += [f"{each['name']} is unreachable: {each['problem']}" for each in document["meta"] if "problem" in each]
+    if gateways := [(each["name"], each["url"], each["state"]) for each in document["gateways"]]:
+        lines += ["", table([("gateway", "address", "state"), *gateways])]
+    return lines
+
+
+def show(health: Health, document: dict[str, Any], cluster: Sequence[str] = ()) -> str:
+    """The verdict, the problems, the disks, and then the rest.  The first two lines tell whether to act."""
+    verdict, problems = health.verdict, len(health.problems)
+    action = f"{count(problems, 'problem')} need{'s' * (problems == 1)} you." if problems else "Nothing needs you now."
+    lines = [printable(line) for line in (verdict.headline, action, verdict.detail) if line]
+    for problem in health.problems:
+        lines += ["", *problem_lines(problem, cluster)]
+    if health.layout.disks:
+        lines += ["", _disk_table(health.layout)]
+    lines += ["", f"files   {health.files}, {format_size(health.bytes)}"]
+    if room := stored(health, document):
+        lines += _labelled("stored", [room])
+    lines += [f"repair  {repair(document)}", *(f"mirror  {mirror_line(each)}" for each in document.get("mirrors", ()))]
+    lines += [f"waiting {sentence}" for sentence in (health.healing.paused if health.healing else ())]
     if document.get("protected") is not None:
         lines.append(f"access  protected; you are {document['user']}" if document["protected"] else f"access  {OPEN}")
     lines += exposure_lines(document)
     if document.get("at_rest"):
         lines.append(f"disks   {AT_REST}")
-    if doubtful := silent(document):
-        lines.append(f"silent  {doubtful}")
-    lines += [f"waiting {sentence}" for sentence in document.get("healing", {}).get("paused", ())]
-    lines += [f"ALARM   {printable(alarm)}" for alarm in document["alarms"]]
-    meta: list[tuple[str, ...]] = [("metadata", "address", "role", "applied", "folder")]
-    meta += [
-        (m["name"], m["address"], m["role"], "-" if m["applied"] is None else str(m["applied"]), _folder(m))
-        for m in document["meta"]
-    ]
-    lines += ["", table(meta)]
-    lines += [f"{m['name']} is unreachable: {m['problem']}" for m in document["meta"] if "problem" in m]
-    servers: list[tuple[str, ...]] = [("chunk server", "address", "state", "rack", "used", "free", "chunks", "folder")]
-    for s in document["chunk_servers"]:
-        amounts = format_size(s["used"]), format_size(s["free"]), str(s["chunks"])
-        servers.append((s["name"], s["address"], s["state"], s["rack"] or "-", *amounts, _folder(s)))
-    lines += ["", table(servers)]
-    if warning := shared_machines(document):
-        lines.append(warning)
-    if gateways := [(each["name"], each["url"], each["state"]) for each in document.get("gateways", ())]:
-        lines += ["", table([("gateway", "address", "state"), *gateways])]
-    return "\n".join(lines)
+    lines += _labelled("advice", [line for each in health.advice for line in _advice_lines(each, cluster)])
+    return "\n".join([*lines, "", *_servers(document)])
 
 
-async def show_status(runtime: Runtime, addresses: list[str], as_json: bool, login: Login | None = None) -> int:
-    """`dfs status`."""
-    document = await status(runtime, addresses, login)
-    document |= await exposure(runtime, document, login)
-    if as_json:
-        print_json(document)
-    else:
-        print(show(document))
-    return 0
+def health_document(health: Health, cluster: Sequence[str] = ()) -> dict[str, Any]:
+    """The field ``health`` of ``--json``."""
+
+    def advice(todo: Sequence[Advice]) -> list[dict[str, Any]]:
+        return [{"text": each.text, "reason": each.reason, "commands": each.lines(cluster)} for each in todo]
+
+    verdict, room = health.verdict, health.room
+    return {
+        "headline": verdict.headline,
+        "detail": verdict.detail,
+        "can_read": health.can_read,
+        "can_upload": health.can_upload,
+        "survives": health.survives and asdict(health.survives) | {"counted_ago": health.counted_ago},
+        "room": room and {"bytes": room.fits, "scheme": room.written.word, "full_in": room.full_in},
+        "problems": [
+            {"kind": each.kind, "subject": each.subject, "summary": each.summary, "effect": each.effect}
+            | {"disks": list(each.disks), "advice": advice(each.advice)}
+            for each in health.problems
+        ],
+        "advice": advice(health.advice),
+    }
+
+
+def cluster_flags(options: argparse.Namespace) -> list[str]:
+    """Advice repeats them, so that it reaches the same cluster."""
+    given = {"--meta": options.meta, "--dir": options.dir, "--config": options.config}
+    return [word for flag, value in given.items() if value for word in (flag, value)]
 
 
 async def _status(runtime: Runtime, addresses: list[str], options: argparse.Namespace) -> int:
-    login = folder_login(options, addresses)
-    if not options.check:
-        return await show_status(runtime, addresses, options.json, login)
-    document = await status(runtime, addresses, login)
-    found = problems(document)
+    login, cluster = folder_login(options, addresses), cluster_flags(options)
+    seen = await look(runtime, addresses, login)
+    health, document = judge(await gather_facts(runtime, seen, login)), seen.document()
+    sentences = [problem.sentence_for(cluster) for problem in health.problems]
+    document |= {"problems": sentences} if options.check else await exposure(runtime, document, login)
     if options.json:
-        print_json(document | {"problems": found})
+        print_json(document | {"health": health_document(health, cluster)})
+    elif options.check:
+        print("".join(f"{printable(sentence)}\n" for sentence in sentences), end="")
     else:
-        print("".join(f"{printable(problem)}\n" for problem in found), end="")
-    return 1 if found else 0
+        print(show(health, document, cluster))
+    return 1 if options.check and sentences else 0
 
 
 def _flags(parser: Parser) -> None:

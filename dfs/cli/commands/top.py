@@ -16,9 +16,9 @@ from dfs.cli.command import Command, Parser
 from dfs.cli.commands.status import leader_line, repair
 from dfs.cli.output import print_json, printable, table
 from dfs.client.admin.monitor import Monitor, Snapshot
-from dfs.client.admin.status import in_order
 from dfs.client.concurrency import pause
 from dfs.client.errors import Unavailable
+from dfs.client.health.words import in_order
 from dfs.protocol.messages.metrics import BOUNDS, Metrics
 from dfs.runtime.units import format_duration, format_size
 

@@ -18,11 +18,15 @@ from dfs.cli.commands.status import disk_line
 from dfs.cli.errors import CommandFailed
 from dfs.cli.output import count, print_json, printable, table
 from dfs.client.admin.status import bad_disks, failed_servers
-from dfs.client.admin.whatif import AllLosses, Pair, WhatIf, metadata_loss
+from dfs.client.admin.whatif import AllLosses, Pair, WhatIf
 from dfs.client.api import Client
-from dfs.protocol.messages import ChunkServerInfo, MetaMember, Status, SurveyedNode
+from dfs.client.health import Health
+from dfs.client.health.layout import Disk, Layout, Member, Starter
+from dfs.client.health.room import uploads_with
+from dfs.client.health.survival import metadata_after
+from dfs.protocol.messages import ChunkServerInfo, SurveyedNode
+from dfs.protocol.redundancy import DEFAULT_COPIES, Scheme
 from dfs.protocol.values import NodeState
-from dfs.runtime.local_cluster import disk_of, machine_of
 from dfs.runtime.options import REPLICATION
 from dfs.runtime.settings import Settings
 from dfs.runtime.units import format_duration, format_size
@@ -40,14 +44,15 @@ PLACES = (NodeState.ALIVE, NodeState.SUSPECT, NodeState.MAINTENANCE)
 
 async def whatif(client: Client, options: argparse.Namespace, settings: Settings) -> int:
     """One question, or all single nodes and pairs; exit code 0 whatever the answer."""
-    status = await client.status()
-    servers = status.chunk_servers
+    servers = (await client.status()).chunk_servers
+    health = await client.monitor.health(counts=False)
+    layout = health.layout
     if options.survey:
-        return await _survey(client, options, servers)
-    loses, what = _losing(options, servers)
+        return await _survey(client, options, servers, layout)
+    loses, what = _losing(options, layout)
     lost = [server for server in servers if loses(server)]
-    known = {name for server in servers for name in _names_of(server)}
-    _check_named(options, known | {name for member in status.members for name in _names_of(member)}, lost)
+    known: list[Disk | Member] = [*layout.disks, *layout.members]
+    _check_named(options, {name for each in known for name in _names_of(each, layout)}, lost)
     sound = [server for server in servers if not loses(server) and not bad_disks([server])]
     places, failed = sum(server.state in PLACES for server in sound), failed_servers(servers)
     fold = WhatIf(loses, places, drains=bool(options.drain))
@@ -63,17 +68,17 @@ async def whatif(client: Client, options: argparse.Namespace, settings: Settings
         "rate": rate,
         "rate_is": rate_is,
         "free": sum(server.free for server in left),
-        "uploads": _uploads(len(left), settings[REPLICATION]),
+        "uploads": _uploads(len(left), health, settings[REPLICATION]),
         "disks": bad_disks(servers),
     }
     if not options.drain:
-        document["metadata"] = metadata_loss(await client.monitor.status(), _lost_members(options, status))
+        document["metadata"] = metadata_loss(options, layout)
         if document["metadata"]["outcome"] != "serves":
             document["uploads"] = "refused"
     if options.json:
         print_json(document)
     else:
-        print(show(document, bool(options.drain)))
+        print(show(document, bool(options.drain), layout))
     return 0
 
 
@@ -96,58 +101,48 @@ def _check_named(options: argparse.Namespace, known: set[str], lost: list[ChunkS
         raise CommandFailed(f"no chunk server is in the rack {options.lose_rack}", "`dfs status` names them", 3)
 
 
-def _uploads(left: int, replication: int) -> str:
-    """Whether so many nodes would take new files of the usual replication, with a majority as the write quorum."""
-    if left >= replication:
-        return "whole"
-    return "degraded" if left > replication // 2 else "refused"
+def _uploads(left: int, health: Health, replication: int) -> str:
+    """By the cluster's default, unless this client asks for another number of copies."""
+    if health.room is None or replication != DEFAULT_COPIES:
+        return uploads_with(left, Scheme.copies(replication), replication // 2 + 1)
+    return uploads_with(left, health.room.scheme, health.room.quorum)
 
 
-def _names_of(server: ChunkServerInfo | MetaMember) -> set[str]:
-    """What a question may call a server: its name, its host, its data folder or one above that, or HOST:FOLDER."""
-    folder = PurePosixPath(server.disk.folder if server.disk else "/")
+def _names_of(server: Disk | Member, layout: Layout) -> set[str]:
+    """What a question may call a server: its name, its machine, its folder or one above that, or MACHINE:FOLDER."""
+    folder = PurePosixPath(server.path or "/")
     paths = [str(path) for path in (folder, *folder.parents) if path.name]
-    hosts = {_host(server)}
-    if folder.name in ("chunks", "metadata"):  # `dfs serve` names its disks after their machine
-        hosts.add(machine_of(disk_of(server.name) or server.name))
+    hosts = {server.host, layout.machine_name(server.host)}
     return {server.name, *hosts, *paths, *(f"{host}:{path}" for host in hosts for path in paths)}
 
 
-def _host(server: ChunkServerInfo | MetaMember) -> str:
-    return server.address.rpartition(":")[0]
-
-
-def _lost_members(options: argparse.Namespace, status: Status) -> set[str]:
-    """Those that are named, those on a lost rack's machines, and those on a disk whose only chunk server is lost."""
-    asked = set(options.lose or ())
-    loses, _ = _losing(options, status.chunk_servers)
-    lost = [server for server in status.chunk_servers if loses(server)]
-    hosts = {_host(server) for server in lost if options.lose_rack}
-    disks = [_disk(server) for server in status.chunk_servers]
-    own = {_disk(server) for server in lost if server.disk and disks.count(_disk(server)) == 1}
-    members = status.members
-    return {each.name for each in members if asked & _names_of(each) or _host(each) in hosts or _disk(each) in own}
-
-
-def _disk(server: ChunkServerInfo | MetaMember) -> tuple[str, int | None]:
-    return _host(server), server.disk.device if server.disk else None
+def metadata_loss(options: argparse.Namespace, layout: Layout) -> dict[str, Any]:
+    """Lost are the members that are named, those on a lost rack's machines, and those on a lost disk."""
+    asked, (loses, _) = set(options.lose or ()), _losing(options, layout)
+    disks = [disk for disk in layout.disks if loses(disk)]
+    lost = layout.members_on({disk.host for disk in disks if options.lose_rack}, disks)
+    lost |= {each.name for each in layout.members if asked & _names_of(each, layout)}
+    left = sum(each.is_up and each.name not in lost for each in layout.members)
+    return {"members": len(layout.members), "lost": sorted(lost), "left": left, "outcome": metadata_after(layout, lost)}
 
 
 def _losing(
-    options: argparse.Namespace, servers: Sequence[ChunkServerInfo]
-) -> tuple[Callable[[SurveyedNode | ChunkServerInfo], bool], str]:
+    options: argparse.Namespace, layout: Layout
+) -> tuple[Callable[[SurveyedNode | ChunkServerInfo | Disk], bool], str]:
     """Which nodes the question takes away, and its words."""
     if asked := frozenset(options.lose or options.drain or ()):
-        names = {server.name for server in servers if asked & _names_of(server)}
+        names = {disk.name for disk in layout.disks if asked & _names_of(disk, layout)}
         verb = "drain" if options.drain else "lose"
         return lambda node: node.name in names, f"{verb} {', '.join(sorted(names or asked))}"
     rack = options.lose_rack
     return lambda node: node.rack == rack or node.rack.startswith(f"{rack}/"), f"lose the rack {rack}"
 
 
-def show(document: dict[str, Any], drain: bool) -> str:
+def show(document: dict[str, Any], drain: bool, layout: Layout) -> str:
     """The answer for people."""
-    lines = [f"if we {document['question']} ({count(len(document['nodes']), 'node')}):"]
+    disks = [disk for disk in layout.disks if disk.name in document["nodes"]]
+    which = layout.phrase(disks) if disks and layout.starter is Starter.SERVE else count(len(document["nodes"]), "node")
+    lines = [f"if we {document['question']} ({printable(which)}):"]
     if not drain:
         what = f"{count(document['chunks_lost'], 'chunk')}, {format_size(document['bytes_lost'])}"
         lines.append(f"  files lost      {document['files_lost']} ({what})")
@@ -175,7 +170,9 @@ def show(document: dict[str, Any], drain: bool) -> str:
     return "\n".join([*lines, *map(disk_line, document.get("disks", ()))])
 
 
-async def _survey(client: Client, options: argparse.Namespace, servers: Sequence[ChunkServerInfo]) -> int:
+async def _survey(
+    client: Client, options: argparse.Namespace, servers: Sequence[ChunkServerInfo], layout: Layout
+) -> int:
     fold, failed = AllLosses(), failed_servers(servers)
     async for part in client.survey():
         fold.take(part.without(failed) if failed else part)
@@ -183,16 +180,21 @@ async def _survey(client: Client, options: argparse.Namespace, servers: Sequence
     if options.json:
         print_json(document)
         return 0
+    named = {disk.name: printable(layout.disk_name(disk)) for disk in layout.disks}
+
+    def name(node: str) -> str:
+        return named.get(node, node)
+
     rows: list[tuple[str, ...]] = [("node", "chunks", "lost with it", "left with one copy", "to copy")]
     rows += [
-        (each["node"], str(each["chunks"]), str(each["lost"]), str(each["single"]), format_size(each["to_copy"]))
+        (name(each["node"]), *(str(each[key]) for key in ("chunks", "lost", "single")), format_size(each["to_copy"]))
         for each in document["nodes"]
     ]
     print(table(rows))
     print()
     if document["pairs"]:
         pairs = document["pairs"][:PAIRS_SHOWN]
-        print(table([("pair", "chunks lost"), *((" and ".join(p["nodes"]), str(p["lost"])) for p in pairs)]))
+        print(table([("pair", "chunks lost"), *((" and ".join(map(name, p["nodes"])), str(p["lost"])) for p in pairs)]))
     else:
         print("no pair of nodes holds the only two copies of a chunk")
     if document["already_lost"]:

@@ -7,6 +7,7 @@ import sys
 from collections.abc import Sequence
 from typing import Any
 
+from attrs import asdict
 from twisted.internet.interfaces import IReactorTime
 
 from dfs.cli import flags
@@ -16,7 +17,8 @@ from dfs.cli.files.folders import folder_named
 from dfs.cli.output import count, print_json, printable, table
 from dfs.client.api import Client
 from dfs.client.concurrency import pause
-from dfs.gateway.console.cluster.layout import Layout
+from dfs.client.health.layout import Layout
+from dfs.client.health.survival import limits_of_promise, of_names, promise
 from dfs.protocol.errors import BadRequest
 from dfs.protocol.messages import Coding, FolderPolicy
 from dfs.protocol.messages.folders import top_folder
@@ -43,27 +45,25 @@ async def redundancy(client: Client, options: argparse.Namespace, reactor: IReac
     folder = None if options.folder is None else folder_named(options.folder)
     if folder is not None and folder != top_folder(folder):
         raise UsageError("redundancy is set for top folders only", f"use {top_folder(folder.lstrip('/'))!r}, or /")
-    coding = await client.folders.coding()
+    coding, layout = await client.folders.coding(), (await client.monitor.health(counts=False)).layout
     if folder is not None and options.scheme is not None:
-        await _change(client, folder, coding.machines, options, threads)
+        await _change(client, folder, coding.machines, layout, options, threads)
     elif options.yes or options.dry_run:
         raise UsageError("--yes and --dry-run need a folder and a scheme", "as in `dfs redundancy / 4+2 --dry-run`")
     if options.wait and not options.dry_run:
         coding = await _wait(client, reactor)
     if options.scheme is None:
         found = _all(coding) if folder is None else [(folder, await client.folders.redundancy(folder))]
-        _show(found, coding, options)
+        _show(found, coding, layout, options)
     elif options.wait and not options.dry_run and not options.json:
         print(_progress(coding))
     elif options.wait and not options.dry_run and any(_left(coding)):
         print(f"dfs: {_progress(coding)}", file=sys.stderr)
-    if not options.json and Layout(await client.monitor.status()).noun != "disk":
-        print("Each chunk server counts as a disk here, but some share a physical disk and would fail together.")
     return 5 if options.wait and not options.dry_run and any(_left(coding)) else 0
 
 
 async def _change(
-    client: Client, folder: str, machines: Sequence[int], options: argparse.Namespace, threads: IThreads
+    client: Client, folder: str, machines: Sequence[int], layout: Layout, options: argparse.Namespace, threads: IThreads
 ) -> None:
     former = _scheme((await client.folders.redundancy(folder)).policy)
     if options.scheme == "unset":
@@ -77,7 +77,8 @@ async def _change(
     if scheme is not None and plan.excess_bytes and scheme.overhead > former.overhead:
         raise does_not_fit(scheme, plan.excess_bytes)
     if scheme is not None and is_lower and not (options.yes or options.dry_run):
-        change = f"{name} survives {_survives(former, machines)} now, and {_survives(scheme, machines)} with {scheme}"
+        now, then = promise(former, machines, layout), promise(scheme, machines, layout)
+        change = f"{name} survives {now} now, and {then} with {scheme}"
         if options.json or not sys.stdin.isatty():
             raise UsageError(f"{change}; nothing was changed", "add --yes to lower its redundancy")
         if (await threads.run(input, f"{change}. Lower its redundancy? [y/N] ")).strip().lower() not in ("y", "yes"):
@@ -87,12 +88,12 @@ async def _change(
     if options.json:
         outcome = {"lower": is_lower, "changed": not options.dry_run}
         warnings = {"excess_bytes": plan.excess_bytes, "advice": plan.advice}
-        print_json(_document(folder, scheme, machines) | outcome | warnings)
+        print_json(_document(folder, scheme, machines) | outcome | warnings | _names(layout))
     elif scheme is None:
         print(f"{name} {'would have' if options.dry_run else 'has'} no setting.")
         print(f"Stored files stay as they are, and new files get {USUAL}.")
     else:
-        print(*_sentences(name, scheme, machines, options.dry_run), sep="\n")
+        print(*_sentences(name, scheme, machines, layout, options.dry_run), sep="\n")
         if not (options.dry_run or options.wait):
             print("Stored files are converted in the background; `dfs redundancy` shows how far that is.")
         if plan.excess_bytes:
@@ -101,11 +102,13 @@ async def _change(
             print(f"{printable(plan.advice)}.")
 
 
-def _sentences(name: str, scheme: Scheme, machines: Sequence[int], is_dry: bool) -> list[str]:
+def _sentences(name: str, scheme: Scheme, machines: Sequence[int], layout: Layout, is_dry: bool) -> list[str]:
     said = [
         f"{name} {'would be' if is_dry else 'is now'} stored as {scheme}: each byte takes {scheme.overhead:.2f} bytes "
-        f"of disk, and the data survives {_survives(scheme, machines)}."
+        f"of disk, and the data survives {promise(scheme, machines, layout)}."
     ]
+    if limits := limits_of_promise([scheme], layout):
+        said.append(limits)
     if scheme.parity and sum(machines) == scheme.pieces:
         said.append("No disk is spare, so a lost disk is only repaired once you add another.")
     if len(machines) > 1 and not machines_survived(scheme, machines):
@@ -115,13 +118,6 @@ def _sentences(name: str, scheme: Scheme, machines: Sequence[int], is_dry: bool)
 
 def _scheme(policy: Policy | None) -> Scheme:
     return USUAL if policy is None else policy.scheme
-
-
-def _survives(scheme: Scheme, machines: Sequence[int]) -> str:
-    if not scheme.parity:
-        return "no lost disk"
-    lost = machines_survived(scheme, machines)
-    return f"the loss of any {count(scheme.parity, 'disk')}" + (f" or {count(lost, 'machine')}" if lost else "")
 
 
 def _document(folder: str, scheme: Scheme | None, machines: Sequence[int]) -> dict[str, Any]:
@@ -135,26 +131,35 @@ def _document(folder: str, scheme: Scheme | None, machines: Sequence[int]) -> di
     }
 
 
+def _names(layout: Layout) -> dict[str, Any]:
+    return {"names_survive": asdict(of_names(layout))}
+
+
 def _all(coding: Coding) -> list[tuple[str, FolderPolicy]]:
     found = {each.folder: each for each in (FolderPolicy("", None), *coding.policies)}
     return list(found.items())
 
 
-def _show(found: Sequence[tuple[str, FolderPolicy]], coding: Coding, options: argparse.Namespace) -> None:
+def _show(
+    found: Sequence[tuple[str, FolderPolicy]], coding: Coding, layout: Layout, options: argparse.Namespace
+) -> None:
     machines = coding.machines
     if options.json:
         folders = [_document(name, each.policy.scheme if each.policy else None, machines) for name, each in found]
         progress = {"waiting_bytes": coding.waiting_bytes, "counting": coding.is_counting, "obstacle": coding.obstacle}
         progress |= {"exposed_bytes": coding.exposed_bytes, "healing_chunks": coding.healing.chunks}
-        print_json({"folders": folders, "auto": best_scheme(machines).word, **progress})
+        print_json({"folders": folders, "auto": best_scheme(machines).word, **progress, **_names(layout)})
         return
     rows: list[tuple[str, ...]] = [("folder", "scheme", "space", "survives")]
     for name, each in found:
         scheme = _scheme(each.policy)
         source = " (not set)" if each.policy is None else " (from /)" if each.folder != name else ""
         cost = f"{scheme.overhead:.2f}x"
-        rows.append((printable(name or "/"), f"{scheme}{source}", cost, _survives(scheme, machines)))
+        rows.append((printable(name or "/"), f"{scheme}{source}", cost, promise(scheme, machines, layout)))
     print(table(rows))
+    if limits := limits_of_promise([_scheme(each.policy) for _, each in found], layout):
+        print(limits)
+    print("That holds once the stored files have these schemes; `dfs status` tells what they survive now.")
     best = best_scheme(machines)
     print(f"On {count(sum(machines), 'disk')} in {count(len(machines), 'machine')}, `auto` would choose {best}.")
     print(_progress(coding))

@@ -7,8 +7,8 @@ from typing import Any
 
 from dfs.cli.mirror.rounds import Round
 from dfs.cli.output import Bar, count, print_error, print_json, printable, show_time
-from dfs.client.admin.problems import subject_of
 from dfs.client.errors import DFSError
+from dfs.client.health.words import without_figures
 from dfs.protocol.messages import Mirror
 from dfs.runtime.units import format_size
 
@@ -44,7 +44,7 @@ class Journal:
             self.warn(error.exit_code, f"{name}: {error.message}")
 
     def problem(self, error: DFSError, hint: str) -> None:
-        if (subject := subject_of(error.message)) != self._problem:
+        if (subject := without_figures(error.message)) != self._problem:
             self._problem = subject
             self.warn(error.exit_code, error.message, hint)
 

@@ -22,7 +22,7 @@ groups:
         labels: {severity: warning}
         annotations: {summary: "Chunks lack copies and none are made. dfs status says why."}
       - alert: DfsAlarm
-        expr: dfs_alarms > 0
+        expr: dfs_problems > 0
         for: 1m
         labels: {severity: warning}
         annotations: {summary: "The cluster needs an operator. dfs status says what to do."}

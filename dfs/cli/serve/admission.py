@@ -14,6 +14,9 @@ from attrs import frozen
 from dfs.cli.serve.mounts import FileSystem, is_within
 from dfs.cli.serve.record import KnownDisk
 
+MISSING = "is missing: mount its disk there, or a new one"
+UNMOUNTED = "is an empty folder where a disk should be mounted: mount it (--any-folder uses the folder as it is)"
+
 
 @frozen
 class Surroundings:
@@ -38,11 +41,11 @@ def objection(path: str, exists: bool, found: FileSystem, around: Surroundings, 
     :param any_folder: the user said that each folder is a disk, whatever it lies on.
     """
     if not exists and any(disk.path == path for disk in around.absent):
-        return "is missing: mount its disk there, or a new one"
+        return MISSING
     if any_folder:
         return ""
     if _is_unmounted(path, found, around):
-        return "is an empty folder where a disk should be mounted: mount it (--any-folder uses the folder as it is)"
+        return UNMOUNTED
     for other, used in around.used.items():
         if used.device == found.device:
             return f"is on the same disk as {other}, so both count as one and it stays unused"

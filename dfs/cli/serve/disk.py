@@ -20,7 +20,7 @@ from dfs.chunkserver.errors import RefusedStart
 from dfs.chunkserver.files.encryption import is_encrypted
 from dfs.cli.connect import KEY_FILE
 from dfs.cli.serve import record as records
-from dfs.cli.serve.mounts import FileSystem, file_system_of
+from dfs.cli.serve.mounts import FileSystem, Hardware, file_system_of, hardware_of
 from dfs.cli.serve.record import CHUNKS, METADATA, DiskRecord
 from dfs.client.logins import ADMIN_FILE
 from dfs.disk.errors import DiskError
@@ -49,6 +49,7 @@ class Sighting:
     :ivar inode: device and inode of the folder. It changes when another file system is mounted there.
     :ivar is_sealed: its cluster key is sealed with a disk key. Without a ``key`` that is not the one that was given.
     :ivar is_plain: its chunk server's folder was formatted without encryption.
+    :ivar is_unwritable: it has nothing in it, and this user may not write it.
     """
 
     path: str
@@ -60,6 +61,8 @@ class Sighting:
     wants_recovery: bool = False
     is_sealed: bool = False
     is_plain: bool = False
+    is_unwritable: bool = False
+    hardware: Hardware = Hardware()
 
     @property
     def is_empty(self) -> bool:
@@ -77,12 +80,14 @@ def look(path: str, runtime: Runtime, keys: DiskKeys | None = None) -> Sighting:
             return Sighting(path, file_system)
         inode = status.st_dev, status.st_ino
         if DISK_FILE not in names:
-            return Sighting(path, file_system, inode, problem=_why_unusable(path, names))
+            is_unwritable = not names and not os.access(path, os.W_OK | os.X_OK)
+            return Sighting(path, file_system, inode, problem=_why_unusable(path, names), is_unwritable=is_unwritable)
         with open(os.path.join(path, DISK_FILE), "rb") as file:
             record = records.decode(file.read(records.MAX_FILE))
         seen = Sighting(path, file_system, inode, record, wants_recovery=RECOVER_FILE in names)
         if record.is_retired:
             return seen
+        seen = evolve(seen, hardware=hardware_of(file_system.device))
         is_sealed = bool(sealing.sealed_content(f"{path}/{KEY_FILE}"))
         return evolve(seen, key=_newest_key(path, runtime, keys), is_sealed=is_sealed, is_plain=_is_plain(path))
     except WrongKey as error:
@@ -100,7 +105,7 @@ def _why_unusable(path: str, names: set[str]) -> str:
     if f"{DISK_FILE}.new" in names:  # an earlier start was cut short
         strangers -= {f"{name}{end}" for name in (DISK_FILE, KEY_FILE, ADMIN_FILE) for end in ("", ".new")}
     if CHUNKS in strangers and KEY_FILE in strangers:
-        return f"has lost its {DISK_FILE}: erase the disk, and it is filled again from the others"
+        return f"has lost its {DISK_FILE}: {records.KEEP}"
     if strangers:
         return f"is not empty ({min(strangers)}): name a new folder in it, such as {os.path.join(path, 'dfs')}"
     if not os.access(path, os.W_OK | os.X_OK):

@@ -15,12 +15,14 @@ from attrs import evolve, frozen
 from dfs.cli.connect import KEY_FILE
 from dfs.cli.errors import CommandFailed
 from dfs.cli.serve import mounts, network
-from dfs.cli.serve.admission import Surroundings, objection, replaced_by
+from dfs.cli.serve.admission import MISSING, UNMOUNTED, Surroundings, objection, replaced_by
 from dfs.cli.serve.disk import HANGS_AFTER, IN_USE, Disk, Sighting
 from dfs.cli.serve.record import DiskRecord, KnownDisk, Notes
 from dfs.client.concurrency import pause
 from dfs.client.logins import ADMIN_FILE, path_of
 from dfs.disk.keys import WARNING, DiskKeys
+from dfs.protocol.limits import MAX_SENTENCE
+from dfs.protocol.messages.safety import MAX_LABEL, MAX_LABELS, DiskLabel, ReportDisks, UnusedFolder
 from dfs.protocol.security import sealing
 from dfs.protocol.security.keys import key_file_text, new_cluster_key
 from dfs.protocol.security.logins import Login, admin_login
@@ -62,6 +64,16 @@ class Wishes:
 def host_name() -> str:
     """This machine's name, as far as it suits a disk's name."""
     return re.sub(r"[^a-z0-9-]", "", socket.gethostname().lower().partition(".")[0])[:MAX_NAME].strip("-") or "disk"
+
+
+def _text(text: str, most: int = MAX_LABEL) -> str:
+    """Cut to fit a message.  Bytes of a path that are not UTF-8 are escaped."""
+    return text.encode(errors="backslashreplace")[:most].decode(errors="ignore")
+
+
+def _unused(path: str, complaint: str) -> str:
+    """A running cluster is not told of --any-folder, which would fill the system's disk in the place of a lost one."""
+    return f"nothing is mounted at {path}" if complaint in (MISSING, UNMOUNTED) else f"{path} {complaint}"
 
 
 @lru_cache(1)
@@ -118,6 +130,23 @@ class Machine:
         """The disks that this machine had and that are not in use now."""
         here = {disk.record.name for disk in self.disks if disk.record is not None}
         return {name: known for name, known in self.notes.disks.items() if name not in here}
+
+    def report(self) -> ReportDisks:
+        """What the cluster needs to name these disks, and to tell of the folders that are not used."""
+        present = [
+            DiskLabel(record.name, *map(_text, (seen.path, seen.file_system.device, *seen.hardware)))
+            for disk, record in self.in_use()
+            if (seen := disk.sighting) is not None and disk.is_present
+        ]
+        absent = [DiskLabel(name, _text(known.path)) for name, known in self.absent().items()]
+        unused = [
+            UnusedFolder(_text(seen.path), _text(_unused(seen.path, complaint), MAX_SENTENCE))
+            for disk in self.disks
+            if (seen := disk.sighting) is not None and disk.saved is None and (complaint := self.complaint(disk))
+            if not (seen.record and seen.record.is_retired)
+        ]
+        host = str(Address(self.host, 0)).rpartition(":")[0]  # as in an address, where IPv6 has brackets
+        return ReportDisks(host, tuple(present[:MAX_LABELS]), tuple(absent[:MAX_LABELS]), tuple(unused[:MAX_LABELS]))
 
     def is_local(self, member: str) -> bool:
         return disk_of(member) in self.notes.disks
@@ -338,6 +367,8 @@ class Machine:
     def complaint(self, disk: Disk) -> str:
         """Why a folder is not used or not well, as the end of a sentence that begins with its path; else ""."""
         seen = disk.sighting
+        if seen is not None and seen.is_unwritable and disk.record is None and self._objection(seen) == UNMOUNTED:
+            return UNMOUNTED  # an empty mount point belongs to root
         if disk.problem or seen is None:
             return disk.problem or "does not answer"
         if seen.record is None and disk.saved is not None:

@@ -14,7 +14,7 @@ from collections.abc import Collection, Mapping
 
 from attrs import frozen
 
-from dfs.client.admin.status import in_order
+from dfs.client.health.words import in_order
 from dfs.runtime.local_cluster import disk_of
 
 VOTERS = 3

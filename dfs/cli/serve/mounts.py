@@ -7,6 +7,7 @@ import os
 import re
 from collections.abc import Mapping
 from contextlib import suppress
+from typing import NamedTuple
 
 from attrs import frozen
 
@@ -55,6 +56,43 @@ def _device(number: str, kind: str, source: str) -> str:
     if os.path.exists(f"{block}/partition"):
         return os.path.dirname(block)
     return block if os.path.exists(block) else number
+
+
+class Hardware(NamedTuple):
+    """What is printed on a drive.  Each is "" where the system does not tell it."""
+
+    model: str = ""
+    serial: str = ""
+
+
+def hardware_of(device: str, udev: str = "/run/udev/data") -> Hardware:
+    """Of a FileSystem's ``device``.  It reads only what the kernel and udev have cached, so no drive is woken."""
+    if not os.path.isabs(device):
+        return Hardware()
+    below = _names(f"{device}/slaves")
+    if len(below) == 1:  # an encrypted or logical volume on one drive
+        block = os.path.realpath(f"{device}/slaves/{below[0]}")
+        return hardware_of(os.path.dirname(block) if os.path.exists(f"{block}/partition") else block, udev)
+    lines = _content(f"{udev}/b{_content(f'{device}/dev')}").splitlines()
+    known = dict(line.removeprefix("E:").partition("=")[::2] for line in lines)
+    model = known.get("ID_MODEL", "").replace("_", " ") or _content(f"{device}/device/model")
+    serial = known.get("ID_SERIAL_SHORT") or _content(f"{device}/device/serial") or _content(f"{device}/serial")
+    return Hardware(model, serial or _content(f"{device}/device/vpd_pg80", skip=4))  # SCSI's page has a header
+
+
+def _names(folder: str) -> list[str]:
+    try:
+        return os.listdir(folder)
+    except OSError:
+        return []
+
+
+def _content(path: str, skip: int = 0) -> str:
+    try:
+        with open(path, "rb") as file:
+            return file.read(1 << 16)[skip:].decode(errors="replace").strip(" \n\0")
+    except OSError:
+        return ""
 
 
 def listed_in_fstab(fstab: str = "/etc/fstab") -> set[str]:

@@ -30,6 +30,13 @@ REPORTS = 15.0  # seconds that the first heartbeats of the disks are waited for
 STAYING = (NodeState.ALIVE, NodeState.SUSPECT, NodeState.MAINTENANCE)
 
 
+def _path_of(server: Mapping[str, Any]) -> str:
+    """A disk that is missing has only its label."""
+    if label := server.get("label"):
+        return str(label["path"])
+    return str(server["disk"]["folder"]).removesuffix(f"/{CHUNKS}") if server["disk"] else ""
+
+
 def meant(word: str, servers: Collection[Mapping[str, Any]]) -> set[str]:
     """The disks that a word names: a disk, a machine, a path, or MACHINE:PATH. Raises CommandFailed.
 
@@ -42,8 +49,8 @@ def meant(word: str, servers: Collection[Mapping[str, Any]]) -> set[str]:
     machine, path = (machine, f"/{path}") if colon else ("", word) if "/" in word else (word, "")
     found = {name for name, host in hosts.items() if machine in (host, machine_of(name)) or (path and not machine)}
     if path:
-        folders = {os.path.join(each, CHUNKS) for each in (os.path.abspath(path), os.path.realpath(path))}
-        found &= {each["name"] for each in servers if each["disk"] and each["disk"]["folder"] in folders}
+        paths = {os.path.abspath(path), os.path.realpath(path)}
+        found &= {each["name"] for each in servers if _path_of(each) in paths}
         if len(found) > 1:
             raise CommandFailed(f"{word} may be any of {', '.join(sorted(found))}", "give the name of the disk", 2)
     if not found:

@@ -16,19 +16,22 @@ from dfs.cli.output import print_json
 from dfs.cli.serve import mounts, recover, welcome
 from dfs.cli.serve.machine import Machine
 from dfs.cli.serve.servers import GATEWAY, Servers
-from dfs.cli.serve.steward import Steward, View, host_of
+from dfs.cli.serve.steward import Steward, View
 from dfs.client import logins
 from dfs.client.concurrency import pause
 from dfs.client.errors import DFSError, LocalFileError
+from dfs.client.health import Health
 from dfs.client.logins import Login
 from dfs.protocol.security.logins import FIRST_USER_KEY
-from dfs.protocol.values import NodeState
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.local_cluster import disk_of
 
 QUICK, CALM = 0.1, 2.0  # seconds between rounds while something is under way, and otherwise
 SETTLE_TIMEOUT = 30.0
 """Seconds after which a start is announced although disks or members are still being added."""
+
+COUNT_TIMEOUT = 4.0
+"""Seconds after which a start is announced although the leader has not counted the chunks yet."""
 
 STUCK_AFTER = 15.0
 """Seconds after which the user is told that the steward gets nowhere."""
@@ -67,6 +70,7 @@ class Service:
         self._is_announced = self._is_default = False
         self._saved: object = None
         self._trouble = ""
+        self._ready_at = float("inf")
         self._worked_at = self._begun = self._settled_at = runtime.reactor.seconds()
 
     async def run(self, signals: Sequence[int], is_new: bool, must_recover: bool, first: FirstKey) -> int:
@@ -124,8 +128,9 @@ class Service:
             may_store = not is_growing or (view is not None and not view.is_adding) or self._age() > SETTLE_TIMEOUT
             servers.has_gateway |= is_ready or (may_store and not is_new)
             if view is not None and is_ready and not self._is_announced and self._gateway_reports():
-                if await first.provide(machine.login, self._runtime, self._tell):
-                    self._announce(view)
+                health = await self._counted_health()
+                if health is not None and await first.provide(machine.login, self._runtime, self._tell):
+                    self._announce(view, health)
             await pause(self._runtime.reactor, self._interval())
 
     def _age(self) -> float:
@@ -176,26 +181,26 @@ class Service:
             self._is_default = await self._runtime.threads.run(log_in, login)
             await self._runtime.threads.run(mounts.remember, paths)
 
-    def _announce(self, view: View) -> None:
-        machine, doors, status = self._machine, self._servers.doors, self._steward.status
+    async def _counted_health(self) -> Health | None:
+        """None while a start still waits for the leader to count, so that it can tell what the files survive."""
+        now = self._runtime.reactor.seconds()
+        self._ready_at = min(self._ready_at, now)
+        try:
+            health = await self._steward.health()
+        except DFSError:  # the steward's next round tells of it
+            return None
+        is_counted = health.is_complete and health.survives is not None
+        return health if is_counted or now - self._ready_at > COUNT_TIMEOUT else None
+
+    def _announce(self, view: View, health: Health) -> None:
+        machine, doors = self._machine, self._servers.doors
         self._is_announced = True
-        local = {record.name: disk.sighting for disk, record in machine.in_use()}
-        reported = {each["name"]: each["disk"] or {} for each in status["chunk_servers"]} if status else {}
-        voters = [member for member in view.members.members if member.voter]
-        seats = {disk_of(member.name) for member in voters if member.alive}
-        drives = []
-        for name, node in view.nodes.items():
-            seen = local.get(name)
-            device = seen.file_system.device if seen else str(reported.get(name, {}).get("device", name))
-            if node.state is NodeState.ALIVE and (seen or host_of(node.address) != machine.host):
-                drives.append(welcome.Drive(host_of(node.address), device, node.free, name in seats))
         urls = [doors.url(machine.host), *([doors.url(machine.host, is_secure=True)] if doors.https else [])]
         if self._is_json:
-            sentence = welcome.survives(drives, view.scheme, len(voters))
             disks = {record.name: disk.path for disk, record in machine.in_use()}
-            room = welcome.room(drives, view.scheme)
+            room, sentence = health.room.fits if health.room else 0, welcome.safety(health, view.scheme)
             print_json({"urls": urls, "disks": disks, "scheme": str(view.scheme), "room": room, "survives": sentence})
         else:
-            where = "" if self._is_default else f"--dir {shlex.quote(machine.in_use()[0][0].path)} "
-            print("\n".join(welcome.lines(urls, where, drives, view.scheme, len(voters))))
+            cluster = [] if self._is_default else ["--dir", machine.in_use()[0][0].path]
+            print("\n".join(welcome.lines(urls, cluster, health, view.scheme)))
         sys.stdout.flush()

@@ -22,6 +22,8 @@ from dfs.client.admin.members import NoSuchMember
 from dfs.client.admin.status import ask
 from dfs.client.api import Client, connect
 from dfs.client.errors import BadRequest, DFSError
+from dfs.client.health import Health
+from dfs.protocol.errors import UnknownRequest
 from dfs.protocol.messages import GetStatus, Members, NodeChange, NodeInfo, RebalanceAction, Status
 from dfs.protocol.redundancy import DEFAULT_COPIES, Scheme
 from dfs.protocol.values import NodeState
@@ -98,6 +100,10 @@ class Steward:
         except DFSError:
             self.view = None
             raise
+
+    async def health(self) -> Health:
+        """Raises DFSError."""
+        return await (await self._connect()).monitor.health()
 
     async def _connect(self) -> Client:
         login = self._machine.login
@@ -177,6 +183,8 @@ class Steward:
             is_busy |= not (is_serving and is_here) and not disk.problem and not self._servers.last_words(record.name)
         elsewhere = [node for node in nodes.values() if host_of(node.address) != machine.host]
         is_busy |= any(node.state is NodeState.ALIVE and not _has_reported(node) for node in elsewhere)
+        with suppress(UnknownRequest):  # until all metadata members are upgraded
+            await client.monitor.report_disks(machine.report())
         await self._forget_disks(client, listed, nodes)
         scheme = await self._choose_scheme(client, nodes, may_change=not is_adding)
         if members.leader == members.node and not is_adding:

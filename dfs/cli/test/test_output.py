@@ -12,6 +12,7 @@ import sys
 from collections.abc import AsyncIterator, Coroutine
 from typing import Any
 
+from attrs import evolve
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -24,8 +25,12 @@ from dfs.cli.files import download, namespace, upload
 from dfs.cli.output import Bar, describe, print_error, printable, show_time, table
 from dfs.cli.parse import parse
 from dfs.cli.run import exit_code_of
-from dfs.client.admin.status import in_order, merge, with_redundancy
+from dfs.client.admin.status import Look, alarms_of, best_view, merge, with_redundancy
 from dfs.client.errors import ChunkUnreadable, FileExists, FileNotFound, LocalFileError, OutputExists, Unavailable
+from dfs.client.health.facts import Facts
+from dfs.client.health.judge import judge
+from dfs.client.health.layout import layout_of
+from dfs.client.health.words import in_order
 from dfs.client.progress import Progress
 from dfs.client.results import DownloadResult, UploadResult
 from dfs.protocol import messages as m
@@ -262,6 +267,12 @@ def view(node: str, role: str, term: int, leader: str | None = None, applied: in
     return m.Status(bytes(16), node, role, leader, term, applied, b"", members, (server,), 5, 6, 7, 8, 9, ("look",))
 
 
+def shown_status(views: list[m.Status], healing: m.Redundancy | None = None) -> str:
+    seen = Look(tuple(views), redundancy=healing)
+    facts = Facts(layout_of(best_view(views), views), leader=seen.leader, alarms=alarms_of(views), healing=healing)
+    return status.show(judge(facts), seen.document())
+
+
 class StatusTests(SynchronousTestCase):
     """Views of several nodes as one document."""
 
@@ -275,34 +286,26 @@ class StatusTests(SynchronousTestCase):
             [("meta-1", "leader", 11), ("meta-2", "follower", 10), ("meta-3", "unreachable", None)],
         )
         server = {"name": "chunk-1", "address": "h:9", "state": "suspect", "rack": "r", "used": 1, "free": 2}
-        more = {"quarantined_bytes": 5, "scrub": {"done": 6, "total": 7}, "disk": None}
+        more = {"quarantined_bytes": 5, "scrub": {"done": 6, "total": 7}, "disk": None, "label": None}
         self.assertEqual(document["chunk_servers"], [{**server, "chunks": 3, "quarantined": 4, **more}])
         self.assertEqual((document["files"], document["bytes"]), (5, 6))
         self.assertEqual(document["debt"], {"chunks": 7, "bytes": 8, "single_copy": 9})
-        self.assertIn("ALARM   look", status.show(document))
+        self.assertIn("PROBLEM look", shown_status(views))
 
     def test_silent_servers(self) -> None:
         """What lies on a server that is silent is doubtful at once, not only when the server counts as dead."""
-        document = merge([view("meta-1", "leader", 4, "meta-1", 11)])
-        self.assertIn("silent  chunk-1: 3 replicas there", status.show(document))
-        document["chunk_servers"][0]["state"] = "alive"
-        self.assertNotIn("silent", status.show(document))
-
-    def test_shared_machines(self) -> None:
-        """Where copies have to share a machine, it is said once what its loss would take."""
-        document = merge([view("meta-1", "leader", 4, "meta-1", 11)])
-        (server,) = document["chunk_servers"]
-        for hosts, warning in (("a", ""), ("aa", "every copy"), ("aab", "a single copy"), ("abc", "")):
-            document["chunk_servers"] = [{**server, "address": f"{host}:9"} for host in hosts]
-            found = status.shared_machines(document)
-            self.assertEqual((bool(found), warning in found), (bool(warning), True))
+        leading = view("meta-1", "leader", 4, "meta-1", 11)
+        leading = evolve(leading, chunk_servers=(evolve(leading.chunk_servers[0], free=1 << 30),))
+        self.assertRegex(shown_status([leading]), "^chunk-1 is silent")
+        alive = evolve(leading.chunk_servers[0], state=NodeState.ALIVE)
+        self.assertNotIn("silent", shown_status([evolve(leading, chunk_servers=(alive,))]))
 
     def test_debt(self) -> None:
         """The debt is one line: how much, how urgent, how fast, how long, what limits it; no time is made up."""
         document = merge([view("meta-1", "leader", 4, "meta-1", 11)])
         self.assertEqual(status.repair(document), "7 chunks (8 B) with too few copies, 9 with only one")
         found = m.Redundancy(2, 8 << 20, 1, 0, 0, False, 2, 4 << 20, 0, 0, "DFS_MOVE_RATE", 2000, ("rebalancing",))
-        shown = status.show(with_redundancy(document, found))
+        shown = shown_status([view("meta-1", "leader", 4, "meta-1", 11)], found)
         line = "copying 4.0 MiB/s, about 2.0 s to go; limited by: DFS_MOVE_RATE"
         self.assertIn(f"2 chunks (8.0 MiB) with too few copies, 1 with only one; {line}", shown)
         self.assertIn("waiting rebalancing", shown)
@@ -321,7 +324,8 @@ class StatusTests(SynchronousTestCase):
         """During an election `leader` is null, also where a follower still names the dead one (S25)."""
         views = [view("meta-2", "follower", 4, "meta-1"), view("meta-3", "candidate", 5)]
         self.assertIsNone(merge(views)["leader"])
-        self.assertIn("none (election)", status.show(merge(views)))
+        self.assertIn("none (election)", shown_status(views))
+        self.assertIn("repair  not known without a leader", shown_status(views))
 
     def test_leader_of_old(self) -> None:
         """A node that still believes to lead in an older term is not the leader (S25)."""

@@ -6,37 +6,51 @@ Nothing here waits for an election or for a dead server: what does not answer wi
 from __future__ import annotations
 
 from collections.abc import Coroutine
-from typing import Any
+from typing import Any, TypeVar
 
 from attrs import Factory, define
 from twisted.internet.defer import Deferred
 
-from dfs.client.admin.status import TIMEOUT, ask, status
+from dfs.client.admin.status import TIMEOUT, Look, Via, alarms_of, ask, best_view, look
 from dfs.client.concurrency import cancellable, gather
 from dfs.client.context import Context
 from dfs.client.errors import DFSError
 from dfs.client.folders import Folders
+from dfs.client.health import Health
+from dfs.client.health.facts import Facts
+from dfs.client.health.judge import judge
+from dfs.client.health.layout import layout_of
 from dfs.protocol.messages import (
     Authority,
     Done,
     GetAuthority,
     GetChunkMetrics,
+    GetMembers,
     GetMetrics,
+    GetNotifications,
     GetOverview,
+    GetSafety,
     GetTrends,
+    Members,
     MetaMetrics,
     Metrics,
     Notifications,
     Overview,
     PollNotifications,
     RecordSpace,
+    ReportDisks,
     ReportGateway,
+    Safety,
     SpaceSample,
     Trends,
     Usage,
 )
+from dfs.protocol.values import NodeState
 from dfs.runtime.errors import DeadlineExceeded
+from dfs.runtime.interfaces import Runtime
 from dfs.runtime.timeout import deadline
+
+Answer = TypeVar("Answer")
 
 MAX_BUCKETS = 200
 """First folders whose usage is exported: each is three series in Prometheus."""
@@ -50,6 +64,48 @@ class Snapshot:
     status: dict[str, Any]
     servers: dict[str, dict[str, Metrics]] = Factory(lambda: {"s3": {}, "meta": {}, "chunk": {}})
     buckets: list[Usage] = Factory(list)
+    health: Health | None = None
+
+
+async def gather_facts(runtime: Runtime, look: Look, via: Via, counts: bool = True) -> Facts:
+    """Ask the leader what a look does not tell.
+
+    :param counts: see :meth:`Monitor.health`.
+    """
+    best, address = best_view(look.views), look.leader_address
+
+    async def optional(request: object, kind: type[Answer]) -> Answer | None:
+        try:
+            return None if address is None else await ask(runtime, address, request, kind, via)
+        except DFSError:  # see Facts
+            return None
+
+    is_one_silent = len(look.views) < len(best.members)
+    members = await optional(GetMembers(of_leader=True), Members) if is_one_silent else None
+    layout = layout_of(best, look.views, members.members if members else ())
+    if look.redundancy is None:  # the leader is new or slow, and each further question might take its whole time
+        address = None
+    safety, trends = await optional(GetSafety(counts), Safety), await optional(GetTrends(), Trends)
+    overview = await optional(GetOverview(), Overview) if layout.in_state(NodeState.SUSPECT) else None
+    targets = await optional(GetNotifications(test=False), Notifications) if look.coding else None
+    return Facts(
+        layout=layout,
+        cluster_id=best.cluster_id.hex(),
+        leader=look.leader,
+        followed=look.followed,
+        silences=look.silences,
+        files=best.files,
+        bytes=best.bytes,
+        alarms=alarms_of(look.views),
+        healing=look.redundancy,
+        coding=look.coding,
+        safety=safety,
+        dead_in_ms=overview.dead_in_ms if overview else None,
+        samples=trends.space if trends else (),
+        hour=int(runtime.wall_time() // 3600),
+        mirrors=look.mirrors or (),
+        notifies_nobody=targets is not None and not targets.deliveries,
+    )
 
 
 class Monitor:
@@ -58,13 +114,29 @@ class Monitor:
     def __init__(self, context: Context, folders: Folders) -> None:
         self._context, self._folders = context, folders
 
+    async def health(self, counts: bool = True) -> Health:
+        """Whether the files can be read and stored, which losses they survive, what is wrong, and what to do.
+
+        Raises Unavailable if no metadata server answers.
+
+        :param counts: have the chunks of a large cluster counted anew after files have changed.  Pass False if you ask
+            all day and need only the problems.
+        """
+        return await self._judge(await self._look(), counts)
+
     async def status(self) -> dict[str, Any]:
         """The document of ``dfs status --json``."""
+        return (await self._look()).document()
+
+    async def _look(self) -> Look:
         context = self._context
         via = context.caller if context.search.is_over else None
-        document = await status(context.runtime, list(context.caller.addresses), via)
+        found = await look(context.runtime, list(context.caller.addresses), via)
         await context.log_in()  # a monitor's client is not entered, since the cluster may be away
-        return document
+        return found
+
+    async def _judge(self, found: Look, counts: bool) -> Health:
+        return judge(await gather_facts(self._context.runtime, found, self._context.caller, counts))
 
     async def overview(self) -> Overview:
         """How many chunks there are, and who copies to whom."""
@@ -77,6 +149,10 @@ class Monitor:
     async def record_space(self, sample: SpaceSample) -> None:
         """For gateways: add a sample to :meth:`trends`, unless its hour has one."""
         await self._context.ask(RecordSpace(sample), Done)
+
+    async def report_disks(self, report: ReportDisks) -> None:
+        """For `dfs serve`: tell the leader how the disks of this machine are found, and which folders are not used."""
+        await self._context.ask(report, Done)
 
     async def report(self, report: ReportGateway) -> None:
         """For gateways: send their counters to the leader."""
@@ -98,7 +174,8 @@ class Monitor:
 
     async def snapshot(self) -> Snapshot:
         """The status, and the counters of every process that answers."""
-        found = Snapshot(await self.status())
+        seen = await self._look()
+        found = Snapshot(seen.document(), health=await self._judge(seen, counts=True))
         document = found.status
         questions = [self._member(found, each) for each in document["meta"] if each["role"] != "unreachable"]
         questions += [self._node(found, each) for each in document["chunk_servers"] if each["state"] != "dead"]

@@ -12,6 +12,7 @@ from typing import Any
 from attrs import frozen
 
 from dfs.client.admin.monitor import Snapshot
+from dfs.client.health import Health
 from dfs.protocol.messages import Usage
 from dfs.protocol.messages.metrics import BOUNDS, Histogram, Metrics
 
@@ -100,6 +101,7 @@ def exposition(snapshot: Snapshot | None) -> str:
         document = snapshot.status
         families += [*_cluster(document), *_members(document["meta"]), *_servers(document["chunk_servers"])]
         families.append(_disks(document))
+        families += _health(snapshot.health) if snapshot.health else ()
         families += _buckets(snapshot.buckets)
         families += _mirrors(document.get("mirrors", ()))
         for role, servers in snapshot.servers.items():
@@ -122,6 +124,25 @@ def _cluster(document: Mapping[str, Any]) -> Iterable[Family]:
         yield one("coding_waiting_bytes", "Bytes that wait for another scheme.", coding["waiting_bytes"])
         yield one("coding_exposed_bytes", "Those that are less safe than their folder asks.", coding["exposed_bytes"])
         yield one("coding_blocked", "Whether some cannot be converted now.", bool(coding["obstacle"]))
+
+
+def _health(health: Health) -> Iterable[Family]:
+    """What is not known has no sample."""
+    yield one("problems", "Problems that need a person; `dfs status` shows them.", len(health.problems))
+    named = tuple(({"kind": each.kind.value, "subject": each.subject}, 1.0) for each in health.problems)
+    yield Family("problem", "1 for each problem.", named)
+    if health.can_read is not None:
+        yield one("readable", "Whether every file can be read.", health.can_read)
+    if health.can_upload is not None:
+        yield one("writable", "Whether a new file is taken.", health.can_upload)
+    if health.room is not None:
+        yield one("room_bytes", "Bytes of files that still fit with the default redundancy.", health.room.fits)
+    if (found := health.survives) is not None:
+        kinds = {"files": found.files, "names": found.names, "service": found.without_pause}
+        disks = tuple(({"by": by}, losses.disks) for by, losses in kinds.items())
+        machines = tuple(({"by": by}, losses.machines) for by, losses in kinds.items())
+        yield Family("survived_disks", "How many more lost disks are survived.", disks)
+        yield Family("survived_machines", "How many more lost machines are survived.", machines)
 
 
 def _members(members: Iterable[Mapping[str, Any]]) -> Iterable[Family]:

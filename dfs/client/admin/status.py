@@ -6,39 +6,42 @@ nodes last knew.
 
 from __future__ import annotations
 
-import re
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
 from types import MappingProxyType
 from typing import Any, TypeVar, cast
 
-from attrs import asdict
+from attrs import asdict, evolve, field, frozen
 from twisted.internet.defer import Deferred, DeferredList
 
 from dfs.client import logins
-from dfs.client.concurrency import at_most, cancellable
+from dfs.client.concurrency import after, at_most, cancellable
 from dfs.client.context.login import with_login
 from dfs.client.errors import DFSError, PermissionDenied, Unavailable
-from dfs.client.mirrors import status_of
+from dfs.client.health.words import in_order
+from dfs.client.mirrors import MirrorStatus, status_of
 from dfs.protocol.connecting.dial import connect
 from dfs.protocol.connecting.leader import LeaderCaller
 from dfs.protocol.errors import InternalError, UnknownRequest
 from dfs.protocol.interfaces import Identity
 from dfs.protocol.messages import (
     Access,
+    Alarm,
     ChunkServerInfo,
     Coding,
     DiskInfo,
+    DiskLabel,
     GetAccess,
     GetCoding,
     GetRedundancy,
     GetStatus,
     ListMirrors,
     MirrorList,
+    ProblemKind,
     Redundancy,
     Status,
 )
-from dfs.protocol.redundancy import Scheme, safe_scheme
+from dfs.protocol.redundancy import safe_scheme
 from dfs.protocol.security.logins import Login
 from dfs.protocol.values import NodeState, Purpose, Role
 from dfs.runtime.address import parse_address
@@ -122,7 +125,9 @@ async def _ask_each(
         asking += [Deferred.fromCoroutine(one(address)) for address in addresses]
         everyone = DeferredList(asking, consumeErrors=True)
         await DeferredList([everyone.addCallback(lambda _: None), enough], fireOnOneCallback=True)
-        await at_most(runtime.reactor, GRACE, everyone)
+        await at_most(runtime.reactor, GRACE, after(everyone))
+        if (leader := _address(views, followed_by(views))) and leader in addresses:  # a slow leader is no election
+            await at_most(runtime.reactor, 2 * TIMEOUT, after(asking[addresses.index(leader)]))
         for address, each in zip(addresses, asking, strict=True):
             if not each.called:
                 looking = runtime.names.is_looking(parse_address(address).host)
@@ -135,26 +140,37 @@ async def _ask_each(
     return views
 
 
-def leader_of(views: list[Status]) -> str | None:
+def leader_of(views: Sequence[Status]) -> str | None:
     """Who says in the highest term that it leads."""
     term = max(view.term for view in views)
     leading = [view.node for view in views if view.role == "leader" and view.term == term]
     return leading[0] if leading else None
 
 
-def in_order(name: str) -> list[tuple[int, str]]:
-    """A key by which chunk-2 comes before chunk-10."""
-    return [(int(part), "") if part.isdecimal() else (-1, part) for part in re.split(r"(\d+)", name)]
+def best_view(views: Sequence[Status]) -> Status:
+    """The leader's view where there is one, else that of the highest term."""
+    leader = leader_of(views)
+    return max(views, key=lambda view: (view.node == leader, view.term, view.applied))
 
 
-def merge(views: list[Status], problems: Mapping[str, str] = MappingProxyType({})) -> dict[str, Any]:
+def followed_by(views: Sequence[Status]) -> str | None:
+    """The leader that these members follow, if it is not among them."""
+    named = best_view(views).leader if views and leader_of(views) is None else None
+    return None if any(view.node == named for view in views) else named
+
+
+def _address(views: Sequence[Status], name: str | None) -> str | None:
+    return next((each.address for each in best_view(views).members if each.name == name), None) if name else None
+
+
+def merge(views: Sequence[Status], problems: Mapping[str, str] = MappingProxyType({})) -> dict[str, Any]:
     """The document of ``--json``: the leader's view where there is one, else that of the highest term.
 
     :param problems: by address, why a node gave no answer.
     """
-    leader = leader_of(views)
-    best = max(views, key=lambda view: (view.node == leader, view.term, view.applied))
+    leader, best = leader_of(views), best_view(views)
     by_name = {view.node: view for view in views}
+    labels = {label.name: label for label in best.labels}
     meta = []
     for member in best.members:
         view = by_name.get(member.name)
@@ -188,6 +204,7 @@ def merge(views: list[Status], problems: Mapping[str, str] = MappingProxyType({}
                 "quarantined_bytes": server.quarantined_bytes,
                 "scrub": {"done": server.scrubbed, "total": server.to_scrub},
                 "disk": _disk(server.disk),
+                "label": _label(labels.get(server.name)),
             }
             for server in sorted(best.chunk_servers, key=lambda server: in_order(server.name))
         ],
@@ -203,7 +220,7 @@ def merge(views: list[Status], problems: Mapping[str, str] = MappingProxyType({}
         "files": best.files,
         "bytes": best.bytes,
         "debt": {"chunks": best.debt_chunks, "bytes": best.debt_bytes, "single_copy": best.debt_single_copy},
-        "alarms": _alarms(best, views),
+        "alarms": [alarm.sentence for alarm in alarms_of(views)],
     }
 
 
@@ -214,6 +231,10 @@ def _disk(disk: DiskInfo | None) -> dict[str, Any] | None:
     state = disk.state.name.lower().replace("_", "-")
     encryption = {"encrypted": disk.encrypted, "key": disk.key.hex() or None}
     return {"folder": disk.folder, "device": disk.device, "state": state, "reason": disk.reason, **encryption}
+
+
+def _label(label: DiskLabel | None) -> dict[str, str] | None:
+    return None if label is None else {"path": label.path, "model": label.model, "serial": label.serial}
 
 
 def bad_disks(servers: Iterable[ChunkServerInfo]) -> list[dict[str, Any]]:
@@ -233,10 +254,17 @@ def disk_state(server: Mapping[str, Any]) -> str:
     return str((server.get("disk") or {}).get("state", ""))
 
 
-def _alarms(best: Status, views: list[Status]) -> list[str]:
-    """All of that view, and of each other node what it says of itself."""
-    told = [(view.node, alarm) for view in views if view is not best for alarm in view.alarms]
-    return [*best.alarms, *(alarm for node, alarm in told if alarm.startswith(f"{node}: "))]
+def alarms_of(views: Sequence[Status]) -> tuple[Alarm, ...]:
+    """All of the best view, and of each other member what it says of itself."""
+    best = best_view(views)
+    own = (alarm for view in views if view is not best for alarm in _alarms(view) if alarm.subject == view.node)
+    return (*_alarms(best), *own)
+
+
+def _alarms(view: Status) -> Sequence[Alarm]:
+    """An older server sends only sentences, and begins those about itself with its name."""
+    subjects = ((view.node if each.startswith(f"{view.node}: ") else "", each) for each in view.alarms)
+    return view.typed_alarms or [Alarm(ProblemKind.OTHER, subject, sentence) for subject, sentence in subjects]
 
 
 def with_redundancy(document: dict[str, Any], found: Redundancy) -> dict[str, Any]:
@@ -268,41 +296,73 @@ def schemes(coding: Coding) -> dict[str, Any]:
     }
 
 
-def folder_schemes(document: Mapping[str, Any]) -> dict[str, Scheme]:
-    """The schemes in a status document, by folder.  Only those who may administer are told them."""
-    return {folder: Scheme.parse(word) for folder, word in document.get("redundancy", {}).get("folders", {}).items()}
+@frozen
+class Look:
+    """What the members said.  A field is None where it was not told.
+
+    :ivar silences: by address, why a member gave no answer.
+    :ivar is_protected: None where the member went away meanwhile.
+    """
+
+    views: tuple[Status, ...]
+    silences: Mapping[str, str] = field(factory=dict)
+    is_protected: bool | None = None
+    access: Access | None = None
+    redundancy: Redundancy | None = None
+    coding: Coding | None = None
+    mirrors: tuple[MirrorStatus, ...] | None = None
+
+    @property
+    def leader(self) -> str | None:
+        return leader_of(self.views)
+
+    @property
+    def followed(self) -> str | None:
+        return followed_by(self.views)
+
+    @property
+    def leader_address(self) -> str | None:
+        return _address(self.views, self.leader)
+
+    def document(self) -> dict[str, Any]:
+        """That of ``dfs status --json``."""
+        document, access = merge(self.views, self.silences), self.access
+        document |= {"protected": self.is_protected, "user": access and access.user.name}
+        document["at_rest"] = access and access.at_rest
+        if self.redundancy is not None:
+            document = with_redundancy(document, self.redundancy)
+        if self.coding is not None:
+            document["redundancy"] = schemes(self.coding)
+        if self.mirrors is not None:
+            document["mirrors"] = [asdict(each) for each in self.mirrors]
+        return document
 
 
-def has_shards(document: Mapping[str, Any]) -> bool:
-    return any(scheme.is_coded for scheme in folder_schemes(document).values())
-
-
-async def _access(runtime: Runtime, address: str, via: Via) -> dict[str, Any]:
-    """``protected`` is null where the server went away meanwhile."""
+async def look(runtime: Runtime, addresses: list[str], via: Via = None) -> Look:
+    """Ask all members, and then the leader.  Raises Unavailable, PermissionDenied."""
+    silences: dict[str, str] = {}
+    views = await ask_all(runtime, addresses, silences, via)
+    if followed_by(views):  # it is slow, or has just died: then the others have noticed that by now
+        silences = {}
+        views = await ask_all(runtime, addresses, silences, via)
+    found = Look(tuple(views), silences)
+    leader = found.leader_address
     try:
-        access = await ask(runtime, address, GetAccess(), Access, via)
+        access = await ask(runtime, leader or _address(views, views[0].node) or addresses[0], GetAccess(), Access, via)
+        found = evolve(found, is_protected=access.protected, access=access)
     except DFSError as error:
-        return {"protected": False if isinstance(error, UnknownRequest) else None, "user": None, "at_rest": None}
-    return {"protected": access.protected, "user": access.user.name, "at_rest": access.at_rest}
+        found = evolve(found, is_protected=False if isinstance(error, UnknownRequest) else None)
+    if leader is None:
+        return found
+    with suppress(DFSError):  # it ceased to lead, is of an older version, or tells only administrators
+        found = evolve(found, redundancy=await ask(runtime, leader, GetRedundancy(), Redundancy, via))
+        found = evolve(found, coding=await ask(runtime, leader, GetCoding(), Coding, via))
+    with suppress(DFSError):
+        mirrors = (await ask(runtime, leader, ListMirrors(), MirrorList, via)).mirrors
+        found = evolve(found, mirrors=tuple(map(status_of, mirrors)))
+    return found
 
 
 def status(runtime: Runtime, addresses: list[str], via: Via = None) -> Deferred[dict[str, Any]]:
     """The merged document.  Fails with Unavailable, PermissionDenied."""
-
-    async def run() -> dict[str, Any]:
-        problems: dict[str, str] = {}
-        document = merge(await ask_all(runtime, addresses, problems, via), problems)
-        leading = [member["address"] for member in document["meta"] if member["name"] == document["leader"]]
-        answering = [member["address"] for member in document["meta"] if member["role"] != "unreachable"]
-        document |= await _access(runtime, (leading or answering or addresses)[0], via)
-        if not leading:
-            return document
-        with suppress(DFSError):  # it ceased to lead, is of an older version, or tells only administrators
-            document = with_redundancy(document, await ask(runtime, leading[0], GetRedundancy(), Redundancy, via))
-            document["redundancy"] = schemes(await ask(runtime, leading[0], GetCoding(), Coding, via))
-        with suppress(DFSError):
-            mirrors = (await ask(runtime, leading[0], ListMirrors(), MirrorList, via)).mirrors
-            document["mirrors"] = [asdict(status_of(each)) for each in mirrors]
-        return document
-
-    return Deferred.fromCoroutine(run())
+    return Deferred.fromCoroutine(look(runtime, addresses, via)).addCallback(Look.document)

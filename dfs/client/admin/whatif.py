@@ -8,7 +8,6 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Callable
 from itertools import combinations
-from typing import Any
 
 from attrs import define, field, frozen
 
@@ -88,15 +87,6 @@ class WhatIf:
         elif self._file_lost and len(losses.names) < NAMED:
             losses.names.append(part.info.name)
         self._file_lost = self._file_single = False
-
-
-def metadata_loss(status: dict[str, Any], lost: set[str]) -> dict[str, Any]:
-    """What is left of the metadata servers.  One that does not answer now is not counted on."""
-    left = [each for each in status["meta"] if each["name"] not in lost and each["role"] != "unreachable"]
-    voters = sum(each["role"] != "learner" for each in status["meta"])
-    has_quorum = 2 * sum(each["role"] != "learner" for each in left) > voters
-    outcome = "serves" if has_quorum else "stops" if left else "lost"
-    return {"members": len(status["meta"]), "lost": sorted(lost), "left": len(left), "outcome": outcome}
 
 
 @frozen

@@ -8,10 +8,10 @@ from posixpath import splitext
 from attrs import Factory, define
 
 from dfs.client.api import Client
+from dfs.client.health.words import servers_listed
 from dfs.client.history import KeptVersion
 from dfs.gateway.console import past
 from dfs.gateway.console.call import Call, Document
-from dfs.gateway.console.cluster.words import servers_listed
 from dfs.gateway.console.files import media_type
 from dfs.gateway.s3 import metadata
 from dfs.protocol.messages import FileInfo

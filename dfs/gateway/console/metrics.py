@@ -18,13 +18,13 @@ from twisted.logger import Logger
 
 from dfs.client.admin.monitor import Monitor
 from dfs.client.errors import DFSError
+from dfs.client.health.room import used_space
 from dfs.gateway.console.call import within
-from dfs.gateway.console.cluster.layout import Layout
-from dfs.gateway.console.cluster.room import used_space
 from dfs.gateway.http import Exchange
 from dfs.gateway.services import Services
 from dfs.protocol.counters import Durations, RequestCounters
 from dfs.protocol.messages import ReportGateway, SpaceSample
+from dfs.protocol.values import NodeState
 from dfs.runtime.address import Address
 
 INTERVAL = 1.0
@@ -103,8 +103,7 @@ class Reporter:
         if hour == self._sampled_hour or runtime.reactor.seconds() < self._next_sample:
             return
         self._next_sample = runtime.reactor.seconds() + SPACE_INTERVAL
-        status = await monitor.status()
-        layout = Layout(status)
-        if "healing" in status and not status["healing"]["counting"] and not layout.in_state("suspect"):
-            await monitor.record_space(SpaceSample(hour, used_space(layout, status["debt"]["bytes"])))
+        health = await monitor.health(counts=False)
+        if health.healing and health.is_complete and not health.layout.in_state(NodeState.SUSPECT):
+            await monitor.record_space(SpaceSample(hour, used_space(health.layout, health.healing.bytes)))
             self._sampled_hour = hour

@@ -118,7 +118,7 @@ def _refusal(error: Exception) -> Response:
 class Console:
     def __init__(self, services: Services) -> None:
         self._services = services
-        self._sessions, self._health = Sessions(services), health.Health(services)
+        self._sessions, self._health = Sessions(services), health.SafetyPage(services)
         folder = package_files("dfs.gateway.console") / "static"
         self._static = {each.name: each.read_bytes() for each in folder.iterdir()}
 

@@ -14,10 +14,11 @@ from attrs import asdict, evolve
 from dfs.client.admin.users import parse_rule, right_names
 from dfs.client.errors import PermissionDenied
 from dfs.client.folders import older_than, with_expiry
+from dfs.client.health.layout import Layout
+from dfs.client.health.survival import limits_of_promise, of_scheme, promise
 from dfs.client.history import milliseconds
 from dfs.gateway.console import past
 from dfs.gateway.console.call import Call, Document, argument
-from dfs.gateway.console.cluster.layout import Layout
 from dfs.gateway.http import HttpError
 from dfs.protocol.messages import Right, Rule, Usage
 from dfs.protocol.messages.folders import Locking, Schedule, top_folder
@@ -29,7 +30,6 @@ from dfs.protocol.redundancy import (
     best_scheme,
     crowding,
     is_weaker,
-    machines_survived,
     policy_for,
 )
 from dfs.protocol.values import LockMode
@@ -67,15 +67,17 @@ def _scheme_of(policy: Policy | None) -> Scheme:
     return policy.scheme if policy else Scheme.copies(DEFAULT_COPIES)
 
 
-def _scheme_document(scheme: Scheme, layout: Layout, machines: Sequence[int] | None) -> Document:
+def _scheme_document(scheme: Scheme, layout: Layout) -> Document:
+    survived = of_scheme(scheme, layout)
     return {
         "word": scheme.word,
         "name": str(scheme),
         "coded": scheme.is_coded,
         "pieces": scheme.pieces,
         "overhead": scheme.overhead,
-        "disks": layout.survived(scheme),
-        "machines": machines_survived(scheme, machines) if machines else 0,
+        "disks": survived.disks,
+        "machines": survived.machines,
+        "limits": limits_of_promise([scheme], layout),
     }
 
 
@@ -83,18 +85,17 @@ async def _redundancy(call: Call, folder: str, is_admin: bool) -> Document:
     """Only admins learn of the schemes that fit, and of the conversions."""
     own, default = [await call.fs.folders.redundancy(each) for each in (folder, "")]
     scheme, is_own = _scheme_of(own.policy), own.policy is not None and own.folder == folder
-    layout = Layout(await call.fs.monitor.status())
-    shown = {"own": is_own, "shares_disks": layout.noun != "disk"}
+    layout = (await call.fs.monitor.health(counts=False)).layout
     if not is_admin:
-        return {"scheme": _scheme_document(scheme, layout, None), **shown}
+        return {"scheme": _scheme_document(scheme, layout), "own": is_own}
     coding = await call.fs.folders.coding()
     machines = coding.machines
     offered = dict.fromkeys([*OFFERED, best_scheme(machines), scheme])
     return {
-        "scheme": _scheme_document(scheme, layout, machines),
-        **shown,
-        "default": _scheme_document(_scheme_of(default.policy), layout, machines),
-        "offered": [_scheme_document(each, layout, machines) for each in offered if crowding(each, machines)],
+        "scheme": _scheme_document(scheme, layout),
+        "own": is_own,
+        "default": _scheme_document(_scheme_of(default.policy), layout),
+        "offered": [_scheme_document(each, layout) for each in offered if crowding(each, machines)],
         "disks": sum(machines),
         "waiting": coding.waiting_bytes,
         "obstacle": coding.obstacle,
@@ -135,13 +136,6 @@ async def overview(call: Call) -> Document:
 # ---- changing
 
 
-def _survives(scheme: Scheme, machines: Sequence[int], noun: str) -> str:
-    """:param noun: "server" if some of them share a disk, as on the Safety page."""
-    disks, lost = scheme.parity, machines_survived(scheme, machines)
-    said = f"the loss of {disks} {noun}{'s' * (disks > 1)}" if disks else f"no lost {noun}"
-    return said + (f" or {lost} machine{'s' * (lost > 1)}" if lost else "")
-
-
 async def set_redundancy(call: Call) -> Document | None:
     """As `dfs redundancy`.  An empty scheme follows the cluster's default."""
     folder, word, folders = _bucket(call), call.text("scheme").strip(), call.fs.folders
@@ -151,8 +145,8 @@ async def set_redundancy(call: Call) -> Document | None:
     former = _scheme_of((await folders.redundancy(folder)).policy)
     scheme = chosen or _scheme_of((await folders.redundancy("")).policy)
     if is_weaker(scheme, former, machines) and not _is_confirmed(call):
-        noun = Layout(await call.fs.monitor.status()).noun
-        now, then = _survives(former, machines, noun), _survives(scheme, machines, noun)
+        layout = (await call.fs.monitor.health(counts=False)).layout
+        now, then = promise(former, machines, layout), promise(scheme, machines, layout)
         return {"ask": f"This lowers safety. The files survive {now} now. With {scheme} they survive {then}."}
     await folders.set_redundancy(folder, chosen)
     return None

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 
 from attrs import define, frozen
 
-from dfs.client.admin.problems import subject_of
+from dfs.client.health.words import without_figures
 
 SETTLE = 10.0
 """Seconds for which a problem must last, or be gone, before that is told.  An election or a restart is shorter."""
@@ -40,7 +40,7 @@ class Problems:
 
     def look(self, sentences: Iterable[str], now: float, is_complete: bool) -> list[Notice]:
         """:param is_complete: the leader answered.  Otherwise a problem that is not named may well go on."""
-        present = {subject_of(sentence): sentence for sentence in sentences}
+        present = {without_figures(sentence): sentence for sentence in sentences}
         notices = []
         for subject, sentence in present.items():
             problem = self._by_subject.setdefault(subject, _Problem(sentence, now, now))

@@ -11,7 +11,6 @@ from twisted.internet.defer import CancelledError, Deferred
 from twisted.logger import Logger
 
 from dfs.client.admin.notify import label
-from dfs.client.admin.problems import problems
 from dfs.client.concurrency import pause
 from dfs.client.errors import DFSError, Unavailable
 from dfs.gateway.console.call import within
@@ -115,9 +114,9 @@ class Notifier:
         return _Outbox(deque(self._problems.told(), MAX_WAITING))
 
     async def _look(self) -> tuple[list[str], bool]:
-        status = await (await self._services.client()).monitor.status()
-        self._cluster = status["cluster_id"]
-        return problems(status), "healing" in status and not status["healing"]["counting"]
+        health = await (await self._services.client()).monitor.health(counts=False)
+        self._cluster = health.cluster_id
+        return [problem.summary for problem in health.problems], health.is_complete
 
     async def _send(self, target: m.NotifyTarget, outbox: _Outbox) -> None:
         """In order, until one fails.  A test is tried once."""

@@ -72,6 +72,16 @@ class ServeCase(RealClusterCase):
     def disks(self, *names: str) -> list[str]:
         return [os.path.join(self.folder, name) for name in names]
 
+    def drives(self, *names: str, size: str = "1g") -> list[str]:
+        """Folders that are file systems of their own, in memory."""
+        for path in self.disks(*names):
+            os.makedirs(path, exist_ok=True)
+            mounted = subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={size}", "tmpfs", path], check=False)
+            if mounted.returncode:
+                self.skipTest("it mounts file systems: run it as root, or under `unshare -rm`")
+            self.addCleanup(subprocess.run, ["umount", "--lazy", "--quiet", path], check=False)
+        return self.disks(*names)
+
     def start(self, words: Sequence[str], before: Sequence[str] = (), **changes: str) -> Served:
         """Start `dfs serve` with these words.
 

@@ -28,7 +28,7 @@ class AccidentTests(RealClusterCase):
         self.dfs("cluster", "kill", victim)
         os.rename(data, away)
         self.assertIn("mount its disk and start it again", self.dfs("cluster", "restart", victim, code=1))
-        self.assertIn(f"ALARM   {victim} was started with another folder", self.dfs("status"))
+        self.assertIn(f"PROBLEM {victim} was started with another folder", self.dfs("status"))
         shutil.rmtree(data)
         os.rename(away, data)
         self.dfs("cluster", "restart", victim)

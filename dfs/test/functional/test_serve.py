@@ -57,7 +57,7 @@ class StoryTests(TrafficCase):
         """One disk grows to four, a dead one is replaced, and all serves again from other paths and another address."""
         one, two, three, four = self.disks("one", "two", "three", "four")
         served = self.serve(1, [one])
-        self.assertIn("Files have one copy", served.out)
+        self.assertIn("Files have 1 copy", served.out)
         traffic = self.traffic(1)
         self.assertEqual(served.stop(), 0)
 

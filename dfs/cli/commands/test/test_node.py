@@ -16,7 +16,7 @@ from dfs.cli.commands import rebalance as moves
 from dfs.cli.errors import UsageError
 from dfs.cli.parse import parse
 from dfs.client.api import Client
-from dfs.protocol.messages import Event, EventKind, NodeAnswer, NodeFill, NodeInfo, Rebalanced
+from dfs.protocol.messages import Alarm, Event, EventKind, NodeAnswer, NodeFill, NodeInfo, Rebalanced
 from dfs.protocol.values import NodeNumber, NodeState
 
 INFO = NodeInfo(
@@ -72,9 +72,9 @@ class FakeClient:
 
     def __init__(self) -> None:
         self.info = INFO
-        self.alarms: tuple[str, ...] = (
-            "the drain of chunk-33 is stuck",
-            "the drain of chunk-3 is stuck: add a chunk server",
+        self.typed_alarms: tuple[Alarm, ...] = (
+            Alarm("drain", "chunk-33", "the drain of chunk-33 is stuck"),
+            Alarm("drain", "chunk-3", "the drain of chunk-3 is stuck: add a chunk server"),
         )
 
     @property
@@ -99,7 +99,7 @@ class WaitTests(SynchronousTestCase):
             options = parse(["node", "drain", "chunk-3", "--wait"])
             waiting = Deferred.fromCoroutine(node.node(cast(Client, client), options, clock))
             clock.pump([node.LOOK_AGAIN] * 3)
-            client.info, client.alarms = evolve(INFO, state=NodeState.DRAINED), ()
+            client.info, client.typed_alarms = evolve(INFO, state=NodeState.DRAINED), ()
             clock.advance(node.LOOK_AGAIN)
         self.assertEqual(self.successResultOf(waiting), 0)
         told = [line for line in printed.getvalue().splitlines() if "is stuck" in line]

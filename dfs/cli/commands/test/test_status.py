@@ -6,36 +6,30 @@ from attrs import evolve
 from twisted.internet.defer import Deferred, fail
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.cli.commands.status import redundancy_lines, show
-from dfs.client.admin.status import ask, ask_all, merge, status
+from dfs.cli.commands.status import show, stored
+from dfs.client.admin.monitor import gather_facts
+from dfs.client.admin.status import Look, ask, ask_all, look, merge, status
+from dfs.client.health.judge import judge
+from dfs.client.health.test.clusters import served
 from dfs.protocol.errors import Disconnected
-from dfs.protocol.messages import GetStatus, Status
+from dfs.protocol.messages import Alarm, GetStatus, Status
 from dfs.runtime.errors import NameNotFound
 from dfs.runtime.names import Names
 from dfs.simulation.cluster.cluster import SimulatedCluster
 from dfs.simulation.world.host import World
 
 
-class RedundancyTests(SynchronousTestCase):
-    def test_lines(self) -> None:
-        """A better scheme is only suggested if it is no less safe."""
-        for folders, advised, waiting, said in (
-            ({}, "3", 0, ""),
-            ({}, "4+2", 0, "as 3 copies; `dfs redundancy / 4+2` would take 50% less space"),
-            ({"/": "2+1"}, "2+2", 0, "as 2+1; `dfs redundancy / 2+2` would be safer"),
-            ({"/": "3+3"}, "4+2", 0, "as 3+3"),
-            ({"/": "4+2", "a": "2"}, "4+2", 9, "as 4+2; 1 folder set separately; 9 B wait for their conversion"),
+class TextTests(SynchronousTestCase):
+    def test_stored(self) -> None:
+        """The line has the scheme and the room, and says when new files are less safe or refused."""
+        coding = {"folders": {"/": "3", "a": "2"}, "waiting_bytes": 9, "obstacle": ""}
+        for states, found, said in (
+            ((), {}, "room for about 95 B"),
+            ((), coding, "1 folder set separately; room for about 95 B; 9 B wait for their conversion"),
+            (("dead",), {}, "new files get 2 copies while disks are missing"),
+            (("full", "full"), {}, "uploads are refused"),
         ):
-            found = {"folders": folders, "advised": advised, "waiting_bytes": waiting, "obstacle": ""}
-            found |= {"machines": [6], "exposed_bytes": 0}
-            self.assertEqual(redundancy_lines({"redundancy": found}), [f"stored  {said}"] if said else [])
-
-    def test_growth(self) -> None:
-        """After a machine has joined, a scheme that survives its loss is suggested.  Exposed bytes are named."""
-        found = {"folders": {"/": "4+2"}, "advised": "2+2", "machines": [6, 6], "obstacle": ""}
-        (line,) = redundancy_lines({"redundancy": found | {"waiting_bytes": 9, "exposed_bytes": 5}})
-        self.assertIn("; 5 B of them are less safe than their folder asks for; ", line)
-        self.assertIn("`dfs redundancy / 2+2` would survive the loss of 1 machine, at 2.00 times", line)
+            self.assertEqual(stored(judge(served(*states, hosts="aaa")), {"redundancy": found}), f"as 3 copies; {said}")
 
 
 class StatusTests(SynchronousTestCase):
@@ -53,6 +47,34 @@ class StatusTests(SynchronousTestCase):
         assert document is not None
         return sorted(member["role"] for member in document["meta"])
 
+    def look(self) -> Look:
+        return self.do(look(self.reader.runtime, list(self.cluster.peers.values()), self.login))
+
+    def do(self, coroutine):
+        return self.world.run_until(Deferred.fromCoroutine(coroutine))
+
+    def health(self, seen: Look):
+        return judge(self.do(gather_facts(self.reader.runtime, seen, self.login)))
+
+    def shown(self, seen: Look) -> str:
+        return show(self.health(seen), seen.document())
+
+    def test_slow_members(self) -> None:
+        """A leader or a follower that answers late, as under load, is no problem."""
+        leader = self.cluster.leader()
+        for node in (leader, next(node for node in self.cluster.meta.values() if node is not leader)):
+            handlers = node.program._service._handlers
+            answer = handlers[GetStatus]
+
+            async def late(*arguments, answer=answer):
+                await self.cluster.sleep(1.5)
+                return await answer(*arguments)
+
+            handlers[GetStatus] = late
+            health = self.health(self.look())
+            self.assertEqual((health.problems, health.is_serving), ((), True))
+            handlers[GetStatus] = answer
+
     def test_one_address_is_enough(self) -> None:
         """Members that were not given, but are named by the one that was, are asked too: only what is down is
         unreachable."""
@@ -68,10 +90,10 @@ class StatusTests(SynchronousTestCase):
         """The table has each server's folder and marks a failed disk; the repair line does not say "nothing to do"."""
         self.cluster.chunks["chunk-2"].host.disk.shut_down()
         self.world.run_until(self.cluster.sleep(1.5))
-        document = self.world.run_until(status(self.reader.runtime, list(self.cluster.peers.values()), self.login))
-        assert document is not None
-        for line in ("repair  not begun.*", "meta-3 .* /data", r"chunk-2 .* /data \(FAILED\)"):
-            self.assertRegex(show(document), f"(?m)^{line}$")
+        shown = self.shown(self.look())
+        self.assertRegex(shown, "^chunk-2 has failed. No file is lost.\n1 problem needs you.\n")
+        for line in ("repair  not begun.*", "meta-3 .* /data", r"chunk-2 .* /data .* FAILED"):
+            self.assertRegex(shown, f"(?m)^{line}$")
 
     def test_leader_without_address(self) -> None:
         """A leader whose name cannot be looked up here is named all the same, with the reason: it is no election."""
@@ -93,7 +115,7 @@ class StatusTests(SynchronousTestCase):
             ask(evolve(self.reader.runtime, names=names), where, GetStatus(), Status, self.login)
         )
         problem = self.assertRaises(Disconnected, self.world.run_until, found).message
-        shown = show(merge(views, {where: problem}))
+        shown = self.shown(Look(tuple(views), {where: problem}))
         self.assertIn(f"leader  {name} as the others say", shown)
         self.assertIn(f"{name} is unreachable: gone.example:7000 cannot be reached: the name gone.example", shown)
 
@@ -105,6 +127,11 @@ class StatusTests(SynchronousTestCase):
         assert views is not None
         leader = next(view for view in views if view.node == view.leader)
         alarms = {view.node: (f"{view.node}: little room", "chunk-1: of a former leadership") for view in views}
-        shown = merge([evolve(view, alarms=alarms[view.node]) for view in views])["alarms"]
         others = [alarms[view.node][0] for view in views if view is not leader]
-        self.assertEqual(shown, [*alarms[leader.node], *others])
+        older = [evolve(view, alarms=alarms[view.node]) for view in views]
+        typed = [
+            evolve(view, typed_alarms=tuple(Alarm("disk", each.partition(":")[0], each) for each in view.alarms))
+            for view in older
+        ]
+        for given in (older, typed):
+            self.assertEqual(merge(given)["alarms"], [*alarms[leader.node], *others])

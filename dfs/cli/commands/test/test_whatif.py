@@ -2,22 +2,28 @@
 
 from __future__ import annotations
 
-from types import SimpleNamespace
 from typing import Any
 
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.cli.commands.whatif import _lost_members, whatif
+from dfs.cli.commands.whatif import metadata_loss, whatif
 from dfs.cli.errors import CommandFailed
 from dfs.cli.parse import parse
-from dfs.client.admin.whatif import metadata_loss
+from dfs.client.health.layout import Disk, Layout, Member
 
 
 class FakeClient:
     """A cluster without chunk servers."""
 
-    chunk_servers = members = ()
+    chunk_servers, layout = (), Layout()
+
+    @property
+    def monitor(self) -> FakeClient:
+        return self
+
+    async def health(self, counts: bool) -> FakeClient:
+        return self
 
     async def status(self) -> FakeClient:
         return self
@@ -34,20 +40,18 @@ class NobodyTests(SynchronousTestCase):
             self.assertEqual((error.exit_code, words[-1] in error.message), (3, True))
 
 
-def server(name, host, disk, folder):
-    place = SimpleNamespace(folder=f"/mnt/{disk}/{folder}", device=disk)
-    return SimpleNamespace(name=name, address=f"{host}:7000", rack=host, disk=place)
-
-
 class MetadataTests(SynchronousTestCase):
     def test_what_is_left(self):
         """A member is lost with its machine, its mount point, or the disk of its chunk server."""
         places = [("nas", "a"), ("nas", "b"), ("pi", "a"), ("pi", "ab")]
-        status = SimpleNamespace(
-            chunk_servers=[server(f"c{n}", *place, "chunks") for n, place in enumerate(places)],
-            members=[server(f"m{n}", *place, "metadata") for n, place in enumerate(places[:3])],
+        disks = tuple(
+            Disk(f"c{n}", f"{host}:7000", f"/mnt/{disk}/chunks", (host, disk), rack=host)
+            for n, (host, disk) in enumerate(places)
         )
-        document = {"meta": [{"name": each.name, "role": "follower"} for each in status.members]}
+        members = tuple(
+            Member(f"m{n}", f"{host}:7000", (host, disk), path=f"/mnt/{disk}/metadata")
+            for n, (host, disk) in enumerate(places[:3])
+        )
         for question, lost, outcome in (
             ("--lose /mnt/ab", [], "serves"),
             ("--lose c1", ["m1"], "serves"),
@@ -56,5 +60,5 @@ class MetadataTests(SynchronousTestCase):
             ("--lose-rack nas", ["m0", "m1"], "stops"),
             ("--lose nas,m2", ["m0", "m1", "m2"], "lost"),
         ):
-            found = metadata_loss(document, _lost_members(parse(["whatif", *question.split()]), status))
+            found = metadata_loss(parse(["whatif", *question.split()]), Layout(disks, members))
             self.assertEqual((found["lost"], found["outcome"]), (lost, outcome), question)

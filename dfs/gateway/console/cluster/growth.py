@@ -9,49 +9,47 @@ from contextlib import suppress
 from attrs import asdict
 
 from dfs.client.admin.invitations import invitation_line, is_loopback_only, make_invitation
+from dfs.client.health import Room
+from dfs.client.health.layout import Layout, Starter
+from dfs.client.health.room import LEAST_HOURS, RATE_HOURS, used_space
+from dfs.client.health.words import DAY, HOUR, MINUTE, rounded
 from dfs.gateway.console.call import Call, Document
-from dfs.gateway.console.cluster.health import usual_scheme
-from dfs.gateway.console.cluster.layout import Layout, Starter
-from dfs.gateway.console.cluster.room import LEAST_HOURS, RATE_HOURS, growth_rate, room, used_space
-from dfs.gateway.console.cluster.words import DAY, HOUR, MINUTE, rounded
 from dfs.gateway.http import HttpError
 from dfs.protocol.errors import UnknownRequest
 from dfs.protocol.messages import SpaceSample, Trends
-from dfs.protocol.redundancy import Scheme
 from dfs.runtime.units import format_size
 
 HORIZON = 5 * 365 * DAY
 
 
-def forecast(samples: list[SpaceSample], fits: int, scheme: Scheme) -> tuple[str, str]:
+def forecast(samples: list[SpaceSample], room: Room | None) -> tuple[str, str]:
     """A headline and its detail.
 
     :param samples: oldest first; the last one is of now.
-    :param fits: bytes of files.
     """
-    rate, left = growth_rate(samples), f"There is room for about {format_size(fits)} of files."
-    if not fits:
+    if room is None or room.written.parity < room.scheme.parity:
+        return "The room is not known while servers are missing.", "The Safety page says what to do."
+    rate, seconds, left = room.growth, room.full_in, f"There is room for about {format_size(room.fits)} of files."
+    if not room.fits:
         return "The disks are full.", "Add a disk, or delete files and empty the trash."
     if rate is None:
         return left, f"A forecast follows once the used space has been measured for {LEAST_HOURS} hours."
     period = rounded(HOUR * min(RATE_HOURS, samples[-1].hour - samples[0].hour))
-    if rate < 1:
+    if seconds is None:
         return left, f"The used space has not grown in the last {period}."
-    seconds = HOUR * fits * scheme.overhead / rate
     when = f"will be full in about {rounded(max(HOUR, seconds))}" if seconds < HORIZON else "last more than five years"
     growth = f"The used space grew by {format_size(int(24 * rate))} a day in the last {period}."
     return f"At this rate the disks {when}.", f"{growth} {left}"
 
 
 async def overview(call: Call) -> Document:
-    status = await (await call.services.client()).monitor.status()  # only admins are told the default scheme
-    trends = Trends((), ())
+    health, trends = await (await call.services.client()).monitor.health(), Trends((), ())
     with suppress(UnknownRequest):  # the leader is not upgraded yet
         trends = await call.fs.monitor.trends()
-    layout, scheme, now = Layout(status), usual_scheme(status, call.services), call.services.runtime.wall_time()
-    present = SpaceSample(int(now // HOUR), used_space(layout, status["debt"]["bytes"]))
+    layout, now = health.layout, call.services.runtime.wall_time()
+    present = SpaceSample(int(now // HOUR), used_space(layout, health.healing.bytes if health.healing else 0))
     samples = [*(each for each in trends.space if each.hour < present.hour), present]
-    headline, detail = forecast(samples, room(layout, scheme), scheme)
+    headline, detail = forecast(samples, health.room)
     return {
         "headline": headline,
         "detail": detail,
@@ -78,12 +76,12 @@ def _chunk_server(layout: Layout, host: str, folder: str) -> list[str]:
     """The command of one more chunk server, with a name and a port that are not in use."""
     names = {disk.name for disk in layout.disks}
     name = next(name for number in range(1, len(names) + 2) if (name := f"chunk-{number}") not in names)
-    addresses = [*(disk.address for disk in layout.disks), *(member["address"] for member in layout.members)]
+    addresses = [*(disk.address for disk in layout.disks), *(member.address for member in layout.members)]
     port = next(port for port in range(7002, 65536) if f"{host}:{port}" not in addresses)
     return [
         *("twistd", "-n", "--pidfile=", "dfs-chunk", "--key-file", "/etc/dfs/cluster.key", "--data", folder),
         *("--node-id", name, "--listen", f"tcp:{port}", "--advertise", f"{host}:{port}"),
-        *("--meta", ",".join(member["address"] for member in layout.members)),
+        *("--meta", ",".join(member.address for member in layout.members)),
     ]
 
 
@@ -106,13 +104,13 @@ def disk_steps(layout: Layout, host: str, folder: str) -> list[Document]:
 async def add_disk(call: Call) -> Document:
     """Changes nothing: it only tells what to type."""
     host, folder = call.text("host"), _folder(call.text("folder").strip())
-    return {"steps": disk_steps(Layout(await call.fs.monitor.status()), host, folder)}
+    return {"steps": disk_steps((await call.fs.monitor.health()).layout, host, folder)}
 
 
 async def add_machine(call: Call) -> Document:
     """For `dfs serve` it makes an invitation, which the cluster allows only to admins."""
     folder = _folder(call.text("folder").strip())
-    layout = Layout(await call.fs.monitor.status())
+    layout = (await call.fs.monitor.health()).layout
     if layout.starter is not Starter.SERVE:
         text = "Copy the cluster's key file to the new machine. Run this there, with its address in place of ADDRESS:"
         return {"steps": [_step(text, *_chunk_server(layout, "ADDRESS", folder))]}

@@ -3,31 +3,34 @@
 from __future__ import annotations
 
 import shlex
+from collections import Counter
+from collections.abc import AsyncIterator
 from contextlib import suppress
+from typing import Any
 
-from attrs import asdict
+from attrs import asdict, evolve
 
-from dfs.client.admin.status import folder_schemes
-from dfs.client.admin.whatif import Losses, WhatIf, metadata_loss
+from dfs.client.admin.survey import Part
+from dfs.client.admin.whatif import Losses, WhatIf
 from dfs.client.api import Client
-from dfs.client.concurrency import locked
+from dfs.client.concurrency import locked, pause
+from dfs.client.health import Advice, Health
+from dfs.client.health.judge import unreachable
+from dfs.client.health.survival import metadata_after, metadata_sentence
+from dfs.client.health.words import count, joined, scheme_name
 from dfs.gateway.console.call import Call, Document, argument, within
-from dfs.gateway.console.cluster import picture, verdict
-from dfs.gateway.console.cluster.census import Census
-from dfs.gateway.console.cluster.counter import MAX_COUNTED, ChunkCounter, paced_survey, size_of
+from dfs.gateway.console.cluster import picture
 from dfs.gateway.console.cluster.events import lately
-from dfs.gateway.console.cluster.layout import Layout, Status
-from dfs.gateway.console.cluster.verdict import Facts, Verdict
-from dfs.gateway.console.cluster.words import count, scheme_name
 from dfs.gateway.console.sessions import Signer
 from dfs.gateway.http import HttpError
 from dfs.gateway.services import Services
-from dfs.protocol.errors import DFSError, PermissionDenied, Unavailable, UnknownRequest
+from dfs.protocol.errors import DFSError, Unavailable, UnknownRequest
 from dfs.protocol.messages import NodeChange, Overview, Right, User
-from dfs.protocol.redundancy import DEFAULT_COPIES, Scheme
 from dfs.runtime.locks import Lock
 from dfs.runtime.units import format_size
 
+MAX_SURVEYED = 200_000  # chunks or files, for "what if"
+SLICE = 0.004  # seconds of work between two pauses of a survey
 FRESH = 0.5  # seconds for which a look is used again
 WAIT = 5.0
 EVENTS = 200
@@ -38,55 +41,73 @@ METADATA_OUTCOMES = {
 }
 
 
-def usual_scheme(status: Status, services: Services) -> Scheme:
-    """What new files get in a folder without a setting of its own."""
-    if services.config.replication:
-        return Scheme.copies(services.config.replication)
-    return folder_schemes(status).get("/", Scheme.copies(DEFAULT_COPIES))
+def verdict_document(health: Health, is_admin: bool) -> Document:
+    """Only admins get advice and the words of problems, which may name folders that others must not see."""
+    verdict = health.verdict
+    others = [problem for problem in health.problems if problem != verdict.problem]
+    problems = [{"summary": each.summary, "effect": each.effect} for each in others]
+    todo = [*dict.fromkeys((*(each for problem in health.problems for each in problem.advice), *health.advice))]
+    if not is_admin:
+        problems = [{"summary": "The cluster needs an admin.", "effect": ""}][: len(others)]
+        todo = [Advice("Tell an admin.", "Admins see here what to do.")][: len(health.problems)]
+    elif health.can_upload and not health.files:
+        todo.append(Advice("Store a first file.", link="#/files/"))
+    todo = todo or [Advice("See the problems above." if others else "Nothing.")]
+    return {
+        "tone": verdict.tone.value,
+        "headline": verdict.headline,
+        "detail": joined(verdict.detail, _space(health)),
+        "problems": problems,
+        "advice": [
+            {"text": each.text, "reason": each.reason, "link": each.link, "command": "\n".join(each.lines())}
+            for each in todo
+        ],
+    }
 
 
-async def _notifies_nobody(fs: Client) -> bool:
-    """False if that is not known: the leader is of an older release, or the gateway's login is no admin."""
-    try:
-        return not (await fs.notify.list()).deliveries
-    except (UnknownRequest, PermissionDenied):
-        return False
+def _space(health: Health) -> str:
+    room = health.room
+    if room is None or not room.fits or room.is_nearly_full:  # then a problem tells of it
+        return ""
+    if not health.files:
+        return f"They get {scheme_name(room.written)}, and there is room for about {format_size(room.fits)}."
+    return f"{format_size(health.bytes)} are stored, and there is room for about {format_size(room.fits)} more."
 
 
-class Health:
+class SafetyPage:
+    """What the page shows, as of the last look."""
+
     def __init__(self, services: Services) -> None:
         self._services = services
         self._lock = Lock()
-        self._counter = ChunkCounter(services.runtime.reactor)
         self._looked = float("-inf")
-        self._verdict = Verdict("", "", "")
+        self._health: Health | None = None
         self._is_stale = True
-        self._layout: Layout | None = None  # this and the next two are of the last look that succeeded
-        self._picture: Document | None = None
+        self._picture: Document | None = None  # this and the next are of the last look that the leader answered
         self._mirrors: list[Document] = []
 
     async def document(self, signer: Signer) -> Document:
         await locked(self._lock, self._refresh)
-        document = self._shown_to(signer.user)
+        assert self._health is not None
+        document = self._shown_to(signer.user, self._health)
         if signer.user.admin and not self._is_stale:
             with suppress(Unavailable):  # the next look tells of it
-                document["events"] = await within(self._services, WAIT, self._events(signer))
+                document["events"] = await within(self._services, WAIT, self._events(signer, self._health))
         return document
 
-    def _shown_to(self, user: User) -> Document:
+    def _shown_to(self, user: User, health: Health) -> Document:
         return {
             "stale": self._is_stale,
-            "verdict": asdict(self._verdict if user.admin else verdict.for_user(self._verdict)),
+            "verdict": verdict_document(health, user.admin),
             "picture": self._picture,
             "mirrors": [mirror for mirror in self._mirrors if user.may(Right.LIST, mirror["folder"])],
         }
 
-    async def _events(self, signer: Signer) -> list[Document]:
-        assert self._layout is not None
+    async def _events(self, signer: Signer, health: Health) -> list[Document]:
         fs = (await self._services.client()).acting_as(signer.access_key)
         events = [event async for event in fs.operator.events(limit=EVENTS)]
         began_ms = int(1000 * self._services.runtime.wall_time()) - await fs.cluster_time_ms()
-        return [{"at": began_ms + at_ms, "text": text} for at_ms, text in lately(events, self._layout)]
+        return [{"at": began_ms + at_ms, "text": text} for at_ms, text in lately(events, health.layout)]
 
     async def _refresh(self) -> None:
         services = self._services
@@ -95,64 +116,74 @@ class Health:
         try:
             await within(services, WAIT, self._look())
         except DFSError as error:
-            self._is_stale, self._verdict = True, verdict.away(self._layout, error.message)
+            self._is_stale, self._health = True, unreachable(self._health, error.message)
         self._looked = services.runtime.reactor.seconds()
 
     async def _look(self) -> None:
         fs = await self._services.client()
-        status, overview = await fs.monitor.status(), None
+        health, overview = await fs.monitor.health(), None
         with suppress(UnknownRequest):  # the leader is not upgraded yet
-            overview = await fs.monitor.overview() if "healing" in status else None
-        layout, scheme = Layout(status), usual_scheme(status, self._services)
-        facts = Facts(status, layout, scheme)
+            overview = await fs.monitor.overview() if health.healing else None
         if overview is not None:
-            census = await self._counter.census(fs, status, overview, layout)
-            facts = Facts(status, layout, scheme, census, overview.dead_in_ms, await _notifies_nobody(fs))
-            self._picture, self._mirrors = self._draw(facts, overview), picture.mirrors(status)
-        self._is_stale, self._verdict, self._layout = overview is None, verdict.judge(facts), layout
+            self._picture, self._mirrors = self._draw(health, overview), picture.mirrors(health)
+        self._is_stale, self._health = overview is None, health
 
-    def _draw(self, facts: Facts, overview: Overview) -> Document:
-        status, layout = facts.status, facts.layout
-        if facts.census is not None:
-            lines = picture.drawing(picture.counted_bands(facts.census), layout, "Chunks of files")
+    def _draw(self, health: Health, overview: Overview) -> Document:
+        assert health.healing is not None and health.room is not None
+        layout, scheme = health.layout, health.room.scheme
+        if health.census is not None:
+            lines = picture.drawing(picture.counted_bands(picture.groups_of(health.census)), layout, "Chunks of files")
         else:
-            bands = picture.estimated_bands(status, layout, overview.chunks, facts.scheme)
-            lines = picture.drawing(bands, layout, f"Estimated, as if all chunks had {scheme_name(facts.scheme)}")
+            bands = picture.estimated_bands(health.healing, layout, overview.chunks, scheme)
+            lines = picture.drawing(bands, layout, f"Estimated, as if all chunks had {scheme_name(scheme)}")
         return {
             "at": int(1000 * self._services.runtime.wall_time()),
             "lines": lines,
-            "machines": picture.machines(status, layout),
+            "machines": picture.machines(health),
             "shares_disks": layout.noun != "disk",
             "routes": [asdict(route) for route in overview.routes],
-            "metadata": picture.metadata_line(status, layout),
+            "metadata": metadata_sentence(layout),
         }
+
+
+async def _paced_survey(fs: Client, reactor: Any) -> AsyncIterator[Part]:
+    """The survey in parts of at most 100 chunks, with pauses that leave half of the time to S3 requests."""
+    began = reactor.seconds()
+    async for part in fs.survey():
+        for start in range(0, len(part.chunks) or 1, 100):
+            is_last = part.last and start + 100 >= len(part.chunks)
+            yield evolve(part, chunks=part.chunks[start : start + 100], last=is_last)
+            if (worked := reactor.seconds() - began) > SLICE:
+                await pause(reactor, min(worked, 0.1))
+                began = reactor.seconds()
 
 
 async def what_if(call: Call) -> Document:
     """As `dfs whatif --lose`.  ``names`` are chunk servers; a machine counts as lost if all of its are named."""
     names = {str(name) for name in argument(call.arguments, "names", list)}
-    status = await call.fs.monitor.status()
-    layout = Layout(status)
+    health = await call.fs.monitor.health()
+    layout = health.layout
     disks = [disk for disk in layout.disks if disk.name in names]
     if not names or names - {disk.name for disk in disks}:
         raise HttpError(400, "Select disks that belong to the cluster. Reload the page if one has left it.")
-    if size_of(status, await call.fs.monitor.overview()) > MAX_COUNTED:
+    if max(health.files, (await call.fs.monitor.overview()).chunks) > MAX_SURVEYED:
         command = shlex.join(["dfs", "whatif", "--lose", ",".join(sorted(names))])
         return {"headline": "Counting so many chunks takes a while.", "detail": "Use this command:", "command": command}
-    fold, census = WhatIf(lambda node: node.name in names, places=0), Census(layout, without=disks)
-    failed = {disk.name for disk in layout.disks if disk.condition == "failed"}
-    async for part in paced_survey(call.fs, call.services.runtime.reactor):
+    fold, groups = WhatIf(lambda node: node.name in names, places=0), Counter[picture.Group]()
+    failed = {disk.name for disk in layout.disks if disk.is_lost and not disk.is_counted}
+    lost, in_doubt = names | failed, {disk.name for disk in layout.disks if disk.is_in_doubt}
+    async for part in _paced_survey(call.fs, call.services.runtime.reactor):
         fold.take(part.without(failed) if failed else part)
-        census.take(part)
+        groups.update(picture.group_after(part, chunk, lost, in_doubt) for chunk in part.chunks)
     hosts = {host for host, own in layout.machines.items() if all(disk in disks for disk in own)}
-    metadata = METADATA_OUTCOMES[metadata_loss(status, layout.members_on(hosts, disks))["outcome"]]
+    metadata = METADATA_OUTCOMES[metadata_after(layout, layout.members_on(hosts, disks))]
     losses = fold.losses
     spared = "no further file" if losses.already_lost else "no file"
     return {
         "headline": f"Without {layout.phrase(disks)}, "
         f"{count(losses.files_lost, 'file') if losses.files_lost else spared} would be lost.",
         "detail": f"{_aftermath(losses)} {metadata}".strip(),
-        "lines": picture.drawing(picture.counted_bands(census, gap="doubt"), layout, "Chunks after that loss"),
+        "lines": picture.drawing(picture.counted_bands(groups, gap="doubt"), layout, "Chunks after that loss"),
     }
 
 

@@ -32,7 +32,7 @@ function machine({ host, name, rack, is_down, disks }, largest, selection) {
 }
 
 /** A disk whose size is not known is drawn as large as the largest. */
-function disk({ name, title, path, state, look, trouble, has_alarm, used, total }, largest, selection) {
+function disk({ name, title, path, hardware, state, look, trouble, has_alarm, used, total }, largest, selection) {
   const stored = total === null ? `${size(used)} stored` : `${size(used)} of ${size(total)}`;
   const amount = state === "dead" ? used > 0 && `${size(used)} to heal` : stored, drawn = total ?? largest;
   const height = `${100 * Math.max(LEAST_HEIGHT, drawn / largest)}%`;
@@ -42,6 +42,7 @@ function disk({ name, title, path, state, look, trouble, has_alarm, used, total 
     h("span.stand", {}, h("span.box", { style: { height } }, h("i", { style: { height: filled } }))),
     h("b", {}, tail(title)),
     path && path !== title && h("small", {}, tail(path)),
+    hardware && h("small", {}, tail(hardware)),
     trouble && h(look === "lost" || has_alarm ? "b.trouble.error" : "b.trouble", {}, trouble),
     amount && h("small", {}, amount),
   ]);

@@ -29,7 +29,7 @@ export async function watchHealth() {
 /** The gateway itself does not answer. The last picture stays. */
 function unknown(error) {
   const headline = "The state of the cluster is unknown.";
-  const verdict = { tone: "missing", headline, detail: error.message, advice: [], alarms: [] };
+  const verdict = { tone: "missing", headline, detail: error.message, advice: [], problems: [] };
   return { mirrors: [], ...health, stale: true, verdict };
 }
 

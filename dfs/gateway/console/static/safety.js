@@ -1,4 +1,4 @@
-// The first page: one sentence, one picture, and what to do. The gateway chooses the words (verdict.py).
+// The first page: one sentence, one picture, and what to do. The words come from dfs.client.health.
 
 import { session } from "./api.js";
 import { drawArcs, machines } from "./disks.js";
@@ -29,7 +29,7 @@ function page({ verdict, picture, mirrors, events = [], stale }, whatIf) {
       h("h1", {}, verdict.headline),
       h("p", {}, verdict.detail),
       h("span.unseen", { role: "status" }, withoutFigures(verdict.headline)),
-      h("ul.alarms", { "aria-label": "Alarms", hidden: !verdict.alarms.length }, verdict.alarms.map(alarm))),
+      h("ul.alarms", { "aria-label": "Problems", hidden: !verdict.problems.length }, verdict.problems.map(problem))),
     section("What to do", verdict.advice, h("ul.advice", {}, verdict.advice.map(advice))),
     h("div.stack.picture", {}, picture && [
       lines(whatIf.answer?.lines ?? picture.lines),
@@ -47,11 +47,8 @@ const withoutFigures = (headline) => headline.replace(/;.*|\d[\d,]* /g, "");
 
 const section = (title, items, content) => h("section", { hidden: !items.length }, h("h2", {}, title), content);
 
-function alarm({ disks, text, command }) {
-  return h("li", {},
-    h("p", {}, h("b", {}, "Alarm", disks && [" on ", named(disks)])),
-    h("p", {}, prose(text)),
-    command && copyable(command));
+function problem({ summary, effect }) {
+  return h("li", {}, h("p", {}, h("b", {}, prose(summary))), effect && h("p", {}, prose(effect)));
 }
 
 function advice({ text, reason, command, link }) {

@@ -68,8 +68,6 @@ function access(bucket) {
   };
 }
 
-const SHARED_DISKS = " Some servers share a disk, so the copies or shards on them would be lost together.";
-
 const schemeName = ({ name, coded }) => (coded ? `Erasure code ${name}` : name);
 
 /** With a code the total is a lower bound, because small files keep whole copies. */
@@ -81,12 +79,12 @@ function schemeCost({ overhead, coded, disks, machines }, bytes) {
 }
 
 function redundancy(bucket) {
-  const { scheme, own, shares_disks, disks, waiting, obstacle } = bucket.redundancy;
+  const { scheme, own, disks, waiting, obstacle } = bucket.redundancy;
   return {
     title: "Redundancy", right: "admin",
     content: [
       value(schemeName(scheme), !own && ", the cluster's default"),
-      note(schemeCost(scheme, bucket.usage?.bytes), shares_disks && SHARED_DISKS),
+      note(schemeCost(scheme, bucket.usage?.bytes), scheme.limits && ` ${scheme.limits}`),
       disks < scheme.pieces && h("p.error", {}, `That needs ${scheme.pieces} disks, and only ${disks} are in service. `,
         h("a", { href: "#/" }, "See how safe the files are now")),
       waiting > 0 &&
@@ -97,7 +95,7 @@ function redundancy(bucket) {
 }
 
 function chooseScheme(bucket) {
-  const { scheme, own, shares_disks, offered, default: usual } = bucket.redundancy;
+  const { scheme, own, offered, default: usual } = bucket.redundancy;
   const radio = (each, word, checked, label) =>
     option({ type: "radio", name: "scheme", value: word, checked, required: true }, label,
       schemeCost(each, bucket.usage.bytes));
@@ -106,7 +104,7 @@ function chooseScheme(bucket) {
       radio(usual, "", !own, `The cluster's default, now ${usual.name}`),
       offered.map((each) => radio(each, each.word, own && each.word === scheme.word, schemeName(each)))),
     note("Stored files are converted in the background. With an erasure code, small files keep whole copies.",
-      shares_disks && SHARED_DISKS),
+      [...new Set(offered.map((each) => each.limits))].map((limits) => limits && ` ${limits}`)),
   ], "Save", (values) => change(bucket, "redundancy", values, "Lower the redundancy?", "Lower it"));
 }
 

@@ -62,13 +62,13 @@ class SafetyTests(BrowserCase):
         self.dir = paths[0]  # without --any-folder, which would take an empty mount point for a new disk
         self.serving(self.start(["--address", self.address(1), "--name", "m1", *paths], DFS_TRASH="0"))
         self.open_console(f"http://{self.address(1)}:9000")
-        self.sees(".verdict", "New files get the erasure code 2+2.")
+        self.sees(".verdict", "They get the erasure code 2+2")
         self.sees(".verdict", re.compile(r"room for about 1\.[5-9] GiB"))
         self.dfs("redundancy", "documents", "3")
         self.store("films", 12, 5 << 20, "--chunk-size", "4MiB")
         self.store("documents", 10, 100_000)
         self.sees(".legend", "24 coded 2+2")
-        self.sees("h1", "Every file survives the loss of two disks.")
+        self.sees("h1", "Every file survives the loss of any two disks.")
         self.shows_lines("can be read", "survives one lost disk", "survives two lost disks")
         for number, path in enumerate(paths, 1):
             expect(self.disk(f"m1-{number}")).to_contain_text(path)
@@ -76,36 +76,36 @@ class SafetyTests(BrowserCase):
         self.look("disks")
 
         self.store("scratch", 8, 1000, "--replication", "1")
-        self.sees("h1", "8 files would not survive a lost disk.")
+        self.sees("h1", "7.8 KiB of files would not survive a lost disk.")
         expect(self.page.locator(".legend > :has(b)")).to_have_text(
             ["24 coded 2+2", "10 with 3 copies", "8 with 1 copy"]
         )
         self.look("mixed")
         self.dfs("rm", "-r", "scratch")
-        self.sees("h1", "Every file survives the loss of two disks.")
+        self.sees("h1", "Every file survives the loss of any two disks.")
         self.assertEqual(self.document("fsck")["summary"]["chunks"], 34)
         self.lose_and_replace(paths[2])
 
     def lose_and_replace(self, path):
         subprocess.run(["umount", "--lazy", path], check=True)
-        self.sees("h1", "Some files lack a shard or copy; healing needs another disk.")
-        self.sees(".verdict", "All files can be read.")
+        self.sees(".verdict", "Some files lack a shard or copy. Healing waits for another disk with room.")
+        self.sees("h1", f"{path} on m1 has failed. No file is lost.")
         self.sees(".legend", "24 with 3 of 4 shards")
         expect(self.page.locator(".disk.lost")).to_have_attribute("data-name", "m1-3")
-        self.sees(".advice >> nth=0", f"Check or replace {path}.")
+        self.sees(".advice >> nth=0", f"mount an empty disk at {path}.")
         expect(self.page.locator("main")).not_to_contain_text(re.compile("systemctl|cluster up|start m1"))
         self.look("dead-disk")
         self.drives(ODD)
-        self.sees("h1", "Every file survives the loss of two disks.")
+        self.sees("h1", "Every file survives the loss of any two disks.")
         expect(self.page.locator(".disk")).to_have_count(4)
 
     def test_alarm(self):
-        """An alarm stands under the headline and marks its disk, and no other."""
+        """A disk that takes no writes is the headline, and that marks its disk, and no other."""
         _, path, _ = self.drives("a", ODD, "c")
         self.open_served("a", ODD, "c")
         self.store("documents", 3, 1000)
         subprocess.run(["chattr", "+i", f"{path}/chunks", f"{path}/chunks/probe"], check=True)
-        self.sees(".alarms", f"Alarm on {path}")
+        self.sees("h1", f"{path} on m1 takes no more writes.")
         expect(self.page.locator(".disk.alarmed")).to_have_attribute("data-name", "m1-2")
         self.look("alarm")
 
@@ -118,7 +118,7 @@ class SafetyTests(BrowserCase):
         self.dir = self.disks("a1")[0]
         self.until(lambda: self.seats() == ["m1-1", "m2-1", "m3-1"], "a member on each machine")
         self.store("photos", 20, 1 << 20)
-        self.sees("h1", "Every file survives the loss of two disks, or of a machine.")
+        self.sees("h1", "Every file survives the loss of any two disks or two machines.")
         self.look("machines")
         self.page.locator(".caption", has_text="m2").click()
         self.sees(".supposed", "Without m2, no file would be lost.")
@@ -130,12 +130,12 @@ class SafetyTests(BrowserCase):
         self.press("Back to now")
 
         self.power_off(third)
-        self.sees(".verdict", "m3 is dead.")
+        self.sees("h1", "The machine m3 does not answer. No file is lost.")
+        expect(self.page.locator(".disk.lost")).to_have_count(2)
         self.sees(".advice >> nth=0", "Check that m3 can be reached, and that dfs serve runs there.")
         caption = self.page.locator(".caption", has_text="does not answer")
         expect(caption).to_contain_text("m3")
         self.assertEqual(caption.bounding_box()["x"], self.disk("m3-1").bounding_box()["x"])
-        self.assertEqual(self.page.locator(".disk.lost").count(), 2)
         self.look("dead-machine")
 
     def test_healing(self):
@@ -160,18 +160,18 @@ class SafetyTests(BrowserCase):
         self.kill("chunk-4")
         self.sees("h1", "chunk-4 is silent.")
         self.look("silent")
-        self.sees("h1", "healed in about")
-        self.sees(".verdict", "chunk-4 is dead. All files can be read.")
-        promised = []
-        while found := re.match(r"(\d+) chunks? lacks? a copy(?:; healed in about (\d+))?", self.page.inner_text("h1")):
+        self.sees(".verdict", "Healed in about")
+        self.sees("h1", re.compile(r"chunk-4 at \S+ is dead. No file is lost."))
+        promised, detail = [], self.page.locator(".verdict > p")
+        while found := re.match(r"(\d+) chunks? lacks? a copy(?:. Healed in about (\d+))?", detail.inner_text()):
             if found[2]:
                 promised.append((time.monotonic(), int(found[2])))
             self.assertTrue(sum(each < 3 for each in self.live_copies("films/one")) <= int(found[1]) <= held)
             if len(promised) == 8:
                 self.look("healing")
-            expect(self.page.locator("h1")).not_to_contain_text(re.compile(f"^{found[1]} "))
+            expect(detail).not_to_contain_text(re.compile(f"^{found[1]} "))
         healed = time.monotonic()
-        self.sees("h1", "All files are on one disk.")
+        self.sees(".verdict", "All files are on one disk.")
         self.assertEqual(set(self.live_copies("films/one")), {3})
         self.assertGreater(len(promised), 5)
         for at, seconds in promised:  # DFS_MOVE_RATE sets the pace, not the machine; the page rounds up to 5 s

@@ -5,7 +5,6 @@ SCREENSHOTS=FOLDER keeps a picture of each page that a test looks at.
 
 import os
 import shutil
-import subprocess
 from pathlib import Path
 
 from playwright.sync_api import expect, sync_playwright
@@ -45,16 +44,6 @@ class BrowserCase(ServeCase):
         served = self.serve(1, self.disks(*disks))
         self.open_console(f"http://{self.address(1)}:9000")
         return served
-
-    def drives(self, *names, size="1g"):
-        """Folders that are file systems of their own, in memory."""
-        for path in self.disks(*names):
-            os.makedirs(path, exist_ok=True)
-            mounted = subprocess.run(["mount", "-t", "tmpfs", "-o", f"size={size}", "tmpfs", path], check=False)
-            if mounted.returncode:
-                self.skipTest("it mounts file systems: run it as root, or under `unshare -rm`")
-            self.addCleanup(subprocess.run, ["umount", "--lazy", "--quiet", path], check=False)
-        return self.disks(*names)
 
     def open_cluster(self, servers, **settings):
         """Run `dfs cluster up`, whose servers can be killed one by one, and sign in as admin."""

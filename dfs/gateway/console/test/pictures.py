@@ -27,5 +27,5 @@ class Pictures(BrowserCase):
         self.save("console-files.png")
         self.press("Safety", "link")
         self.kill("chunk-4")
-        self.sees("h1", "healed in about")
+        self.sees(".verdict", "Healed in about")
         self.save("console-healing.png")

@@ -3,8 +3,8 @@
 from types import SimpleNamespace
 from urllib.parse import urlencode
 
+from dfs.client.health import layout
 from dfs.gateway.console import metrics
-from dfs.gateway.console.cluster import layout
 from dfs.gateway.console.routes import CALLS
 from dfs.gateway.console.test.test_files import ConsoleCase
 from dfs.protocol.messages import Right, Rule

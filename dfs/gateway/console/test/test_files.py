@@ -9,8 +9,8 @@ from urllib.parse import urlencode
 from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
+from dfs.client.health import layout
 from dfs.gateway.console import archive, past
-from dfs.gateway.console.cluster import layout
 from dfs.gateway.console.routes import API, CALLS
 from dfs.gateway.test.simulated import GatewayCase
 from dfs.protocol.messages import FileInfo, Right, Rule
@@ -242,7 +242,8 @@ class SettingsTests(ConsoleCase):
         self.patch(layout, "_disk", lambda *given: evolve(one(*given), drive=("", 1)))
         for by in None, self.user_with(Right.LIST):
             redundancy = self.shown(by)["redundancy"]
-            self.assertEqual((redundancy["scheme"]["disks"], redundancy["shares_disks"]), (0, True))
+            self.assertEqual(redundancy["scheme"]["disks"], 0)
+            self.assertIn("share a disk", redundancy["scheme"]["limits"])
 
     def test_rights_and_questions(self):
         """A reader changes nothing.  What lowers safety or cannot be undone is made only after a question."""

@@ -3,13 +3,30 @@
 from __future__ import annotations
 
 import math
+import re
 from collections.abc import Iterable, Sequence
 
-from dfs.client.admin.status import in_order
 from dfs.protocol.redundancy import Scheme
 
 MINUTE, HOUR, DAY = 60, 3600, 86400
 NUMBERS = {1: "one", 2: "two", 3: "three", 4: "four"}
+_FIGURE = re.compile(r"(?<![\w./:-])\d[\d,]*(\.\d+)?(?![\w:-]|\.\d)( (([KMGTP]i)?B|s|min|h|d)\b)?|s\b")
+
+
+def joined(*sentences: str) -> str:
+    """Those that are not empty."""
+    return " ".join(filter(None, sentences))
+
+
+def sentence_of(message: str) -> str:
+    """A server's message as a sentence.  Most begin with a name or a path, whose case must stay."""
+    is_word = message.startswith(("the ", "no ", "nothing ", "large ", "too "))
+    return message and f"{message[0].upper() + message[1:] if is_word else message}."
+
+
+def without_figures(message: str) -> str:
+    """A message without its figures and plurals, so that it stays the same while its counts change."""
+    return _FIGURE.sub("", message)
 
 
 def count(number: int, one: str, more: str = "") -> str:
@@ -26,6 +43,11 @@ def listed(names: Sequence[str]) -> str:
     return f"{', '.join(first)} and {last}" if first else last
 
 
+def in_order(name: str) -> list[tuple[int, str]]:
+    """A key by which chunk-2 comes before chunk-10."""
+    return [(int(part), "") if part.isdecimal() else (-1, part) for part in re.split(r"(\d+)", name)]
+
+
 def servers_listed(names: Iterable[str]) -> str:
     """Their names, or their number if they are many."""
     known = sorted(set(names), key=in_order)
@@ -35,15 +57,15 @@ def servers_listed(names: Iterable[str]) -> str:
 def rounded(seconds: float) -> str:
     """A duration, no more exact than an estimate is."""
     if seconds <= 90:
-        return f"{5 * max(1, math.ceil(seconds / 5))}\xa0s"
+        return f"{5 * max(1, math.ceil(seconds / 5))} s"
     if seconds < 2 * HOUR:
-        return f"{round(seconds / MINUTE)}\xa0min"
+        return f"{round(seconds / MINUTE)} min"
     if seconds < 2 * DAY:
-        return f"{round(seconds / HOUR)}\xa0h"
+        return f"{round(seconds / HOUR)} h"
     for days, unit in ((365, "years"), (30.4, "months"), (7, "weeks")):
         if seconds >= 2 * days * DAY:
-            return f"{round(seconds / DAY / days)}\xa0{unit}"
-    return f"{round(seconds / DAY)}\xa0days"
+            return f"{round(seconds / DAY / days)} {unit}"
+    return f"{round(seconds / DAY)} days"
 
 
 def scheme_name(scheme: Scheme) -> str:

@@ -1,0 +1,22 @@
+"""The one answer to "are my files safe?".  The command, the console, /health, notices and metrics only render it.
+
+All of it is pure.  dfs.client.admin.monitor asks the cluster for the facts.
+
+::
+
+    answer     Health and its parts
+    facts      what the cluster said
+    judge      the one function from the facts to the Health
+    layout     the disks, members and machines, and what people call them
+    survival   which losses the bytes and the names survive
+    room       how much more fits, whether uploads work, and when the disks will be full
+    problems   what is wrong: one problem for one event
+    advice     what to do, in the commands that fit how the cluster was started
+    verdict    the headline and its detail
+    words      numbers and lists in sentences
+"""
+
+from dfs.client.health.answer import Advice, Health, Losses, Problem, Room, Survival, Tone, Verdict
+from dfs.protocol.messages import ProblemKind
+
+__all__ = ["Advice", "Health", "Losses", "Problem", "ProblemKind", "Room", "Survival", "Tone", "Verdict"]

@@ -1,0 +1,166 @@
+"""What to do, in the commands that fit how the cluster was started.  Pure.
+
+No command here destroys data or makes a second cluster, and one is offered only where it would be accepted.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Sequence
+
+from dfs.client.health.answer import Advice
+from dfs.client.health.facts import Facts
+from dfs.client.health.layout import Disk, Layout, Member, Starter
+from dfs.client.health.room import fitting
+from dfs.client.health.words import count, joined, listed
+from dfs.disk.probe import DiskState
+from dfs.protocol.redundancy import Scheme, is_weaker, machines_survived, safe_scheme
+from dfs.protocol.values import NodeState
+
+MAX_COMMANDS = 5
+GROWTH = "#/growth"
+COUNTS_AGAIN = "What it holds counts again as soon as it is back."
+WAIT = Advice("Wait: it heals by itself.")
+LOCAL_START = (("dfs", "cluster", "up"),)
+
+
+def _commands(lines: Iterable[tuple[str, ...]]) -> tuple[tuple[str, ...], ...]:
+    return tuple(dict.fromkeys(lines))[:MAX_COMMANDS]
+
+
+def add_disk(layout: Layout, text: str = "Add a disk.", reason: str = "") -> Advice:
+    how = "Start `dfs serve` again, with the folder of the new disk as well."
+    return Advice(text, joined(reason, how if layout.starter is Starter.SERVE else ""), link=GROWTH)
+
+
+# ---- disks and machines that are missing
+
+
+def mend_disk(disk: Disk, layout: Layout, is_needed: bool, complaint: str = "") -> Advice:
+    """:param is_needed: some files may not be readable without it.
+    :param complaint: why `dfs serve` does not use what is at its mount point now.
+    """
+    which = disk.hardware and f"The disk is: {disk.hardware}."
+    keep = "Do not erase the old disk: some files may need it." if is_needed else ""
+    if layout.starter is Starter.SERVE:
+        there = f"at {disk.path}" if disk.path else "in its place"
+        text = f"Check its cable and mount it again, or mount an empty disk {there}."
+        return Advice(text, joined(keep, which, complaint, "`dfs serve` takes either up without a restart."))
+    if disk.condition is DiskState.SOUND:
+        return _start_chunk_servers([disk], layout)
+    how = "Stop its chunk server, mount an empty disk in its place, and start the server again."
+    return Advice(f"Check or replace the disk of {disk.name}{disk.path and f', {disk.path}'}.", joined(how, keep))
+
+
+def start_machine(host: str, layout: Layout) -> list[Advice]:
+    if layout.starter is Starter.SERVE:
+        name = layout.machine_name(host)
+        return [Advice(f"Check that {name} can be reached, and that `dfs serve` runs there.", COUNTS_AGAIN)]
+    members = [member for member in layout.members if member.host == host]
+    starts = [_start_chunk_servers(layout.machines[host], layout), *([start_members(members, layout)] * bool(members))]
+    return [Advice(f"Check that {host} runs and can be reached.", COUNTS_AGAIN), *starts]
+
+
+def _start_chunk_servers(disks: Sequence[Disk], layout: Layout) -> Advice:
+    """`dfs init` writes the unit dfs-chunk.  Further servers of a machine have units that the operator named."""
+    lines = (
+        ("ssh", disk.host, "sudo", "systemctl", "start", "dfs-chunk")
+        if len(layout.machines[disk.host]) == 1
+        else ("ssh", disk.host, "systemctl", "list-units", "--all", "dfs-*")
+        for disk in disks
+    )
+    commands = LOCAL_START if layout.starter is Starter.LOCAL else _commands(lines)
+    return Advice(f"Start {listed([disk.name for disk in disks])} again.", COUNTS_AGAIN, commands)
+
+
+def start_members(members: Sequence[Member], layout: Layout) -> Advice:
+    if layout.starter is Starter.SERVE:
+        return Advice("Read the log of `dfs serve` if this lasts.", "It starts or replaces the metadata server itself.")
+    lines = (("ssh", member.host, "sudo", "systemctl", "start", "dfs-meta") for member in members)
+    commands = LOCAL_START if layout.starter is Starter.LOCAL else _commands(lines)
+    text = f"Start {listed([member.name for member in members])} again."
+    return Advice(text, "A majority of the metadata servers must be running.", commands)
+
+
+def regain_majority(layout: Layout) -> list[Advice]:
+    """Recovery is offered only on a machine whose member answers, and only while no majority does."""
+    voters = [member for member in layout.members if member.is_voter]
+    missing = [member for member in voters if not member.is_up]
+    if 2 * len(missing) < len(voters):
+        return [Advice("If this lasts, check the network between the metadata servers, and their free space.")]
+    if layout.starter is not Starter.SERVE:
+        return [start_members(missing, layout)]
+    places = listed([layout.member_name(member) for member in missing])
+    todo = [Advice(f"Bring back {places}.", "Check that `dfs serve` runs there, and that the disks are mounted.")]
+    paths = {disk.name: disk.path for disk in layout.disks}
+    if left := [member for member in voters if member.is_up and paths.get(member.disk)]:
+        host = left[0].host
+        text = f"Only if that is lost for good, run this on {layout.machine_name(host)}."
+        reason = "It goes on from the metadata there, which may lack the last changes. What is missing must stay off."
+        here = (paths[member.disk] for member in left if member.host == host)
+        todo.append(Advice(text, reason, (("dfs", "serve", "--recover", *here),)))
+    return todo
+
+
+def forget(disks: Sequence[Disk], facts: Facts) -> list[Advice]:
+    """Only once the other disks hold all that these held."""
+    layout, healing = facts.layout, facts.healing
+    staying = sum(disk.is_working for disk in layout.disks)
+    is_healed = healing is not None and not (healing.chunks or healing.counting)
+    is_dead = all(disk.state is NodeState.DEAD for disk in disks)
+    if not (is_healed and is_dead) or staying < max(scheme.pieces for scheme in facts.schemes):
+        return []
+    names = tuple(disk.name for disk in disks)
+    removals = _commands(("dfs", "node", "remove", name) for name in names)
+    commands = (("dfs", "retire", *names),) if layout.starter is Starter.SERVE else removals
+    return [Advice("Or go on without it.", "The other disks hold all that it held.", commands)]
+
+
+def announce_maintenance(disks: Sequence[Disk]) -> Advice:
+    commands = _commands(("dfs", "node", "maintenance", disk.name, "--for", "10m") for disk in disks)
+    return Advice("Wait, or announce maintenance.", "Then nothing is copied meanwhile.", commands)
+
+
+def accept_fewer_copies(facts: Facts) -> list[Advice]:
+    """Stored shards would be converted, so this is offered only for copies."""
+    left = sum(disk.is_working for disk in facts.layout.disks)
+    if not left or facts.scheme.is_coded:
+        return []
+    reason = f"Afterwards set `dfs redundancy / {facts.scheme.word}` again: it does not rise by itself."
+    command = ("dfs", "redundancy", "/", str(left), "--yes")
+    return [Advice(f"Or let files have only {Scheme.copies(left)} until then.", reason, (command,))]
+
+
+# ---- while nothing is wrong
+
+
+def precautions(facts: Facts) -> list[Advice]:
+    layout, todo = facts.layout, []
+    if len(layout.drives) == 1:
+        todo.append(add_disk(layout, "Add a second disk.", "Then your files can survive the loss of one."))
+    elif len(layout.machines) == 1 and not facts.mirrors:
+        reason = "All disks are in one machine, so fire or theft would take them all."
+        todo.append(Advice("Add a machine or a mirror.", reason, link=GROWTH))
+    if facts.notifies_nobody and layout.starter is not Starter.LOCAL:
+        reason = "Nobody is told when a disk dies; `dfs notify add` changes that."
+        todo.append(Advice("Set up notifications.", reason, link="#/notifications"))
+    return [*_better_scheme(facts), *todo]
+
+
+def _better_scheme(facts: Facts) -> list[Advice]:
+    """It must not be less safe in any way, and the stored files must have room in it."""
+    machines, present = facts.coding.machines if facts.coding else (), facts.scheme
+    better = safe_scheme(machines) if machines else present
+    if is_weaker(better, present, machines):
+        return []
+    working = [disk for disk in facts.layout.disks if disk.is_working]
+    if fitting(better, working) < facts.bytes * (1 - present.overhead / better.overhead):
+        return []
+    if (survived := machines_survived(better, machines)) > machines_survived(present, machines):
+        gain = f"survive the loss of {count(survived, 'machine')}, at {better.overhead:.2f} times their size"
+    elif better.overhead < present.overhead and better.is_coded:
+        gain = f"take {1 - better.overhead / present.overhead:.0%} less space"
+    elif better.parity > present.parity:
+        gain = "be safer"
+    else:
+        return []
+    return [Advice(f"With {better} the files would {gain}.", commands=(("dfs", "redundancy", "/", better.word),))]

@@ -1,0 +1,181 @@
+"""Health, and the values that it is made of."""
+
+from __future__ import annotations
+
+import enum
+import shlex
+from collections.abc import Sequence
+
+from attrs import frozen
+
+from dfs.client.health.layout import Layout
+from dfs.client.health.words import joined
+from dfs.client.mirrors import MirrorStatus
+from dfs.protocol.messages import Census, ProblemKind, Redundancy
+from dfs.protocol.redundancy import Scheme
+
+
+class Tone(enum.StrEnum):
+    """How bad something is.  MISSING: a disk, a copy or the service is missing now."""
+
+    WELL = ""
+    DOUBT = "doubt"
+    MISSING = "missing"
+
+
+@frozen
+class Advice:
+    """One thing to do.
+
+    :ivar commands: the words of each line to type.
+    :ivar link: the page of the console that helps with it.
+    """
+
+    text: str
+    reason: str = ""
+    commands: tuple[tuple[str, ...], ...] = ()
+    link: str = ""
+
+    def lines(self, cluster: Sequence[str] = ()) -> list[str]:
+        """The commands, quoted for a shell.
+
+        :param cluster: the flags by which the reader's `dfs` finds this cluster, such as ``--dir DISK``.
+        """
+        return [
+            shlex.join(["dfs", *cluster, *words[1:]] if words[0] == "dfs" and words[1] != "serve" else words)
+            for words in self.commands
+        ]
+
+
+@frozen
+class Problem:
+    """Something that needs a person.  ``kind`` and ``subject`` stay the same for as long as it lasts.
+
+    :ivar summary: what is wrong.
+    :ivar effect: what that means for the files, or "".
+    :ivar disks: the names of the disks that it is about.
+    """
+
+    kind: ProblemKind
+    subject: str
+    tone: Tone
+    summary: str
+    effect: str = ""
+    advice: tuple[Advice, ...] = ()
+    disks: tuple[str, ...] = ()
+
+    @property
+    def sentence(self) -> str:
+        """All of it in one line, with the first advice."""
+        return self.sentence_for(())
+
+    def sentence_for(self, cluster: Sequence[str]) -> str:
+        """The same, with the flags of :meth:`Advice.lines`."""
+        first = self.advice[0] if self.advice else Advice("")
+        commands = " and ".join(f"`{line}`" for line in first.lines(cluster))
+        return joined(self.summary, self.effect, first.text, first.reason, commands and f"Run {commands}.")
+
+
+@frozen
+class Verdict:
+    """What matters most, in ``headline``, and the next few sentences.
+
+    :ivar problem: the one that the headline tells of, if any.
+    """
+
+    tone: Tone
+    headline: str
+    detail: str = ""
+    problem: Problem | None = None
+
+
+@frozen
+class Losses:
+    """Any so many disks, or else any so many machines.  Servers that share a physical disk count as one disk."""
+
+    disks: int
+    machines: int
+
+    def __and__(self, other: Losses) -> Losses:
+        return Losses(min(self.disks, other.disks), min(self.machines, other.machines))
+
+
+@frozen
+class Survival:
+    """Which further losses are survived.  Nothing that is silent now is counted on.
+
+    :ivar files: the bytes of every file are left, also of those in the trash, in versions and in snapshots.
+    :ivar names: a metadata server is left.  Going on from it may take a recovery, which may cost the last changes.
+    :ivar without_pause: reads and uploads go on by themselves.
+    """
+
+    files: Losses
+    names: Losses
+    without_pause: Losses
+
+    @property
+    def total(self) -> Losses:
+        """What the files survive with their names."""
+        return self.files & self.names
+
+
+@frozen
+class Room:
+    """The space for new files in a folder without a setting of its own.
+
+    :ivar scheme: what they get while all disks work.
+    :ivar written: what they get now.
+    :ivar fits: bytes of large files that fit without being less safe than ``scheme``.
+    :ivar quorum: how many disks must take each of their chunks.
+    :ivar growth: bytes an hour by which the used space grew lately; None before that was measured for a day.
+    """
+
+    scheme: Scheme
+    written: Scheme
+    fits: int
+    quorum: int
+    is_nearly_full: bool = False
+    growth: float | None = None
+
+    @property
+    def full_in(self) -> float | None:
+        """Seconds until nothing more fits; None if the used space is not known to grow."""
+        return 3600 * self.fits * self.written.overhead / self.growth if self.growth and self.growth >= 1 else None
+
+
+@frozen
+class Health:
+    """How safe the files are, and what to do.  A field is None while its answer is not known.
+
+    :ivar problems: the worst first.  Healing that makes progress is no problem, nor is a short silence.
+    :ivar advice: what else is worth doing.
+    :ivar is_serving: the leader answers, and a disk is left.
+    :ivar is_complete: the leader has counted what is missing, so a problem that is not listed has ended.
+    :ivar can_read: every file can be read, also those in the trash, in versions and in snapshots.
+    :ivar can_upload: a new file is taken.
+    :ivar survives: from where the copies and shards lie.  While nothing is stored, it is what new files will survive.
+    :ivar census: all chunks, by how safe they are.
+    :ivar healing: the pieces that are missing, and how fast they are made.
+    """
+
+    verdict: Verdict
+    problems: tuple[Problem, ...]
+    layout: Layout
+    cluster_id: str = ""
+    advice: tuple[Advice, ...] = ()
+    is_serving: bool = False
+    is_complete: bool = False
+    can_read: bool | None = None
+    can_upload: bool | None = None
+    survives: Survival | None = None
+    room: Room | None = None
+    files: int = 0
+    bytes: int = 0
+    census: Census | None = None
+    healing: Redundancy | None = None
+    mirrors: tuple[MirrorStatus, ...] = ()
+
+    @property
+    def counted_ago(self) -> float:
+        """Seconds since the chunks were counted for ``survives``, or 0 if nothing has changed since."""
+        return self.census.age_ms / 1000 if self.census else 0.0

@@ -1,0 +1,70 @@
+"""What the cluster said of itself.  dfs.client.admin.monitor asks it."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from attrs import field, frozen
+
+from dfs.client.health.layout import Layout
+from dfs.client.mirrors import MirrorStatus
+from dfs.protocol import messages as m
+from dfs.protocol.redundancy import DEFAULT_COPIES, Scheme
+
+
+@frozen
+class Facts:
+    """A field is None or empty if the leader did not tell it: it is away or of an older release, or the login is no
+    admin's.
+
+    :ivar leader: the member that answered as the leader.
+    :ivar followed: the leader that the others follow, if it did not answer.
+    :ivar silences: by address, why a member gave no answer.
+    :ivar dead_in_ms: until the first silent disk counts as dead.
+    :ivar samples: of the used space, oldest first.
+    :ivar hour: now, in hours since 1970.
+    """
+
+    layout: Layout
+    cluster_id: str = ""
+    leader: str | None = None
+    followed: str | None = None
+    silences: Mapping[str, str] = field(factory=dict)
+    files: int = 0
+    bytes: int = 0
+    alarms: tuple[m.Alarm, ...] = ()
+    healing: m.Redundancy | None = None
+    coding: m.Coding | None = None
+    safety: m.Safety | None = None
+    dead_in_ms: int | None = None
+    samples: tuple[m.SpaceSample, ...] = ()
+    hour: int = 0
+    mirrors: tuple[MirrorStatus, ...] = ()
+    notifies_nobody: bool = False
+
+    @property
+    def census(self) -> m.Census | None:
+        return self.safety.census if self.safety else None
+
+    @property
+    def default(self) -> Scheme | None:
+        """The scheme that is set for the whole cluster."""
+        if self.safety is not None:
+            return self.safety.scheme
+        policies = self.coding.policies if self.coding else ()
+        return next((each.policy.scheme for each in policies if each.policy and not each.folder), None)
+
+    @property
+    def scheme(self) -> Scheme:
+        """What new files get in a folder without a setting of its own."""
+        return self.default or Scheme.copies(DEFAULT_COPIES)
+
+    @property
+    def schemes(self) -> set[Scheme]:
+        """All that are known to be set, or in use."""
+        folders = (each.policy.scheme for each in self.coding.policies if each.policy) if self.coding else ()
+        return {self.scheme, *folders, *(group.scheme for group in (self.census.groups if self.census else ()))}
+
+    @property
+    def write_quorum(self) -> int:
+        return self.safety.write_quorum if self.safety else self.scheme.written_copies // 2 + 1

@@ -1,0 +1,54 @@
+"""From the facts to the Health.  Pure."""
+
+from __future__ import annotations
+
+from attrs import evolve
+
+from dfs.client.health import advice
+from dfs.client.health.answer import Advice, Health, Problem, Tone, Verdict
+from dfs.client.health.facts import Facts
+from dfs.client.health.layout import Layout
+from dfs.client.health.problems import NOT_SERVED, problems
+from dfs.client.health.room import can_upload, room
+from dfs.client.health.survival import can_read, survival
+from dfs.client.health.verdict import further_advice, verdict
+from dfs.client.health.words import joined, sentence_of
+from dfs.protocol.messages import ProblemKind
+
+
+def judge(facts: Facts) -> Health:
+    """How safe the files are."""
+    space, is_readable, survives = room(facts), can_read(facts), survival(facts)
+    health = Health(
+        verdict=Verdict(Tone.WELL, ""),
+        problems=problems(facts, space, is_readable),
+        layout=facts.layout,
+        cluster_id=facts.cluster_id,
+        is_serving=facts.leader is not None and bool(facts.layout.drives),
+        is_complete=facts.healing is not None and not facts.healing.counting and facts.layout.has_all_reports,
+        can_read=is_readable,
+        can_upload=can_upload(facts),
+        survives=survives,
+        room=space if facts.healing is not None else None,
+        files=facts.files,
+        bytes=facts.bytes,
+        census=facts.census,
+        healing=facts.healing,
+        mirrors=facts.mirrors,
+    )
+    return evolve(health, verdict=verdict(facts, health), advice=tuple(further_advice(facts, health)))
+
+
+def unreachable(last: Health | None, why: str) -> Health:
+    """The Health while no metadata server answers.
+
+    :param last: the latest one that was had, which tells where the servers are.
+    :param why: the message of the error.
+    """
+    layout = last.layout if last else Layout()
+    layout = evolve(layout, members=tuple(evolve(member, is_up=False) for member in layout.members))
+    start = advice.regain_majority(layout) if layout.members else [Advice("Start the metadata servers.")]
+    todo = (*start, Advice("If they run, check the network.", sentence_of(why)))
+    problem = Problem(ProblemKind.NO_LEADER, "", Tone.MISSING, "The cluster does not answer.", NOT_SERVED, todo)
+    said = Verdict(Tone.MISSING, problem.summary, joined(problem.effect, "Stored files stay on the disks."), problem)
+    return Health(said, (problem,), layout, last.cluster_id if last else "", can_read=False, can_upload=False)

@@ -1,0 +1,277 @@
+"""The disks, members and machines of a cluster, and what people call them.  Pure.
+
+A *disk* here is the folder of one chunk server.  Several of them may lie on one *drive*, and then fail together.
+"""
+
+from __future__ import annotations
+
+import enum
+from collections import Counter
+from collections.abc import Collection, Iterable, Sequence
+from functools import cached_property
+
+from attrs import frozen
+
+from dfs.client.health.words import in_order, listed
+from dfs.disk.probe import DiskState
+from dfs.protocol.messages import ChunkServerInfo, DiskLabel, MemberInfo, Status, drive_of
+from dfs.protocol.values import NodeState
+from dfs.runtime.local_cluster import disk_of, machine_of
+
+MAX_NAMED = 3  # in one sentence
+
+Drive = tuple[str, str]
+"""The host, and what tells its drives apart."""
+
+
+class Starter(enum.Enum):
+    """What started the servers."""
+
+    SERVE = "serve"  # `dfs serve`
+    LOCAL = "local"  # `dfs cluster up`
+    OPERATOR = "operator"  # the units of `dfs init`, or twistd
+
+
+def host_of(address: str) -> str:
+    return address.rpartition(":")[0]
+
+
+def is_loopback(host: str) -> bool:
+    return host.startswith(("127.", "localhost", "[::1]"))
+
+
+@frozen
+class Disk:
+    """The disk of one chunk server.
+
+    :ivar path: the folder that the user named, or "" if it is not known.
+    :ivar drive: equal for disks that fail together.
+    :ivar reason: why its ``condition`` is not sound.
+    :ivar has_reported: the leader has heard from it.  A new leader calls every disk alive until its time is up.
+    :ivar room: bytes that uploads may still take there.
+    """
+
+    name: str
+    address: str
+    path: str
+    drive: Drive
+    state: NodeState = NodeState.ALIVE
+    condition: DiskState = DiskState.SOUND
+    reason: str = ""
+    has_reported: bool = True
+    rack: str = ""
+    model: str = ""
+    serial: str = ""
+    is_encrypted: bool = False
+    chunks: int = 0
+    used: int = 0
+    free: int = 0
+    room: int = 0
+    is_nearly_full: bool = False
+
+    @property
+    def host(self) -> str:
+        return host_of(self.address)
+
+    @property
+    def is_lost(self) -> bool:
+        return self.state is NodeState.DEAD or self.condition is DiskState.FAILED
+
+    @property
+    def is_in_doubt(self) -> bool:
+        return (self.is_down or self.state is NodeState.MAINTENANCE) and not self.is_lost
+
+    @property
+    def is_counted(self) -> bool:
+        """Whether the leader's sums of missing pieces tell the truth about it: it answers, or is dead."""
+        return self.state is NodeState.DEAD or not (self.is_lost or self.is_in_doubt)
+
+    @property
+    def is_down(self) -> bool:
+        return self.state in (NodeState.SUSPECT, NodeState.DEAD) or not self.has_reported
+
+    @property
+    def is_working(self) -> bool:
+        """Whether it gets new chunks, if it has room."""
+        return self.state is NodeState.ALIVE and self.condition is DiskState.SOUND and self.has_reported
+
+    @property
+    def is_leaving(self) -> bool:
+        return self.state in (NodeState.DRAINING, NodeState.DRAINED)
+
+    @property
+    def hardware(self) -> str:
+        """Model and serial number, as far as they are known."""
+        return ", ".join(filter(None, (self.model, self.serial and f"serial {self.serial}")))
+
+
+@frozen
+class Member:
+    """A metadata server.
+
+    :ivar disk: under `dfs serve` the name of the disk that it lies on, and else "".
+    :ivar path: its folder, or that of its disk; "" if it is not known.
+    :ivar is_up: it answered, or the leader hears it.
+    """
+
+    name: str
+    address: str
+    drive: Drive
+    disk: str = ""
+    is_up: bool = True
+    is_voter: bool = True
+    path: str = ""
+
+    @property
+    def host(self) -> str:
+        return host_of(self.address)
+
+
+@frozen
+class Layout:
+    """The servers of a cluster, by disk and machine."""
+
+    disks: tuple[Disk, ...] = ()
+    members: tuple[Member, ...] = ()
+    starter: Starter = Starter.OPERATOR
+
+    @cached_property
+    def machines(self) -> dict[str, list[Disk]]:
+        """The disks by host."""
+        found: dict[str, list[Disk]] = {}
+        for disk in self.disks:
+            found.setdefault(disk.host, []).append(disk)
+        return found
+
+    @cached_property
+    def drives(self) -> Counter[Drive]:
+        """How many of the disks that are not lost lie on each drive."""
+        return Counter(disk.drive for disk in self.disks if not disk.is_lost)
+
+    @property
+    def noun(self) -> str:
+        """It is "disk", or "server" if some of them share a drive."""
+        return "disk" if len(self.drives) == self.drives.total() else "server"
+
+    @property
+    def has_all_reports(self) -> bool:
+        """Whether each disk has reported, or is known to be silent."""
+        return all(disk.has_reported for disk in self.in_state(NodeState.ALIVE))
+
+    def in_state(self, *states: NodeState) -> list[Disk]:
+        return [disk for disk in self.disks if disk.state in states]
+
+    def is_down(self, host: str) -> bool:
+        """Whether nothing of this machine answers."""
+        disks = self.machines.get(host, ())
+        is_silent = all(disk.is_down and disk.condition is not DiskState.FAILED for disk in disks)
+        return is_silent and not any(member.is_up for member in self.members if member.host == host)
+
+    def successor(self, disk: Disk) -> Disk | None:
+        """The working disk that has taken the place of a lost one."""
+        others = (each for each in self.machines[disk.host] if each.is_working and each is not disk)
+        return next((each for each in others if each.name == disk.name or each.path == disk.path != ""), None)
+
+    def members_on(self, hosts: Collection[str], disks: Collection[Disk] = ()) -> set[str]:
+        """The metadata servers that would be lost with these machines and disks."""
+        sharing = Counter(disk.drive for disk in self.disks)
+        names, drives = {disk.name for disk in disks}, {disk.drive for disk in disks if sharing[disk.drive] == 1}
+        return {each.name for each in self.members if each.host in hosts or each.disk in names or each.drive in drives}
+
+    # ---- names
+
+    def machine_name(self, host: str) -> str:
+        """`dfs serve` names a disk after its first machine, so most disks of a machine tell its name."""
+        if self.starter is not Starter.SERVE or host not in self.machines:
+            return host
+        return Counter(machine_of(disk.name) for disk in self.machines[host]).most_common(1)[0][0]
+
+    def disk_name(self, disk: Disk) -> str:
+        """Users of `dfs serve` know their disks by mount point and machine, and others by the names that they gave."""
+        if self.starter is not Starter.SERVE or not disk.path:
+            return disk.name
+        return f"{disk.path} on {self.machine_name(disk.host)}"
+
+    def member_name(self, member: Member) -> str:
+        """A member of `dfs serve` is called by its disk."""
+        disk = next((disk for disk in self.disks if disk.name == member.disk), None)
+        return member.name if disk is None else self.disk_name(disk)
+
+    def names(self, disks: Collection[Disk]) -> list[str]:
+        """All disks of a machine are called by the name of the machine, if there are several machines."""
+        names, wanted = [], set(disks)
+        for host in dict.fromkeys(disk.host for disk in disks):
+            chosen = [disk for disk in self.machines[host] if disk in wanted]
+            if len(self.machines) > 1 and 1 < len(self.machines[host]) == len(chosen):
+                names.append(self.machine_name(host))
+            else:
+                names += map(self.disk_name, chosen)
+        return names
+
+    def phrase(self, disks: Collection[Disk]) -> str:
+        names = self.names(disks)
+        return listed(names) if len(names) <= MAX_NAMED else f"{len(disks)} {self.noun}s"
+
+    def sentence(self, disks: Sequence[Disk], singular: str, plural: str) -> str:
+        """As in "a and b are dead.", or "" without disks."""
+        return f"{self.phrase(disks)} {singular if len(self.names(disks)) == 1 else plural}." if disks else ""
+
+
+def layout_of(best: Status, views: Sequence[Status], heard: Iterable[MemberInfo] = ()) -> Layout:
+    """:param best: the view that counts.
+    :param views: of the members that answered.
+    :param heard: what the leader knows of the members.
+    """
+    starter, labels = _starter(best), {label.name: label for label in best.labels}
+    servers = sorted(best.chunk_servers, key=lambda server: in_order(server.name))
+    disks = tuple(_disk(server, labels.get(server.name), starter) for server in servers)
+    answered, known = {view.node: view for view in views}, {each.name: each for each in heard}
+    by_name = {disk.name: disk for disk in disks}
+    members = []
+    for each in best.members:
+        view, info = answered.get(each.name), known.get(each.name)
+        own = next((own.disk for own in view.members if own.name == each.name), None) if view else each.disk
+        drive, path = (host_of(each.address), drive_of(None, own)), own.folder if own else ""
+        if disk := by_name.get(disk_of(each.name)):
+            drive, path = disk.drive, disk.path
+        is_up = view is not None or (info is not None and info.alive)
+        is_voter = view.role != "learner" if view else info is None or info.voter
+        members.append(Member(each.name, each.address, drive, disk_of(each.name), is_up, is_voter, path))
+    return Layout(disks, tuple(members), starter)
+
+
+def _starter(status: Status) -> Starter:
+    if any(disk_of(member.name) for member in status.members):
+        return Starter.SERVE
+    addresses = [*(each.address for each in status.members), *(each.address for each in status.chunk_servers)]
+    return Starter.LOCAL if all(is_loopback(host_of(address)) for address in addresses) else Starter.OPERATOR
+
+
+def _disk(server: ChunkServerInfo, label: DiskLabel | None, starter: Starter) -> Disk:
+    info, (room, is_nearly_full) = server.disk, _space(server)
+    folder = info.folder if info else ""
+    return Disk(
+        name=server.name,
+        address=server.address,
+        path=label.path if label else folder.removesuffix("/chunks") if starter is Starter.SERVE else folder,
+        drive=(host_of(server.address), drive_of(label, info)),
+        state=server.state,
+        condition=info.state if info else DiskState.SOUND,
+        reason=info.reason if info else "",
+        has_reported=bool(info or server.used or server.free),
+        rack=server.rack,
+        model=label.model if label else "",
+        serial=label.serial if label else "",
+        is_encrypted=info is not None and info.encrypted,
+        chunks=server.chunks,
+        used=server.used,
+        free=server.free,
+        room=room,
+        is_nearly_full=is_nearly_full,
+    )
+
+
+def _space(server: ChunkServerInfo) -> tuple[int, bool]:
+    """The room for uploads, and whether the disk is nearly full."""
+    room = max(0, server.free - (80 << 20))
+    return room, room < server.used / 10

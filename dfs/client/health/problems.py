@@ -1,0 +1,221 @@
+"""What needs a person.  Pure.
+
+One event is one problem.  A dead disk also silences its metadata member, raises alarms and may leave healing without a
+place; a machine takes all its disks, its members and its gateway with it.  So each finder below takes the alarms that
+its problem explains, and only the alarms that are left become problems of their own.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+
+from dfs.client.health import advice
+from dfs.client.health.answer import Advice, Problem, Room, Tone
+from dfs.client.health.facts import Facts
+from dfs.client.health.layout import Disk, Member, Starter, host_of
+from dfs.client.health.room import has_too_few_disks, is_full
+from dfs.client.health.words import count, joined, rounded, sentence_of, without_figures
+from dfs.disk.probe import DiskState
+from dfs.protocol.messages import Alarm
+from dfs.protocol.messages import ProblemKind as Kind
+from dfs.protocol.values import NodeState
+from dfs.runtime.units import format_size
+
+OF_A_MEMBER = (Kind.MEMBER, Kind.METADATA_DISK, Kind.METADATA_BEHIND)
+EFFECTS = {True: "No file is lost.", False: "Some files cannot be read.", None: "The files are being checked."}
+NOT_SERVED = "No file can be read or stored."
+LOOKS = {
+    Kind.MIRROR: Advice("See how the mirrors stand.", commands=(("dfs", "mirror", "list"),)),
+    Kind.UNUSED_FOLDER: Advice("Mend that, or start `dfs serve` without this folder."),
+}
+
+
+def problems(facts: Facts, room: Room, can_read: bool | None) -> tuple[Problem, ...]:
+    """The worst first."""
+    return tuple(_Finder(facts, room, can_read).all())
+
+
+class _Finder:
+    def __init__(self, facts: Facts, room: Room, can_read: bool | None) -> None:
+        self._facts, self._layout, self._room, self._can_read = facts, facts.layout, room, can_read
+        self._alarms = {_identity(alarm): alarm.sentence for alarm in facts.alarms}
+        self._silent = [member for member in facts.layout.members if not member.is_up]
+
+    def all(self) -> list[Problem]:
+        if self._facts.leader is None:
+            return [self._no_leader(), *self._other_alarms()]
+        hardware = [*self._machines_and_disks(), *self._members()]
+        space = [*self._too_few_disks(), *self._full()]
+        is_explained = bool(space) or any(problem.disks for problem in hardware)
+        found = [*self._unreadable(), *space, *hardware, *self._stuck(is_explained), *self._other_alarms()]
+        return sorted(found, key=lambda problem: problem.tone is not Tone.MISSING)
+
+    def _take(self, subject: str, *kinds: Kind) -> str:
+        """The sentences of these alarms, which are then explained."""
+        return joined(*(sentence_of(self._alarms.pop((kind, subject), "")) for kind in kinds))
+
+    def _take_members(self, members: list[Member]) -> None:
+        for member in members:
+            self._take(member.name, *OF_A_MEMBER)
+        self._silent = [member for member in self._silent if member not in members]
+
+    # ---- the metadata
+
+    def _no_leader(self) -> Problem:
+        """Without a leader nobody knows how the disks stand, so they are no problems of their own."""
+        facts, layout = self._facts, self._layout
+        if leader := next((member for member in layout.members if member.name == facts.followed), None):
+            summary = f"The metadata server {self._place(leader)} leads, but does not answer here."
+            todo = Advice("If this lasts, check the network and its load.", sentence_of(self._why_silent(leader)))
+            return Problem(Kind.MEMBER, leader.name, Tone.DOUBT, summary, "", (todo,))
+        for member in layout.members:
+            self._take(member.name, Kind.NO_LEADER, *OF_A_MEMBER * (not member.is_up))
+            self._take(member.disk, Kind.DISK)
+        summary = "The metadata servers have no leader."
+        if self._silent:
+            answering = len(layout.members) - len(self._silent)
+            summary = f"Only {answering} of {len(layout.members)} metadata servers answer{'s' * (answering == 1)}"
+            summary += ", and there is no leader."
+        disks = tuple(member.disk for member in self._silent if member.disk)
+        return Problem(Kind.NO_LEADER, "", Tone.MISSING, summary, NOT_SERVED, (*advice.regain_majority(layout),), disks)
+
+    def _place(self, member: Member) -> str:
+        return f"on {self._layout.member_name(member)}" if member.disk else f"{member.name} at {member.address}"
+
+    def _why_silent(self, member: Member) -> str:
+        return self._facts.silences.get(member.address, "")
+
+    def _members(self) -> Iterator[Problem]:
+        """Those whose disk and machine work.  Under `dfs serve` this is often the first sign that the disk does not."""
+        for member in self._silent:
+            said = self._take(member.name, *OF_A_MEMBER) or sentence_of(self._why_silent(member))
+            kind, subject = (Kind.DISK, member.disk) if member.disk else (Kind.MEMBER, member.name)
+            summary = f"The metadata server {self._place(member)} does not answer."
+            todo = (advice.start_members([member], self._layout),)
+            yield Problem(kind, subject, Tone.DOUBT, summary, said, todo, (member.disk,) if member.disk else ())
+
+    # ---- disks and machines
+
+    def _machines_and_disks(self) -> Iterator[Problem]:
+        layout = self._layout
+        for host, disks in layout.machines.items():
+            members = [member for member in layout.members if member.host == host]
+            is_more_than_a_disk = layout.starter is Starter.SERVE or len(disks) + len(members) > 1
+            has_lasted = bool(members) or any(disk.is_lost for disk in disks)
+            if len(layout.machines) > 1 and is_more_than_a_disk and has_lasted and layout.is_down(host):
+                yield self._machine(host, disks, members)
+            else:
+                yield from filter(None, map(self._disk, disks))
+
+    def _machine(self, host: str, disks: list[Disk], members: list[Member]) -> Problem:
+        self._take_members(members)
+        for disk in disks:
+            self._take(disk.name, Kind.DISK)
+            self._take(f"{host}:{disk.path}", Kind.UNUSED_FOLDER)
+        for name in [name for kind, name in self._alarms if kind is Kind.GATEWAY and host_of(name) == host]:
+            self._take(name, Kind.GATEWAY)
+        summary = f"The machine {self._layout.machine_name(host)} does not answer."
+        todo = (*advice.start_machine(host, self._layout), *advice.forget(disks, self._facts))
+        names = tuple(disk.name for disk in disks)
+        return Problem(Kind.MACHINE, host, Tone.MISSING, summary, EFFECTS[self._can_read], todo, names)
+
+    def _disk(self, disk: Disk) -> Problem | None:
+        layout, members = self._layout, [member for member in self._layout.members if member.disk == disk.name]
+        name, is_replaced = layout.disk_name(disk), disk.is_lost and layout.successor(disk) is not None
+        complaint = "" if is_replaced else self._take(f"{disk.host}:{disk.path}", Kind.UNUSED_FOLDER)
+        is_gone = disk.is_down and (bool(complaint) or any(not member.is_up for member in members))
+        if not (disk.is_lost or is_gone or disk.condition is DiskState.READ_ONLY):
+            trouble = self._take(disk.name, Kind.DISK)
+            summary = f"{name} is in trouble."
+            return Problem(Kind.DISK, disk.name, Tone.DOUBT, summary, trouble, (), (disk.name,)) if trouble else None
+        self._take_members(members)
+        if is_replaced and layout.starter is not Starter.SERVE:
+            return None  # the alarm about its folder tells of it
+        self._take(disk.name, Kind.DISK)
+        summary = f"{name} {'is missing' if layout.starter is Starter.SERVE else f'at {disk.address} is dead'}."
+        if disk.condition is not DiskState.SOUND:
+            summary = f"{name} {'has failed' if disk.condition is DiskState.FAILED else 'takes no more writes'}."
+        said = joined(disk.reason and f"The system says: {disk.reason}.", complaint)
+        todo = (advice.mend_disk(disk, layout, self._can_read is not True, said), *advice.forget([disk], self._facts))
+        if is_replaced:
+            summary, todo = f"{name} was replaced, and the new disk is being filled.", (advice.WAIT,)
+        return Problem(Kind.DISK, disk.name, Tone.MISSING, summary, EFFECTS[self._can_read], todo, (disk.name,))
+
+    # ---- the files
+
+    def _unreadable(self) -> Iterator[Problem]:
+        if self._can_read is False:
+            layout = self._layout
+            lost = [disk for disk in layout.disks if disk.is_lost]
+            effect = f"Too few of their copies or shards are left without {layout.phrase(lost)}." if lost else ""
+            todo = Advice("See which files are affected.", "Keep all disks that are down.", (("dfs", "fsck"),))
+            yield Problem(Kind.UNREADABLE, "", Tone.MISSING, "Some files cannot be read.", effect, (todo,))
+
+    def _stuck(self, is_explained: bool) -> Iterator[Problem]:
+        """:param is_explained: another problem is the reason, and ends this one with it."""
+        healing, coding, layout = self._facts.healing, self._facts.coding, self._layout
+        singles = self._take("", Kind.HEALING)
+        if is_explained:
+            return
+        if healing is not None and (healing.aside or singles) and self._can_read is not False:
+            summary = f"Some files lack a copy or a shard, and no {layout.noun} can take it."
+            todo = advice.add_disk(layout, f"Add a {layout.noun}.", "Each piece needs one of its own with room.")
+            effect = "Some would not survive another loss." if healing.single else ""
+            yield Problem(Kind.HEALING, "", Tone.MISSING, summary, effect, (todo,))
+        elif coding is not None and coding.exposed_bytes and coding.obstacle:
+            summary = f"{format_size(coding.exposed_bytes)} of files are less safe than their folder asks."
+            look = Advice("See why they cannot be converted.", commands=(("dfs", "redundancy"),))
+            yield Problem(Kind.CONVERSION, "", Tone.DOUBT, summary, sentence_of(coding.obstacle), (look,))
+
+    # ---- space
+
+    def _too_few_disks(self) -> Iterator[Problem]:
+        facts, layout = self._facts, self._layout
+        if has_too_few_disks(facts):
+            working = sum(disk.is_working for disk in layout.disks)
+            effect = f"They need {count(facts.write_quorum, f'working {layout.noun}')}, and dfs has {working}."
+            todo = (Advice(f"Bring a {layout.noun} back, or add one."), *advice.accept_fewer_copies(facts))
+            yield Problem(Kind.TOO_FEW_DISKS, "", Tone.MISSING, "Uploads are refused.", effect, todo)
+
+    def _full(self) -> Iterator[Problem]:
+        """Filling and full disks are one problem, so that getting worse does not look like an end."""
+        layout, room, refuses = self._layout, self._room, is_full(self._facts)
+        if not (refuses or room.is_nearly_full):
+            return
+        for member in layout.members:
+            self._take(member.name, Kind.METADATA_SPACE)
+        working = [disk for disk in layout.disks if disk.is_working]
+        full = [disk for disk in working if disk.is_nearly_full or not disk.room]
+        state = "full" if refuses or not any(disk.room for disk in full) else "nearly full"
+        summary = layout.sentence(full, f"is {state}", f"are {state}")
+        if len(full) in (0, len(working)) and len(working) != 1:
+            summary = f"The disks are {state}."
+        effect = f"There is room for about {format_size(room.fits)} more"
+        effect += "." if room.full_in is None else f", which lasts about {rounded(room.full_in)}."
+        if not room.fits:
+            effect = "Uploads are refused." if refuses else "New files may get fewer copies than they should."
+        todo = (advice.add_disk(layout), Advice("Or delete files.", "Never delete anything on the disks by hand."))
+        names = tuple(disk.name for disk in full)
+        yield Problem(Kind.FULL, "", Tone.MISSING if refuses else Tone.DOUBT, summary, effect, todo, names)
+
+    # ---- the rest
+
+    def _other_alarms(self) -> Iterator[Problem]:
+        layout = self._layout
+        disks = {disk.name: disk for disk in layout.disks if disk.state is not NodeState.DEAD}
+        disks |= {member.name: disks[member.disk] for member in layout.members if member.disk in disks}
+        for (kind, subject), sentence in self._alarms.items():
+            disk = disks.get(subject) if kind not in (Kind.MIRROR, Kind.GATEWAY) else None
+            where = f"That is {layout.disk_name(disk)}." if disk and layout.starter is Starter.SERVE else ""
+            todo = (LOOKS[kind],) if kind in LOOKS else ()
+            yield Problem(kind, subject, Tone.DOUBT, sentence_of(sentence), where, todo, (disk.name,) if disk else ())
+
+
+def _identity(alarm: Alarm) -> tuple[Kind, str]:
+    """An older server sends only a sentence, and a newer one may send a kind that this release does not know."""
+    if alarm.kind == Kind.OTHER:
+        return Kind.OTHER, without_figures(alarm.sentence)
+    try:
+        return Kind(alarm.kind), alarm.subject
+    except ValueError:
+        return Kind.OTHER, f"{alarm.kind} {alarm.subject}"

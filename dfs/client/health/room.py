@@ -1,0 +1,92 @@
+"""How much more fits on the disks, whether uploads work, and when the disks will be full.  Pure."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from statistics import linear_regression
+from typing import Literal
+
+from dfs.client.health.answer import Room
+from dfs.client.health.facts import Facts
+from dfs.client.health.layout import Disk, Layout
+from dfs.protocol.messages import ProblemKind, SpaceSample
+from dfs.protocol.redundancy import Scheme, room_now
+from dfs.protocol.values import NodeState
+
+RATE_HOURS = 7 * 24
+LEAST_HOURS = 24  # backups and clean-ups come once a day, so a shorter time says little
+
+
+def room(facts: Facts) -> Room:
+    """No room is told while new files are less safe than they should be: fewer copies would make it look larger."""
+    layout = facts.layout
+    working = [disk for disk in layout.disks if disk.is_working]
+    expected = sum(not disk.is_leaving and not (disk.is_lost and layout.successor(disk)) for disk in layout.disks)
+    scheme, written = (_on(facts.scheme, disks) for disks in (expected, len(working)))
+    has_room = written.parity >= scheme.parity and can_upload(facts) is not False
+    roomy = [disk for disk in working if not disk.is_nearly_full]
+    is_nearly_full = len(roomy) < len(working) and (len(roomy) < written.pieces or not fitting(written, roomy))
+    growth = growth_rate(samples_until_now(facts))
+    fits = fitting(written, working) if has_room else 0
+    return Room(scheme, written, fits, facts.write_quorum, is_nearly_full, growth)
+
+
+def _on(scheme: Scheme, disks: int) -> Scheme:
+    """New files get copies while the disks are too few for a scheme."""
+    return scheme if disks >= scheme.pieces else Scheme.copies(max(1, min(scheme.written_copies, disks)))
+
+
+def uploads_with(disks: int, scheme: Scheme, quorum: int) -> Literal["whole", "degraded", "refused"]:
+    """What would become of new files with so many working disks."""
+    return "refused" if disks < quorum else "whole" if _on(scheme, disks).parity >= scheme.parity else "degraded"
+
+
+def fitting(scheme: Scheme, disks: Sequence[Disk]) -> int:
+    """Bytes of large files."""
+    return room_now(scheme, [(disk.host, disk.drive, disk.room) for disk in disks])
+
+
+def has_too_few_disks(facts: Facts) -> bool:
+    """Whether uploads are refused for that reason.  A silent disk may be back in a moment.
+
+    A cluster without a default scheme may have been meant for fewer copies, which its writers then ask for."""
+    disks = facts.layout.disks
+    is_meant = facts.default is None and len(disks) < facts.write_quorum
+    return not is_meant and sum(disk.is_working or disk.is_in_doubt for disk in disks) < facts.write_quorum
+
+
+def is_full(facts: Facts) -> bool:
+    """Whether uploads are refused for lack of space."""
+    short = sum(alarm.kind == ProblemKind.METADATA_SPACE for alarm in facts.alarms)
+    usable = [disk for disk in facts.layout.disks if disk.is_working or disk.is_in_doubt]
+    with_room = sum(bool(disk.room) or not disk.has_reported for disk in usable)
+    return with_room < min(facts.write_quorum, len(usable)) or 0 < len(facts.layout.members) <= 2 * short
+
+
+def can_upload(facts: Facts) -> bool | None:
+    if facts.healing is None:
+        return None if facts.leader or facts.followed else False
+    if has_too_few_disks(facts) or is_full(facts):
+        return False
+    troubled = {alarm.subject for alarm in facts.alarms if alarm.kind == ProblemKind.DISK}
+    takers = sum(disk.is_working and disk.room > 0 and disk.name not in troubled for disk in facts.layout.disks)
+    return takers >= facts.write_quorum or None
+
+
+def used_space(layout: Layout, to_heal: int) -> int:
+    """What healing will add is counted, so that a dead disk does not look like a clean-up."""
+    return sum(disk.used for disk in layout.disks if disk.state is not NodeState.DEAD) + to_heal
+
+
+def samples_until_now(facts: Facts) -> list[SpaceSample]:
+    """The stored samples of the used space, and one of now."""
+    present = SpaceSample(facts.hour, used_space(facts.layout, facts.healing.bytes if facts.healing else 0))
+    return [*(each for each in facts.samples if each.hour < present.hour), present]
+
+
+def growth_rate(samples: Sequence[SpaceSample]) -> float | None:
+    """Bytes an hour, by the straight line that fits the last week best.  None if the samples span less than a day."""
+    recent = [each for each in samples if samples[-1].hour - each.hour <= RATE_HOURS]
+    if not recent or recent[-1].hour - recent[0].hour < LEAST_HOURS:
+        return None
+    return linear_regression([each.hour for each in recent], [each.used for each in recent]).slope

@@ -1,0 +1,157 @@
+"""Which losses the bytes and the names of the files survive, and how that is said.  Pure."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Collection, Iterable, Sequence
+from functools import reduce
+from itertools import accumulate
+from operator import and_
+from typing import Literal
+
+from dfs.client.health.answer import Losses, Survival
+from dfs.client.health.facts import Facts
+from dfs.client.health.layout import Disk, Layout, Member, Starter
+from dfs.client.health.words import NUMBERS, joined, listed, spelled
+from dfs.protocol.redundancy import Scheme, drives_survived, machines_survived
+
+
+def can_read(facts: Facts) -> bool | None:
+    """Nothing is promised while it depends on a disk that is silent, or while the leader still counts."""
+    healing, census, disks = facts.healing, facts.census, facts.layout.disks
+    if healing is None:
+        return None if facts.leader or facts.followed else False
+    if healing.lost or (census and not census.age_ms and any(each.left < each.scheme.data for each in census.groups)):
+        return False
+    if census is not None:
+        return all(group.sure >= group.scheme.data for group in census.groups) or None
+    is_counted = not healing.counting and all(disk.is_counted for disk in disks)
+    return is_counted or None
+
+
+def survival(facts: Facts) -> Survival | None:
+    """By the census.  What is not stored yet will lie as the scheme asks."""
+    if facts.census is None:
+        return None
+    layout, groups = facts.layout, facts.census.groups
+    stored = [Losses(group.disks, group.machines) for group in groups]
+    files = reduce(and_, stored) if stored else of_scheme(facts.scheme, layout)
+    writable = [disk for disk in layout.disks if disk.is_working and disk.room]
+    uploads = _leaving(writable, facts.write_quorum) if len(writable) >= facts.write_quorum else files
+    majority = sum(member.is_voter for member in layout.members) // 2 + 1
+    return Survival(files, of_names(layout), files & uploads & _leaving(_voters(layout), majority))
+
+
+def of_scheme(scheme: Scheme, layout: Layout) -> Losses:
+    """What the bytes of a file survive once they lie as a scheme asks, on the disks that work now."""
+    disks = [disk for disk in layout.disks if disk.is_working]
+    if len(disks) < scheme.pieces:
+        scheme = Scheme.copies(max(1, min(scheme.written_copies, len(disks))))
+    machines, drives = ([*Counter(places).values()] for places in _places(disks))
+    return Losses(drives_survived(scheme, machines, drives), machines_survived(scheme, machines))
+
+
+def of_names(layout: Layout) -> Losses:
+    return _leaving(_voters(layout), 1)
+
+
+def metadata_after(layout: Layout, lost: Collection[str]) -> Literal["serves", "stops", "lost"]:
+    """What becomes of the metadata without these members."""
+    voters = sum(member.is_voter for member in layout.members)
+    if 2 * sum(member.name not in lost for member in _voters(layout)) > voters:
+        return "serves"
+    return "stops" if any(member.is_up and member.name not in lost for member in layout.members) else "lost"
+
+
+def _voters(layout: Layout) -> list[Member]:
+    """Those that can be counted on.  A member may answer for a while after its disk has failed."""
+    lost = {disk.name for disk in layout.disks if disk.is_lost}
+    return [member for member in layout.members if member.is_voter and member.is_up and member.disk not in lost]
+
+
+def _places(servers: Collection[Disk | Member]) -> tuple[list[object], list[object]]:
+    return [each.host for each in servers], [each.drive for each in servers]
+
+
+def _leaving(servers: Collection[Disk | Member], needed: int) -> Losses:
+    """The losses that leave so many of these servers."""
+
+    def most(places: Iterable[object]) -> int:
+        lost = accumulate(sorted(Counter(places).values(), reverse=True))
+        return sum(len(servers) - each >= needed for each in lost)
+
+    machines, drives = _places(servers)
+    return Losses(most(drives), most(machines))
+
+
+# ---- in words
+
+
+def phrase(losses: Losses, noun: str = "disk") -> str:
+    """What follows "survives"."""
+    if not losses.disks:
+        return f"no lost {noun}"
+    machines = f" or {spelled(losses.machines, 'machine')}" if losses.machines else ""
+    return f"the loss of any {spelled(losses.disks, noun)}{machines}"
+
+
+def promise(scheme: Scheme, machines: Sequence[int], layout: Layout) -> str:
+    """What a scheme makes the bytes survive, for somebody who chooses one.  It follows "survives".
+
+    :param machines: the number of chunk servers in service on each machine.
+    """
+    return phrase(Losses(scheme.parity, machines_survived(scheme, machines)), layout.noun)
+
+
+def limits_of_promise(schemes: Iterable[Scheme], layout: Layout) -> str:
+    """Why files may survive less than :func:`promise` says, or ""."""
+    if layout.noun != "disk":
+        return "Some servers share a disk, so the copies or shards on them would be lost together."
+    promised, names = (of_scheme(scheme, layout) for scheme in schemes), of_names(layout)
+    return "" if all(files & names == files for files in promised) else _names_only(layout)
+
+
+def _names_only(layout: Layout) -> str:
+    kept = f"The names of the files are in the metadata, which survives {phrase(of_names(layout))}."
+    return f"{kept} Without it, only `dfs rebuild` finds the files again."
+
+
+def metadata_sentence(layout: Layout) -> str:
+    """What keeps the names of the files, and which loss would stop it."""
+    members, running = len(layout.members), [member.name for member in layout.members if member.is_up]
+    if members == 1:
+        return "File names are on one metadata server. If its disk is lost, `dfs rebuild` finds the files again."
+    line = f"File names are on {members} metadata servers"
+    line += "." if len(running) == members else f", of which {len(running)} answer{'s' * (len(running) == 1)}."
+    if any(metadata_after(layout, {name}) != "serves" for name in running):
+        return f"{line} If another one fails, the cluster stops until it is back or recovered."
+    hosts = dict.fromkeys(member.host for member in layout.members)
+    vital = [host for host in hosts if metadata_after(layout, layout.members_on({host})) != "serves"]
+    if vital and len(layout.machines) > 1:
+        return f"{line} One may fail, but the cluster stops without {listed([*map(layout.machine_name, vital)])}."
+    spare = len(running) - members // 2 - 1
+    return f"{line} {NUMBERS.get(spare, 'one').title()} may fail without a pause. More would stop the cluster."
+
+
+def _pause(found: Survival, layout: Layout) -> str:
+    """Which of the losses that are survived would stop the service, or "" if none is survived."""
+    total, smooth = found.total, found.without_pause
+    if not total.disks:
+        return ""
+    if smooth == total:
+        return "Nothing stops then."
+    recovery = "`dfs serve --recover`" if layout.starter is Starter.SERVE else "a recovery"
+    stop = f"may stop the service, and going on may take {recovery}"
+    if not smooth.disks:
+        return f"Such a loss {stop}."
+    return f"Nothing stops at {phrase(smooth)}. A greater loss {stop}."
+
+
+def limits(found: Survival, layout: Layout) -> str:
+    """What follows a headline that tells ``found.total``."""
+    machine = ""
+    if found.total.disks and not found.total.machines and len(layout.machines) > 1:
+        what = "The names of the files" if found.files.machines else "Some files"
+        machine = f"{what} would not survive the loss of a whole machine."
+    names = "" if found.names.disks >= found.files.disks else _names_only(layout)
+    return joined(_pause(found, layout), names or machine)

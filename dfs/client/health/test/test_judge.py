@@ -1,0 +1,326 @@
+"""The Health of each state of a cluster."""
+
+from attrs import evolve
+from twisted.trial.unittest import SynchronousTestCase
+
+from dfs.client.health import Losses, Survival, Tone
+from dfs.client.health.judge import judge, unreachable
+from dfs.client.health.layout import Starter
+from dfs.client.health.room import fitting
+from dfs.client.health.survival import limits_of_promise, metadata_sentence, of_scheme
+from dfs.client.health.test.clusters import CODED, COPIES, ONE, SHARDS, SINGLE, THREE, TWO, facts, served
+from dfs.protocol.messages import Alarm, Coding, SpaceSample
+from dfs.protocol.redundancy import PACKING, Scheme
+
+NO_LEADER = {"leader": None, "healing": None, "safety": None}
+
+
+def commands(given):
+    health = judge(given)
+    todo = (*(each for problem in health.problems for each in problem.advice), *health.advice)
+    return [line for each in todo for line in each.lines()]
+
+
+def identities(given):
+    return [(problem.kind, problem.subject) for problem in judge(given).problems]
+
+
+def alarms(*pairs):
+    return tuple(Alarm(kind, subject, f"{subject} is unwell") for kind, subject in pairs)
+
+
+class VerdictTests(SynchronousTestCase):
+    def test_headlines(self):
+        """The worst that holds decides, and only a whole cluster has no tone."""
+        for given, tone, headline in (
+            (facts(), "", "No file lacks a copy or a shard."),
+            (facts(files=[]), "", "Nothing is stored yet."),
+            (facts(alarms=alarms(("mirror", "m"))), "doubt", "No file lacks a copy or a shard."),
+            (facts("suspect", "suspect"), "doubt", "a and b are silent."),
+            (served("suspect"), "doubt", "/mnt/1 on nasa is silent."),
+            (served(*["suspect"] * 3, hosts="aabb"), "doubt", "nasa and /mnt/3 on nasb are silent."),
+            (served("unheard"), "doubt", "/mnt/1 on nasa has not reported yet."),
+            (facts("maintenance"), "doubt", "a is in maintenance."),
+            (facts(counting=True), "doubt", "The copies are being counted."),
+            (facts(healing=None), "doubt", "The leader has not told yet how the files stand."),
+            (facts(chunks=1), "missing", "1 chunk lacks a copy."),
+            (facts(chunks=5, single=2), "missing", "2 chunks have one copy left."),
+            (facts(chunks=2, single=2, files=[SHARDS]), "missing", "Some files would not survive another loss."),
+            (facts(chunks=5, aside=5), "missing", "Some files lack a copy or a shard, and no disk can take it."),
+            (facts("dead", chunks=5), "missing", "a at a:1 is dead. No file is lost."),
+            (facts("dead", counting=True), "missing", "a at a:1 is dead. The files are being checked."),
+            (served("failed", files=[SHARDS]), "missing", "/mnt/1 on nasa has failed. No file is lost."),
+            (served("dead", chunks=1), "missing", "/mnt/1 on nasa is missing. No file is lost."),
+            (facts("dead", chunks=5, lost=1), "missing", "Some files cannot be read."),
+            (served("failed", files=[(ONE, (0,))]), "missing", "Some files cannot be read."),
+            (served(*["nearly full"] * 4), "doubt", "The disks are nearly full."),
+            (served(*["full"] * 4), "missing", "The disks are full. Uploads are refused."),
+        ):
+            found = judge(given).verdict
+            self.assertEqual((found.tone, found.headline), (tone, headline))
+
+    def test_what_files_survive(self):
+        """It is told from where the pieces lie, for the weakest file, and no more than the names survive."""
+        for given, headline in (
+            (facts(files=[COPIES, SHARDS]), "Every file survives the loss of any two disks or two machines."),
+            (facts(hosts="aaaa", files=[COPIES, SHARDS]), "Every file survives the loss of any two disks."),
+            (facts(hosts="aabb", files=[SHARDS]), "Every file survives the loss of any two disks or one machine."),
+            (facts(hosts="aaaa", files=[(Scheme(2, 1), (0, 1, 2))]), "Every file survives the loss of any one disk."),
+            (facts(files=[COPIES, SINGLE]), "100 B of files would not survive a lost disk."),
+            (facts(hosts="aaaa", drives="1111", files=[COPIES]), "All files are on one disk."),
+            (facts(hosts="aaaa", drives="1112", files=[COPIES]), "The files would not survive a lost disk."),
+            (facts(hosts="aaaa", drives="1122", files=[COPIES]), "Every file survives the loss of any one disk."),
+            (facts(seats=(0,), files=[COPIES]), "The names of the files are on one disk."),
+        ):
+            self.assertEqual(judge(given).verdict.headline, headline)
+
+    def test_no_promise_in_doubt(self):
+        """Files are called readable only where that is known."""
+        self.assertIs(judge(facts("dead", chunks=5)).can_read, True)
+        self.assertIs(judge(facts("dead", "suspect", chunks=5, files=[COPIES])).can_read, True)
+        for given in (
+            facts("dead", "suspect", chunks=5),
+            facts("failed"),
+            facts("unheard"),
+            facts("dead", chunks=5, counting=True),
+            facts("dead", "suspect", files=[(TWO, (0, 1))]),
+        ):
+            health = judge(given)
+            self.assertIsNone(health.can_read)
+            self.assertNotRegex(repr(health.verdict), "No file is lost|files can be read|Every file")
+
+    def test_progress(self):
+        """The detail says what dfs does, and for how long."""
+        for given, words in (
+            (served("dead", chunks=5, left_ms=118_000), "5 chunks lack a copy. Healed in about 2 min"),
+            (served("dead", chunks=5, aside=5), "Healing waits for another disk with room."),
+            (served("failed", dead_in_ms=19_000), "In about 20 s the cluster starts to heal."),
+            (facts(hosts="aaaa", drives="1111", files=[COPIES]), "The 4 chunk servers share it."),
+        ):
+            self.assertIn(words, judge(given).verdict.detail)
+
+    def test_exposed(self):
+        """Files that wait for a safer scheme are told of.  It needs a person only if the conversion is stuck."""
+        for exposed, obstacle, tone in ((0, "", ""), (2048, "", ""), (2048, "too few disks", "doubt")):
+            given = facts(files=[COPIES], coding=Coding((1, 1, 1), 4096, False, obstacle, (), exposed))
+            found = judge(given).verdict
+            self.assertEqual("2.0 KiB are less safe than their folder asks" in found.detail, exposed > 0)
+            self.assertEqual((found.tone, commands(given)), (tone, ["dfs redundancy"] * bool(obstacle)))
+
+
+class SurvivalTests(SynchronousTestCase):
+    def test_losses(self):
+        """The bytes, the names and the service each have their own limit, as (disks, machines)."""
+        for given, files, names, without_pause in (
+            (served(hosts="a", files=[(ONE, (0,))], scheme=ONE), (0, 0), (0, 0), (0, 0)),
+            (served(hosts="aa", files=[(TWO, (0, 1))], scheme=TWO), (1, 0), (1, 0), (0, 0)),
+            (served(hosts="aaa", files=[(ONE, (0,))]), (0, 0), (2, 0), (0, 0)),  # disks were just added
+            (served(files=[SHARDS]), (2, 0), (2, 0), (1, 0)),
+            (served(files=[], scheme=CODED), (2, 0), (2, 0), (1, 0)),
+            (served(hosts="aaaab", seats=(0, 1, 4), files=[SHARDS]), (2, 0), (2, 1), (1, 0)),
+            (served(hosts="aab", files=[COPIES]), (2, 1), (2, 1), (1, 0)),
+            (served(hosts="abc", files=[COPIES]), (2, 2), (2, 2), (1, 1)),
+            (served(hosts="aaaaaa", files=[(Scheme(3, 3), range(6))]), (3, 0), (2, 0), (1, 0)),
+            (served("dead", silent=[0], files=[SHARDS]), (1, 0), (1, 0), (0, 0)),
+            (served("failed", files=[SHARDS]), (1, 0), (1, 0), (0, 0)),
+            (served("alive", "alive", "alive", "suspect", files=[SHARDS]), (1, 0), (2, 0), (1, 0)),
+            (served("full", "full", files=[SHARDS]), (2, 0), (2, 0), (0, 0)),
+        ):
+            self.assertEqual(judge(given).survives, Survival(Losses(*files), Losses(*names), Losses(*without_pause)))
+
+    def test_unequal_machines(self):
+        """A code whose shards lie on one machine is not said to survive it."""
+        found = judge(served(hosts="aaaab", seats=(0, 1, 4), files=[SHARDS])).verdict
+        self.assertEqual(found.headline, "Every file survives the loss of any two disks.")
+        self.assertIn("Some files would not survive the loss of a whole machine.", found.detail)
+
+    def test_names_limit_a_promise(self):
+        """A scheme with three parity shards is promised only together with the limit of three members."""
+        layout = served(hosts="aaaaaa").layout
+        self.assertIn("metadata, which survives the loss of any two disks", limits_of_promise([Scheme(3, 3)], layout))
+        self.assertEqual(limits_of_promise([Scheme(4, 2), THREE], layout), "")
+
+    def test_shared_drives(self):
+        """What a scheme survives counts physical disks, however many servers each has."""
+        for hosts, drives, scheme, survived in (
+            ("aaaa", "1234", THREE, 2), ("aaaa", "1111", THREE, 0), ("aaaa", "1122", THREE, 1),
+            ("aaaa", "1112", CODED, 0), ("aabc", "1111", THREE, 2), ("aa", "12", THREE, 1),
+        ):  # fmt: skip
+            layout = facts(hosts=hosts, drives=drives).layout
+            self.assertEqual(of_scheme(scheme, layout).disks, survived, (hosts, drives))
+
+    def test_metadata(self):
+        """It is said which loss stops the cluster, although the files survive it."""
+        for hosts, ending in (
+            ("abc", "One may fail without a pause. More would stop the cluster."),
+            ("aab", "One may fail, but the cluster stops without a."),
+            ("ab", "the cluster stops until it is back or recovered."),
+        ):
+            self.assertTrue(metadata_sentence(facts(hosts=hosts).layout).endswith(ending), hosts)
+
+
+class RoomTests(SynchronousTestCase):
+    def test_fitting(self):
+        """A disk holds one piece and a machine only its share; a drive counts once; too few disks hold copies."""
+        for hosts, drives, rooms, scheme, expected in (
+            ("abcd", "1234", (90,) * 4, THREE, 120),
+            ("abcd", "1234", (900, 10, 10, 10), THREE, 15),
+            ("", "", (), THREE, 0),
+            ("aaaa", "1111", (120,) * 4, THREE, 40),
+            ("abcd", "1234", (100,) * 4, CODED, 200),
+            ("abcd", "1234", (100,) * 4, Scheme(4, 2), 133),
+            ("aaabc", "12345", (900, 900, 900, 10, 10), CODED, 20),
+        ):
+            disks = facts(hosts=hosts, drives=drives).layout.disks
+            disks = [evolve(disk, room=room) for disk, room in zip(disks, rooms, strict=True)]
+            self.assertEqual(fitting(scheme, disks), int(PACKING * expected))
+
+    def test_no_growth_by_a_loss(self):
+        """With a disk too few, new files get two copies, and no room for three is told."""
+        whole, short = (judge(served(*states, hosts="aaa")).room for states in ((), ("dead",)))
+        self.assertEqual((whole.fits, whole.written), (95, THREE))
+        self.assertEqual((short.fits, short.written, short.scheme), (0, TWO, THREE))
+
+    def test_filling(self):
+        """Full disks are a problem once the others cannot hold the scheme, and uploads stop at the write quorum."""
+        for states, tones, can_upload in (
+            (["full"], [], True),
+            (["nearly full"] * 2, [Tone.DOUBT], True),
+            (["full"] * 2, [Tone.DOUBT], True),
+            (["full"] * 3, [Tone.MISSING], False),
+        ):
+            health = judge(served(*states))
+            self.assertEqual([(each.kind, each.tone) for each in health.problems], [("full", each) for each in tones])
+            self.assertEqual((health.can_upload, health.room.fits > 0), (can_upload, states.count("full") < 2))
+
+    def test_forecast(self):
+        """A problem of filling disks says how long the room lasts."""
+        samples = tuple(SpaceSample(hour, 300 - (48 - hour)) for hour in range(48))
+        (problem,) = judge(served(*["nearly full"] * 4, samples=samples, hour=48)).problems
+        self.assertEqual(problem.effect, "There is room for about 3 B more, which lasts about 9 h.")
+
+    def test_too_few_disks(self):
+        """With one of two disks left, uploads are refused, and the way out is named."""
+        given = served("dead", hosts="aa", seats=(1,), scheme=TWO, chunks=1, aside=1)
+        self.assertEqual(identities(given), [("too-few-disks", ""), ("disk", "nasa-1")])
+        self.assertEqual((judge(given).can_upload, commands(given)), (False, ["dfs redundancy / 1 --yes"]))
+
+    def test_one_server_by_hand(self):
+        """A single chunk server without a default scheme is no problem: its writers ask for one copy."""
+        given = facts(hosts="a", safety=None)
+        self.assertEqual((identities(given), judge(given).can_upload), ([], None))
+
+
+class ProblemTests(SynchronousTestCase):
+    def test_one_dead_disk(self):
+        """From its first sign until it is forgotten, a disk with its member and its alarms is one problem."""
+        raised = alarms(("disk", "nasa-1"), ("member", "nasa-1.m1"), ("metadata-disk", "nasa-1.m1"))
+        unused = alarms(("unused-folder", "a:/mnt/1"), ("healing", ""))
+        replaced = served("dead", hosts="aaaaa", chunks=5)
+        disks = (*replaced.layout.disks[:4], evolve(replaced.layout.disks[4], path="/mnt/1"))
+        replaced = evolve(replaced, layout=evolve(replaced.layout, disks=disks))
+        for given in (
+            served(silent=[0]),
+            served("unheard", alarms=unused),
+            served("failed", silent=[0], alarms=raised),
+            served("suspect", silent=[0], alarms=unused),
+            served("dead", silent=[0], alarms=raised + unused, chunks=5, single=5, aside=5),
+            served("dead"),
+            replaced,
+        ):
+            self.assertEqual(identities(given), [("disk", "nasa-1")])
+        self.assertIn("was replaced", judge(replaced).problems[0].summary)
+
+    def test_one_machine(self):
+        """A machine that is gone is one problem with its disks, its member and its gateway."""
+        raised = alarms(("gateway", "b:9443"), ("gateway", "a:9443"))
+        for state in ("suspect", "dead"):
+            given = served("alive", "alive", state, state, hosts="aabb", silent=[2], alarms=raised)
+            self.assertEqual(identities(given), [("machine", "b"), ("gateway", "a:9443")])
+        self.assertIn("Check that nasb can be reached", judge(given).problems[0].sentence)
+
+    def test_short_silence(self):
+        """A disk that is silent for a moment, maintenance and healing under way need nobody."""
+        for given in (facts("suspect"), facts("maintenance"), served("unheard"), facts(chunks=5)):
+            self.assertEqual(identities(given), [])
+
+    def test_identity_of_alarms(self):
+        """Mirrors whose names differ by a figure are two problems.  The figures of an older server's alarm, and a
+        kind of a newer one, do no harm."""
+        self.assertEqual(len(identities(facts(alarms=alarms(("mirror", "2025"), ("mirror", "2026"))))), 2)
+        one, two = (facts(alarms=(Alarm("other", "", f"a holds {text}"),)) for text in ("1 replica", "12 replicas"))
+        self.assertEqual(identities(one), identities(two))
+        self.assertEqual(identities(facts(alarms=alarms(("novel", "a")))), [("other", "novel a")])
+
+    def test_hardware(self):
+        """The notice of a dead disk says where it is mounted and what is printed on it."""
+        given = served("failed", files=[SHARDS])
+        disks = (evolve(given.layout.disks[0], model="WDC WD40", serial="X7"), *given.layout.disks[1:])
+        (problem,) = judge(evolve(given, layout=evolve(given.layout, disks=disks))).problems
+        self.assertRegex(problem.sentence, "^/mnt/1 on nasa has failed. No file is lost. .*WDC WD40, serial X7")
+
+    def test_no_leader(self):
+        """It is one problem, whether some members answer or none."""
+        raised = alarms(("no-leader", "nasa-3.m1"), ("member", "nasa-1.m1"), ("disk", "nasa-1"))
+        health = judge(served("suspect", "suspect", silent=[0, 1], alarms=raised, **NO_LEADER))
+        for each in (health, unreachable(health, "no answer"), unreachable(None, "no answer")):
+            self.assertEqual([(problem.kind, problem.subject) for problem in each.problems], [("no-leader", "")])
+            self.assertEqual((each.is_serving, each.is_complete, each.can_read), (False, False, False))
+
+    def test_slow_leader(self):
+        """A leader that the others follow is not called missing, and no recovery is advised."""
+        given = served(silent=[0, 1], followed="nasa-1.m1", **NO_LEADER)
+        self.assertEqual((identities(given), commands(given)), ([("member", "nasa-1.m1")], []))
+        self.assertIsNone(judge(given).can_read)
+
+
+class AdviceTests(SynchronousTestCase):
+    def test_fits_the_start(self):
+        """Each kind of cluster is advised its own commands, and dfs-chunk only where that is the disk's unit."""
+        for given, expected in (
+            (served("dead"), ["dfs retire nasa-1"]),
+            (facts("dead", starter=Starter.LOCAL), ["dfs cluster up", "dfs node remove a"]),
+            (facts("dead"), ["ssh a sudo systemctl start dfs-chunk", "dfs node remove a"]),
+            (facts("dead", hosts="aabb"), ["ssh a systemctl list-units --all 'dfs-*'", "dfs node remove a"]),
+            (facts("failed"), []),
+            (facts(silent=[0, 1], **NO_LEADER), [f"ssh {host} sudo systemctl start dfs-meta" for host in "ab"]),
+            (facts(alarms=alarms(("mirror", "m"))), ["dfs mirror list"]),
+        ):
+            self.assertEqual(commands(given), expected)
+
+    def test_retire_only_when_safe(self):
+        """Not while the disk holds what the others lack, nor if too few would be left."""
+        for given in (served("dead", chunks=1), served("dead", counting=True), served("dead", scheme=CODED)):
+            self.assertEqual(commands(given), [])
+
+    def test_keep_the_disk(self):
+        """The owner is told not to erase a disk unless all files are known to be readable without it."""
+        for files, is_told in (([COPIES], False), ([(ONE, (0,))], True), (None, True)):
+            self.assertEqual("Do not erase" in judge(served("failed", files=files)).problems[-1].sentence, is_told)
+
+    def test_recovery(self):
+        """It is offered for a member that answers, and only while no majority does."""
+        self.assertEqual(commands(served(silent=[0, 1], **NO_LEADER)), ["dfs serve --recover /mnt/3"])
+        self.assertEqual(commands(served(silent=[0], **NO_LEADER)), [])
+        (problem,) = unreachable(judge(served()), "no answer").problems
+        self.assertEqual([each.commands for each in problem.advice], [(), ()])
+
+    def test_flags_of_the_reader(self):
+        """A command reaches the cluster that the reader asked."""
+        advice = judge(served("dead")).problems[0].advice[-1]
+        self.assertEqual(advice.lines(["--dir", "/my disk"]), ["dfs --dir '/my disk' retire nasa-1"])
+
+    def test_better_scheme(self):
+        """A scheme is only suggested if it is no less safe, and if the stored files have room in it."""
+        machine = "survive the loss of 1 machine, at 2.00 times their size"
+        for machines, present, stored, said in (
+            ((3,), THREE, 0, ""),
+            ((6,), THREE, 0, "With 4+2 the files would take 50% less space."),
+            ((4,), Scheme(2, 1), 0, "With 2+2 the files would be safer."),
+            ((4,), Scheme(2, 1), 10_000, ""),
+            ((6,), Scheme(3, 3), 0, ""),
+            ((3, 3), Scheme(4, 2), 0, f"With 2+2 the files would {machine}."),
+        ):
+            hosts = "".join(host * disks for host, disks in zip("ab", machines, strict=False))
+            given = evolve(served(hosts=hosts, scheme=present, coding=Coding(machines, 0, False, "", ())), bytes=stored)
+            self.assertEqual("".join(each.text for each in judge(given).advice if each.commands), said)

@@ -1,0 +1,151 @@
+"""The headline that says whether the files are safe, its detail, and what to do besides the problems.  Pure.
+
+The worst thing that holds decides.  Nothing is called safe while a disk is silent or the leader still counts.
+"""
+
+from __future__ import annotations
+
+from dfs.client.health import advice
+from dfs.client.health.answer import Advice, Health, Problem, Survival, Tone, Verdict
+from dfs.client.health.facts import Facts
+from dfs.client.health.survival import limits, phrase
+from dfs.client.health.words import count, joined, rounded
+from dfs.disk.probe import DiskState
+from dfs.protocol.messages import ProblemKind as Kind
+from dfs.protocol.values import NodeState
+from dfs.runtime.units import format_size
+
+NEWS = (Kind.NO_LEADER, Kind.UNREADABLE, Kind.TOO_FEW_DISKS, Kind.FULL, Kind.MACHINE, Kind.DISK, Kind.HEALING)
+"""The problems that matter more to an owner than what the files survive."""
+
+
+def verdict(facts: Facts, health: Health) -> Verdict:
+    """:param health: complete but for its verdict."""
+    news = next((each for each in health.problems if each.kind in NEWS or facts.leader is None), None)
+    if news is not None and facts.leader is None:
+        return Verdict(news.tone, news.summary, joined(news.effect, "Stored files stay on the disks."), news)
+    shortage, doubt = _shortage(facts), _doubt(facts)
+    if news is not None and not (shortage and news.tone is Tone.DOUBT):
+        headline, effect = _split(news)
+        is_whole = not shortage and health.survives is not None and health.can_read
+        safety = joined(*_protection(facts, health.survives)) if is_whole else ""
+        return Verdict(news.tone, headline, joined(effect, shortage, _progress(facts), safety), news)
+    readable = "All files can be read." if health.can_read else ""
+    if shortage:
+        return Verdict(Tone.MISSING, shortage, joined(readable, _progress(facts), *doubt))
+    if doubt:
+        return Verdict(Tone.DOUBT, doubt[0], joined(readable, *doubt[1:]))
+    return Verdict(Tone.DOUBT if health.problems else Tone.WELL, *_protection(facts, health.survives))
+
+
+def _split(problem: Problem) -> tuple[str, str]:
+    """The effect belongs to the headline where it is what an owner asks first."""
+    if problem.tone is Tone.MISSING and problem.kind in (Kind.DISK, Kind.MACHINE, Kind.FULL):
+        return joined(problem.summary, problem.effect), ""
+    return problem.summary, problem.effect
+
+
+# ---- while something is missing or in doubt
+
+
+def _shortage(facts: Facts) -> str:
+    """With shards the debt counts each missing shard and not its chunk, so its counts are not told."""
+    healing = facts.healing
+    if healing is None or healing.chunks == healing.lost:
+        return ""
+    if any(scheme.is_coded for scheme in facts.schemes):
+        return "Some files would not survive another loss." if healing.single else "Some files lack a shard or copy."
+    if healing.single:
+        return f"{count(healing.single, 'chunk has', 'chunks have')} one copy left."
+    return f"{count(healing.chunks, 'chunk lacks', 'chunks lack')} a copy."
+
+
+def _progress(facts: Facts) -> str:
+    """What dfs does about missing pieces, and for how long."""
+    healing, layout = facts.healing, facts.layout
+    if healing is None or healing.chunks == healing.lost:
+        has_failed = any(each.condition is DiskState.FAILED and not each.is_counted for each in layout.disks)
+        return _countdown(facts) if has_failed or layout.in_state(NodeState.SUSPECT) else ""
+    if healing.aside:
+        part = "Healing" if healing.aside >= healing.chunks else "A part of the healing"
+        return f"{part} waits for another {layout.noun} with room."
+    left = f"{format_size(healing.bytes)} are left"
+    if healing.left_ms is None:
+        return f"{left} to heal. Limited by: {healing.limit}."
+    return f"Healed in about {rounded(healing.left_ms / 1000)}: {left}, at {format_size(healing.rate)}/s."
+
+
+def _countdown(facts: Facts) -> str:
+    when = "If that lasts," if facts.dead_in_ms is None else f"In about {rounded(facts.dead_in_ms / 1000)}"
+    return f"{when} the cluster starts to heal."
+
+
+def _doubt(facts: Facts) -> tuple[str, ...]:
+    """A headline and its detail, or nothing."""
+    layout = facts.layout
+    if silent := [disk for disk in layout.in_state(NodeState.SUSPECT) if not disk.is_lost]:
+        return layout.sentence(silent, "is silent", "are silent"), _countdown(facts)
+    if facts.healing is None:
+        return "The leader has not told yet how the files stand.", "It is new, or busy."
+    if unheard := [disk for disk in layout.in_state(NodeState.ALIVE) if not disk.has_reported]:
+        return (layout.sentence(unheard, "has not reported yet", "have not reported yet"),)
+    if facts.healing.counting:
+        return "The copies are being counted.", "The leader or a server has changed."
+    if resting := layout.in_state(NodeState.MAINTENANCE):
+        detail = "The data there may be unreachable. It is not replaced until the maintenance ends."
+        return layout.sentence(resting, "is in maintenance", "are in maintenance"), detail
+    return ()
+
+
+# ---- what the files survive
+
+
+def _protection(facts: Facts, survives: Survival | None) -> tuple[str, str]:
+    """A headline and its detail.  Files may have other schemes than their folders, so only the census counts."""
+    layout, census = facts.layout, facts.census
+    if survives is None or census is None:
+        return "No file lacks a copy or a shard.", "Which losses the files survive is not counted yet."
+    age = f"This was counted {rounded(census.age_ms / 1000)} ago." if census.age_ms >= 60_000 else ""
+    if not census.groups:
+        promise = f"New files will survive {phrase(survives.total)}."
+        if not survives.total.disks:
+            promise = "New files would not survive a lost disk."
+        headline = "Only empty files are stored." if facts.files else "Nothing is stored yet."
+        return headline, joined(promise, limits(survives, layout), age)
+    if len(layout.drives) == 1:
+        shared = f"The {layout.drives.total()} chunk servers share it." if layout.drives.total() > 1 else ""
+        return "All files are on one disk.", joined(shared, "If that disk fails, the files are lost.")
+    if exposed := [group for group in census.groups if not group.disks]:
+        size, is_all = format_size(sum(group.bytes for group in exposed)), len(exposed) == len(census.groups)
+        is_crowded = any(group.sure > group.scheme.data for group in exposed)
+        why = "Several of their copies or shards lie in folders that share a disk." if is_crowded else ""
+        headline = f"{'The' if is_all else f'{size} of'} files would not survive a lost disk."
+        return headline, joined(why, _conversion(facts), age)
+    if not survives.names.disks:
+        return "The names of the files are on one disk.", joined(limits(survives, layout), age)
+    return f"Every file survives {phrase(survives.total)}.", joined(limits(survives, layout), _conversion(facts), age)
+
+
+def _conversion(facts: Facts) -> str:
+    exposed = facts.coding.exposed_bytes if facts.coding else 0
+    return f"Until they are converted, {format_size(exposed)} are less safe than their folder asks." if exposed else ""
+
+
+def further_advice(facts: Facts, health: Health) -> list[Advice]:
+    """While something is wrong only what helps with that, and else precautions."""
+    healing, layout, census = facts.healing, facts.layout, facts.census
+    if healing is None:
+        return []
+    if healing.chunks:
+        return [advice.WAIT] if healing.chunks > healing.lost and not healing.aside else []
+    if any(problem.kind in NEWS for problem in health.problems):
+        return []
+    if silent := layout.in_state(NodeState.SUSPECT):
+        return [advice.announce_maintenance(silent)]
+    todo = advice.precautions(facts)
+    if census and len(layout.drives) > 1 and any(not group.scheme.parity for group in census.groups):
+        if facts.coding and facts.coding.waiting_bytes and not facts.coding.obstacle:
+            return [Advice("Wait: files are being given the redundancy of their folders."), *todo]
+        reason = "A file that was stored with `--replication 1` keeps its one copy until it is stored again."
+        todo.insert(0, Advice("See which folders have one copy.", reason, (("dfs", "redundancy"),)))
+    return todo

@@ -1,0 +1,144 @@
+"""The census of chunks and the labels of disks, in a simulated cluster."""
+
+from __future__ import annotations
+
+from attrs import evolve
+from twisted.trial.unittest import SynchronousTestCase
+
+from dfs.client.health import Losses
+from dfs.metaserver.leader import census as taker
+from dfs.metaserver.tables import census, schema
+from dfs.protocol.messages import DiskLabel, NodeChange, ReportDisks, UnusedFolder
+from dfs.protocol.redundancy import Scheme
+from dfs.simulation.cluster.cluster import ClusterSettings, SimulatedCluster
+from dfs.simulation.world.host import World
+
+
+class SafetyCase(SynchronousTestCase):
+    def setUp(self):
+        self.world = World(1)
+        self.cluster = SimulatedCluster(self.world, ClusterSettings(chunk_servers=4))
+        self.cluster.start()
+        self.do = self.cluster.run
+        self.do(self.cluster.wait_ready())
+        self.fs = self.do(self.cluster.client().enter())
+        self.wait(1)
+
+    def wait(self, seconds):
+        self.world.run_until(self.cluster.sleep(seconds), 3600)
+
+    def health(self, **options):
+        return self.do(self.fs.monitor.health(**options))
+
+    def store(self, name, size=1000, **options):
+        self.do(self.fs.upload(bytes(size), name, **options))
+        self.wait(1)
+
+
+class CensusTests(SafetyCase):
+    def counted(self, **options):
+        found = self.health(**options).census
+        return found and [(each.scheme.word, each.sure, each.disks, each.chunks, each.bytes) for each in found.groups]
+
+    def test_follows_the_files(self):
+        """A small cluster is counted at once after each change, the weakest chunks first."""
+        self.assertEqual(self.counted(), [])
+        self.store("box/a")
+        self.assertEqual(self.counted(), [("3", 3, 2, 1, 1000)])
+        self.store("box/single", 10, replication=1)
+        self.assertEqual(self.counted(counts=False), [("1", 1, 0, 1, 10), ("3", 3, 2, 1, 1000)])
+        self.assertEqual((self.health().survives.files, self.health().counted_ago), (Losses(0, 0), 0))
+
+    def test_snapshot(self):
+        """A file that only a snapshot holds counts until that ends."""
+        self.store("box/single", replication=1)
+        self.do(self.fs.history.create_snapshot("box/", "then"))
+        self.do(self.fs.delete("box/single"))
+        self.wait(60)
+        self.assertEqual(self.counted(), [("1", 1, 0, 1, 1000)])
+        self.do(self.fs.history.delete_snapshot("box/", "then"))
+        self.do(self.fs.history.drop("box/"))
+        self.wait(60)
+        self.assertEqual(self.counted(), [])
+
+    def test_silent_disk(self):
+        """Shards count where they lie, and none on a disk that does not answer."""
+        self.do(self.fs.folders.set_redundancy("", Scheme(2, 2)))
+        self.store("box/a", 1 << 20)
+        self.wait(60)
+        self.assertEqual(self.counted(), [("2+2", 4, 2, 1, 1 << 20)])
+        self.do(self.fs.operator.change("chunk-1", NodeChange.MAINTENANCE, 600))
+        self.wait(1)
+        self.assertEqual(self.counted(), [("2+2", 3, 1, 1, 1 << 20)])
+
+    def test_large_cluster(self):
+        """It is counted in steps, and anew only for a client that asks for that.  Until then the count has an age."""
+        self.patch(census, "PAGE", 3)
+        self.patch(taker, "PAGES", 1)
+        self.do(self.fs.folders.set_redundancy("coded/", Scheme(2, 2)))
+        for number in range(4):
+            self.store(f"box/{number}")
+            self.store(f"coded/{number}", 1 << 20)
+        self.wait(60)
+        self.assertEqual((self.counted(), self.health().survives), (None, None))
+        self.wait(5)
+        whole = [("3", 3, 2, 4, 4000), ("2+2", 4, 2, 4, 4 << 20)]
+        self.assertEqual((self.counted(), self.health().counted_ago), (whole, 0))
+        self.store("box/single", replication=1)
+        for _ in range(2):
+            self.wait(100)
+            self.assertEqual(self.counted(counts=False), whole)
+        self.assertIn("This was counted 3 min ago.", self.health().verdict.detail)
+        self.wait(5)
+        self.assertEqual(self.counted(), [("1", 1, 0, 1, 1000), *whole])
+
+
+class LabelTests(SafetyCase):
+    def report(self, present=(), absent=(), unused=(), of="chunk-1"):
+        host = next(disk.host for disk in self.health().layout.disks if disk.name == of)
+        self.do(self.fs.monitor.report_disks(ReportDisks(host, present, absent, unused)))
+        self.wait(3)
+        return host
+
+    def path(self):
+        return self.health().layout.disks[0].path
+
+    def test_label_outlasts_disk_and_leader(self):
+        """A disk is known by its label after it and the leader have died, until it is removed."""
+        self.report((DiskLabel("chunk-1", "/mnt/a", "sda", "WD40", "X7"),))
+        self.cluster.chunks["chunk-1"].kill()
+        self.cluster.leader().kill()
+        self.wait(60)
+        disk = self.health().layout.disks[0]
+        self.assertEqual((disk.is_lost, disk.path, disk.hardware), (True, "/mnt/a", "WD40, serial X7"))
+        self.do(self.fs.operator.change("chunk-1", NodeChange.REMOVE))
+        self.wait(30)
+        database = self.cluster.leader().program._service.services.database
+        self.assertEqual(self.do(database.look(schema.LABELS.page, 10)), [])
+
+    def test_whose_label_counts(self):
+        """That of the machine where the disk runs; what is remembered of an absent disk only fills a gap."""
+        label = DiskLabel("chunk-1", "/mnt/a")
+        self.report((label,), of="chunk-2")
+        self.assertEqual(self.path(), "/data")
+        self.report(absent=(label,))
+        self.report(absent=(evolve(label, path="/mnt/b"),))
+        self.assertEqual(self.path(), "/mnt/a")
+        self.report((evolve(label, path="/mnt/c"),))
+        self.assertEqual(self.path(), "/mnt/c")
+
+    def test_no_entry_without_news(self):
+        """A report that is repeated writes nothing."""
+        self.report((DiskLabel("chunk-1", "/mnt/a"),))
+        database = self.cluster.leader().program._service.services.database
+        self.patch(database, "propose", lambda *_: self.fail("a command was proposed"))
+        host = self.health().layout.disks[0].host
+        self.do(self.fs.monitor.report_disks(ReportDisks(host, (DiskLabel("chunk-1", "/mnt/a"),), (), ())))
+
+    def test_unused_folder(self):
+        """It is a problem for as long as its machine reports it."""
+        host = self.report(unused=(UnusedFolder("/mnt/b", "/mnt/b cannot be written"),))
+        (problem,) = self.health().problems
+        self.assertEqual((problem.kind, problem.subject), ("unused-folder", f"{host}:/mnt/b"))
+        self.wait(35)
+        self.assertEqual(self.health().problems, ())
