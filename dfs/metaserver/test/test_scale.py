@@ -9,6 +9,7 @@ from dfs.kv.memory import MemoryStore
 from dfs.metaserver.tables import queries, schema
 from dfs.metaserver.tables.records import UploadRecord
 from dfs.metaserver.test.bench import CHUNK, Bench
+from dfs.protocol.interfaces import LEVEL
 from dfs.protocol.messages.chunks import CommitChunks
 from dfs.protocol.messages.files import DeleteFile
 
@@ -93,7 +94,8 @@ class ScaleTests(SynchronousTestCase):
         self.assertEqual(len(costs), 1)
         self.bench.finish(granted.file_id, 1, 4096)
         gets, scans, changed, _ = self.store.taken()
-        self.assertLessEqual((gets, scans), (10, 0))  # among them the feature level and the folder's settings
+        levels = len(range(5, LEVEL + 1))  # no feature level is pinned here, so each from 5 on is looked up
+        self.assertLessEqual((gets, scans), (9 + levels, 0))  # among them the folder's settings
         self.assertLessEqual(changed, 10)
 
     def test_delete_moves_one_record(self) -> None:
