@@ -19,6 +19,7 @@
     small_files.py   small files under reserved ids (S15, S16, S26)
     history.py       undo, snapshots, versions and locks (S52 to S55)
     mirrors.py       the snapshots, lag and alarms of a mirror (S56)
+    claims.py        what Health says is survived, is survived (S57)
     keys.py          tickets and grants expire, keys are revoked and rotated (S43)
     coding.py        erasure coding (S60 to S64)
     conversions.py   conversions that are interrupted, forgotten, short of room, or of shared bytes (S63 to S67)
@@ -30,6 +31,7 @@
 from __future__ import annotations
 
 from dfs.simulation.scenarios import (
+    claims,
     clients,
     coded_uploads,
     coding,
@@ -74,6 +76,7 @@ ALL: tuple[Scenario, ...] = (
     *small_files.SCENARIOS,
     *history.SCENARIOS,
     *mirrors.SCENARIOS,
+    *claims.SCENARIOS,
     *coding.SCENARIOS,
     *conversions.SCENARIOS,
     *machines.SCENARIOS,

@@ -70,6 +70,13 @@ def coding_plan_of(seed: int) -> Plan:
     return evolve(plan, clients=1, think=0.3, past_changers=seed % 2)
 
 
+def health_plan_of(seed: int) -> Plan:
+    """A run in which Health's claims are tried again and again.  Faults come seldom, so that Health makes claims."""
+    plan = evolve(_short(_plan_of(seed)), clients=1, think=0.6, past_changers=1, pace=(1.0, 4.0), seconds=25.0)
+    plan = evolve(plan, settings=evolve(plan.settings, keep_deleted=3.0, heartbeat_interval=0.2), claims=True)
+    return with_coding(plan, seed) if seed % 2 == 0 else plan
+
+
 def _short(plan: Plan) -> Plan:
     """The plan without what costs time and is searched by the usual seeds: many members, fast timers, other work."""
     settings = evolve(
@@ -81,7 +88,11 @@ def _short(plan: Plan) -> Plan:
     return evolve(plan, settings=settings, seconds=10.0, changers=0, folder_changers=0)
 
 
-FOCUS: dict[str, Callable[[int], Plan]] = {"history": history_plan_of, "coding": coding_plan_of}
+FOCUS: dict[str, Callable[[int], Plan]] = {
+    "history": history_plan_of,
+    "coding": coding_plan_of,
+    "health": health_plan_of,
+}
 """The plans of ``dfs sim --focus``."""
 
 

@@ -44,6 +44,7 @@ class Plan:
     :ivar folder_changers: and those of :mod:`dfs.simulation.workload.folders`.
     :ivar past_changers: and those of :mod:`dfs.simulation.workload.history`.
     :ivar codes: an operator changes the scheme of erasure coding (:mod:`dfs.simulation.workload.redundancy`).
+    :ivar claims: what Health says is tried in copies of the cluster (:mod:`dfs.simulation.checks.claims`).
     :ivar latency: of every link, in seconds at least; up to as much again is drawn for each packet.
     """
 
@@ -64,6 +65,7 @@ class Plan:
     folder_changers: int = 0
     codes: bool = False
     past_changers: int = 0
+    claims: bool = False
 
 
 @frozen

@@ -23,6 +23,7 @@ from dfs.protocol.limits import MAX_SMALL
 from dfs.protocol.messages import FilePage, ListFiles
 from dfs.protocol.values import file_digest
 from dfs.simulation.checks.acknowledged import AcknowledgedCheck
+from dfs.simulation.checks.claims import ClaimCheck
 from dfs.simulation.checks.durability import DurabilityCheck
 from dfs.simulation.checks.logs import LogCheck
 from dfs.simulation.cluster.cluster import LOCAL, ClusterClient, HostDown, SimulatedCluster
@@ -90,6 +91,9 @@ class Workload:
         if self.plan.codes:
             changing = change_schemes(cluster.client(), Dice(self.world.random("schemes")), lambda: self._active)
             clients.append(Deferred.fromCoroutine(changing))
+        if self.plan.claims:
+            checking = ClaimCheck(self.durability, self.counts).keep_checking(lambda: self._active)
+            clients.append(Deferred.fromCoroutine(checking))
         await self.faults.run(self.plan.seconds)
         self.faults.heal()
         self._active = False

@@ -199,7 +199,7 @@ class SimulatedDisk:
         self.capacity = capacity
         self.costs = costs if costs is not None else Costs()
         self.slowness = 1.0
-        self.read_only = self._is_shut_down = False
+        self.read_only = self.is_shut_down = False
         self.held: list[Callable[[], None]] | None = None
         self.bad_sectors: WeakKeyDictionary[Inode, set[int]] = WeakKeyDictionary()
         self._unmounted = ""
@@ -268,14 +268,14 @@ class SimulatedDisk:
         """End one fault, or all that the disk has."""
         self._faults = [found for found in self._faults if fault is not None and found is not fault]
         if fault is None:
-            self.read_only = self._is_shut_down = False
+            self.read_only = self.is_shut_down = False
             self._unmounted = ""
             self.bad_sectors.clear()
             self.thaw()
 
     def shut_down(self) -> None:
         """Fail every operation with EIO, but for ``space``, which the kernel answers from memory."""
-        self._is_shut_down = True
+        self.is_shut_down = True
 
     def unmount(self, folder: str) -> None:
         """No path into the folder is found any more; "" mounts it again.  Files that are open go on working."""
@@ -331,7 +331,7 @@ class SimulatedDisk:
         self._cost += costs.operation + length / costs.bandwidth
         if operation in ("sync", "sync_folder"):
             self._cost += costs.sync
-        if self._is_shut_down and operation != "space":
+        if self.is_shut_down and operation != "space":
             raise DiskError(path, os.strerror(errno.EIO), errno.EIO)
         if operation in CHANGES:
             self._check_writable(path)

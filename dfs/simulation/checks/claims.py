@@ -1,0 +1,268 @@
+"""What Health tells the owner must be true (S57).
+
+A check asks for Health, copies the cluster, and destroys in the copy as many disks or machines as Health says are
+survived.  It chooses those that hurt most.  Then it reads every file, version and snapshot there, and uploads a file if
+Health says that uploads work.
+
+Health cannot know everything, and the check allows for that:
+
+- Files that were committed after the question are not read.  Health is asked before and after the copy is made, and the
+  weaker answer counts.
+- A fault is carried into the copy only if it has lasted long enough to be noticed.  Faults of the network are not.
+- Nobody knows of rot before it is read.  So a disk that may have rotted is counted among the destroyed ones.
+"""
+
+from __future__ import annotations
+
+import enum
+from collections import Counter, defaultdict
+from collections.abc import Callable, Collection
+
+from attrs import frozen
+from twisted.internet.defer import Deferred
+
+from dfs.client.api import Client
+from dfs.client.errors import DFSError
+from dfs.client.health import Health
+from dfs.metaserver.server import MetaServer
+from dfs.metaserver.tables import queries, schema
+from dfs.metaserver.tables.records import FileRecord, FileState
+from dfs.protocol.redundancy import chunk_of
+from dfs.simulation.checks.durability import DurabilityCheck
+from dfs.simulation.checks.history import rows
+from dfs.simulation.cluster.inspection import committed_chunks, store_of
+from dfs.simulation.cluster.nodes import SimulatedNode
+from dfs.simulation.cluster.twin import Twin
+from dfs.simulation.world.dice import Dice
+from dfs.simulation.world.host import TimedOut
+
+ELECTION = 15.0
+"""Virtual seconds within which the copy must have a leader, unless it has lost its majority."""
+PATIENCE = 600.0
+STEP = 0.25  # between two looks at the faults
+ROOMY = 1 << 39  # free bytes of a disk that no fault has filled, at least
+
+Place = tuple[str, ...]
+"""The servers of one disk or machine."""
+
+
+class Promise(enum.Enum):
+    """The fields of Health.survives."""
+
+    FILES = "files"
+    NAMES = "names"
+    WITHOUT_PAUSE = "without_pause"
+
+
+class Unit(enum.Enum):
+    """The fields of dfs.client.health.Losses."""
+
+    DISKS = "disks"
+    MACHINES = "machines"
+
+
+class Trouble(enum.Enum):
+    GONE = "gone"
+    READ_ONLY = "read-only"
+    FULL = "full"
+
+
+@frozen
+class Claim:
+    """Health says that ``promise`` holds after the loss of any ``count`` disks or machines."""
+
+    promise: Promise
+    unit: Unit
+    count: int
+    can_upload: bool
+
+    def __str__(self) -> str:
+        return f"survives.{self.promise.value}.{self.unit.value} is {self.count}"
+
+
+class ClaimCheck:
+    """:ivar counts: what was checked, and why a check was left out."""
+
+    def __init__(self, durability: DurabilityCheck, counts: Counter[str]) -> None:
+        self.counts, self._durability, self._cluster = counts, durability, durability.cluster
+        self._dice = Dice(self._cluster.world.random("claims"))
+        self._client = self._cluster.client()
+
+    async def keep_checking(self, is_active: Callable[[], bool]) -> None:
+        """Check a drawn claim at drawn moments."""
+        while is_active():
+            await self._cluster.sleep(self._dice.between(0.0, 1.0))
+            await self.check(self._dice.pick(list(Promise)), self._dice.pick(list(Unit)))
+
+    async def check(self, promise: Promise, unit: Unit) -> Claim | None:
+        """Returns the claim that was checked, or None if Health made none."""
+        lasting = await self._lasting_troubles()
+        leader = self._cluster.leader()
+        known = set(_files(leader.program)) if leader else set()
+        before = await self._claim(promise, unit)
+        if before is None or (leader := self._cluster.leader()) is None:
+            self.counts["claim not made"] += 1
+            return None
+        twin = self._copy(lasting & self._troubles())
+        weakest = self._weakest_first(leader.program, self._places(unit, twin), before.count)
+        if (after := await self._claim(promise, unit)) is None:
+            self.counts["claim not made"] += 1
+            return None
+        claim = Claim(promise, unit, min(before.count, after.count), before.can_upload and after.can_upload)
+        if (lost := self._victims(claim, weakest)) is None:
+            self.counts["claim void by rot"] += 1
+            return None
+        failure = self._try(twin, claim, lost, known)
+        self.counts["claim checked"] += 1
+        self._cluster.world.note(f"{claim}; without {lost} the copy's trace is {twin.world.digest}")
+        if failure:
+            self._durability.violated(f"S57: Health says that {claim}, but without {lost} {failure}")
+        return claim
+
+    async def _claim(self, promise: Promise, unit: Unit) -> Claim | None:
+        try:
+            health: Health = await (await self._client.enter()).monitor.health()
+        except DFSError:  # no member answers
+            return None
+        if not health.can_read or health.survives is None or health.counted_ago:
+            return None
+        count = getattr(getattr(health.survives, promise.value), unit.value)
+        return Claim(promise, unit, count, bool(health.can_upload))
+
+    # ---- the faults that Health must know
+
+    def _troubles(self) -> set[tuple[str, int, Trouble]]:
+        """By server and boot."""
+        return {(name, node.boots, each) for name, node in self._cluster.nodes.items() for each in _troubles_of(node)}
+
+    async def _lasting_troubles(self) -> set[tuple[str, int, Trouble]]:
+        settings, found = self._cluster.settings, self._troubles()
+        noticed_after = settings.suspect_after + 2 * settings.heartbeat_interval + settings.probe_interval
+        for _ in range(int(noticed_after / STEP) + 1):
+            await self._cluster.sleep(STEP)
+            found &= self._troubles()
+        return found
+
+    def _copy(self, troubles: Collection[tuple[str, int, Trouble]]) -> Twin:
+        twin = Twin(self._cluster, self._dice.below(1 << 30))
+        for name, node in self._cluster.nodes.items():
+            own = {trouble for server, _, trouble in troubles if server == name}
+            original, disk = node.host.disk, twin.nodes[name].host.disk
+            disk.read_only = Trouble.READ_ONLY in own
+            if Trouble.FULL in own:
+                disk.capacity = disk.used + original.capacity - original.used
+            if Trouble.GONE in own:
+                twin.lose(name)
+        return twin
+
+    # ---- what is destroyed
+
+    def _places(self, unit: Unit, twin: Twin) -> list[Place]:
+        """As they really are, not as Health believes."""
+        cluster, found = self._cluster, defaultdict[object, list[str]](list)
+        machines = {node.name: machine[0].name for machine in cluster.machines() for node in machine}
+        for name in twin.nodes:
+            found[cluster.nodes[name].host.disk if unit is Unit.DISKS else machines.get(name, name)].append(name)
+        return self._dice.shuffled(tuple(names) for names in found.values())
+
+    def _weakest_first(self, leader: MetaServer, places: list[Place], count: int) -> list[Place]:
+        """The places, beginning with those whose loss leaves a chunk with the fewest pieces to spare."""
+        store = store_of(leader)
+        nodes = queries.nodes_page(store)
+        place_of = {number: place for number, node in nodes for place in places if node.name in place}
+        pieces, needed = defaultdict[tuple[int, int], Counter[Place]](Counter), {}
+        for piece in committed_chunks(store):
+            if schema.FILES.get(store, piece.file_id) is not None:
+                key = piece.file_id, chunk_of(piece.index)
+                needed[key] = piece.coded.scheme.data if piece.coded else 1
+                pieces[key].update(place_of[node] for node in piece.record.nodes if node in place_of)
+
+        def spare(key: tuple[int, int]) -> int:
+            return sum(held for _, held in pieces[key].most_common()[count:]) - needed[key]
+
+        weakest = pieces[min(pieces, key=spare)] if pieces else Counter()
+        return sorted(places, key=lambda place: -weakest[place])
+
+    def _victims(self, claim: Claim, places: list[Place]) -> list[str] | None:
+        """None if more places may have rotted than the claim covers."""
+        members = self._cluster.meta
+        if claim.promise is Promise.NAMES or (claim.promise is Promise.WITHOUT_PAUSE and self._dice.chance(0.5)):
+            places = sorted(places, key=lambda place: -sum(name in members for name in place))
+        rotten = [place for place in places if any(name in self._durability.damaged for name in place)]
+        if len(rotten) > claim.count:
+            return None
+        lost = [name for place in list(dict.fromkeys([*rotten, *places]))[: claim.count] for name in place]
+        if claim.promise is Promise.WITHOUT_PAUSE:
+            return lost
+        return [name for name in lost if (name in members) == (claim.promise is Promise.NAMES)]
+
+    # ---- the trial
+
+    def _try(self, twin: Twin, claim: Claim, lost: list[str], known: Collection[int]) -> str:
+        """The end of a sentence that says what fails in the copy, or ""."""
+        for name in lost:
+            twin.lose(name)
+        twin.start()
+        try:
+            if not _elects(twin):
+                if claim.promise is Promise.WITHOUT_PAUSE or not (twin.recover() and _elects(twin)):
+                    return "there is no leader"
+                self.counts["claim checked after a recovery"] += 1
+            uploads = claim.can_upload and claim.promise is Promise.WITHOUT_PAUSE
+            return twin.world.run_until(Deferred.fromCoroutine(self._use(twin, known, uploads)), PATIENCE) or ""
+        finally:
+            twin.stop()
+
+    async def _use(self, twin: Twin, known: Collection[int], uploads: bool) -> str:
+        """Versions, the trash, windows and snapshots all keep files, so every file is read by its id."""
+        leader = twin.leader()
+        assert leader is not None
+        files = await twin.client().__aenter__()
+        for file_id, file in _files(leader).items():
+            if file_id not in known:
+                continue
+            if (error := await _read(files, file_id, file)) is None:
+                self.counts[f"claim read {file.state.name.lower()}"] += 1
+            elif file_id in _files(leader):  # otherwise its time in the trash has ended meanwhile
+                return f"{file.name!r} ({file.state.name.lower()}, id {file_id}) cannot be read: {error}"
+        if uploads:
+            chunk_size = self._cluster.settings.chunk_size
+            try:
+                await files.upload(self._dice.content(chunk_size + 1), "claim/new", chunk_size=chunk_size)
+            except DFSError as refusal:
+                return f"an upload fails: {refusal}"
+            self.counts["claim uploaded"] += 1
+        return ""
+
+
+def _troubles_of(node: SimulatedNode) -> list[Trouble]:
+    disk = node.host.disk
+    found = {
+        Trouble.GONE: not node.up or disk.is_shut_down,
+        Trouble.READ_ONLY: disk.read_only,
+        Trouble.FULL: disk.capacity - disk.used < ROOMY,
+    }
+    return [trouble for trouble, has_it in found.items() if has_it]
+
+
+def _files(server: MetaServer) -> dict[int, FileRecord]:
+    """All that can be read.  Content is read through the files that show it."""
+    found = rows(store_of(server), schema.FILES)
+    return {key[0]: file for key, file in found.items() if file.state is not FileState.CONTENT}
+
+
+def _elects(twin: Twin) -> bool:
+    try:
+        twin.world.run_until(lambda: twin.leader() is not None, ELECTION)
+    except TimedOut:
+        return False
+    return True
+
+
+async def _read(files: Client, file_id: int, file: FileRecord) -> DFSError | None:
+    """The client verifies each chunk against its recorded SHA-256."""
+    try:
+        await (await files.reopen((queries.describe(file_id, file), 4, None, 0))).read()
+    except DFSError as error:
+        return error
+    return None

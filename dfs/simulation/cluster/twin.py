@@ -1,0 +1,96 @@
+"""A copy of a cluster in a world of its own, where disks can be destroyed while the original goes on unharmed.
+
+The copy has the bytes that the disks hold at one instant, as if every process had been killed then.  It has none of the
+original's faults.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from attrs import evolve
+
+from dfs.client.api import Client, ClientOptions, connect
+from dfs.disk.interfaces import IDisk
+from dfs.metaserver.apply.commands import SkipIds
+from dfs.metaserver.apply.table import encode_command
+from dfs.metaserver.server import MetaServer
+from dfs.raft.errors import StorageCorrupt
+from dfs.raft.survivor import go_on_alone, log_end
+from dfs.runtime.interfaces import Runtime
+from dfs.simulation.cluster.cluster import DATA, PORT, SimulatedCluster
+from dfs.simulation.cluster.disk_view import clone
+from dfs.simulation.cluster.inspection import leads
+from dfs.simulation.cluster.nodes import Program, SimulatedNode
+from dfs.simulation.world.host import World
+
+LOG = f"{DATA}/raft"
+
+
+class Twin:
+    """:ivar nodes: the servers by name.  None runs before :meth:`start`."""
+
+    def __init__(self, cluster: SimulatedCluster, seed: int) -> None:
+        self.world = World(seed)
+        self.world.network.forwarded = dict(cluster.world.network.forwarded)
+        self.nodes: dict[str, SimulatedNode] = {}
+        self._members, self._addresses = list(cluster.meta), cluster.meta_addresses
+        self._options = ClientOptions(patience=cluster.settings.patience, state_folder="/state", login=cluster.login)
+        for name, original in cluster.world.hosts.items():  # in order, so that each gets the same address
+            host = self.world.host(name)
+            host.wall_offset = original.wall_time() - host.wall_time()
+            if (node := cluster.nodes.get(name)) is not None:
+                clone(original.disk, host.disk, "/")
+                self.nodes[name] = SimulatedNode(host, node.build)
+            else:
+                host.crash()
+
+    def lose(self, name: str) -> None:
+        """The server and its disk are gone."""
+        if (node := self.nodes.pop(name, None)) is not None:
+            node.crash()
+
+    def start(self) -> None:
+        for node in self.nodes.values():
+            node.start()
+
+    def stop(self) -> None:
+        for host in self.world.hosts.values():
+            host.kill()
+
+    def client(self) -> Client:
+        """The client of an admin, on a new machine."""
+        host = self.world.host("reader")
+        return connect(self._addresses, None, runtime=host.runtime, disk=host.disk, options=self._options)
+
+    def members(self) -> list[SimulatedNode]:
+        return [self.nodes[name] for name in self._members if name in self.nodes]
+
+    def leader(self) -> MetaServer | None:
+        return next((node.program for node in self.members() if node.up and leads(node.program)), None)
+
+    def recover(self) -> bool:
+        """Go on from the member with the longest log, as `dfs serve --recover` does.  False if none has a log."""
+        ends = {}
+        for node in self.members():
+            node.kill()
+            try:
+                end = log_end(node.host.disk, LOG)
+            except StorageCorrupt:  # it waits to join
+                continue
+            ends[node.name] = end.term, end.index
+        if not ends:
+            return False
+        survivor = self.nodes[max(ends, key=ends.__getitem__)]
+        name, address, former = f"{survivor.name}-alone", f"{survivor.host.ip}:{PORT}", survivor.build
+        go_on_alone(survivor.host.disk, LOG, name, encode_command(0, SkipIds()))
+
+        def build(runtime: Runtime, disk: IDisk, on_fatal: Callable[[str], None]) -> Program:
+            before = former(runtime, disk, on_fatal)
+            assert isinstance(before, MetaServer)
+            config = evolve(before.config, node=name, peers={name: address}, join=True, advertise=address)
+            return MetaServer(config, runtime, disk, on_fatal)
+
+        survivor.build = build
+        survivor.start()
+        return True

@@ -1,0 +1,74 @@
+"""Health's claims in states that last: each is tried in a copy of the cluster (S57)."""
+
+from __future__ import annotations
+
+from attrs import evolve
+
+from dfs.simulation.checks.claims import ClaimCheck, Promise, Unit
+from dfs.simulation.cluster.cluster import ClusterSettings
+from dfs.simulation.scenarios.coding import CHUNK, SIX, converted
+from dfs.simulation.scenarios.scenario import Environment, Scenario, check
+
+DAY = 86_400.0
+UNEQUAL = evolve(SIX, meta_nodes=3, chunk_servers=5, disks=4)
+
+
+async def _tried(env: Environment, claims: ClaimCheck, unit: Unit) -> tuple[int, ...]:
+    """Try all that Health says of this unit.  Returns the counts for files, names, and service without a pause."""
+    found = []
+    for promise in Promise:
+        claim = await claims.check(promise, unit)
+        assert claim is not None, f"Health says nothing of {promise.value}"
+        found.append(claim.count)
+    check(not env.durability.violations, "a claim is false")
+    return tuple(found)
+
+
+async def dying_disks(env: Environment) -> None:
+    """Three copies and three members, of which one after the other is lost and cannot be replaced."""
+    claims = ClaimCheck(env.durability, env.counts)
+    await env.put("a", 100_000)
+    check((said := await _tried(env, claims, Unit.DISKS)) == (2, 2, 1), f"with all disks Health says {said}")
+    env.cluster.chunks["chunk-1"].host.disk.shut_down()
+    env.cluster.meta["meta-1"].crash()
+    check((said := await _tried(env, claims, Unit.DISKS)) == (1, 1, 0), f"without a disk Health says {said}")
+    env.cluster.chunks["chunk-2"].crash()
+    check((said := await _tried(env, claims, Unit.DISKS)) == (0, 1, 0), f"without two disks Health says {said}")
+    check(env.counts["claim uploaded"] == 2, "Health does not say that uploads work while they do")
+
+
+async def fragile_past(env: Environment) -> None:
+    """Only a snapshot keeps a file with a single copy, so no loss is survived."""
+    claims, files = ClaimCheck(env.durability, env.counts), await env.client.enter()
+    await env.put("d/safe")
+    await env.put("d/single", replication=1)
+    await env.sleep(2.0)
+    await files.history.create_snapshot("d", "before")
+    await files.delete("d/single")
+    check((said := await _tried(env, claims, Unit.DISKS)) == (0, 2, 0), f"Health says {said}")
+
+
+async def unequal_machines(env: Environment) -> None:
+    """With 2+2 on machines of four disks and one, the files do not survive the loss of the first machine."""
+    claims = ClaimCheck(env.durability, env.counts)
+    await env.put("d/a", 3 * CHUNK)
+    await converted(env, "2+2")
+    check((said := await _tried(env, claims, Unit.MACHINES)) == (0, 2, 0), f"Health says {said}")
+
+
+async def full_disks(env: Environment) -> None:
+    """Health does not say that uploads work while the disks are full."""
+    claims = ClaimCheck(env.durability, env.counts)
+    await env.put("a")
+    for node in env.cluster.chunks.values():
+        node.host.disk.capacity = node.host.disk.used + 1000
+    claim = await claims.check(Promise.WITHOUT_PAUSE, Unit.DISKS)
+    check(claim is not None and not claim.can_upload, f"Health says {claim!r}")
+
+
+SCENARIOS = (
+    Scenario("S57", "dying disks", dying_disks, heals=False),
+    Scenario("S57", "a fragile past", fragile_past, ClusterSettings(keep_deleted=DAY), heals=False),
+    Scenario("S57", "unequal machines", unequal_machines, UNEQUAL, heals=False),
+    Scenario("S57", "full disks", full_disks, heals=False),
+)
