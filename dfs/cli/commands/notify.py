@@ -16,8 +16,9 @@ ADD_ONE = "add one with `dfs notify add URL`"
 
 
 async def add(client: Client, options: argparse.Namespace) -> int:
+    target = options.url or options.run or options.heartbeat or ""
     try:
-        await client.notify.add(options.url or options.run or "", command=options.url is None)
+        await client.notify.add(target, command=options.run is not None, heartbeat=options.heartbeat is not None)
     except BadRequest as error:
         raise UsageError(error.message, error.hint or "see dfs notify add --help") from error
     _show(await client.notify.list(), options)
@@ -51,7 +52,7 @@ def _show(found: Notifications, options: argparse.Namespace, success: str = "no 
     targets = [
         {
             "number": number,
-            "kind": "command" if each.target.is_command else "webhook",
+            "kind": each.target.kind,
             "target": each.target.text,
             "failure": each.failure or None,
         }
@@ -76,12 +77,17 @@ def _state(failure: object, success: str) -> str:
 
 def _add_flags(parser: Parser) -> None:
     target = parser.add_mutually_exclusive_group(required=True)
-    target.add_argument("url", nargs="?", help="a webhook that takes JSON by POST, such as those of ntfy and Slack")
+    target.add_argument("url", nargs="?", help="a webhook that takes JSON by POST, as ntfy, Slack and Discord do")
     target.add_argument(
         "--command",
         dest="run",
         metavar="COMMAND",
         help="a shell command that the gateway runs, with the message on its standard input",
+    )
+    target.add_argument(
+        "--heartbeat",
+        metavar="URL",
+        help="call this URL every minute while all is well, for a service such as healthchecks",
     )
 
 

@@ -37,6 +37,7 @@ from dfs.protocol.messages import (
     Notifications,
     Overview,
     PollNotifications,
+    PollWithoutLeader,
     RecordSpace,
     ReportDisks,
     ReportGateway,
@@ -161,6 +162,18 @@ class Monitor:
     async def poll_notifications(self, poll: PollNotifications) -> Notifications:
         """For gateways: ask the leader who sends notifications, and to whom."""
         return await self._context.ask(poll, Notifications)
+
+    async def poll_members(self, poll: PollNotifications) -> list[Notifications]:
+        """For gateways that reach no leader: ask each member the same.  The answers are in the order of addresses."""
+        runtime, caller = self._context.runtime, self._context.caller
+
+        async def one(address: str) -> Notifications | None:
+            try:
+                return await ask(runtime, address, PollWithoutLeader(poll), Notifications, caller)
+            except DFSError:  # it is down, or too old
+                return None
+
+        return [each for each in await gather(runtime.reactor, map(one, sorted(caller.addresses))) if each is not None]
 
     async def gateways(self) -> tuple[ReportGateway, ...]:
         """The gateways that report to the leader."""

@@ -18,13 +18,15 @@ def label(target: m.NotifyTarget) -> str:
     """A target's name for logs and alarms.  The rest of a URL or a command may be a secret."""
     if target.is_command:
         return "the command"
-    return f"the webhook at {urlsplit(target.text).netloc.rpartition('@')[2]}"
+    return f"the {target.kind} at {urlsplit(target.text).netloc.rpartition('@')[2]}"
 
 
 def _check(target: m.NotifyTarget) -> None:
     text = target.text
     if not text.strip() or "\0" in text or len(text.encode(errors="replace")) > MAX_TARGET_LENGTH:
         raise BadRequest(f"a target is a text of 1 to {MAX_TARGET_LENGTH} bytes")
+    if target.is_command and target.is_heartbeat:
+        raise BadRequest("a heartbeat is a URL, and cannot be a command")
     if target.is_command:
         return
     try:
@@ -33,7 +35,8 @@ def _check(target: m.NotifyTarget) -> None:
     except ValueError:
         is_url = False
     if not (is_url and text.isascii() and text.isprintable() and " " not in text):
-        raise BadRequest(f"{text!r} is not the URL of a webhook", "write it as in https://ntfy.sh/my-topic")
+        example = "https://hc-ping.com/my-uuid" if target.is_heartbeat else "https://ntfy.sh/my-topic"
+        raise BadRequest(f"{text!r} is not the URL of a {target.kind}", f"write it as in {example}")
 
 
 class Notify:
@@ -42,9 +45,12 @@ class Notify:
     def __init__(self, context: Context) -> None:
         self._context = context
 
-    async def add(self, target: str, *, command: bool = False) -> None:
-        """Notify a webhook's URL from now on, or run a shell command on the gateway's machine."""
-        added = m.NotifyTarget(target, command)
+    async def add(self, target: str, *, command: bool = False, heartbeat: bool = False) -> None:
+        """Notify a webhook's URL from now on, or run a shell command on the gateway's machine.
+
+        :param heartbeat: send no notices to the URL, but call it every minute while there is no problem.
+        """
+        added = m.NotifyTarget(target, command, heartbeat)
         _check(added)
         await self._context.mutate(lambda operation: m.ChangeNotifyTarget(operation, added, False), m.Done)
 

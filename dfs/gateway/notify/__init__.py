@@ -2,10 +2,11 @@
 
 ::
 
-    notices     which problems began or ended, from one look at the status to the next (pure)
-    delivery    one notice to one webhook or command
+    notices     which problems began or ended, from one look at the cluster's Health to the next (pure)
+    delivery    one notice to one webhook or command, or one heartbeat
     notifier    the loop: who sends, what waits for which target, tests
 
 A gateway sends because it is outside the metadata servers, and so can also report that none of them answers.  The
-leader chooses one gateway, so that a notice comes once.  A notice may come twice when the sender changes.
+leader chooses one gateway, so that a notice comes once.  A notice may come twice when the sender changes.  Without a
+leader, a remaining member chooses the gateway and names the targets, so no gateway stores their secrets on a disk.
 """

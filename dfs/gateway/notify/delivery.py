@@ -11,62 +11,93 @@ import subprocess
 import tempfile
 from collections.abc import Callable
 from datetime import UTC, datetime
+from functools import partial
 from http.client import HTTPConnection, HTTPException, HTTPSConnection
 from typing import Any
 from urllib.parse import unquote, urlsplit
 
+from dfs import __version__
 from dfs.gateway.notify.notices import Notice
 from dfs.protocol.messages import NotifyTarget
 
 TIMEOUT = 10.0
+DISCORD_LENGTH = 2000  # characters; Discord refuses more
+JSON_HEADERS = {"Content-Type": "application/json"}
 TITLES = {"began": "dfs needs attention", "ended": "dfs: a problem has ended", "test": "dfs: test"}
 NTFY_HEADERS = {"X-Template": "yes", "X-Title": "{{.title}}", "X-Message": "{{.message}}"}
 """They make ntfy show two fields of the JSON body instead of all of it.  Other receivers ignore them."""
 
 
 def document(notice: Notice, cluster: str, gateway: str, now: float) -> dict[str, str]:
-    """The body of a webhook.  ``text`` is for Slack and Mattermost, which read markup in it."""
-    title = TITLES[notice.event]
+    """The fields of a notice, which a webhook gets as JSON and a command in its environment."""
     return {
         "event": notice.event,
-        "title": title,
+        "kind": notice.kind,
+        "subject": notice.subject,
+        "title": TITLES[notice.event],
         "message": notice.message,
-        "text": html.escape(f"{title}: {notice.message}", quote=False),
         "cluster": cluster,
         "gateway": gateway,
         "time": datetime.fromtimestamp(now, UTC).strftime("%Y-%m-%dT%H:%M:%SZ"),
     }
 
 
-def deliver(target: NotifyTarget, body: dict[str, str]) -> str:
-    """Returns why it failed, or "" if the target took it."""
-    return _failure(_run if target.is_command else _post, target.text, body)
+def deliver(target: NotifyTarget, fields: dict[str, str]) -> str:
+    """Returns why it failed, or "" if the target took it.  A heartbeat is a GET, without the fields."""
+    if target.is_command:
+        return _failure(partial(_run, target.text, fields))
+    if target.is_heartbeat:
+        return _failure(partial(_request, target.text, None))
+    return post(target.text, {**fields, **_for_chats(fields)})
 
 
 def post(address: str, body: dict[str, Any]) -> str:
-    """The same for any JSON document and a webhook."""
-    return _failure(_post, address, body)
+    """Post a JSON document.  Returns why that failed, or an empty string."""
+    return _failure(partial(_request, address, body))
 
 
-def _failure(send: Callable[[str, dict[str, Any]], str], target: str, body: dict[str, Any]) -> str:
+def user_agent(host: str) -> str:
+    """Discord requires a form of its own, and may block a request without it."""
+    is_discord = f".{host}".endswith((".discord.com", ".discordapp.com"))
+    return f"DiscordBot (dfs, {__version__})" if is_discord else f"dfs/{__version__}"
+
+
+def _for_chats(fields: dict[str, str]) -> dict[str, Any]:
+    """Slack and Mattermost show ``text``, and Discord shows ``content``.  Neither may ping anybody.
+
+    A message can hold the name of a folder, which any user may choose.
+    """
+    line = f"dfs: {fields['message']}" if fields["event"] == "ended" else f"{fields['title']}: {fields['message']}"
+    return {
+        "text": html.escape(line, quote=False),
+        "content": line[:DISCORD_LENGTH],
+        "allowed_mentions": {"parse": []},
+    }
+
+
+def _failure(send: Callable[[], str]) -> str:
     try:
-        return send(target, body)
+        return send()
     except (TimeoutError, subprocess.TimeoutExpired):
         return f"it did not answer within {TIMEOUT:g} s"
     except (OSError, HTTPException, ValueError) as error:
         return getattr(error, "strerror", None) or f"{type(error).__name__}: {error}"
 
 
-def _post(address: str, body: dict[str, Any]) -> str:
+def _request(address: str, body: dict[str, Any] | None) -> str:
+    """POST the body, or GET without one."""
     url = urlsplit(address)
-    headers = {"Content-Type": "application/json", **NTFY_HEADERS}
+    path, headers = (url.path or "/") + (url.query and f"?{url.query}"), {"User-Agent": user_agent(url.hostname or "")}
     if url.username is not None:
         credentials = f"{unquote(url.username)}:{unquote(url.password or '')}"
         headers["Authorization"] = f"Basic {base64.b64encode(credentials.encode()).decode()}"
     kind = HTTPSConnection if url.scheme == "https" else HTTPConnection
     connection = kind(url.netloc.rpartition("@")[2], timeout=TIMEOUT)
     try:
-        connection.request("POST", (url.path or "/") + (url.query and f"?{url.query}"), json.dumps(body), headers)
+        if body is None:
+            connection.request("GET", path, headers=headers)
+        else:
+            connection.request("POST", path, json.dumps(body), headers | NTFY_HEADERS | JSON_HEADERS)
         response = connection.getresponse()
     finally:
         connection.close()
@@ -76,7 +107,7 @@ def _post(address: str, body: dict[str, Any]) -> str:
 def _run(command: str, body: dict[str, str]) -> str:
     """The notice is passed as data, never as part of the command.  The gateway's DFS_ settings stay hidden."""
     environment = {name: value for name, value in os.environ.items() if not name.startswith("DFS_")}
-    environment |= {f"DFS_NOTICE_{name.upper()}": body[name].replace("\0", "") for name in body if name != "text"}
+    environment |= {f"DFS_NOTICE_{name.upper()}": body[name].replace("\0", "") for name in body}
     with (
         tempfile.TemporaryFile() as output,
         subprocess.Popen(

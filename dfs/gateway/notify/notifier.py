@@ -13,20 +13,26 @@ from twisted.logger import Logger
 from dfs.client.admin.notify import label
 from dfs.client.concurrency import pause
 from dfs.client.errors import DFSError, Unavailable
+from dfs.client.health import Health, Problem, ProblemKind, Tone
+from dfs.client.health.judge import unreachable
+from dfs.client.health.words import sentence_of
 from dfs.gateway.console.call import within
 from dfs.gateway.notify import delivery
-from dfs.gateway.notify.notices import Notice, Problems
+from dfs.gateway.notify.notices import OUTAGE, Notice, Problems
 from dfs.gateway.services import Services
 from dfs.protocol import messages as m
 from dfs.runtime.errors import SettingError
 
 INTERVAL = 2.0
 WAIT = 5.0
+LOOK_WAIT = 10.0  # a slow leader is no outage
 RETRY = 30.0
+HEARTBEAT = 60.0
 MAX_WAITING = 100
 """Notices that wait for one target; beyond that the oldest are dropped."""
 TEST = Notice("test", "This is a test. Notices of problems will come this way.")
-AWAY = "no metadata server answers, so no file can be read or stored"
+BEAT = Notice("test", "")
+"""What waits for a heartbeat target while all is well.  Its fields are not sent."""
 
 _log = Logger()
 
@@ -41,7 +47,10 @@ class _Outbox:
 
 
 class Notifier:
-    """While no leader answers, it keeps the targets and the role that it had last.
+    """Every gateway keeps the targets, but only the one that the leader names as the sender tells of problems.
+
+    An outage may take the sender with it, so then the remaining members name a gateway that tells of the outage alone.
+    That gateway also tells of its end.
 
     :param deliver: blocks; see :func:`dfs.gateway.notify.delivery.deliver`.
     """
@@ -50,7 +59,9 @@ class Notifier:
         self, services: Services, deliver: Callable[[m.NotifyTarget, dict[str, str]], str] = delivery.deliver
     ) -> None:
         self._services, self._reactor, self._deliver = services, services.runtime.reactor, deliver
-        self._name = self._cluster = ""
+        self._name = ""
+        self._is_sender = self._tells_outage = self._has_heard_leader = False
+        self._health: Health | None = None
         self._outboxes: dict[m.NotifyTarget, _Outbox] = {}
         self._problems = Problems()
         self._test = 0
@@ -78,45 +89,83 @@ class Notifier:
                 await pause(self._reactor, INTERVAL)
 
     async def _round(self) -> None:
-        with suppress(DFSError, SettingError):  # no leader, which the look below reports, or one of an older version
-            self._follow(await within(self._services, WAIT, self._poll()))
-        if not self._outboxes:
-            return
         try:
-            sentences, is_complete = await within(self._services, WAIT, self._look())
-        except DFSError as error:
-            sentences, is_complete = [AWAY if isinstance(error, Unavailable) else error.message], False
-        notices = self._problems.look(sentences, self._reactor.seconds(), is_complete)
+            self._follow_leader(await within(self._services, WAIT, self._poll_leader()))
+        except (DFSError, SettingError):  # no leader, which the look below reports, or one of an older version
+            self._follow_members(await self._poll_members())
+        if not (self._outboxes and (self._tells_outage or self._is_sender or self._problems.told())):
+            return
+        (problems, is_complete), now = await self._look(), self._reactor.seconds()
+        own = [each for each in problems if (self._tells_outage if each.kind is OUTAGE else self._is_sender)]
+        notices = self._problems.look(own, now, is_complete)
+        is_well = self._is_sender and is_complete and not problems
         for target, outbox in self._outboxes.items():
-            outbox.waiting.extend(notices)
-            is_due = outbox.wants_test or (outbox.waiting and self._reactor.seconds() >= outbox.not_before)
-            if is_due and not outbox.is_sending:
+            if target.is_heartbeat:
+                outbox.waiting = deque([BEAT] if is_well else [])
+            else:
+                outbox.waiting.extend(notices)
+            if (outbox.wants_test or (outbox.waiting and now >= outbox.not_before)) and not outbox.is_sending:
                 sending = Deferred.fromCoroutine(self._send(target, outbox))
                 _ = sending.addErrback(lambda failure: _log.failure("a notice was not sent", failure))
 
-    async def _poll(self) -> m.Notifications:
+    def _poll(self, has_been_sending: bool) -> m.PollNotifications:
         deliveries = tuple(m.Delivery(target, outbox.failure) for target, outbox in self._outboxes.items())
         tested = 0 if any(outbox.wants_test for outbox in self._outboxes.values()) else self._test
-        monitor = (await self._services.client()).monitor
-        return await monitor.poll_notifications(m.PollNotifications(self._name, tested, deliveries))
+        return m.PollNotifications(self._name, tested, deliveries if has_been_sending else ())
 
-    def _follow(self, answer: m.Notifications) -> None:
-        targets = [each.target for each in answer.deliveries] if answer.sender == self._name else []
-        if not targets:
-            self._problems = Problems()
-        self._outboxes = {target: self._outboxes.get(target) or self._new_outbox() for target in targets}
-        if answer.test and answer.test != self._test:
+    async def _poll_leader(self) -> m.Notifications:
+        return await (await self._services.client()).monitor.poll_notifications(self._poll(self._is_sender))
+
+    async def _poll_members(self) -> list[m.Notifications]:
+        poll = self._poll(self._is_sender or bool(self._problems.told()))
+        try:
+            client = await within(self._services, WAIT, self._services.client())
+        except (DFSError, SettingError):  # no member has answered since the gateway started
+            return []
+        return await client.monitor.poll_members(poll)
+
+    def _follow_leader(self, answer: m.Notifications) -> None:
+        self._has_heard_leader = True
+        self._is_sender = self._tells_outage = answer.sender == self._name
+        self._set_targets(answer)
+        if not self._is_sender:
+            self._problems.keep_only_outage()
+            for outbox in self._outboxes.values():
+                outbox.waiting = deque((each for each in outbox.waiting if each.kind == OUTAGE), MAX_WAITING)
+                outbox.wants_test = False
+        elif answer.test and answer.test != self._test:
             self._test = answer.test
             for outbox in self._outboxes.values():
                 outbox.wants_test = answer.tested != answer.test
 
+    def _follow_members(self, answers: list[m.Notifications]) -> None:
+        """The first member that answers chooses who tells of the outage.  If none does, every gateway tells."""
+        self._tells_outage = not answers or answers[0].sender == self._name
+        if answers and not self._has_heard_leader:  # a member may lag, so a leader's list is the better one
+            self._set_targets(max(answers, key=lambda answer: len(answer.deliveries)))
+
+    def _set_targets(self, answer: m.Notifications) -> None:
+        targets = [each.target for each in answer.deliveries]
+        if not targets:
+            self._problems = Problems()
+        self._outboxes = {target: self._outboxes.get(target) or self._new_outbox() for target in targets}
+
     def _new_outbox(self) -> _Outbox:
         return _Outbox(deque(self._problems.told(), MAX_WAITING))
 
-    async def _look(self) -> tuple[list[str], bool]:
-        health = await (await self._services.client()).monitor.health(counts=False)
-        self._cluster = health.cluster_id
-        return [problem.summary for problem in health.problems], health.is_complete
+    async def _look(self) -> tuple[tuple[Problem, ...], bool]:
+        """The problems, and whether those are all."""
+        try:
+            self._health = await within(self._services, LOOK_WAIT, self._ask_health())
+        except Unavailable as error:
+            return unreachable(self._health, error.message).problems, False
+        except DFSError as error:  # the cluster answers, but has revoked the login, for example
+            summary = f"The gateway {self._name} cannot watch the cluster."
+            return (Problem(ProblemKind.GATEWAY, self._name, Tone.DOUBT, summary, sentence_of(error.message)),), False
+        return self._health.problems, self._health.is_complete
+
+    async def _ask_health(self) -> Health:
+        return await (await self._services.client()).monitor.health(counts=False)
 
     async def _send(self, target: m.NotifyTarget, outbox: _Outbox) -> None:
         """In order, until one fails.  A test is tried once."""
@@ -129,17 +178,19 @@ class Notifier:
                 notice = outbox.waiting[0]
                 if not await self._send_one(target, outbox, notice):
                     break
-                if outbox.waiting[0] is notice:  # unless newer ones pushed it out meanwhile
+                if outbox.waiting and outbox.waiting[0] is notice:  # unless it was dropped meanwhile
                     outbox.waiting.popleft()
         finally:
             outbox.is_sending = False
 
     async def _send_one(self, target: m.NotifyTarget, outbox: _Outbox, notice: Notice) -> bool:
         runtime = self._services.runtime
-        body = delivery.document(notice, self._cluster, self._name, runtime.wall_time())
+        body = delivery.document(notice, self._services.login.cluster.hex(), self._name, runtime.wall_time())
         failure = await runtime.threads.run(self._deliver, target, body)
         outbox.failure = failure.encode(errors="replace")[:500].decode(errors="ignore")
         if failure:
             outbox.not_before = self._reactor.seconds() + RETRY
             _log.warn("{target} was not notified: {failure}", target=label(target), failure=failure)
+        elif target.is_heartbeat:
+            outbox.not_before = self._reactor.seconds() + HEARTBEAT
         return not failure

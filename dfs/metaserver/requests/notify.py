@@ -1,12 +1,18 @@
-"""The leader's part in notifications: it keeps the targets, chooses the gateway that sends, and passes on tests."""
+"""The leader's part in notifications: it keeps the targets, chooses the gateway that sends, and passes on tests.
+
+While there is no leader, any member names the targets and chooses the gateway that tells of the outage.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Callable
 
+from attrs import frozen
+
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables import schema
+from dfs.metaserver.tables.records import NotifyRecord
 from dfs.protocol import messages as m
 from dfs.protocol.errors import PermissionDenied
 from dfs.protocol.interfaces import PeerInfo
@@ -14,6 +20,26 @@ from dfs.protocol.security.logins import FIRST_USER_KEY
 
 SENDER_SILENCE = 15.0
 """Seconds without a poll after which another gateway becomes the sender."""
+HEARTBEAT_LEVEL = 6
+
+
+@frozen
+class _Sender:
+    """A gateway, by its last poll."""
+
+    poll: m.PollNotifications
+    knows_heartbeats: bool
+    polled_at: float
+
+    @property
+    def rank(self) -> tuple[bool, bool]:
+        """One that has been sending knows what was told, so it keeps its role under a new leader."""
+        return self.knows_heartbeats, bool(self.poll.deliveries)
+
+    def failure(self, target: m.NotifyTarget) -> str:
+        if target.is_heartbeat and not self.knows_heartbeats:
+            return f"the gateway {self.poll.gateway} is too old to send heartbeats"
+        return next((each.failure for each in self.poll.deliveries if each.target == target), "")
 
 
 class NotifyRequests:
@@ -21,8 +47,7 @@ class NotifyRequests:
 
     def __init__(self, services: Services, leading: Callable[[], Leader]) -> None:
         self._services, self._leading = services, leading
-        self._sender = m.PollNotifications("", 0, ())
-        self._polled_at = float("-inf")
+        self._sender = _Sender(m.PollNotifications("", 0, ()), True, float("-inf"))
         self._test = self._tested = 0
 
     async def change(self, peer: PeerInfo, request: m.ChangeNotifyTarget) -> m.Done:
@@ -35,26 +60,35 @@ class NotifyRequests:
             )
         return await self._services.database.propose(request, m.Done)
 
-    async def get(self, request: m.GetNotifications) -> m.Notifications:
+    async def get(self, peer: PeerInfo, request: m.GetNotifications) -> m.Notifications:
         self._leading()
         if request.test:  # numbered by time, so that a new leader does not repeat the number of a finished test
             self._test = max(self._test + 1, int(1000 * self._services.runtime.wall_time()))
-        return await self._notifications()
+        return await self._notifications(peer)
 
-    async def poll(self, request: m.PollNotifications) -> m.Notifications:
-        """The first gateway that polls is the sender until it falls silent."""
+    async def poll(self, peer: PeerInfo, request: m.PollNotifications) -> m.Notifications:
         self._leading()
-        if self._sender_name() in (None, request.gateway):
-            self._sender, self._polled_at = request, self._services.seconds()
-            if request.tested == self._test:
+        return await self._polled(peer, request)
+
+    async def poll_without_leader(self, peer: PeerInfo, request: m.PollWithoutLeader) -> m.Notifications:
+        return await self._polled(peer, request.poll)
+
+    async def _polled(self, peer: PeerInfo, poll: m.PollNotifications) -> m.Notifications:
+        """The first gateway that polls is the sender until it falls silent, or until a better one polls."""
+        candidate = _Sender(poll, peer.level >= HEARTBEAT_LEVEL, self._services.seconds())
+        if self._sender_name() in (None, poll.gateway) or candidate.rank > self._sender.rank:
+            self._sender = candidate
+            if poll.tested == self._test:
                 self._tested = self._test
-        return await self._notifications()
+        return await self._notifications(peer)
 
     def _sender_name(self) -> str | None:
-        return self._sender.gateway if self._services.seconds() - self._polled_at < SENDER_SILENCE else None
+        is_recent = self._services.seconds() - self._sender.polled_at < SENDER_SILENCE
+        return self._sender.poll.gateway if is_recent else None
 
-    async def _notifications(self) -> m.Notifications:
-        stored = await self._services.database.look(schema.NOTIFY_TARGETS.get)
-        failures = {each.target: each.failure for each in self._sender.deliveries}
-        deliveries = tuple(m.Delivery(each, failures.get(each, "")) for each in (stored.targets if stored else ()))
+    async def _notifications(self, peer: PeerInfo) -> m.Notifications:
+        """An older peer gets no heartbeats.  It would take them for webhooks, and report a problem as a success."""
+        stored = await self._services.database.look(schema.NOTIFY_TARGETS.get) or NotifyRecord()
+        targets = [each for each in stored.targets if peer.level >= HEARTBEAT_LEVEL or not each.is_heartbeat]
+        deliveries = tuple(m.Delivery(each, self._sender.failure(each)) for each in targets)
         return m.Notifications(deliveries, self._sender_name(), self._test, self._tested)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Annotated
 
-from dfs.codec.fields import U64, AtMost, Text
+from dfs.codec.fields import U64, AtMost, Since, Text
 from dfs.codec.record import record
 from dfs.protocol.messages.files import Operation
 from dfs.protocol.values import NodeName
@@ -15,10 +15,18 @@ MAX_TARGET_LENGTH = 2048
 
 @record
 class NotifyTarget:
-    """The URL of a webhook, or a shell command."""
+    """The URL of a webhook, or a shell command.
+
+    :ivar is_heartbeat: the URL gets no notices.  It is called regularly while there is no problem.
+    """
 
     text: Annotated[str, Text(MAX_TARGET_LENGTH)]
     is_command: bool = False
+    is_heartbeat: Annotated[bool, Since(6)] = False
+
+    @property
+    def kind(self) -> str:
+        return "command" if self.is_command else "heartbeat" if self.is_heartbeat else "webhook"
 
 
 @record
@@ -50,11 +58,19 @@ class PollNotifications:
     """A gateway asks whether it is the sender, and reports what became of its notifications.
 
     :ivar tested: the number of the last test that it has finished.
+    :ivar deliveries: empty unless it has been the sender so far.
     """
 
     gateway: NodeName
     tested: U64
     deliveries: Annotated[tuple[Delivery, ...], AtMost(MAX_TARGETS)]
+
+
+@record
+class PollWithoutLeader:
+    """The same for a gateway that reaches no leader.  Any member answers, from what it has applied."""
+
+    poll: PollNotifications
 
 
 @record

@@ -213,6 +213,7 @@ REQUESTS: dict[int, Entry] = {
     0x7D: _client(m.ChangeNotifyTarget, m.Done, KEY_CHANGE),
     0x7F: _client(m.GetNotifications, m.Notifications, Rights(rank=Rank.ADMIN, login=True)),
     0x3B: _client(m.PollNotifications, m.Notifications, Rights(rank=Rank.GATEWAY, login=True)),
+    0x3F: _client(m.PollWithoutLeader, m.Notifications, Rights(rank=Rank.GATEWAY, login=True)),
     # users
     0x66: _client(m.GetAccess, m.Access, Rights(rank=Rank.GUEST)),
     0x67: _client(m.ListUsers, m.AccountPage, ADMIN_READ),

@@ -7,6 +7,7 @@ from http.client import HTTPConnection
 
 from dfs.gateway.notify.test.receiver import Receiver
 from dfs.test.functional.cluster import TIMEOUT, RealClusterCase
+from dfs.test.functional.served import ServeCase
 
 
 class NotifyTests(RealClusterCase):
@@ -52,7 +53,7 @@ class NotifyTests(RealClusterCase):
         self.assertEqual(len(self.receiver.calls), 3)
 
         self.kill("meta-1")
-        self.told("began", "no metadata server answers")
+        self.told("began", "The cluster does not answer. No file can be read or stored.")
         self.assertEqual((self.probe("/health"), self.probe("/minio/health/live")), ((503, "unavailable"), (200, "ok")))
 
     def test_gateways(self):
@@ -68,3 +69,26 @@ class NotifyTests(RealClusterCase):
         self.signal_gateway(signal.SIGTERM)
         self.until(lambda: states() == [], "the gateway has left")
         self.dfs("status", "--check")
+
+
+class ServedNotifyTests(ServeCase):
+    def test_outage(self):
+        """The machine that sends is lost with most members.  The other one tells of that, and again after a restart."""
+        receiver = Receiver(self)
+        first, lone = self.serve(2, self.disks("a1", "a2")), self.disks("b1")
+        self.dfs("notify", "add", f"http://{receiver.address}/")
+        self.dfs("notify", "add", "--heartbeat", f"http://{receiver.address}/alive")
+        self.until(lambda: "/alive" in receiver.heartbeats, "a heartbeat")
+        second = self.serve(3, lone, "--join", self.dfs("invite").strip())
+        self.until(lambda: self.seats() == ["m2-1", "m2-2", "m3-1"], "three members")
+        listed = self.document("notify", "list")
+        self.assertEqual([each["kind"] for each in listed["targets"]], ["webhook", "heartbeat"])
+        self.assertEqual(listed["sender"], f"{self.address(2)}:9443")
+
+        self.power_off(first)
+        self.until(lambda: receiver.calls, "the notice", 90)
+        self.power_off(second)
+        self.start(["--address", self.address(3), "--any-folder", *lone])
+        self.until(lambda: len(receiver.calls) > 1, "the notice after the restart", 90)
+        told = [(body["event"], body["kind"], body["gateway"]) for _, _, body in receiver.calls]
+        self.assertEqual(told, [("began", "no-leader", f"{self.address(3)}:9443")] * 2)

@@ -1,6 +1,6 @@
 """Who is told of problems, as with `dfs notify`.  The cluster refuses whoever is no admin.
 
-The console adds only webhooks.  A command would turn a browser session into a shell on the gateway's machine.
+The console adds no command, because that would turn a browser session into a shell on the gateway's machine.
 """
 
 from __future__ import annotations
@@ -11,10 +11,21 @@ from dfs.protocol.messages import Notifications, NotifyTarget
 
 def _document(found: Notifications) -> Document:
     targets = [
-        {"target": each.target.text, "is_command": each.target.is_command, "failure": each.failure}
+        {
+            "target": each.target.text,
+            "is_command": each.target.is_command,
+            "is_heartbeat": each.target.is_heartbeat,
+            "failure": each.failure,
+        }
         for each in found.deliveries
     ]
     return {"targets": targets, "sender": found.sender}
+
+
+def _is_heartbeat(call: Call) -> bool:
+    """The field may be left out."""
+    is_given = isinstance(call.arguments, dict) and "is_heartbeat" in call.arguments
+    return is_given and argument(call.arguments, "is_heartbeat", bool)
 
 
 async def targets(call: Call) -> Document:
@@ -22,11 +33,12 @@ async def targets(call: Call) -> Document:
 
 
 async def add(call: Call) -> None:
-    await call.fs.notify.add(call.text("url").strip())
+    await call.fs.notify.add(call.text("url").strip(), heartbeat=_is_heartbeat(call))
 
 
 async def remove(call: Call) -> None:
-    await call.fs.notify.remove(NotifyTarget(call.text("target"), argument(call.arguments, "is_command", bool)))
+    is_command = argument(call.arguments, "is_command", bool)
+    await call.fs.notify.remove(NotifyTarget(call.text("target"), is_command, _is_heartbeat(call)))
 
 
 async def send_test(call: Call) -> Document:

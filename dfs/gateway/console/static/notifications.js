@@ -33,19 +33,26 @@ function targetList(targets, wasTested, { remove, test }) {
   return h("section.stack", {}, h("h2", {}, "Targets"), form(list, "Send a test", test));
 }
 
-function row({ target, is_command, failure }, wasTested, remove) {
+function row({ target, is_command, is_heartbeat, failure }, wasTested, remove) {
   const confirm = () => dialog("Stop notifying this target?", h("p", {}, named(target)), "Remove",
-    () => remove({ target, is_command }));
+    () => remove({ target, is_command, is_heartbeat }));
   const outcome = failure ? h("p.error", {}, `The last attempt failed: ${failure}`)
-    : h("p.soft", {}, is_command ? "A command" : "A webhook", wasTested && ". The test was delivered.");
+    : h("p.soft", {}, is_command ? "A command" : is_heartbeat ? "A heartbeat" : "A webhook",
+      wasTested && ". The test was delivered.");
   return h("li", {}, h("div.row", {}, h("code.grow", {}, named(target)), button("Remove", confirm, "bare")), outcome);
 }
 
 function addForm(add) {
   const address = field("URL of the webhook", { name: "url", required: true, placeholder: "https://ntfy.sh/my-topic" });
+  const heartbeat = field("URL of the heartbeat", { name: "url", required: true, placeholder: "https://hc-ping.com/my-uuid" });
   return h("section.stack", {},
     h("h2", {}, "Add a webhook"),
-    form([h("p.soft", {}, "It gets JSON by POST, in a form that ntfy, Slack and Mattermost take."), address], "Add", add),
+    form([h("p.soft", {}, "It gets JSON by POST, in a form that ntfy, Slack, Mattermost and Discord take."), address],
+      "Add", add),
+    h("h2", {}, "Add a heartbeat"),
+    form([h("p.soft", {}, "A machine that is off sends nothing. dfs calls this URL every minute while all is well, "
+      + "and a service such as healthchecks warns you when the calls stop."), heartbeat],
+      "Start the heartbeat", (values) => add({ ...values, is_heartbeat: true })),
     h("p.soft", {}, "To send mail or run another command, type this on a server:"),
     copyable("dfs notify add --command 'mail -s \"$DFS_NOTICE_TITLE\" me@example.org'"));
 }

@@ -121,6 +121,13 @@ class GrowthTests(BrowserCase):
         self.press("Remove")
         self.sees("h1", "Problems are reported to 1 target.")
         self.assertEqual([each["target"] for each in self.document("notify", "list")["targets"]], [good])
+        self.answer("URL of the heartbeat", bad, "Start the heartbeat")
+        self.sees(".targets li >> nth=1", bad)
+        self.assertEqual(self.document("notify", "list")["targets"][1]["kind"], "heartbeat")
+        self.look("notifications-heartbeat")
+        self.page.locator(".targets li >> nth=1").get_by_role("button").click()
+        self.page.get_by_role("dialog").get_by_role("button", name="Remove").click()
+        self.sees("h1", "Problems are reported to 1 target.")
 
         self.press("Access", "link")
         self.sees("main", "Who has a key")

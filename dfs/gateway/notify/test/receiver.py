@@ -8,7 +8,7 @@ from threading import Thread
 class Receiver(HTTPServer):
     def __init__(self, case, host="127.0.0.1"):
         super().__init__((host, 0), _Handler)
-        self.status, self.calls = 200, []
+        self.status, self.calls, self.heartbeats = 200, [], []
         self.address = f"{host}:{self.server_port}"
         Thread(target=self.serve_forever, args=(0.02,), daemon=True).start()
         case.addCleanup(self.server_close)
@@ -19,6 +19,11 @@ class Receiver(HTTPServer):
 
 
 class _Handler(BaseHTTPRequestHandler):
+    def do_GET(self):
+        self.server.heartbeats.append(self.path)
+        self.send_response(self.server.status)
+        self.end_headers()
+
     def do_POST(self):
         body = json.loads(self.rfile.read(int(self.headers["Content-Length"])))
         if self.server.status == 200:

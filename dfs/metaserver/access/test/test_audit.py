@@ -59,4 +59,5 @@ class AuditTests(SynchronousTestCase):
         ]:
             request = m.ChangeNotifyTarget(m.Operation(bytes(16), 1, 0), target, False)
             line = describe(table.rights_of(m.ChangeNotifyTarget), request, m.Done())
-            self.assertEqual(line["arguments"]["target"], {"text": shown, "is_command": target.is_command})
+            expected = {"text": shown, "is_command": target.is_command, "is_heartbeat": False}
+            self.assertEqual(line["arguments"]["target"], expected)

@@ -1,0 +1,161 @@
+"""Who sends what, with several gateways on a simulated cluster."""
+
+from attrs import evolve
+from twisted.trial.unittest import SynchronousTestCase
+
+from dfs.client.errors import BadRequest
+from dfs.gateway.notify.notifier import Notifier
+from dfs.gateway.services import GatewayConfig, Services
+from dfs.metaserver.tables import schema
+from dfs.metaserver.tables.records import NotifyRecord
+from dfs.protocol.messages import Delivery, NotifyTarget, PollNotifications
+from dfs.simulation.cluster.cluster import ClusterSettings, SimulatedCluster
+from dfs.simulation.world.host import World
+
+HOOK, PING = "http://hook.invalid/", "http://ping.invalid/"  # never connected to
+LONG = 70.0
+DOWN, UP = ("began", "no-leader"), ("ended", "no-leader")
+
+
+class NotifierCase(SynchronousTestCase):
+    """The gateways a, b and c run, and a is the sender.  ``beats`` are the times of heartbeats."""
+
+    def setUp(self):
+        self.world = World(1)
+        self.cluster = cluster = SimulatedCluster(self.world, ClusterSettings(tick=0.1, chunk_servers=4))
+        self.notices, self.beats, self.meta = [], [], cluster.meta
+        cluster.start()
+        cluster.run(cluster.wait_ready())
+        self.notify = cluster.run(cluster.client().enter()).notify
+        cluster.run(self.notify.add(HOOK))
+        for name in "abc":
+            self.world.host(name)
+            self.boot(name)
+            self.world.run(5.0)
+        self.assertEqual(self.sender(), "a")
+
+    def boot(self, name, login=None):
+        config = GatewayConfig((self.cluster.meta_addresses,), login or self.cluster.login)
+        Notifier(Services(config, self.world.hosts[name].restart()), self.deliver).start(name)
+
+    def deliver(self, target, fields):
+        if target.is_heartbeat:
+            self.beats.append(self.world.clock.now)
+        else:
+            self.notices.append((fields["gateway"], fields["event"], fields["kind"]))
+        return ""
+
+    def sender(self):
+        return self.cluster.run(self.notify.list()).sender
+
+    def crash(self, *names):
+        for name in names:
+            self.world.hosts[name].crash()
+
+    def told(self):
+        """The notices of the next while."""
+        self.world.run(LONG)
+        notices, self.notices = self.notices, []
+        return notices
+
+
+class SenderTests(NotifierCase):
+    def test_new_leaders(self):
+        """A dead disk is told once and gets one all-clear, however often the leader changes meanwhile."""
+        self.crash("chunk-1")
+        self.assertEqual(self.told(), [("a", "began", "disk")])
+        for _ in range(4):
+            self.cluster.run(self.cluster.clients[0].files.membership.transfer())
+            self.world.run(20.5)
+        self.cluster.start()
+        self.assertEqual(self.told(), [("a", "ended", "disk")])
+
+    def test_outage_takes_the_sender(self):
+        """One of the gateways that are left tells of the outage and of its end."""
+        self.crash("a", "meta-1", "meta-2")
+        ((gateway, *notice),) = self.told()
+        self.assertEqual(tuple(notice), DOWN)
+        self.cluster.start()
+        self.boot("a")
+        self.assertEqual(self.told(), [(gateway, *UP)])
+
+    def test_outage_spares_the_sender(self):
+        """The others stay silent."""
+        self.crash("meta-1", "meta-2")
+        self.assertEqual(self.told(), [("a", *DOWN)])
+
+    def test_restart_in_an_outage(self):
+        """After a power cut one member and one gateway come back.  The member knows the targets."""
+        self.crash(*self.world.hosts)
+        self.meta["meta-3"].start()
+        self.boot("c")
+        self.assertEqual(self.told(), [("c", *DOWN)])
+
+    def test_no_member_is_left(self):
+        """Nobody can choose a sender, so each gateway tells what it sees."""
+        self.crash("a", *self.meta)
+        self.assertEqual(sorted(self.told()), [("b", *DOWN), ("c", *DOWN)])
+
+    def test_login_of_a_gateway(self):
+        """A gateway needs no admin's login for notices and all-clears.  If its login is revoked, that is no outage."""
+        users = self.cluster.clients[0].files.users
+        self.crash("b", "c", "chunk-1")
+        self.boot("a", self.cluster.run(users.add("gate", gateway=True)))
+        self.assertEqual(self.told(), [("a", "began", "disk")])
+        self.cluster.start()
+        self.assertEqual(self.told(), [("a", "ended", "disk")])
+        self.cluster.run(users.remove("gate"))
+        self.assertEqual(self.told(), [("a", "began", "gateway")])
+
+    def test_gateway_that_was_cut_off(self):
+        """It takes back what it said, and leaves the rest to the sender."""
+        self.crash("chunk-1")
+        self.world.isolate("b")
+        self.assertEqual(sorted(self.told()), [("a", "began", "disk"), ("b", *DOWN)])
+        self.world.heal()
+        self.assertEqual(self.told(), [("b", *UP)])
+        self.assertEqual(self.sender(), "a")
+
+
+class HeartbeatTests(NotifierCase):
+    def test_only_while_all_is_well(self):
+        """One gateway calls once a minute.  It stops during a problem, and goes on afterwards."""
+        self.cluster.run(self.notify.add(PING, heartbeat=True))
+        self.world.run(130.0)
+        self.assertEqual(len(self.beats), 3)
+        self.assertApproximates(self.beats[1] - self.beats[0], 61.0, 2.0)
+        self.crash("chunk-1")
+        self.world.run(130.0)
+        self.assertEqual(len(self.beats), 3)
+        self.cluster.start()
+        self.world.run(30.0)
+        self.assertEqual(len(self.beats), 4)
+
+    def test_older_gateway(self):
+        """A gateway that would post problems to a heartbeat is not told of it, and yields to a newer one."""
+        self.cluster.run(self.notify.add(PING, heartbeat=True))
+        self.crash("a", "b", "c")
+        self.world.run(20.0)
+        older = self.cluster.client().files
+        caller = older._context.caller._caller
+        caller.identity = evolve(caller.identity, level=5)
+        poll = PollNotifications("old", 0, (Delivery(NotifyTarget(HOOK)),))
+        self.assertEqual(self.cluster.run(older.monitor.poll_notifications(poll)).deliveries, poll.deliveries)
+        self.assertIn("too old", self.cluster.run(self.notify.list()).deliveries[1].failure)
+        self.boot("b")
+        self.world.run(5.0)
+        self.assertEqual((self.sender(), len(self.beats)), ("b", 1))
+
+    def test_no_command(self):
+        """A command cannot be a heartbeat."""
+        self.assertRaises(BadRequest, self.cluster.run, self.notify.add("true", command=True, heartbeat=True))
+
+
+class FormatTests(SynchronousTestCase):
+    def test_stored_targets(self):
+        """Targets without a heartbeat are stored as before there were heartbeats."""
+        codec, hook = schema.NOTIFY_TARGETS.codec, NotifyTarget("h")
+        both = hook, NotifyTarget("p", is_heartbeat=True)
+        for targets, stored in (((hook,), "01000100016800"), (both, "01000200016800000170000001")):
+            self.assertEqual(codec.encode(NotifyRecord(targets)).hex(), stored)
+            self.assertEqual(codec.decode(bytes.fromhex(stored)), NotifyRecord(targets))
