@@ -116,7 +116,10 @@ class RealClusterCase(SynchronousTestCase):
 
     def dfs(self, *words: str, code: int = 0, data: bytes | None = None, **changes: str) -> str:
         """Run a command on the cluster; what it printed.  Fails unless it ends with ``code``."""
-        done = self.run_dfs(*words, "--dir", self.dir, data=data, **changes)
+        try:
+            done = self.run_dfs(*words, "--dir", self.dir, data=data, **changes)
+        except subprocess.TimeoutExpired as error:
+            self.fail(f"dfs {' '.join(words)} did not end within {error.timeout:.0f} s\n{self.situation()}")
         self.assertEqual(
             done.returncode, code, f"dfs {' '.join(words)}: {done.stdout[-500:]!r} {done.stderr.decode()[-2000:]}"
         )
