@@ -32,7 +32,8 @@ class SafetyRequests:
         return m.Safety(scheme, quorum, leader.census.result(_places(leader, labels)))
 
     async def report_disks(self, report: m.ReportDisks) -> m.Done:
-        """Only labels that are new become a command.  Raises UnknownRequest until all members are upgraded."""
+        """Only labels that are new become a command, and only once all members are upgraded.  Asking a member that is
+        away whether it is would hold up the steward."""
         leader, roster = self._leading(), self._services.roster
         entries = (roster.entry(number) for number in roster.numbers())
         own = {entry.record.name for entry in entries if entry is not None and entry.record.machine == report.host}
@@ -41,8 +42,9 @@ class SafetyRequests:
         known = await self._database.look(queries.labels)
         new = [label for label in report.present if label != known.get(label.name)]
         new += [label for label in report.absent if label.name not in known]
-        if new := [label for label in new if label.name in own][: m.MAX_LABELS]:
-            await self._database.propose(LabelDisks(tuple(new)), m.Done)
+        command = LabelDisks(tuple(label for label in new if label.name in own)[: m.MAX_LABELS])
+        if command.labels and leader.feature_level.allows(command):
+            await self._database.propose(command, m.Done)
         return m.Done()
 
 

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import Hashable, Iterable, Mapping, Sequence
+from functools import cache
 from typing import NamedTuple
 
 from attrs import define, field, frozen
@@ -63,6 +64,7 @@ def count_page(store: IKeyValueStore, after: bytes, places: Mapping[int, Place])
     tally, left = Tally(), PAGE
     pairs = schema.CHUNKS.scan(store, PAGE, after=after)
     known_id, file = -1, None
+    margin_of = cache(lambda scheme, holders: margin(scheme, holders, places))  # a few disks have few combinations
     for key, raw in pairs:
         if left <= 0:
             return tally, after
@@ -75,11 +77,11 @@ def count_page(store: IKeyValueStore, after: bytes, places: Mapping[int, Place])
         after, chunk = schema.place(file_id, index), schema.CHUNKS.codec.decode(raw)
         if not chunk.committed:
             continue
-        holders: list[Sequence[int]] = [(node,) for node in chunk.nodes]
+        holders: list[tuple[int, ...]] = [(node,) for node in chunk.nodes]
         if chunk.scheme is not None:
             holders = [shard.nodes for shard in queries.shards(store, file_id, index, chunk.scheme)]
             left -= len(holders)
-        found = margin(chunk.scheme or Scheme.copies(file.replication), holders, places)
+        found = margin_of(chunk.scheme or Scheme.copies(file.replication), tuple(sorted(holders)))
         tally.chunks[found] += 1
         tally.bytes[found] += chunk.length
     return tally, after if len(pairs) == PAGE else None
