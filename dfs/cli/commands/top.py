@@ -27,7 +27,7 @@ ROUTINE = frozenset(
     ("Heartbeat", "ReportHealth", "ReportGateway", "GetStatus", "GetRedundancy", "GetOverview", "GetMetrics",
      "GetChunkMetrics", "ListUsage", "GetMembers", "GetCheckpoints", "GetUnderstood", "GetRoom", "GetAccess",
      "GetTicket", "GetSigningKey", "GetChosenSigningKey", "CheckSignature",
-     "ListEvents", "ListNodes", "GetCoding")
+     "ListEvents", "ListNodes", "GetCoding", "GetSafety", "GetTrends", "GetNotifications", "ListMirrors", "ReportDisks")
 )  # fmt: skip
 """What an idle cluster, an open console and this command ask all the time."""
 
@@ -113,7 +113,7 @@ def _cells(row: dict[str, Any]) -> tuple[str, ...]:
     return f"{row['requests']:.1f}", f"{row['errors']:.1f}", *times
 
 
-def show(status: dict[str, Any], document: dict[str, Any]) -> str:
+def show(snapshot: Snapshot, document: dict[str, Any]) -> str:
     """One screen."""
     heads = ("req/s", "err/s", "p50", "p99")
     servers: list[tuple[str, ...]] = [("server", "state", *heads, "in/s", "out/s", "open")]
@@ -124,7 +124,8 @@ def show(status: dict[str, Any], document: dict[str, Any]) -> str:
             figures = (*_cells(row), *sizes, str(row["in_flight"]))
         servers.append((printable(row["name"]), row["state"], *figures))
     operations = [(printable(row["name"]), row["role"], *_cells(row)) for row in document["operations"]]
-    lines = [leader_line(status), f"repair  {repair(status)}", *(f"ALARM   {alarm}" for alarm in status["alarms"])]
+    lines = [leader_line(snapshot.status), f"repair  {repair(snapshot.status)}"]
+    lines += [f"PROBLEM {printable(each.summary)}" for each in (snapshot.health.problems if snapshot.health else ())]
     busiest = table([("operation", "at", *heads), *operations]) if operations else "no requests"
     return "\n".join([*lines, "", table(servers), "", busiest])
 
@@ -142,7 +143,7 @@ async def top(monitor: Monitor, reactor: Any, options: argparse.Namespace) -> in
     in_place = sys.stdout.isatty() and not options.json and options.count is None
     before = await monitor.snapshot()
     if in_place:
-        _draw(show(before.status, rates(before, before)), in_place)
+        _draw(show(before, rates(before, before)), in_place)
     for _ in itertools.count() if in_place else range(options.count or 1):
         await pause(reactor, options.interval)
         try:
@@ -155,7 +156,7 @@ async def top(monitor: Monitor, reactor: Any, options: argparse.Namespace) -> in
         if options.json:
             print_json(rates(before, after))
         else:
-            _draw(show(after.status, rates(before, after)), in_place)
+            _draw(show(after, rates(before, after)), in_place)
         sys.stdout.flush()
         before = after
     return 0

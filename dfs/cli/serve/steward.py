@@ -183,7 +183,7 @@ class Steward:
             is_busy |= not (is_serving and is_here) and not disk.problem and not self._servers.last_words(record.name)
         elsewhere = [node for node in nodes.values() if host_of(node.address) != machine.host]
         is_busy |= any(node.state is NodeState.ALIVE and not _has_reported(node) for node in elsewhere)
-        with suppress(UnknownRequest):  # until all metadata members are upgraded
+        with suppress(UnknownRequest):  # the leader is not upgraded yet
             await client.monitor.report_disks(machine.report())
         await self._forget_disks(client, listed, nodes)
         scheme = await self._choose_scheme(client, nodes, may_change=not is_adding)

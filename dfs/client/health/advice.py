@@ -101,6 +101,13 @@ def regain_majority(layout: Layout) -> list[Advice]:
     return todo
 
 
+def free_members(full: Sequence[Member], layout: Layout) -> Advice:
+    """Members that wait for space come back by themselves, so no recovery is offered."""
+    places = listed([layout.member_name(member) for member in full])
+    reason = "Remove what other programs have stored there. Never delete anything in the folders of dfs."
+    return Advice(f"Make room on the disk{'s' * (len(full) > 1)} of {places}.", reason)
+
+
 def forget(disks: Sequence[Disk], facts: Facts) -> list[Advice]:
     """Only once the other disks hold all that these held."""
     layout, healing = facts.layout, facts.healing

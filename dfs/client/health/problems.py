@@ -68,6 +68,7 @@ class _Finder:
             summary = f"The metadata server {self._place(leader)} leads, but does not answer here."
             todo = Advice("If this lasts, check the network and its load.", sentence_of(self._why_silent(leader)))
             return Problem(Kind.MEMBER, leader.name, Tone.DOUBT, summary, "", (todo,))
+        full = [member for member in layout.members if self._take(member.name, Kind.METADATA_SPACE)]
         for member in layout.members:
             self._take(member.name, Kind.NO_LEADER, *OF_A_MEMBER * (not member.is_up))
             self._take(member.disk, Kind.DISK)
@@ -77,7 +78,8 @@ class _Finder:
             summary = f"Only {answering} of {len(layout.members)} metadata servers answer{'s' * (answering == 1)}"
             summary += ", and there is no leader."
         disks = tuple(member.disk for member in self._silent if member.disk)
-        return Problem(Kind.NO_LEADER, "", Tone.MISSING, summary, NOT_SERVED, (*advice.regain_majority(layout),), disks)
+        todo = [advice.free_members(full, layout)] if full else advice.regain_majority(layout)
+        return Problem(Kind.NO_LEADER, "", Tone.MISSING, summary, NOT_SERVED, tuple(todo), disks)
 
     def _place(self, member: Member) -> str:
         return f"on {self._layout.member_name(member)}" if member.disk else f"{member.name} at {member.address}"

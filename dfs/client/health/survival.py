@@ -139,12 +139,12 @@ def _pause(found: Survival, layout: Layout) -> str:
     if not total.disks:
         return ""
     if smooth == total:
-        return "Nothing stops then."
+        return f"Nothing stops at {phrase(smooth)}."
     recovery = "`dfs serve --recover`" if layout.starter is Starter.SERVE else "a recovery"
-    stop = f"may stop the service, and going on may take {recovery}"
+    stop = f"the service may stop and need {recovery}"
     if not smooth.disks:
-        return f"Such a loss {stop}."
-    return f"Nothing stops at {phrase(smooth)}. A greater loss {stop}."
+        return f"After one lost disk, {stop}."
+    return f"Nothing stops at {phrase(smooth)}; after more, {stop}."
 
 
 def limits(found: Survival, layout: Layout) -> str:
@@ -154,4 +154,4 @@ def limits(found: Survival, layout: Layout) -> str:
         what = "The names of the files" if found.files.machines else "Some files"
         machine = f"{what} would not survive the loss of a whole machine."
     names = "" if found.names.disks >= found.files.disks else _names_only(layout)
-    return joined(_pause(found, layout), names or machine)
+    return joined(names or machine, _pause(found, layout))

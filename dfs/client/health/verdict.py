@@ -18,21 +18,26 @@ from dfs.runtime.units import format_size
 NEWS = (Kind.NO_LEADER, Kind.UNREADABLE, Kind.TOO_FEW_DISKS, Kind.FULL, Kind.MACHINE, Kind.DISK, Kind.HEALING)
 """The problems that matter more to an owner than what the files survive."""
 
+LESS_SAFE = "Some files are less safe than they should be."
+
 
 def verdict(facts: Facts, health: Health) -> Verdict:
     """:param health: complete but for its verdict."""
     news = next((each for each in health.problems if each.kind in NEWS or facts.leader is None), None)
     if news is not None and facts.leader is None:
-        return Verdict(news.tone, news.summary, joined(news.effect, "Stored files stay on the disks."), news)
+        headline, why = (news.effect, news.summary) if news.effect else (news.summary, "")
+        return Verdict(news.tone, headline, joined(why, "Stored files stay on the disks."), news)
     shortage, doubt = _shortage(facts), _doubt(facts)
     if news is not None and not (shortage and news.tone is Tone.DOUBT):
         headline, effect = _split(news)
         is_whole = not shortage and health.survives is not None and health.can_read
-        safety = joined(*_protection(facts, health.survives)) if is_whole else ""
-        return Verdict(news.tone, headline, joined(effect, shortage, _progress(facts), safety), news)
+        safety = _protection(facts, health.survives) if is_whole else ()
+        return Verdict(news.tone, headline, joined(effect, shortage, _progress(facts, news), *safety), news)
     readable = "All files can be read." if health.can_read else ""
-    if shortage:
-        return Verdict(Tone.MISSING, shortage, joined(readable, _progress(facts), *doubt))
+    if shortage and facts.healing is not None:
+        headline = "Some files would not survive a lost disk." if facts.healing.single else LESS_SAFE
+        counts = "" if _is_coded(facts) else shortage
+        return Verdict(Tone.MISSING, headline, joined(counts, _progress(facts), readable, *doubt[:1]))
     if doubt:
         return Verdict(Tone.DOUBT, doubt[0], joined(readable, *doubt[1:]))
     return Verdict(Tone.DOUBT if health.problems else Tone.WELL, *_protection(facts, health.survives))
@@ -48,24 +53,32 @@ def _split(problem: Problem) -> tuple[str, str]:
 # ---- while something is missing or in doubt
 
 
-def _shortage(facts: Facts) -> str:
+def _is_coded(facts: Facts) -> bool:
     """With shards the debt counts each missing shard and not its chunk, so its counts are not told."""
+    return any(scheme.is_coded for scheme in facts.schemes)
+
+
+def _shortage(facts: Facts) -> str:
     healing = facts.healing
     if healing is None or healing.chunks == healing.lost:
         return ""
-    if any(scheme.is_coded for scheme in facts.schemes):
+    if _is_coded(facts):
         return "Some files would not survive another loss." if healing.single else "Some files lack a shard or copy."
     if healing.single:
-        return f"{count(healing.single, 'chunk has', 'chunks have')} one copy left."
+        return f"{count(healing.single, 'chunk has', 'chunks have')} only one copy."
     return f"{count(healing.chunks, 'chunk lacks', 'chunks lack')} a copy."
 
 
-def _progress(facts: Facts) -> str:
+def _progress(facts: Facts, news: Problem | None = None) -> str:
     """What dfs does about missing pieces, and for how long."""
     healing, layout = facts.healing, facts.layout
     if healing is None or healing.chunks == healing.lost:
         has_failed = any(each.condition is DiskState.FAILED and not each.is_counted for each in layout.disks)
-        return _countdown(facts) if has_failed or layout.in_state(NodeState.SUSPECT) else ""
+        if has_failed or layout.in_state(NodeState.SUSPECT):
+            return _countdown(facts)
+        is_gone = news is not None and any(disk.name in news.disks for disk in layout.in_state(NodeState.DEAD))
+        is_healed = healing is not None and not (healing.chunks or healing.counting)
+        return "What it held is on the other disks now." if is_gone and is_healed else ""
     if healing.aside:
         part = "Healing" if healing.aside >= healing.chunks else "A part of the healing"
         return f"{part} waits for another {layout.noun} with room."

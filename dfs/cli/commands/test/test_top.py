@@ -103,7 +103,7 @@ class TopTests(SynchronousTestCase):
         self.assertEqual(operations["RenameFile"]["errors"], operations["RenameFile"]["requests"])
         self.assertNotIn("Heartbeat", operations)
         self.assertEqual(sum(each.get("received", 0) > 0 for each in document["servers"]), 3)
-        self.assertRegex(show(after.status, document), r"CommitFile +meta +\d\.\d +0\.0 ")
+        self.assertRegex(show(after, document), r"CommitFile +meta +\d\.\d +0\.0 ")
 
     def test_silent_and_restarted(self):
         """A server that is silent, or whose counters began anew, has no figures; a silent gateway is forgotten."""

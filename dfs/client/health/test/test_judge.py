@@ -43,9 +43,9 @@ class VerdictTests(SynchronousTestCase):
             (facts("maintenance"), "doubt", "a is in maintenance."),
             (facts(counting=True), "doubt", "The copies are being counted."),
             (facts(healing=None), "doubt", "The leader has not told yet how the files stand."),
-            (facts(chunks=1), "missing", "1 chunk lacks a copy."),
-            (facts(chunks=5, single=2), "missing", "2 chunks have one copy left."),
-            (facts(chunks=2, single=2, files=[SHARDS]), "missing", "Some files would not survive another loss."),
+            (facts(chunks=1), "missing", "Some files are less safe than they should be."),
+            (facts(chunks=5, single=2), "missing", "Some files would not survive a lost disk."),
+            (served(silent=[0, 1], **NO_LEADER), "missing", "No file can be read or stored."),
             (facts(chunks=5, aside=5), "missing", "Some files lack a copy or a shard, and no disk can take it."),
             (facts("dead", chunks=5), "missing", "a at a:1 is dead. No file is lost."),
             (facts("dead", counting=True), "missing", "a at a:1 is dead. The files are being checked."),
@@ -94,6 +94,9 @@ class VerdictTests(SynchronousTestCase):
         for given, words in (
             (served("dead", chunks=5, left_ms=118_000), "5 chunks lack a copy. Healed in about 2 min"),
             (served("dead", chunks=5, aside=5), "Healing waits for another disk with room."),
+            (facts(chunks=5, single=2), "2 chunks have only one copy."),
+            (served("dead", chunks=2, single=2, files=[SHARDS]), "Some files would not survive another loss."),
+            (served("dead"), "What it held is on the other disks now."),
             (served("failed", dead_in_ms=19_000), "In about 20 s the cluster starts to heal."),
             (facts(hosts="aaaa", drives="1111", files=[COPIES]), "The 4 chunk servers share it."),
         ):
@@ -266,6 +269,12 @@ class ProblemTests(SynchronousTestCase):
         for each in (health, unreachable(health, "no answer"), unreachable(None, "no answer")):
             self.assertEqual([(problem.kind, problem.subject) for problem in each.problems], [("no-leader", "")])
             self.assertEqual((each.is_serving, each.is_complete, each.can_read), (False, False, False))
+
+    def test_no_leader_on_full_disks(self):
+        """Full disks are named as the reason, and are no problems of their own."""
+        given = served(alarms=alarms(*(("metadata-space", f"nasa-{each}.m1") for each in "12")), **NO_LEADER)
+        (problem,) = judge(given).problems
+        self.assertIn("Make room on the disks of /mnt/1 on nasa and /mnt/2 on nasa.", problem.sentence)
 
     def test_slow_leader(self):
         """A leader that the others follow is not called missing, and no recovery is advised."""

@@ -133,6 +133,8 @@ def machines(health: Health) -> list[dict[str, Any]]:
 
 def _disk(disk: Disk, layout: Layout, unhealed: float, problem: ProblemKind | None) -> dict[str, Any]:
     trouble = CONDITIONS.get(disk.condition) or STATES.get(disk.state, disk.state.name.lower())
+    if disk.state is NodeState.DEAD and disk.condition is DiskState.SOUND and layout.starter is Starter.SERVE:
+        trouble = "missing"
     if problem is ProblemKind.FULL:
         trouble = trouble or ("nearly full" if disk.room else "full")
     is_known_by_path = layout.starter is Starter.SERVE and bool(disk.path)

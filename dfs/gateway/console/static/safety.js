@@ -27,7 +27,7 @@ function page({ verdict, picture, mirrors, events = [], stale }, whatIf) {
   return h(stale ? "div.safety.stale" : "div.safety", {},
     h("div.verdict", {},
       h("h1", {}, verdict.headline),
-      h("p", {}, verdict.detail),
+      h("p", {}, prose(verdict.detail)),
       h("span.unseen", { role: "status" }, withoutFigures(verdict.headline)),
       h("ul.alarms", { "aria-label": "Problems", hidden: !verdict.problems.length }, verdict.problems.map(problem))),
     section("What to do", verdict.advice, h("ul.advice", {}, verdict.advice.map(advice))),
@@ -43,7 +43,7 @@ function page({ verdict, picture, mirrors, events = [], stale }, whatIf) {
 }
 
 /** So that a screen reader does not speak each second while a number counts down. */
-const withoutFigures = (headline) => headline.replace(/;.*|\d[\d,]* /g, "");
+const withoutFigures = (headline) => headline.replace(/\d[\d,.]* /g, "");
 
 const section = (title, items, content) => h("section", { hidden: !items.length }, h("h2", {}, title), content);
 

@@ -74,7 +74,7 @@ class FilesTests(BrowserCase):
         self.as_another_user(self.make_key())
 
     def bucket_and_upload(self):
-        self.press("Store a first file", "link")
+        self.press("Store a first file.", "link")
         self.press("New bucket")
         self.answer("Name", "My Family", "Create")
         self.sees("dialog", "lowercase letters")

@@ -103,7 +103,7 @@ class GrowthTests(BrowserCase):
         self.addCleanup(hook.shutdown)
         good, bad = (f"http://127.0.0.1:{hook.server_port}/{path}" for path in ("good?<u>a&amp;", "bad"))
         self.open_served("disk")
-        self.press("Set up notifications", "link")
+        self.press("Set up notifications.", "link")
         self.sees("h1", "Nobody is told of problems.")
         self.answer("URL of the webhook", "<u>ntfy.sh", "Add")
         self.sees("main", "'<u>ntfy.sh' is not the URL of a webhook")

@@ -37,7 +37,7 @@ class SafetyTests(BrowserCase):
         self.sees(".disk", self.dir)
         self.sees(".advice >> nth=0", "Add a second disk")
         self.disk("m1-1").click()
-        self.sees(".supposed", f"Without {self.dir}, 3 files would be lost.")
+        self.sees(".supposed", f"Without {self.dir} on m1, 3 files would be lost.")
         self.sees(".supposed", "All metadata servers would be lost")
         self.press("Back to now")
 
