@@ -66,8 +66,8 @@ class _Finder:
         facts, layout = self._facts, self._layout
         if leader := next((member for member in layout.members if member.name == facts.followed), None):
             summary = f"The metadata server {self._place(leader)} leads, but does not answer here."
-            todo = Advice("If this lasts, check the network and its load.", sentence_of(self._why_silent(leader)))
-            return Problem(Kind.MEMBER, leader.name, Tone.DOUBT, summary, "", (todo,))
+            look = Advice("If this lasts, check the network and its load.", sentence_of(self._why_silent(leader)))
+            return Problem(Kind.MEMBER, leader.name, Tone.DOUBT, summary, "", (look,))
         full = [member for member in layout.members if self._take(member.name, Kind.METADATA_SPACE)]
         for member in layout.members:
             self._take(member.name, Kind.NO_LEADER, *OF_A_MEMBER * (not member.is_up))
