@@ -24,6 +24,7 @@ from dfs.cli.output import count, print_json, table
 from dfs.client import logins
 from dfs.client.admin.monitor import gather_facts
 from dfs.client.admin.status import look
+from dfs.client.admin.status import status as status_document
 from dfs.client.concurrency import cancellable, pause
 from dfs.client.errors import DFSError
 from dfs.client.health.judge import judge
@@ -245,7 +246,7 @@ async def wait_serving(
     missing, addresses = sorted(names), [node.address for node in layout.of_kind("meta")]
     while runtime.reactor.seconds() < end:
         try:
-            document = (await look(runtime, addresses, layout.login())).document()
+            document = await status_document(runtime, addresses, layout.login())
         except DFSError:
             document = {"leader": None, "meta": [], "chunk_servers": []}
         alive = {server["name"] for server in document["chunk_servers"] if server["state"] in SERVING}

@@ -21,9 +21,9 @@ from twisted.trial.unittest import SynchronousTestCase
 from dfs.chunkserver.test.fakes import fake_runtime
 from dfs.cli.cluster import change as changing
 from dfs.cli.cluster import config as layouts
+from dfs.cli.cluster import lifecycle
 from dfs.cli.cluster.lifecycle import alone, changed_settings, lay_out, start_nodes, wait_serving
 from dfs.cli.cluster.processes import command_line, died, last_words, running_pid, signal_and_wait, started
-from dfs.cli.commands import status as cluster_status
 from dfs.cli.commands.init import init
 from dfs.cli.connect import meta_addresses, settings_of
 from dfs.cli.errors import CommandFailed
@@ -359,7 +359,7 @@ class CommandTests(ClusterCase):
         async def status(*_: object) -> dict[str, Any]:
             return {"leader": "meta-1", "meta": [], "chunk_servers": servers}
 
-        self.patch(cluster_status, "status", status)
+        self.patch(lifecycle, "status_document", status)
         waiting = wait_serving(fake_runtime(), layout, {server["name"] for server in servers})
         self.assertEqual(self.successResultOf(Deferred.fromCoroutine(waiting))["leader"], "meta-1")
 

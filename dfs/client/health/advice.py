@@ -6,6 +6,7 @@ No command here destroys data or makes a second cluster, and one is offered only
 from __future__ import annotations
 
 from collections.abc import Iterable, Sequence
+from itertools import islice
 
 from dfs.client.health.answer import Advice
 from dfs.client.health.facts import Facts
@@ -20,7 +21,6 @@ MAX_COMMANDS = 5
 GROWTH = "#/growth"
 COUNTS_AGAIN = "What it holds counts again as soon as it is back."
 WAIT = Advice("Wait: it heals by itself.")
-LOCAL_START = (("dfs", "cluster", "up"),)
 
 
 def _commands(lines: Iterable[tuple[str, ...]]) -> tuple[tuple[str, ...], ...]:
@@ -60,6 +60,14 @@ def start_machine(host: str, layout: Layout) -> list[Advice]:
     return [Advice(f"Check that {host} runs and can be reached.", COUNTS_AGAIN), *starts]
 
 
+def _local_start(layout: Layout) -> tuple[tuple[str, ...], ...]:
+    """It names the cluster's folder, because in any other folder the command would make a new cluster."""
+    servers: list[Disk | Member] = [*layout.disks, *layout.members]
+    ends = ((each.path, f"/{each.name}/data") for each in servers)
+    folders = (path.removesuffix(end) for path, end in ends if path.endswith(end))
+    return tuple(("dfs", "cluster", "up", "--dir", folder) for folder in islice(folders, 1))
+
+
 def _start_chunk_servers(disks: Sequence[Disk], layout: Layout) -> Advice:
     """`dfs init` writes the unit dfs-chunk.  Further servers of a machine have units that the operator named."""
     lines = (
@@ -68,7 +76,7 @@ def _start_chunk_servers(disks: Sequence[Disk], layout: Layout) -> Advice:
         else ("ssh", disk.host, "systemctl", "list-units", "--all", "dfs-*")
         for disk in disks
     )
-    commands = LOCAL_START if layout.starter is Starter.LOCAL else _commands(lines)
+    commands = _local_start(layout) if layout.starter is Starter.LOCAL else _commands(lines)
     return Advice(f"Start {listed([disk.name for disk in disks])} again.", COUNTS_AGAIN, commands)
 
 
@@ -76,7 +84,7 @@ def start_members(members: Sequence[Member], layout: Layout) -> Advice:
     if layout.starter is Starter.SERVE:
         return Advice("Read the log of `dfs serve` if this lasts.", "It starts or replaces the metadata server itself.")
     lines = (("ssh", member.host, "sudo", "systemctl", "start", "dfs-meta") for member in members)
-    commands = LOCAL_START if layout.starter is Starter.LOCAL else _commands(lines)
+    commands = _local_start(layout) if layout.starter is Starter.LOCAL else _commands(lines)
     text = f"Start {listed([member.name for member in members])} again."
     return Advice(text, "A majority of the metadata servers must be running.", commands)
 

@@ -14,6 +14,9 @@ from dfs.client.mirrors import MirrorStatus
 from dfs.protocol.messages import Census, ProblemKind, Redundancy
 from dfs.protocol.redundancy import Scheme
 
+STARTS = ("serve", "cluster")
+"""The commands that name their folders themselves."""
+
 
 class Tone(enum.StrEnum):
     """How bad something is.  MISSING: a disk, a copy or the service is missing now."""
@@ -42,7 +45,7 @@ class Advice:
         :param cluster: the flags by which the reader's `dfs` finds this cluster, such as ``--dir DISK``.
         """
         return [
-            shlex.join(["dfs", *cluster, *words[1:]] if words[0] == "dfs" and words[1] != "serve" else words)
+            shlex.join(["dfs", *cluster, *words[1:]] if words[0] == "dfs" and words[1] not in STARTS else words)
             for words in self.commands
         ]
 

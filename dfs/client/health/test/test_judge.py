@@ -288,7 +288,7 @@ class AdviceTests(SynchronousTestCase):
         """Each kind of cluster is advised its own commands, and dfs-chunk only where that is the disk's unit."""
         for given, expected in (
             (served("dead"), ["dfs retire nasa-1"]),
-            (facts("dead", starter=Starter.LOCAL), ["dfs cluster up", "dfs node remove a"]),
+            (facts("dead", starter=Starter.LOCAL), ["dfs node remove a"]),
             (facts("dead"), ["ssh a sudo systemctl start dfs-chunk", "dfs node remove a"]),
             (facts("dead", hosts="aabb"), ["ssh a systemctl list-units --all 'dfs-*'", "dfs node remove a"]),
             (facts("failed"), []),
@@ -296,6 +296,13 @@ class AdviceTests(SynchronousTestCase):
             (facts(alarms=alarms(("mirror", "m"))), ["dfs mirror list"]),
         ):
             self.assertEqual(commands(given), expected)
+
+    def test_local_cluster(self):
+        """Its start names its folder, so that it makes no second cluster where it is typed."""
+        given = facts("dead", starter=Starter.LOCAL)
+        disks = tuple(evolve(disk, path=f"/srv/play/{disk.name}/data") for disk in given.layout.disks)
+        start = judge(evolve(given, layout=evolve(given.layout, disks=disks))).problems[0].advice[0]
+        self.assertEqual(start.lines(["--meta", "a:1"]), ["dfs cluster up --dir /srv/play"])
 
     def test_retire_only_when_safe(self):
         """Not while the disk holds what the others lack, nor if too few would be left."""
