@@ -41,6 +41,10 @@ def mend_disk(disk: Disk, layout: Layout, is_needed: bool, complaint: str = "") 
     """
     which = disk.hardware and f"The disk is: {disk.hardware}."
     keep = "Do not erase the old disk: some files may need it." if is_needed else ""
+    if disk.condition is DiskState.READ_ONLY and not disk.is_lost:
+        text = "Look at `dmesg`. Replace the disk only when no file would be lost with it."
+        reason = "It can still be read, and what it holds is copied to other disks that have room."
+        return Advice(text, joined(which, complaint, reason), (("dfs", "whatif", "--lose", disk.name),))
     if layout.starter is Starter.SERVE:
         there = f"at {disk.path}" if disk.path else "in its place"
         text = f"Check its cable and mount it again, or mount an empty disk {there}."

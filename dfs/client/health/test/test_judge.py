@@ -314,6 +314,12 @@ class AdviceTests(SynchronousTestCase):
         for files, is_told in (([COPIES], False), ([(ONE, (0,))], True), (None, True)):
             self.assertEqual("Do not erase" in judge(served("failed", files=files)).problems[-1].sentence, is_told)
 
+    def test_read_only(self):
+        """A disk that can still be read may hold the only copies, so the owner is to ask before replacing it."""
+        given = served("read-only", files=[(ONE, (0,))])
+        self.assertEqual(commands(given), ["dfs whatif --lose nasa-1"])
+        self.assertNotIn("empty disk", judge(given).problems[0].sentence)
+
     def test_recovery(self):
         """It is offered for a member that answers, and only while no majority does."""
         self.assertEqual(commands(served(silent=[0, 1], **NO_LEADER)), ["dfs serve --recover /mnt/3"])
