@@ -53,6 +53,7 @@ function addForm(add) {
     form([h("p.soft", {}, "A machine that is off sends nothing. dfs calls this URL every minute while all is well, "
       + "and a service such as healthchecks warns you when the calls stop."), heartbeat],
       "Start the heartbeat", (values) => add({ ...values, is_heartbeat: true })),
+    h("h2", {}, "Add a command"),
     h("p.soft", {}, "To send mail or run another command, type this on a server:"),
     copyable("dfs notify add --command 'mail -s \"$DFS_NOTICE_TITLE\" me@example.org'"));
 }
