@@ -228,9 +228,9 @@ def _begin(leader: Leader) -> None:
 
 
 async def _convert(leader: Leader, key: Key) -> None:
-    state, chunk = leader.conversions, None
+    state, chunk, work = leader.conversions, None, Conversion(leader, key)
     try:
-        await Conversion(leader, key).run()
+        await work.run()
         chunk = await leader.services.database.look(conversions.pieces, *key)
         state.done(key)
     except (Blocked, DFSError, RaftError) as error:
@@ -242,6 +242,8 @@ async def _convert(leader: Leader, key: Key) -> None:
     del state.running[key]
     if chunk is not None and chunk.goal.scheme != chunk.scheme:  # the goal changed, and a walk may have passed it by
         state.offer(key, chunk.chunk.length)
+    elif chunk is not None and work.has_converted and conversion.has_leftovers(chunk, leader.may_delete):
+        state.offer(key)  # a copy for the former scheme has arrived after the switch
 
 
 def _nodes(leader: Leader) -> Nodes:
@@ -264,6 +266,7 @@ class Conversion:
         self._state = leader.conversions
         self._avoid: set[int] = set()  # nodes at which a write failed
         self._writer = 0
+        self.has_converted = False
 
     async def run(self) -> None:
         for tries_left in reversed(range(TRIES + 1)):
@@ -340,6 +343,7 @@ class Conversion:
         if not (await self._database.propose(command, Changed)).count:
             raise Blocked("a new piece was lost or moved before it came into force")
         if goal.scheme != chunk.scheme:
+            self.has_converted = True
             leader.activity.add(EventKind.COPIED, 0, chunk.chunk.length, f"converted to {goal.scheme}")
         await self._remove_retired(goal.scheme, pieces)
 
