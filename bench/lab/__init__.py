@@ -4,9 +4,11 @@
     switch.c           the switch between them
     cluster.py         the servers on them, and their client
     disks.py           a local cluster with one server on a loop device, and what can happen to that disk
+    full_disks.py      `dfs serve` on small loop devices, and the ways to fill them
     transfer.py        one timed transfer, by dfs or by a plain socket, run on a host
     __main__.py        `python -m bench.lab`: the table of figures
     test_accidents.py  `make lab`: the accidents as tests
     test_disks.py      `make lab`: disks that are shut down, unmounted, read-only, frozen or full
+    test_full_disks.py  `make lab`: full disks never stop a cluster
     test_stolen_disk.py  `make lab`: a search of the raw image of a plain and an encrypted disk
 """

@@ -5,6 +5,7 @@ from __future__ import annotations
 from attrs import frozen
 
 from dfs.disk.keys import DiskKeys
+from dfs.disk.marks import MarksOf, marks_of
 from dfs.protocol.interfaces import SPOKEN
 from dfs.runtime import options
 from dfs.runtime.settings import from_setting, settings_of
@@ -19,7 +20,8 @@ class ChunkServerConfig:
     :ivar meta: host:port of the metadata servers.
     :ivar key: the cluster key, 32 bytes.
     :ivar disk_keys: with these the folder is encrypted.
-    :ivar reserve: bytes that writes leave free.
+    :ivar marks: how much of the disk writes leave free.
+    :ivar segment_size: a small disk gets shorter segments.
     :ivar compaction: the pause between two segments whose space is given back.
     :ivar versions: the lowest and the highest version of the protocol that it speaks.
     """
@@ -33,7 +35,7 @@ class ChunkServerConfig:
     rack: str = ""
     durable: bool = from_setting(options.DURABILITY, true_for="sync")
     copies: int = from_setting(options.REPAIR_STREAMS)
-    reserve: int = 64 << 20
+    marks: MarksOf = marks_of
     scrub_period: float = from_setting(options.SCRUB_PERIOD)
     quarantine: float = from_setting(options.QUARANTINE)
     segments: bool = from_setting(options.SEGMENTS, true_for="on")

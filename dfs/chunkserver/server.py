@@ -57,6 +57,7 @@ from dfs.protocol.counters import CountedService
 from dfs.protocol.errors import DFSError, InternalError, Unavailable
 from dfs.protocol.interfaces import Identity
 from dfs.protocol.messages import JudgeQuarantined, QuarantineJudged, QuarantineVerdict, ReportDamage, SetAside
+from dfs.protocol.messages.space import SPACE_LEVEL
 from dfs.protocol.security.ring_store import RingStore
 from dfs.protocol.values import Role, cluster_id_of
 from dfs.runtime.errors import DeadlineExceeded
@@ -143,7 +144,11 @@ class ChunkServer(Service):
         identity: FolderIdentity = await threads.run(self._prepare, self._folder)
         files = encryption.files_of(self.disk, config.data, identity, config.disk_keys, self.runtime.entropy)
         layout = Layout(config.data, self.cluster)
-        rules = WriteRules(config.reserve, config.durable, config.segments, config.segment_size)
+        try:
+            step = config.marks((await threads.run(self.disk.space, config.data)).total, 0).step
+        except DiskError as error:
+            raise RefusedStart(explain(config.data, error)) from error
+        rules = WriteRules(config.marks, config.durable, config.segments, min(config.segment_size, step))
         store = ChunkStore(self.runtime, files, layout, config.node, rules)
         try:
             report = await store.open(fresh=self._folder.identity is None)
@@ -157,6 +162,7 @@ class ChunkServer(Service):
             aside=report.set_aside,
         )
         store.disk.on_failure = lambda sentence: self._kick()  # metadata must know at once
+        store.disk.on_full = self._kick
         self.store = store
         await self._watch_disk(store)
         return identity
@@ -225,11 +231,14 @@ class ChunkServer(Service):
             lambda offers: self._judged(status, offers),
             lambda held: batcher.add(status.durable(held)),
         )
-        self._upkeep = [quarantine, Compactor(runtime, store, config.compaction)]
+        compactor = Compactor(runtime, store, config.compaction)
+        self._upkeep = [quarantine, compactor]
+        store.disk.on_short += [quarantine.make_room, compactor.make_room]
         self._upkeep.append(Rounds(runtime, saved.INTERVAL, store.saved.save_if_due, "saving of the index"))
         remover = Remover(
-            runtime.reactor, store, quarantine, keys, self.clock, lambda: status.number, lambda: status.term
-        )
+            runtime.reactor, store, quarantine, keys, self.clock, lambda: status.number, lambda: status.term,
+            service.wait_for_puts,
+        )  # fmt: skip
         worker = Worker(runtime, config.node, store, self._pool, remover, lambda: status.number)
         jobs = self._jobs = JobQueue(runtime.reactor, worker.perform, config.copies, self._kick)
         who = NodeInfo(config.node, config.advertise, folder.incarnation, runtime.entropy(16), config.rack)
@@ -242,6 +251,7 @@ class ChunkServer(Service):
         service.rebuilding = RebuildRequests(
             config.node, store, founding, runtime.reactor.seconds, lambda: status.heard, self._end_later
         )
+        status.is_freeing = lambda: quarantine.is_freeing or compactor.is_freeing
         status.bad_paths = self._pool.paths.bad
         status.clients = lambda now: (service.clients, gets.traffic.rate(now))
         store.damage.on_damage = partial(self._report_damage, status)
@@ -302,6 +312,8 @@ class ChunkServer(Service):
         """Metadata's verdicts on what is set aside.  Raises DFSError."""
         if not status.number:
             raise Unavailable("metadata does not know this node yet")
+        if status.leader_level < SPACE_LEVEL:
+            offers = tuple(evolve(each, was_trimmed=False) for each in offers)
         judged = await self._ask_leader(JudgeQuarantined(status.number, status.who.incarnation, offers))
         if not isinstance(judged, QuarantineJudged) or len(judged.verdicts) != len(offers):
             raise InternalError("the leader gave an unexpected answer about the quarantine")

@@ -36,7 +36,7 @@ from dfs.protocol.messages import (
 from dfs.protocol.redundancy import position_of
 from dfs.protocol.security.keys import Spread
 from dfs.protocol.security.labels import check_label, label_evidence
-from dfs.protocol.values import MAX_CHUNK_SIZE, PIECE, ChunkRef, Grant, GrantKind, Label, Role
+from dfs.protocol.values import MAX_CHUNK_SIZE, PIECE, ChunkRef, FileId, Grant, GrantKind, Label, Role
 
 MOST_PUTS = 64
 """Chunks coming in at once; see :mod:`dfs.chunkserver.transfer.put` for the memory of one."""
@@ -76,6 +76,13 @@ class ChunkService:
         self._drained.append(drained)
         self._tell_drained()
         return drained
+
+    async def wait_for_puts(self, file_id: FileId, index: int) -> None:
+        """Returns when no put of this chunk, or of a shard of it, is in progress."""
+        while put := next((each for each in self._puts if each.writes(file_id, index)), None):
+            ended: Deferred[None] = Deferred()
+            put.finished.addCallback(ended.callback)  # type: ignore[unused-awaitable]
+            await ended
 
     def _put_finished(self, put: Put) -> None:
         self._puts.discard(put)

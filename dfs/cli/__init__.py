@@ -5,6 +5,7 @@
   :mod:`~dfs.cli.flags`: flags that they share; :mod:`~dfs.cli.parse`: from words to options;
 - :mod:`~dfs.cli.connect`: which cluster is meant; :mod:`~dfs.cli.run`: a command on the reactor;
 - :mod:`~dfs.cli.output`, :mod:`~dfs.cli.waiting`, :mod:`~dfs.cli.errors`: what people and scripts are told;
+  :mod:`~dfs.cli.confirm`: what they are asked;
 - :mod:`~dfs.cli.serve`: `dfs serve`, invite and retire; :mod:`~dfs.cli.first_key`: an S3 key from the environment;
 - :mod:`~dfs.cli.files`: the commands on files; :mod:`~dfs.cli.commands`: those on a cluster;
   :mod:`~dfs.cli.sync`: `dfs sync`; :mod:`~dfs.cli.history`: undo, snapshots, versions and locks;

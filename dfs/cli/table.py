@@ -48,7 +48,7 @@ GROUPS: dict[str, tuple[Row, ...]] = {
         Row("delete", "files.namespace:DELETE", "Delete files.", "rm"),
         Row("stat", "files.namespace:STAT", "Show a file's size, digest, properties, chunks and replicas."),
         Row("set", "files.set:SET", "Set a file's content type or your own properties."),
-        Row("trash", "files.trash:TRASH", "List or restore deleted and replaced files."),
+        Row("trash", "files.trash:TRASH", "List or restore deleted and replaced files, or empty the trash."),
     ),
     "folders": (
         Row("mkdir", "files.folders:MKDIR", "Create folders that exist even while they are empty."),

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import enum
-from collections.abc import AsyncIterator, Callable, Iterable, Sequence
+from collections.abc import AsyncIterator, Callable, Coroutine, Iterable, Sequence
 from contextlib import suppress
 from datetime import UTC, datetime
 from functools import partial
@@ -113,6 +113,18 @@ class KeptVersion:
     version_id: int | None
     until: int | None = None
     until_ms: int | None = None
+
+
+@frozen
+class Emptied:
+    """How many deleted ``files`` left the trash, with so many ``bytes``, and how many the user may not delete.
+    ``uploads`` were unfinished and were given up, with ``upload_bytes``."""
+
+    files: int = 0
+    bytes: int = 0
+    forbidden: int = 0
+    uploads: int = 0
+    upload_bytes: int = 0
 
 
 def has_same_bytes(one: FileInfo, other: FileInfo) -> bool:
@@ -354,10 +366,14 @@ class History:
         await self._change(m.SetHistory, m.Done, folder, wanted, former)
         return wanted
 
-    async def drop(self, folder: str, before: Past = "now") -> list[Snapshot]:
+    async def drop(self, folder: str, before: Past = "now", *, versions: bool = False) -> list[Snapshot]:
         """Give up the past of a top folder before a moment, to get its space back: the window, the trash and the
-        snapshots.  S3 versions stay.  Returns the snapshots that stay because they are locked."""
-        stamp, locked = (await self.moment(under(folder), before, partial=True)).stamp, []
+        snapshots.  Returns the snapshots that stay because they are locked.
+
+        :param versions: also erase the S3 versions that were replaced or deleted by then, unless they are locked.
+        """
+        moment = await self.moment(under(folder), before, partial=True)
+        stamp, locked = moment.stamp, []
         await self._change(m.DropHistory, m.Done, folder, stamp)
         for snapshot in await self.snapshots(folder):
             if snapshot.stamp < stamp or (before == "now" and snapshot.stamp == stamp):
@@ -365,18 +381,74 @@ class History:
                     await self.delete_snapshot(folder, snapshot.label)
                 except Locked:
                     locked.append(snapshot)
-        trashed = iter([
+        if versions:
+            await self._erase_versions(under(folder), None if before == "now" else moment.wall_ms)
+        await self._purge(under(folder), stamp)
+        return locked
+
+    async def _erase_versions(self, folder: str, before_ms: int | None) -> None:
+        """The newest version of a name stays, also if it is a delete marker.  So no file gets its name back."""
+        versions = Versions(self._context)
+
+        async def older() -> AsyncIterator[m.Version]:
+            newer: m.Version | None = None
+            async for version in versions.list(folder):
+                if newer and not version.is_latest and (before_ms is None or newer.changed_ms <= before_ms):
+                    yield version
+                newer = version
+
+        async def erase(version: m.Version) -> None:
+            with suppress(FileNotFound, Locked):
+                await versions.erase(version.name, version.version_id)
+
+        await self._for_each(older(), erase)
+
+    async def empty_trash(self, prefix: str = "", *, uploads: bool = False) -> Emptied:
+        """End the deleted files with this prefix now, to get their space back.  What a window or a snapshot holds stays
+        there.
+
+        :param uploads: also give up all unfinished uploads, multipart ones too, that nobody has written to for a
+            minute.  That is for admins, and takes no prefix.
+        """
+        if uploads and prefix:
+            raise BadRequest("unfinished uploads are given up in all folders at once", hint="name no folder")
+        ended, count, length = m.UploadsEnded(0, 0, uploads), 0, 0
+        while ended.more:
+            ended = await self._context.ask(m.EndIdleUploads(), m.UploadsEnded)
+            count, length = count + ended.count, length + ended.bytes
+        return evolve(await self._purge(prefix, None), uploads=count, upload_bytes=length)
+
+    async def _purge(self, prefix: str, stamp: int | None) -> Emptied:
+        """The files that are in the trash now, and lost their name up to this stamp if one is given."""
+        sizes: list[int] = []
+        forbidden: list[int] = []
+        trashed = [
             each.info.file_id async for each in self._client.trash()
-            if each.info.name.startswith(under(folder)) and each.until <= stamp
-        ])  # fmt: skip
+            if each.info.name.startswith(prefix) and (stamp is None or each.until <= stamp)
+        ]  # fmt: skip
+        todo = iter(trashed)
 
         async def purge() -> None:
-            for file_id in trashed:
-                with suppress(FileNotFound):
-                    await self._context.mutate(partial(m.PurgeFile, file_id=file_id), FileInfo)
+            for file_id in todo:
+                try:
+                    sizes.append((await self._context.mutate(partial(m.PurgeFile, file_id=file_id), FileInfo)).size)
+                except FileNotFound:
+                    continue  # it has ended or was restored meanwhile
+                except Forbidden:
+                    forbidden.append(file_id)
 
         await gather(self._context.runtime.reactor, (purge() for _ in range(AT_ONCE)))
-        return locked
+        return Emptied(len(sizes), sum(sizes), len(forbidden))
+
+    async def _for_each(self, items: AsyncIterator[Answer], do: Callable[[Answer], Coroutine[Any, Any, None]]) -> None:
+        """AT_ONCE at a time.  An item is worked on only after the next one was read, since that read may name it."""
+        batch: list[Answer] = []
+        async for item in items:
+            if len(batch) == AT_ONCE:
+                await gather(self._context.runtime.reactor, map(do, batch))
+                batch = []
+            batch.append(item)
+        await gather(self._context.runtime.reactor, map(do, batch))
 
     # ---- snapshots
 

@@ -18,7 +18,7 @@ from attrs import evolve, frozen
 from dfs.client.concurrency import gather, locked
 from dfs.client.download.chunk_map import is_composed, retry_if_replaced
 from dfs.client.download.download import FileDownload
-from dfs.client.errors import LocalFileChanged, LocalFileError
+from dfs.client.errors import ClusterFull, LocalFileChanged, LocalFileError
 from dfs.client.folders import is_marker
 from dfs.client.progress import Meter
 from dfs.client.small.coalesce import Coalescer
@@ -143,7 +143,7 @@ class UploadMany:
         while (found := await locked(self._feeding, self._next)) is not None:
             try:
                 skipped, size = await self._upload(found)
-            except Unavailable:
+            except (Unavailable, ClusterFull):
                 raise
             except DFSError as error:
                 self._told(Ended(found.pair.name, found.pair.path, 0, False, error))

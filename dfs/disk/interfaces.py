@@ -19,11 +19,17 @@ from zope.interface import Attribute, Interface
 @frozen
 class Space:
     """Bytes of the file system that holds a path; ``free`` is what we may use: 0 without inodes, for then it takes no
-    new file."""
+    new file.  ``for_root`` is what the file system keeps for root besides, if this process is root."""
 
     total: int
     free: int
     has_inodes: bool = True
+    for_root: int = 0
+
+    @property
+    def writable(self) -> int:
+        """The bytes that can be written in an emergency."""
+        return self.free + self.for_root
 
 
 @frozen
@@ -32,7 +38,8 @@ class FileStat:
     for noticing a changed local file; never for decisions between nodes).  ``is_stream``: a pipe, socket or device,
     which has no bytes at an offset and may keep whoever opens it waiting.  ``modified_ns`` is exact; ``mode`` are the
     permission bits; both are 0 where the disk has none.  ``device`` and ``inode`` together tell one folder from
-    another.  ``links`` counts the names of a file."""
+    another.  ``links`` counts the names of a file.  ``allocated`` are the bytes that it takes on the disk: fewer than
+    its length if it has holes, more if space is reserved for it."""
 
     length: int
     modified: float
@@ -43,6 +50,7 @@ class FileStat:
     device: int = field(default=0, eq=False)
     inode: int = field(default=0, eq=False)
     links: int = field(default=1, eq=False)
+    allocated: int = field(default=0, eq=False)
 
 
 class IDiskFile(Interface):

@@ -52,6 +52,7 @@ PIECES = os.sysconf("SC_IOV_MAX")
 """The most pieces that one pwritev takes."""
 
 PAGE = os.sysconf("SC_PAGE_SIZE")
+KEPT_FROM_ROOT = 16 << 20  # ext4 counts so much as free, and gives it to nobody
 KEEP_SIZE = 1  # FALLOC_FL_KEEP_SIZE of linux/falloc.h
 BEGIN_WRITEBACK = 2  # SYNC_FILE_RANGE_WRITE of linux/fs.h
 UNSUPPORTED = (errno.ENOSYS, errno.EOPNOTSUPP, errno.EINVAL, errno.ESPIPE)
@@ -137,10 +138,16 @@ def write_back(descriptor: int, length: int, offset: int) -> None:
             raise OSError(number, os.strerror(number))
 
 
+def space_of(found: os.statvfs_result) -> Space:
+    has_inodes = found.f_favail > 0 or not found.f_files  # some file systems do not count them
+    free = found.f_bavail * found.f_frsize if has_inodes else 0
+    for_root = found.f_bfree * found.f_frsize - free - KEPT_FROM_ROOT if has_inodes and os.geteuid() == 0 else 0
+    return Space(found.f_blocks * found.f_frsize, free, has_inodes, max(0, for_root))
+
+
 def free_bytes(descriptor: int) -> int:
     """What we may still take of the file system that holds an open file."""
-    found = os.fstatvfs(descriptor)
-    return found.f_bavail * found.f_frsize
+    return space_of(os.fstatvfs(descriptor)).writable
 
 
 def reserve(descriptor: int, length: int) -> None:
@@ -325,6 +332,7 @@ class RealDisk:
         return FileStat(
             found.st_size, found.st_mtime, is_folder, not is_folder and not modes.S_ISREG(found.st_mode),
             found.st_mtime_ns, modes.S_IMODE(found.st_mode), found.st_dev, found.st_ino, found.st_nlink,
+            found.st_blocks * 512,
         )  # fmt: skip
 
     def exists(self, path: str) -> bool:
@@ -395,10 +403,7 @@ class RealDisk:
 
     def space(self, path: str) -> Space:
         with translated(path):
-            found = os.statvfs(path)
-        has_inodes = found.f_favail > 0 or not found.f_files  # some file systems do not count them
-        free = found.f_bavail * found.f_frsize if has_inodes else 0
-        return Space(found.f_blocks * found.f_frsize, free, has_inodes)
+            return space_of(os.statvfs(path))
 
     def boot_id(self) -> str:
         try:

@@ -228,10 +228,11 @@ class BatchFile:
             self._file.sync()
             self._synced = self.end
 
-    @property
     def wants_compaction(self) -> bool:
-        """True where more than half of the file, and enough to matter, is dead."""
-        return self.end > 2 * self.live + COMPACT_AT
+        """True where more than half of the file, and enough to matter, is dead, and the disk has room for the rest.
+        Without room the file goes on growing, because a rewrite that fails would end the store."""
+        is_due = self.end > 2 * self.live + COMPACT_AT
+        return is_due and self._disk.space(self._folder).writable >= self.live + REWRITE_PIECE
 
     def rewrite(self, pairs: Iterable[tuple[bytes, bytes]]) -> Iterator[Place]:
         """Write the pairs to a new file, make it durable, put it in the place of this one.

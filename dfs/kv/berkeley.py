@@ -44,6 +44,7 @@ from zope.interface import implementer
 
 from dfs.disk.errors import DiskError, SyncFailed
 from dfs.disk.interfaces import IDisk
+from dfs.disk.marks import marks_of
 from dfs.kv import binding
 from dfs.kv.errors import StoreCorrupt
 from dfs.kv.guard import Guard, check_batch
@@ -57,7 +58,7 @@ TABLES = "tables.db"
 PAGE = 4096
 LOG_FILE = 16 << 20
 LOG_BUFFER = 1 << 20
-CHECKPOINT_EVERY = 32 << 20  # bytes of keys and values
+CHECKPOINT_EVERY = 32 << 20  # bytes of keys and values; fewer on a small disk, which has no room for so many logs
 LAYOUT = 1
 RUINED = "a page or the log fails its checks, and the engine cannot recover what it held"
 
@@ -107,13 +108,14 @@ class BerkeleyStore:
 
     def __init__(self, disk: IDisk, folder: str, cache: int) -> None:
         self._guard = Guard(f"berkeleydb store {folder}", disk, folder)
-        self._folder = folder
+        self._disk, self._folder = disk, folder
         self._slot = SnapshotSlot()
         self._logged = 0
         self._log_named = 0
         self._witness = SyncWitness(disk, folder)
         with self._failing():
             disk.make_folders(folder)
+            self._most_logged = marks_of(disk.space(folder).total).step // 2
             self._settle()
             with _recovering(folder):
                 self._environment = _open_environment(folder, cache)
@@ -206,7 +208,7 @@ class BerkeleyStore:
             self._count = self._commit(batch)
             self._logged += length
             self._name_log()
-            if self._logged >= CHECKPOINT_EVERY:
+            if self._logged >= min(CHECKPOINT_EVERY, self._most_logged):
                 self._checkpoint()
         except (bdb.DBError, DiskError, StoreCorrupt) as error:
             raise self._guard.fail(error) from error
@@ -265,6 +267,11 @@ class BerkeleyStore:
     def count(self) -> int:
         self._guard.check()
         return self._count
+
+    def length(self) -> int:
+        self._guard.check()
+        with self._failing():
+            return self._disk.stat(f"{self._folder}/{TABLES}").length
 
     def close(self) -> None:
         if self._guard.is_closed:

@@ -70,6 +70,9 @@ class IKeyValueStore(Interface):
     def count() -> int:
         """How many keys there are, exactly or (berkeleydb) as the engine estimates it."""
 
+    def length() -> int:
+        """About how many bytes of the disk a second copy of the store would take."""
+
     def close() -> None:
         """Sync and release; idempotent."""
 

@@ -93,11 +93,10 @@ class MemoryStore:
             self._compact(self._file)
 
     def _compact(self, file: BatchFile) -> None:
-        if not file.wants_compaction:
-            return
         try:
-            for _place in file.rewrite((key, self._values[key]) for key in self._keys.walk(b"")):
-                pass
+            if file.wants_compaction():
+                for _place in file.rewrite((key, self._values[key]) for key in self._keys.walk(b"")):
+                    pass
         except DiskError as error:
             raise self._guard.fail(error) from error
 
@@ -120,6 +119,10 @@ class MemoryStore:
     def count(self) -> int:
         self._guard.check()
         return len(self._values)
+
+    def length(self) -> int:
+        self._guard.check()
+        return 0 if self._file is None else self._file.live
 
     def close(self) -> None:
         if self._guard.is_closed:

@@ -148,7 +148,7 @@ class SemidbmStore:
             for place in places:
                 self._db.place(place)
                 self._count(place, lengths[place[0]])
-            if self._file.wants_compaction:
+            if self._file.wants_compaction():
                 self._compact()
         except (DiskError, OSError) as error:
             raise self._guard.fail(error) from error
@@ -187,6 +187,10 @@ class SemidbmStore:
     def count(self) -> int:
         self._guard.check()
         return len(self._keys)
+
+    def length(self) -> int:
+        self._guard.check()
+        return self._file.live
 
     def close(self) -> None:
         if self._guard.is_closed:

@@ -8,6 +8,7 @@ from typing import Any
 from attrs import field, frozen
 
 from dfs.disk.interfaces import IDisk
+from dfs.disk.marks import MarksOf, marks_of
 from dfs.kv.folder import StoreFolder
 from dfs.metaserver.tables.snapshot import IStoreFolder
 from dfs.protocol.interfaces import SPOKEN
@@ -76,8 +77,7 @@ class MetaConfig:
     trailing_entries: int = 10_000
     sync_interval: float = 10.0
     segment_length: int = 0  # bytes of one segment of the log; 0: Raft's own default
-    reserve_length: int = 16 << 20
-    spare_length: int = 128 << 20  # free bytes below which the log waits, because the tables cannot wait on a full disk
+    marks: MarksOf = marks_of
     append_length: int = 256 << 10  # these two: of Raft's messages, see NodeConfig
     append_window: int = 8
     versions: tuple[int, int] = SPOKEN
@@ -105,8 +105,7 @@ class MetaConfig:
             election_ticks=self.election_ticks,
             trailing_entries=self.trailing_entries,
             sync_interval=self.sync_interval,
-            reserve_length=self.reserve_length,
-            spare_length=self.spare_length,
+            spare_length=self.marks(0, 0).log,
             append_length=self.append_length,
             append_window=self.append_window,
             **shape,

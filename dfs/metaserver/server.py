@@ -97,6 +97,7 @@ class MetaServer(Service):
         self._members = Members(config.peers)
         self._alarms = Alarms()
         self._own_disk = OwnDisk(config, runtime, self._alarms, self._disk_unsound)
+        self._disk_space = DiskSpace(config, runtime, disk, self._alarms)
         self._handing_over: Deferred[None] | None = None
         self._last_words: Deferred[Any] | None = None
         self._audit = AuditLog(runtime, disk, config.folder, config.audit_size)
@@ -118,6 +119,7 @@ class MetaServer(Service):
         self._lock = await lane.run(lock_folder, self._disk, config.folder)
         await lane.run(self.rings.load)
         self._machine = machine = await lane.run(open_machine, config, self._disk)
+        machine.before_write = self._disk_space.before_write
         self._raft = raft = RaftNode(
             config.raft(),
             self._runtime,
@@ -144,6 +146,7 @@ class MetaServer(Service):
                 f"{config.folder}/raft was lost or replaced: it does not belong to the tables beside it"
             )
         await self._own_disk.start(self._disk)
+        self._disk_space.start(lane)
         counted = CountedService(service, service.metrics.counters)
         self._factory = server_factory(self._runtime, identity, counted, self.cluster_time_ms)
         self._factory.secret_of, self._factory.refused = service.guard.secret, service.guard.note_refused
@@ -175,10 +178,10 @@ class MetaServer(Service):
             members=members,
             identities=self._identities,
             peers=self._peers,
-            roster=Roster(config.suspect_after),
+            roster=Roster(config.suspect_after, config.marks),
             alarms=alarms,
             keys=self.rings.keys,
-            disk_space=DiskSpace(self._disk, config.folder, config.node, config.spare_length, alarms),
+            disk_space=self._disk_space,
             own_disk=self._own_disk,
         )
 
@@ -219,6 +222,7 @@ class MetaServer(Service):
         if self.stopped:
             return
         self.stopped = True
+        self._disk_space.stop()
         await self._own_disk.stop()
         if self._port is not None:
             await _when(self._port.stopListening())

@@ -18,6 +18,7 @@ from dfs.disk.interfaces import IDisk, IDiskLock
 from dfs.kv.errors import MarkerLost, StoreCorrupt, StoreError, StoreFailed
 from dfs.metaserver.apply.machine import MetadataMachine
 from dfs.metaserver.apply.table import NotUnderstood
+from dfs.metaserver.cluster import reserve
 from dfs.metaserver.cluster.store_limit import convert_if_possible
 from dfs.metaserver.config import MetaConfig
 from dfs.raft.errors import RaftError, StorageCorrupt, StorageFailed, WrongCluster
@@ -77,9 +78,16 @@ def fatal_sentence(node: str, folder: str, failure: Failure, happens: str = "sto
 
 
 def lock_folder(disk: IDisk, folder: str) -> IDiskLock:
-    """Make the data folder if it is new, and keep other processes off.  Blocks; raises DiskError."""
+    """Make the data folder if it is new, and keep other processes off.  On a full disk, make room for the start.
+    Blocks; raises DiskError."""
     disk.make_folders(folder)
-    return disk.lock(f"{folder}/LOCK")
+    lock = disk.lock(f"{folder}/LOCK")
+    try:
+        reserve.before_start(disk, folder)
+    except DiskError:
+        lock.release()
+        raise
+    return lock
 
 
 def check_folder(config: MetaConfig, disk: IDisk) -> None:

@@ -301,6 +301,22 @@ class Fenced(PreconditionFailed):
     since = 5
 
 
+class ClusterFull(NoSpace):
+    """The disks take no more uploads, and no space is on its way back.  The hint says what frees the most."""
+
+    code = 44
+    since = 6
+    advice = Advice.FAIL
+
+
+class FileTooLarge(NoSpace):
+    """The file is larger than the room on the disks.  Smaller ones still fit."""
+
+    code = 45
+    since = 6
+    advice = Advice.FAIL
+
+
 class NoRoute(Disconnected):
     """No route leads to the peer's host.  It travels as Disconnected."""
 

@@ -77,13 +77,8 @@ class Compactor:
         if not self._busy and self._applied_since and (due or self._applied_since >= self._config.sync_entries):
             self._begin(self._config.trailing_entries)
 
-    def disk_full(self, full: bool) -> None:
-        """While it is full: give back the reserve, sync the state machine, compact all that may go.  When there
-        is room again: take the reserve."""
-        if not full:
-            self._watch(self._lane.run(self._storage.restore_reserve))
-            return
-        self._watch(self._lane.run(self._storage.release_reserve))
+    def disk_full(self) -> None:
+        """The log has no room: sync the state machine, and compact all that may go."""
         if not self._busy:
             self._begin(0)
 

@@ -31,7 +31,6 @@ class NodeConfig:
     :ivar sync_entries: so many applied entries also cause a sync.
     :ivar piece_length: bytes of one piece of a snapshot, at most 1 MiB.
     :ivar window_pieces: how many pieces may be on their way to one follower.
-    :ivar reserve_length: bytes held for the day on which the disk is full.
     :ivar spare_length: free bytes below which the log waits as on a full disk: the state machine needs them.
     :ivar append_length: bytes of entries in one message, at most (one entry always goes).
     :ivar append_window: how many such messages may be on their way to one follower.
@@ -51,7 +50,6 @@ class NodeConfig:
     piece_length: int = field(default=256 << 10)
     window_pieces: int = 4
     segment_length: int = SEGMENT_LENGTH
-    reserve_length: int = 16 << 20
     spare_length: int = 0
     append_length: int = 256 << 10
     append_window: int = 8

@@ -302,8 +302,8 @@ class RunLoop:
                 self._disk_slow = False
                 self.input(self.core.disk_slow, False)
 
-    def _disk_is_full(self, full: bool) -> None:
-        self._compactor.disk_full(full)
+    def _disk_is_full(self) -> None:
+        self._compactor.disk_full()
 
     def _read_entries(self, wanted: EntryRead) -> None:
         done = self.lane.run(self._storage.read, wanted.first, wanted.last, wanted.limit)

@@ -87,7 +87,6 @@ async def open_member(
         folder,
         founder,
         config.segment_length,
-        config.reserve_length,
         config.spare_length,
     )
     try:

@@ -26,8 +26,9 @@ from attrs import define, evolve, frozen
 from dfs.chunkserver.files import footer as footers
 from dfs.chunkserver.files import segment_format
 from dfs.chunkserver.files.paths import Layout
+from dfs.chunkserver.files.room import Room
 from dfs.chunkserver.files.segment_format import BODY, PAGE, REPLICA, SMALL, Place, RecordHead, SegmentHead
-from dfs.chunkserver.files.writer import ChunkWriter, WriteRules, check_pieces, coming, sync_file
+from dfs.chunkserver.files.writer import FULL, WriteRules, check_pieces, sync_file
 from dfs.codec.record import record
 from dfs.disk.errors import DiskError, DiskFull, SyncFailed
 from dfs.disk.interfaces import IDisk, IDiskFile
@@ -52,6 +53,7 @@ class SmallPut:
     description: Description | None = None
     hashes: bool = True
     is_spare: bool = False
+    is_upload: bool = True
 
     def check(self) -> None:
         """Compare the bytes with checksum and hash.  Raises ReplicaCorrupt."""
@@ -145,12 +147,11 @@ class SegmentWriter:
         rules: WriteRules,
         entropy: Callable[[int], bytes],
         last: int,
-        under_way: set[ChunkWriter],
+        room: Room,
     ) -> None:
-        """:param last: the highest number that a segment has had.
-        :param under_way: see ChunkWriter."""
+        """:param last: the highest number that a segment has had."""
         self._disk, self._layout, self._rules, self._entropy = disk, layout, rules, entropy
-        self._under_way = under_way
+        self.room = room
         self._last = last
         self._open: _Open | None = None
         self._version = segment_format.VERSION  # of new segments; it rises with the first chunk that needs it
@@ -260,11 +261,6 @@ class SegmentWriter:
 
     close = _forget
 
-    def room(self) -> int:
-        """Bytes that may be written before what is left is in reserve, or promised to a file.  Raises
-        DiskError."""
-        return self._disk.space(self._layout.root).free - self._rules.reserve - coming(self._under_way)
-
     def mark(self, marks: Sequence[Mark]) -> list[int | DiskError]:
         """Change the kind of records, durably; for each the bytes that it takes (0 where it is no record any more), or
         why it did not come to be.  One sync for each segment.  Raises SyncFailed."""
@@ -339,7 +335,8 @@ def perform(writer: SegmentWriter, cluster: bytes, work: Sequence[Work]) -> list
     added: dict[int, Record] = {}
     marks = {at: each for at, each in enumerate(work) if isinstance(each, Mark)}
     outcomes |= {at: _alone(each) for at, each in enumerate(work) if isinstance(each, Exclusive)}
-    room = writer.room()
+    kinds = {each.put.is_upload for each in work if isinstance(each, NewRecord)}
+    room, taken = {is_upload: writer.room.left(is_upload) for is_upload in sorted(kinds)}, 0
     for at, each in enumerate(work):
         if isinstance(each, NewRecord):
             try:
@@ -347,11 +344,10 @@ def perform(writer: SegmentWriter, cluster: bytes, work: Sequence[Work]) -> list
             except DFSError as error:
                 outcomes[at] = error
                 continue
-            size = add.size
-            if size > room:
-                outcomes[at] = NoSpace("no space is left on the disk, apart from the reserve")
+            if taken + add.size > room[each.put.is_upload]:
+                outcomes[at], writer.room.has_refused = NoSpace(FULL), True
                 continue
-            added[at], room = add, room - size
+            added[at], taken = add, taken + add.size
         elif isinstance(each, Record):
             added[at] = each
     outcomes |= dict(zip(added, writer.append(list(added.values())), strict=True))

@@ -24,9 +24,11 @@ from attrs import frozen
 
 from dfs.chunkserver.files import footer as footers
 from dfs.chunkserver.files.paths import Layout
+from dfs.chunkserver.files.room import Room
 from dfs.chunkserver.files.segment_format import SMALL
 from dfs.disk.errors import DiskFull, NotFound, SyncFailed
 from dfs.disk.interfaces import IDisk, IDiskFile
+from dfs.disk.marks import MarksOf, marks_of
 from dfs.disk.sparse import write_sparse
 from dfs.protocol.blocks import first_unsound, piece_crc
 from dfs.protocol.errors import BadRequest, NoSpace, ReplicaCorrupt
@@ -35,18 +37,18 @@ from dfs.protocol.limits import MAX_MEDIUM
 from dfs.protocol.redundancy import data_of, is_shard, position_of
 from dfs.protocol.values import PIECE, ChunkRef, Description
 
-RESERVE = 64 << 20
+FULL = "the disk is full"
 CRC_OF_ZEROS = piece_crc(memoryview(bytes(PIECE)))
 
 
 @frozen
 class WriteRules:
-    """``reserve``: bytes that writes leave free on the disk, for logs and the file system itself.
+    """``marks``: how much of the disk writes leave free.
     ``durable``: False skips every sync (DFS_DURABILITY=none).  ``segments``: small replicas are packed into segments
     (DFS_SEGMENTS); those that are packed already are served either way.  ``segment_size``: bytes at which a segment is
     full."""
 
-    reserve: int = RESERVE
+    marks: MarksOf = marks_of
     durable: bool = True
     segments: bool = False
     segment_size: int = 64 << 20
@@ -66,9 +68,9 @@ class ChunkWriter:
     :param expected: its length, or None where only the end will tell.
     :param nonce: 8 random bytes that no other write has.
     :param description: what the footer says of the file; None where nobody told.
-    :param under_way: the writers of this disk that began: its file system does not know what they will still take.
     :param hashes: False compares only the CRCs of a chunk above SMALL bytes (doc/adr/checksums.md).
     :param is_spare: readers will ask another replica first, so this one need not stay in the kernel's cache.
+    :param is_upload: the bytes come from a client, so they stop at a higher mark than those of healing.
     """
 
     def __init__(
@@ -80,10 +82,11 @@ class ChunkWriter:
         expected: int | None,
         nonce: bytes,
         rules: WriteRules,
-        under_way: set[ChunkWriter],
+        room: Room,
         description: Description | None = None,
         hashes: bool = True,
         is_spare: bool = False,
+        is_upload: bool = True,
     ) -> None:
         self._disk = disk
         self._layout = layout
@@ -91,7 +94,7 @@ class ChunkWriter:
         self._limit = limit
         self._expected = expected
         self._rules = rules
-        self._under_way = under_way
+        self._room, self._is_upload = room, is_upload
         self._description = description
         self._temporary = layout.temporary(ref, nonce)
         self._file: IDiskFile | None = None
@@ -99,7 +102,7 @@ class ChunkWriter:
         self._hashes, self._is_spare = hashes, is_spare
         self._crcs: list[int] = []
         self._length = 0
-        self._promised = 0  # bytes of the file when it is whole
+        self._promised = 0  # bytes of the chunk when it is whole
 
     def append(self, blocks: Sequence[Block]) -> None:
         """Check, hash and write blocks that follow one another.
@@ -152,7 +155,7 @@ class ChunkWriter:
     def abort(self) -> None:
         """Leave nothing behind; idempotent, and harmless after :meth:`finish`.  Raises DiskError if the
         temporary file cannot be removed: the next start removes it."""
-        self._under_way.discard(self)
+        self._room.writers.discard(self)
         if self._file is None:
             return
         self._file.close()
@@ -171,15 +174,11 @@ class ChunkWriter:
         """The temporary file, made at the first write; refuses when the disk is nearly full."""
         if self._file is None:
             wanted = self._limit if self._expected is None else self._expected
-            self._promised = wanted + footers.footer_length(wanted, self._description)
-            self._under_way.add(self)
-            free = self._disk.space(self._layout.root).free
-            promised = coming(self._under_way)
-            if free < self._rules.reserve + promised:
-                raise NoSpace(
-                    f"{free} bytes are free, of which {self._rules.reserve} are kept in reserve; {promised} more are "
-                    "needed"
-                )
+            self._promised = wanted
+            self._room.writers.add(self)
+            if self._room.left(self._is_upload) < 0:
+                self._room.has_refused = True
+                raise NoSpace(FULL)
             self._file = self._disk.open(self._temporary, create=True, exclusive=True)
             if self._is_spare or not is_read_soon(self._ref, wanted, self._description):
                 self._file.bypass_cache()
@@ -216,7 +215,7 @@ class ChunkWriter:
         if self._rules.durable:
             self._disk.sync_folder(self._layout.folder(ref))
         self._file = None
-        self._under_way.discard(self)
+        self._room.writers.discard(self)
 
 
 def is_read_soon(ref: ChunkRef, length: int, description: Description | None) -> bool:
@@ -227,11 +226,6 @@ def is_read_soon(ref: ChunkRef, length: int, description: Description | None) ->
     if description is not None and description.label.size is not None:
         return description.label.size <= MAX_MEDIUM
     return length * data_of(ref.index) < MAX_MEDIUM  # the chunks of a stream have at least so many bytes
-
-
-def coming(under_way: set[ChunkWriter]) -> int:
-    """Bytes that these will still take."""
-    return sum(writer.missing for writer in list(under_way))  # the set changes on other threads
 
 
 def sync_file(file: IDiskFile) -> None:

@@ -12,7 +12,7 @@ tried for the chunk.  So these shards go with any order after which metadata for
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable
 
 from twisted.internet.interfaces import IReactorTime
 
@@ -24,12 +24,13 @@ from dfs.protocol.messages import Job
 from dfs.protocol.messages.removal import RemovalKind, refusal
 from dfs.protocol.redundancy import is_shard
 from dfs.protocol.security.keys import KeyRing
-from dfs.protocol.values import ChunkRef, Generation, GrantKind, NodeNumber, may_delete
+from dfs.protocol.values import ChunkRef, FileId, Generation, GrantKind, NodeNumber, may_delete
 
 
 class Remover:
     """:param number: our own node number, 0 while it is not known.
     :param term: the highest of the leaders that were heard.
+    :param wait_for_puts: returns when no put of a chunk is in progress.
     """
 
     def __init__(
@@ -41,7 +42,9 @@ class Remover:
         clock: ClusterClock,
         number: Callable[[], NodeNumber],
         term: Callable[[], int],
+        wait_for_puts: Callable[[FileId, int], Awaitable[None]],
     ) -> None:
+        self._wait_for_puts = wait_for_puts
         self._reactor, self._store, self._quarantine = reactor, store, quarantine
         self._keys, self._clock, self._number, self._term = keys, clock, number, term
 
@@ -52,6 +55,7 @@ class Remover:
         if grant is None or grant.evidence == 0 or grant.generation == 0:
             raise Forbidden("an order to delete needs a grant that names what ended the file, and its last generation")
         self._keys.check(grant, GrantKind.DELETE, job.file_id, job.index, job.generation, self._now_ms())
+        await self._wait_for_puts(job.file_id, job.index)  # or what they store would stay for good
         number, index = self._store.numbers.as_of, self._store.index
         for held in (*index.generations(job.file_id, job.index), *index.shards(job.file_id, job.index)):
             if may_delete(grant.generation, held.generation):

@@ -29,6 +29,7 @@ from dfs.chunkserver.reports.inventory import InventoryReport
 from dfs.chunkserver.store.founding import Founding
 from dfs.chunkserver.store.store import ChunkStore
 from dfs.chunkserver.upkeep.scrub import Scrubber
+from dfs.disk.interfaces import Space
 from dfs.disk.probe import DiskState
 from dfs.protocol.errors import Advice, DeadlinePassed, DFSError, Disconnected, NotLeader, Unavailable
 from dfs.protocol.interfaces import IConnection
@@ -48,6 +49,7 @@ from dfs.protocol.messages import (
     ReportHealth,
 )
 from dfs.protocol.messages.health import DISK_LEVEL, disk_info
+from dfs.protocol.messages.space import SPACE_LEVEL
 from dfs.protocol.security.ring_store import RingStore
 from dfs.protocol.values import NodeNumber
 from dfs.runtime.interfaces import Runtime
@@ -90,6 +92,8 @@ class NodeStatus:
 
     :ivar number: our node number, 0 while it is not known.
     :ivar term: the highest of the leaders that were heard.
+    :ivar leader_level: the feature level of the leader that was heard last.
+    :ivar is_freeing: whether the server is giving space back by itself.
     :ivar streams: counts the transfers in progress.
     :ivar clients: at a moment, how many of them are clients', and the bytes/s of these.
     """
@@ -109,7 +113,8 @@ class NodeStatus:
         self.number = NodeNumber(0)
         self.clients: Callable[[float], tuple[int, int]] = lambda now: (0, 0)
         self.bad_paths: Callable[[], tuple[BadPath, ...]] = tuple
-        self.term = 0
+        self.is_freeing: Callable[[], bool] = bool
+        self.term = self.leader_level = 0
         self.heard: float | None = None
         """When a metadata server answered a beat last, seconds of the reactor."""
         self.scrubber: Scrubber | None = None
@@ -122,8 +127,13 @@ class NodeStatus:
         """The registration to send now.  Its number says how far this folder has come, writes under way included:
         metadata may have heard of them, and takes one that counts to less for put back from an older copy."""
         who, space = self.who, await self.store.disk.space()
-        number = self.store.numbers.last
-        return Register(who.name, who.address, who.incarnation, who.boot, who.rack, space.total, space.free, number)
+        return Register(
+            who.name, who.address, who.incarnation, who.boot, who.rack, space.total, self._for_uploads(space),
+            self.store.numbers.last, available=space.free,
+        )  # fmt: skip
+
+    def _for_uploads(self, space: Space) -> int:
+        return max(0, space.free - self.store.disk.room.marks.uploads)
 
     async def beat(self) -> Heartbeat:
         """The heartbeat to send now."""
@@ -133,7 +143,7 @@ class NodeStatus:
             self.who.incarnation,
             self.who.boot,
             space.total,
-            space.free,
+            self._for_uploads(space),
             store.index.bytes,
             len(store.index),
             len(store.quarantine),
@@ -143,6 +153,8 @@ class NodeStatus:
             self.jobs.results(RESULTS),
             *self.clients(self.runtime.reactor.seconds()),
             ring=self.rings.keys.version,
+            available=space.free,
+            is_freeing=self.is_freeing(),
         )
 
     def health(self) -> ReportHealth:
@@ -277,6 +289,8 @@ class Reporter:
         beat, health = await status.beat(), status.health()  # of the same moment: no room without its reason
         if health.trouble:
             await self._report_health(connection, health)
+        if connection.peer.level < SPACE_LEVEL:
+            beat = evolve(beat, available=None, is_freeing=False)
         answer = await connection.call(beat, CALL_TIMEOUT)
         if not isinstance(answer, HeartbeatAnswer):
             raise Disconnected(f"metadata answered a heartbeat with {type(answer).__name__}")
@@ -291,7 +305,8 @@ class Reporter:
         if answer.leads:
             if answer.next_ms:
                 status.interval = answer.next_ms / 1000
-            status.term = max(status.term, answer.term)
+            status.term, status.leader_level = max(status.term, answer.term), connection.peer.level
+            status.store.disk.room.tables = answer.tables
             status.jobs.taken(beat.results)
             status.jobs.accept(answer.jobs)
         if answer.inventory:
@@ -341,6 +356,8 @@ class Reporter:
             request = await self._status.register()
             if connection.peer.level >= DISK_LEVEL:
                 request = evolve(request, encrypted=self._status.who.encrypted)
+            if connection.peer.level < SPACE_LEVEL:
+                request = evolve(request, available=None)
             answer = await connection.call(request, CALL_TIMEOUT)
         except NotLeader:
             self._registered = self._status.number != 0

@@ -21,9 +21,11 @@ from twisted.python.failure import Failure
 
 from dfs.chunkserver.errors import dfs_error
 from dfs.chunkserver.files.paths import Layout
+from dfs.chunkserver.files.room import Room
 from dfs.disk import failed_sync
 from dfs.disk.errors import DiskError, DiskFull, NotFound, SyncFailed
 from dfs.disk.interfaces import IDisk, Space
+from dfs.disk.marks import MarksOf
 from dfs.disk.probe import SOUND, Condition, DiskState, DiskWatch, describe
 from dfs.protocol.errors import DFSError, DiskFailed, ReplicaNotFound
 from dfs.runtime.interfaces import Runtime
@@ -37,23 +39,26 @@ REFUSED = 60.0
 class StoreDisk:
     """The disk that holds one data folder.
 
-    :param reserve: bytes that writes leave free.
     :ivar files: the file system; its calls block.
     :ivar watch: probes the disk while the server runs.
     :ivar on_failure: called with the reason when a call shows that the disk takes no more writes.
+    :ivar on_full: called when a write did not fit.
+    :ivar on_short: called each time that the disk is measured and :attr:`is_short`.
     :ivar is_space_known: whether the disk told its free space when it was last asked.
     """
 
-    def __init__(self, runtime: Runtime, files: IDisk, layout: Layout, node: str, reserve: int) -> None:
+    def __init__(self, runtime: Runtime, files: IDisk, layout: Layout, node: str, marks: MarksOf) -> None:
         self.files, self.layout, self.node = files, layout, node
         self.watch: DiskWatch | None = None
         self._failed_sync = self._read_only = ""
         self.on_failure: Callable[[str], None] = lambda reason: None
+        self.on_full: Callable[[], None] = lambda: None
+        self.on_short: list[Callable[[], None]] = []
+        self.room = Room(files, layout.quarantine, marks)
         self.is_space_known = True
-        self._runtime, self._reserve = runtime, reserve
+        self._runtime = runtime
         self._calls: dict[object, float] = {}  # when each began that has not ended
         self._idle: list[Deferred[None]] = []
-        self._space: Space | None = None
         self._refused = ("", 0.0)  # why there was no room for a file, and when
         self._measuring: Deferred[None] | None = None
 
@@ -85,6 +90,9 @@ class StoreDisk:
         """A call on a thread ended, with a Failure or what it returned."""
         del self._calls[call]
         error = result.value if isinstance(result, Failure) else None
+        if self.room.has_refused:
+            self.room.has_refused = False
+            self.on_full()
         if self._idle and not self._calls:
             self._runtime.reactor.callLater(0, self._tell_idle)
         if isinstance(error, NotFound):
@@ -164,36 +172,51 @@ class StoreDisk:
     # ---- free space -----------------------------------------------------------------------------
 
     async def space(self) -> Space:
-        """``free`` is what writes may use: 0 where the disk does not tell, or failed.
+        """``free`` is 0 where the disk does not tell, has failed, or takes no new files.
 
         After the first time it answers at once with what was last measured and measures anew: a report must not wait
         for threads that a slow disk holds.
         """
         if self._measuring is None or self._measuring.called:
-            self._measuring = Deferred.fromCoroutine(self._measure())
-        if self._space is None:
-            await self._measure()
-        space = self._space
+            self._measuring = Deferred.fromCoroutine(self._measure_and_tell())
+        if self.room.space is None:
+            await self.measure()
+        space = self.room.space
         assert space is not None
-        return Space(space.total, 0 if self.failure or self.refusal else max(0, space.free - self._reserve))
+        return Space(space.total, 0) if self.failure or self.refusal else space
+
+    @property
+    def is_short(self) -> bool:
+        """Whether the space that is only kept for convenience should be given back."""
+        space = self.room.space
+        if space is None or not self.is_space_known or self.failure:
+            return False
+        return space.free < self.room.marks.quarantine
 
     @property
     def refusal(self) -> str:
         """Why the disk takes no new file, or took none a moment ago, though it has free bytes: its inodes are used up,
         or a quota is reached.  "" where that is not so."""
-        if self._space is not None and not self._space.has_inodes:
+        space = self.room.space
+        if space is not None and not space.has_inodes:
             return "no inodes are left"
         reason, at = self._refused
-        is_full = self._space is not None and self._space.free <= self._reserve
+        is_full = space is not None and space.free <= self.room.marks.uploads
         return "" if is_full or not reason or self._runtime.reactor.seconds() - at > REFUSED else reason
 
-    async def _measure(self) -> None:
-        """Ask for a folder within the data folder: without its disk, the mount point is another disk's."""
+    async def _measure_and_tell(self) -> None:
+        await self.measure()
+        for listener in self.on_short if self.is_short else ():
+            listener()
+
+    async def measure(self) -> None:
+        room = self.room
         try:
-            self._space = await self.run(self.files.space, self.layout.quarantine)
+            if (await self.run(room.measure)).free <= room.marks.uploads:
+                self._refused = ("", 0.0)  # the disk was simply full
             self.is_space_known = True
         except DFSError as error:
             if self.is_space_known:
                 _log.warn("the free space is not known: {error}", error=error)
-            self._space = Space(0 if self._space is None else self._space.total, 0)
+            room.space = Space(0 if room.space is None else room.space.total, 0)
             self.is_space_known = False

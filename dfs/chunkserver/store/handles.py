@@ -102,6 +102,7 @@ class SmallWriteHandle:
     :param limit: the most bytes that the chunk may have.
     :param expected: its length, or None where only the end will tell.
     :param description: what the footer says of the file; None where nobody told.
+    :param is_upload: see ChunkWriter.
     """
 
     def __init__(
@@ -112,8 +113,9 @@ class SmallWriteHandle:
         limit: int,
         expected: int | None,
         description: Description | None,
+        is_upload: bool,
     ) -> None:
-        self._packed, self._begin_file = packed, begin_file
+        self._packed, self._begin_file, self._is_upload = packed, begin_file, is_upload
         self._ref, self._limit, self._expected, self._description = ref, limit, expected, description
         self._content = b""
         self._crcs: tuple[int, ...] = ()
@@ -159,7 +161,7 @@ class SmallWriteHandle:
                 return await self._file.finish((), length, sha256)
             if length != len(self._content) or (self._expected is not None and length != self._expected):
                 raise BadRequest(f"the chunk ended after {len(self._content)} bytes, not {length} or {self._expected}")
-            small = SmallPut(self._ref, self._content, self._crcs, sha256, self._description)
+            small = SmallPut(self._ref, self._content, self._crcs, sha256, self._description, is_upload=self._is_upload)
             (held,) = await self._packed.put([small])
             if isinstance(held, DFSError):
                 raise held

@@ -31,7 +31,7 @@ from dfs.chunkserver.files.quarantine import Entry, Quarantine
 from dfs.chunkserver.files.segment_format import ASIDE, BODY, REMOVED, Place, RecordHead
 from dfs.chunkserver.files.segment_scan import SegmentContent
 from dfs.chunkserver.files.segment_writer import Exclusive, Mark, NewRecord, SegmentWriter, SmallPut, Work
-from dfs.chunkserver.files.writer import ChunkWriter, WriteRules
+from dfs.chunkserver.files.writer import WriteRules
 from dfs.chunkserver.store.disk import StoreDisk
 from dfs.chunkserver.store.group_sync import GroupSync
 from dfs.chunkserver.store.index import ReplicaIndex
@@ -65,6 +65,7 @@ class PackedReplicas:
     :ivar unreadable: what the disk did not read and is set aside in its place: the chunk, and its length.
     :ivar duplicates: what :meth:`open` found in two places: the older place, and what it has.
     :ivar groups: what shares syncs.
+    :ivar removals: how many records were removed since the start.
     """
 
     def __init__(
@@ -75,13 +76,13 @@ class PackedReplicas:
         locks: RefLocks,
         quarantine: Quarantine,
         rules: WriteRules,
-        writers: set[ChunkWriter],
     ) -> None:
         self.usage: dict[int, Usage] = {}
+        self.removals = 0
         self.unreadable: dict[Place, tuple[ChunkRef, int]] = {}
         self.duplicates: list[tuple[Place, HeldReplica]] = []
         self._disk, self._index, self._numbers, self._locks = disk, index, numbers, locks
-        self._quarantine, self._rules, self._writers = quarantine, rules, writers
+        self._quarantine, self._rules = quarantine, rules
         self._writer: SegmentWriter | None = None
         self._marking: Counter[int] = Counter()  # marks under way, by segment
         self.groups = GroupSync(self._perform, disk.translate)
@@ -105,7 +106,7 @@ class PackedReplicas:
                 highest = max(highest, head.held.number)
                 self._list(head)
         last = max(numbers, default=0)
-        self._writer = SegmentWriter(disk.files, disk.layout, self._rules, disk.entropy, last, self._writers)
+        self._writer = SegmentWriter(disk.files, disk.layout, self._rules, disk.entropy, last, disk.room)
         return highest, bad
 
     def _tell(self, found: SegmentContent) -> int:
@@ -228,6 +229,7 @@ class PackedReplicas:
             if usage is not None:
                 usage.summarised = False
         if usage is not None:
+            self.removals += kind == REMOVED
             usage.gone += freed if kind == REMOVED else 0
             usage.whole &= kind == REMOVED
 
@@ -249,11 +251,11 @@ class PackedReplicas:
         return 0
 
     async def check_room(self) -> None:
-        """What is trimmed is copied into the quarantine: that may take half of the reserve, which is there for other
-        things too.  Raises NoSpace, DiskFailed."""
+        """What is trimmed is copied into the quarantine.  That is a step to free space, so it may borrow from the part
+        of the metadata member.  Raises NoSpace, DiskFailed."""
         disk = self._disk
-        space: Space = await disk.run(disk.files.space, disk.layout.root)
-        if space.free < self._rules.reserve // 2:
+        space: Space = await disk.run(disk.room.measure)
+        if space.writable < 2 * disk.room.marks.log:
             raise NoSpace(f"{disk.node} has no room to quarantine a small replica", nodes=(disk.node,))
 
     async def set_aside(self, ref: ChunkRef, place: Place, length: int, reason: str) -> None:

@@ -68,16 +68,13 @@ class ChunkStore:
         self, runtime: Runtime, files: IDisk, layout: Layout, node: str, rules: WriteRules = WriteRules()
     ) -> None:
         self._runtime, self._rules = runtime, rules
-        self.disk = StoreDisk(runtime, files, layout, node, rules.reserve)
+        self.disk = StoreDisk(runtime, files, layout, node, rules.marks)
         self.index = ReplicaIndex()
         self.saved = SavedIndex(self.disk, self.index)
         self.numbers = Numbers(self.disk, self.saved.reserved)
         self.locks = RefLocks()
         self.quarantine = Quarantine()
-        self._writers: set[ChunkWriter] = set()
-        self.packed = PackedReplicas(
-            self.disk, self.index, self.numbers, self.locks, self.quarantine, rules, self._writers
-        )
+        self.packed = PackedReplicas(self.disk, self.index, self.numbers, self.locks, self.quarantine, rules)
         self.unreadable = UnreadableFiles(self.disk, self.index, self.locks, self.quarantine)
         self.damage = DamageCheck(self.disk, self.index, self.numbers, self.locks, self.packed, self.unreadable)
 
@@ -143,30 +140,30 @@ class ChunkStore:
 
     def begin(
         self, ref: ChunkRef, limit: int, expected: int | None, description: Description | None = None,
-        hashes: bool = True, is_spare: bool = False,
+        hashes: bool = True, is_spare: bool = False, is_upload: bool = True,
     ) -> WriteHandle | SmallWriteHandle:  # fmt: skip
         """A new write.  Raises DiskFailed.
 
         :param limit: the most bytes that the chunk may have.
         :param expected: its length, or None where only the end will tell.
-        :param hashes: see ChunkWriter, also for ``is_spare``.
+        :param hashes: see ChunkWriter, also for ``is_spare`` and ``is_upload``.
         """
         self.disk.check_writable()
         dated = self._dated(description)
-        begin_file = partial(self._begin_file, ref, limit, expected, dated, hashes, is_spare)
+        begin_file = partial(self._begin_file, ref, limit, expected, dated, hashes, is_spare, is_upload)
         if self._rules.segments and (expected is None or expected <= SMALL):
-            return SmallWriteHandle(self.packed, begin_file, ref, limit, expected, dated)
+            return SmallWriteHandle(self.packed, begin_file, ref, limit, expected, dated, is_upload)
         return begin_file()
 
     def _begin_file(
         self, ref: ChunkRef, limit: int, expected: int | None, description: Description | None, hashes: bool,
-        is_spare: bool,
+        is_spare: bool, is_upload: bool,
     ) -> WriteHandle:  # fmt: skip
         """A new write with a temporary file of its own."""
         disk, nonce = self.disk, self.disk.entropy(8)
         writer = ChunkWriter(
-            disk.files, disk.layout, ref, limit, expected, nonce, self._rules, self._writers, description, hashes,
-            is_spare,
+            disk.files, disk.layout, ref, limit, expected, nonce, self._rules, disk.room, description, hashes, is_spare,
+            is_upload,
         )  # fmt: skip
         return WriteHandle(disk, self.index, self.numbers, self.locks, self.saved, ref, writer)
 

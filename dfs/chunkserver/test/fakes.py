@@ -20,6 +20,7 @@ from dfs.chunkserver.files.writer import WriteRules
 from dfs.chunkserver.store.store import ChunkStore
 from dfs.disk.interfaces import IDisk, IDiskFile
 from dfs.disk.keys import DiskKeys
+from dfs.disk.marks import Marks
 from dfs.protocol.interfaces import Block
 from dfs.protocol.values import BLOCK, PIECE, ChunkRef, FileId, Generation
 from dfs.runtime.interfaces import ILane, IThreads, Runtime
@@ -27,7 +28,14 @@ from dfs.simulation.world.disk import SimulatedDisk
 
 CLUSTER = bytes(range(16))
 REF = ChunkRef(FileId(7), 3, Generation(11))
-RULES = WriteRules(reserve=0)
+
+
+def keeping(length):
+    """Marks by which all writes leave just so much free, for disks that are too small for the real ones."""
+    return lambda total, tables: Marks(length, length, length, length, length, length, length // 4, 64 << 20)
+
+
+RULES = WriteRules(marks=keeping(0))
 
 
 @implementer(IThreads)

@@ -13,7 +13,7 @@ from dfs.chunkserver.files.paths import Layout
 from dfs.chunkserver.files.segment_writer import SmallPut, name_of
 from dfs.chunkserver.files.writer import WriteRules
 from dfs.chunkserver.store.store import ChunkStore, OpenReport
-from dfs.chunkserver.test.fakes import CLUSTER, content_of, fake_runtime, put, sha256_of, store_on
+from dfs.chunkserver.test.fakes import CLUSTER, content_of, fake_runtime, keeping, put, sha256_of, store_on
 from dfs.disk.interfaces import IDisk
 from dfs.protocol.blocks import piece_crcs
 from dfs.protocol.values import ChunkRef, FileId, Generation
@@ -21,7 +21,7 @@ from dfs.runtime.interfaces import IThreads
 from dfs.simulation.world.disk import SimulatedDisk
 
 ROOT = "/srv/data"
-PACK = WriteRules(reserve=0, segments=True)
+PACK = WriteRules(marks=keeping(0), segments=True)
 
 _Result = TypeVar("_Result")
 

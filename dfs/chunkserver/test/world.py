@@ -9,7 +9,7 @@ from zope.interface import implementer
 
 from dfs.chunkserver.config import ChunkServerConfig
 from dfs.chunkserver.server import ChunkServer
-from dfs.chunkserver.test.fakes import blocks_of, sha256_of
+from dfs.chunkserver.test.fakes import blocks_of, keeping, sha256_of
 from dfs.protocol import messages as m
 from dfs.protocol.connecting.dial import connect
 from dfs.protocol.connecting.listen import ServerFactory
@@ -149,7 +149,7 @@ class Cluster:
         """Start a chunk server on its host's disk; ``also`` are more addresses of metadata servers that it is given."""
         host = self.world.hosts[f"chunk-{number}"]
         config = ChunkServerConfig(
-            host.name, DATA, f"tcp:{PORT}", f"{host.ip}:{PORT}", (*also, self.meta_address), KEY, reserve=0
+            host.name, DATA, f"tcp:{PORT}", f"{host.ip}:{PORT}", (*also, self.meta_address), KEY, marks=keeping(0)
         )
         self.servers[number] = server = ChunkServer(config, host.runtime, host.disk)
         server.startService()

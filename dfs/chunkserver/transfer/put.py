@@ -60,6 +60,7 @@ from dfs.protocol.messages import (
     PutChunks,
     PutLabelled,
 )
+from dfs.protocol.redundancy import chunk_of
 from dfs.protocol.values import PROOF_FOLLOWS, ChunkRef, Description, GrantKind
 from dfs.runtime.interfaces import Runtime
 
@@ -228,7 +229,9 @@ class ChunkPayload:
         self._services = services
         self._vouches = self.is_clients and not is_hashed and len(request.targets) > 1
         hashes = services.all_hash or not (is_hashed and self.is_clients)
-        self._writing = services.store.begin(self.ref, request.limit, request.length, described(request), hashes)
+        self._writing = services.store.begin(
+            self.ref, request.limit, request.length, described(request), hashes, is_upload=self.is_clients
+        )
         self._end = (0, b"")
 
     async def store(self, blocks: BlockQueue, forward_end: Callable[[], None]) -> list[HeldReplica | DFSError]:
@@ -316,6 +319,13 @@ class Put:
     def is_clients(self) -> bool:
         """Whether a client writes, not a copy for repair."""
         return self._payload.is_clients
+
+    def writes(self, file_id: int, index: int) -> bool:
+        """Whether it is a put of just this chunk, or of a shard of it."""
+        request = self._payload.request
+        if not isinstance(request, PutChunk):
+            return False
+        return request.file_id == file_id and chunk_of(request.index) == chunk_of(index)
 
     @property
     def buffered(self) -> int:

@@ -52,9 +52,10 @@ SPARSE = 2
 """Half of a segment is removed before the rest of it is worth a copy."""
 
 SPARSE_IF_FULL = 16
-"""A sixteenth, once less than FEW segments fit on the disk: what is removed then must make room."""
+"""A sixteenth, on a disk that is short of space: what is removed then must make room."""
 
-FEW = 4
+WORTH_FREEING = 1 << 20
+"""The segment that is written is closed once so much of it is removed, if that is all or the space is needed."""
 
 SPARSE_IF_CONVERTED = 16
 WORTH_CLOSING = 8
@@ -108,6 +109,7 @@ class Compactor:
         self._interval = interval
         self._converted: dict[int, int] = {}  # by segment, the bytes that were gone a round ago
         self._settled: set[int] = set()
+        self._removals: int | None = None  # of the store, when a round last found nothing to do on a short disk
         self._rounds = Rounds(runtime, interval, self._round, "compaction")
 
     def start(self) -> None:
@@ -116,6 +118,28 @@ class Compactor:
     async def stop(self) -> None:
         """No step begins after this; fires when the last one ended."""
         await self._rounds.stop()
+
+    @property
+    def is_freeing(self) -> bool:
+        """Whether the disk is short of space, and records were removed since a round last found nothing to do."""
+        return self._store.disk.is_short and self._removals != self._store.packed.removals
+
+    def make_room(self) -> None:
+        """The disk is short of space, so what was removed does not wait for the next round."""
+        if self.is_freeing:
+            self._rounds.extra(self._make_room)
+
+    async def _make_room(self) -> None:
+        store = self._store
+        try:
+            while store.disk.is_short and not self._rounds.stopped:
+                removals = store.packed.removals
+                if not await self.round():
+                    self._removals = removals
+                    return
+        except DFSError:
+            self._removals = store.packed.removals  # the next regular round tries again
+            raise
 
     async def _round(self) -> None:
         packing, end = self._store.packed, self._seconds() + self._interval / PART
@@ -138,14 +162,19 @@ class Compactor:
     async def round(self) -> int:
         """Compact the segment that gives back most, if one is due, those first that need no room; its number, 0
         for none.  Raises DFSError."""
-        packing = self._store.packed
-        is_full = (await self._store.disk.space()).free < FEW * packing.size
-        part = SPARSE_IF_FULL if is_full else SPARSE
+        packing, disk = self._store.packed, self._store.disk
+        await disk.measure()
+        part = SPARSE_IF_FULL if disk.is_short else SPARSE
+        room = disk.room.marks.scratch(disk.room.space.writable if disk.room.space else 0)
+        current = packing.usage.get(packing.current)
+        if current and current.gone >= WORTH_FREEING and (is_empty(current) or (disk.is_short and is_sparse(current))):
+            await packing.abandon(packing.current)
         due = [
             number
             for number, usage in packing.usage.items()
             if is_due(usage, packing.size, SPARSE_IF_CONVERTED if number in self._settled else part)
             and number != packing.current
+            and usage.length - PAGE - usage.gone <= room
         ]
         if not due or self._alone(due):
             return 0

@@ -5,7 +5,9 @@ metadata, which says whether its bytes are the committed ones and are wanted (AD
 aside is offered by its footer alone: its bytes are read when they are wanted.  One whose time is over is deleted
 only when metadata says that the chunk has its full replication elsewhere, or that its file has ended (DELETE); and
 without asking only where the very same replica is listed here, and was just verified.  What metadata does not know is
-never deleted, nor what nobody can name.
+never deleted, unless metadata itself had it trimmed.  Neither is what nobody can name.
+
+On a disk that is short of space the time of the entries is over early, the oldest first.  All other rules stay.
 
 A replica is admitted by a copy within the disk, under a new number: an inventory that was made while it was away proves
 nothing of it.  The copy is durable before its source goes.
@@ -56,6 +58,9 @@ AHEAD_MS = 60_000
 SLOWEST_LOOKS = 64
 """Intervals between two looks at an entry that was looked at often."""
 
+ASK_AGAIN = 5.0
+"""Seconds until entries that must stay are offered again on a short disk.  It doubles up to LONGEST_INTERVAL."""
+
 
 class QuarantineReview:
     """:param period: seconds that an entry is kept at least.
@@ -77,6 +82,8 @@ class QuarantineReview:
         self._interval = min(LONGEST_INTERVAL, max(SHORTEST_INTERVAL, period / LOOKS))
         self._looks: list[tuple[float, int, int, Entry]] = []  # a heap: when the next is due, and how many there were
         self._order = itertools.count()
+        self._staying: set[Entry] = set()  # were offered early, and had to stay
+        self._ask_at, self._ask_again = 0.0, ASK_AGAIN
         self._rounds = Rounds(runtime, self._interval, self.round, "quarantine")
 
     def start(self) -> None:
@@ -98,12 +105,39 @@ class QuarantineReview:
             await self._judge(due, now_ms)
             now_ms = self._store.quarantine.time_ms() or now_ms  # else what expires meanwhile is due again and again
 
-    async def _judge(self, due: Sequence[tuple[Entry, ChunkRef]], now_ms: int) -> None:
+    @property
+    def is_freeing(self) -> bool:
+        """Whether the disk is short of space, and some entries have not been offered for that yet."""
+        return self._store.disk.is_short and len(self._store.quarantine) > len(self._staying)
+
+    def make_room(self) -> None:
+        """The disk is short of space."""
+        if self.is_freeing or (self._staying and self._runtime.reactor.seconds() >= self._ask_at):
+            self._rounds.extra(self._end_early)
+
+    async def _end_early(self) -> None:
+        store, now = self._store, self._runtime.reactor.seconds()
+        if not (now_ms := store.quarantine.time_ms()):
+            return
+        waiting = [entry for entry in store.quarantine.all() if now >= self._ask_at or entry not in self._staying]
+        waiting.sort(key=lambda entry: entry.at_ms)
+        if now >= self._ask_at:
+            self._ask_again = min(2 * self._ask_again, LONGEST_INTERVAL) if self._staying else ASK_AGAIN
+            self._ask_at = now + self._ask_again
+        for start in range(0, len(waiting), BATCH):
+            if self._rounds.stopped or not store.disk.is_short:
+                return
+            batch = [entry for entry in waiting[start : start + BATCH] if entry in store.quarantine]
+            await self._judge([(entry, entry.ref) for entry in batch if entry.ref], now_ms, is_early=True)
+            self._staying.update(entry for entry in batch if entry in store.quarantine)
+            await store.disk.measure()
+
+    async def _judge(self, due: Sequence[tuple[Entry, ChunkRef]], now_ms: int, is_early: bool = False) -> None:
         asked: list[tuple[Entry, ChunkRef, SetAside]] = []
         for entry, ref in due:
             if self._rounds.stopped:
                 return
-            expired = self._expired(entry, now_ms)
+            expired = is_early or self._expired(entry, now_ms)
             if self._store.index.get(ref) is not None:
                 if expired:
                     await self._tried(entry, self._drop_duplicate(entry, ref))
@@ -136,7 +170,7 @@ class QuarantineReview:
         unknown = [entry for entry in store.quarantine.all() if not entry.at_ms or entry.at_ms > now_ms + AHEAD_MS]
         for entry in unknown[:BATCH]:
             stamped = await store.disk.with_files(quarantine.stamp, entry, now_ms, store.disk.entropy(8))
-            store.quarantine.discard(entry)
+            self._forget(entry)
             store.quarantine.add(stamped)
 
     async def _take_up(self) -> list[tuple[Entry, ChunkRef]]:
@@ -191,9 +225,11 @@ class QuarantineReview:
         return min(later, left) if left > 0 else later
 
     async def _offer(self, entry: Entry, ref: ChunkRef, expired: bool) -> SetAside:
-        footer = await self._look(entry, ref, reading.footer_of if entry.reason in TRIMMED else reading.verify)
+        was_trimmed = entry.reason in TRIMMED
+        footer = await self._look(entry, ref, reading.footer_of if was_trimmed else reading.verify)
         length, sha256 = (0, bytes(32)) if footer is None else (footer.length, footer.sha256)
-        return SetAside(ref.file_id, ref.index, ref.generation, length, sha256, footer is not None, expired)
+        is_whole = footer is not None
+        return SetAside(ref.file_id, ref.index, ref.generation, length, sha256, is_whole, expired, was_trimmed)
 
     async def _look(self, entry: Entry, ref: ChunkRef, read: Callable[..., Footer]) -> Footer | None:
         """The footer where the file is whole, by itself, as far as ``read`` looks."""
@@ -234,7 +270,11 @@ class QuarantineReview:
         store = self._store
         store.disk.check_writable()
         await store.disk.with_files(quarantine.remove, entry)
-        store.quarantine.discard(entry)
+        self._forget(entry)
+
+    def _forget(self, entry: Entry) -> None:
+        self._store.quarantine.discard(entry)
+        self._staying.discard(entry)
 
     async def admit(self, entry: Entry, ref: ChunkRef, sha256: bytes) -> HeldReplica:
         """Serve it again, if its bytes are those of ``sha256``: when this returns the new replica is durable and what
@@ -256,7 +296,7 @@ class QuarantineReview:
         length = reader.footer.length
         if reader.footer.sha256 != sha256:
             raise ReplicaCorrupt(f"{self._node} has bytes that differ from the committed ones", nodes=(self._node,))
-        writing = self._store.begin(ref, max(1, length), length, reader.footer.description)
+        writing = self._store.begin(ref, max(1, length), length, reader.footer.description, is_upload=False)
         try:
             for offset in range(0, length, READ):
                 await writing.append(await self._store.disk.run(reader.read, offset, READ))

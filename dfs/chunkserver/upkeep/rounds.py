@@ -14,6 +14,8 @@ from dfs.runtime.ticker import Ticker
 
 _log = Logger()
 
+Work = Callable[[], Coroutine[Deferred[Any], Any, Any]]
+
 
 class Rounds:
     """Rounds of ``work``, one at a time.  One that fails with a DFSError is tried again at the next tick.
@@ -23,10 +25,8 @@ class Rounds:
     :ivar stopped: the present round is to begin no further step.
     """
 
-    def __init__(
-        self, runtime: Runtime, interval: float, work: Callable[[], Coroutine[Deferred[Any], Any, Any]], name: str
-    ) -> None:
-        self.stopped = False
+    def __init__(self, runtime: Runtime, interval: float, work: Work, name: str) -> None:
+        self.stopped = self._is_extra = self._is_due = False
         self._work, self._name = work, name
         self._ticker = Ticker(runtime.reactor, interval, self._tick, name)
         self._round: Deferred[None] | None = None
@@ -42,14 +42,26 @@ class Rounds:
             await self._round
 
     def _tick(self, ticks: int) -> None:
-        if self._round is None:
-            self._round = Deferred.fromCoroutine(self._run())
+        self._is_due = self._round is not None and self._is_extra
+        self._begin(self._work, False)
+
+    def extra(self, work: Work) -> None:
+        """Do this other work now, unless a round is under way.  A tick that comes meanwhile follows it."""
+        self._begin(work, True)
+
+    def _begin(self, work: Work, is_extra: bool) -> None:
+        if self._round is None and not self.stopped:
+            self._is_extra = is_extra
+            self._round = Deferred.fromCoroutine(self._run(work))
             if self._round.called:
                 self._round = None
 
-    async def _run(self) -> None:
+    async def _run(self, work: Work) -> None:
         try:
-            await self._work()
+            await work()
+            if self._is_due and not self.stopped:
+                self._is_due = self._is_extra = False
+                await self._work()
         except DFSError as error:
             _log.info("the {name} was interrupted and will continue later: {error}", name=self._name, error=error)
         except Exception:  # noqa: BLE001 - a defect in one round must not end the next ones

@@ -1,14 +1,21 @@
-"""`dfs trash`: deleted and replaced files, and how to get one back."""
+"""`dfs trash`: deleted and replaced files, how to get one back, and how to get their space back."""
 
 from __future__ import annotations
 
 import argparse
 
+from attrs import asdict
+
+from dfs.cli import flags
 from dfs.cli.command import Action, Command, Parser
-from dfs.cli.output import print_json, printable, table
+from dfs.cli.confirm import confirm, yes_flag
+from dfs.cli.errors import UsageError
+from dfs.cli.output import count, print_json, printable, table
 from dfs.client.api import Client
-from dfs.client.errors import FileNotFound
+from dfs.client.errors import FileNotFound, PermissionDenied
+from dfs.client.folders import under
 from dfs.protocol.messages import TrashedFile
+from dfs.runtime.interfaces import Runtime
 from dfs.runtime.units import format_duration, format_size
 
 EMPTY = "no deleted file can be restored; DFS_TRASH of the metadata servers says how long they are kept"
@@ -43,6 +50,37 @@ async def show(client: Client, as_json: bool) -> int:
     return 0
 
 
+async def empty(client: Client, options: argparse.Namespace, runtime: Runtime) -> int:
+    """`dfs trash empty`."""
+    folder = under(options.folder) if options.folder.strip("/") else ""
+    what = f"the deleted files of {printable(folder)}" if folder else "all deleted files"
+    await confirm(options, runtime, f"this ends for good {what}{' and the unfinished uploads' * options.uploads}")
+    emptied = await client.history.empty_trash(folder, uploads=options.uploads)
+    if options.json:
+        print_json(asdict(emptied))
+    else:
+        print(f"removed {count(emptied.files, 'file')} from the trash, {format_size(emptied.bytes)}")
+        if options.uploads:
+            print(f"gave up {count(emptied.uploads, 'unfinished upload')}, {format_size(emptied.upload_bytes)}")
+    if emptied.forbidden:
+        left = count(emptied.forbidden, "file")
+        raise PermissionDenied(f"the trash still has {left} that you may not delete", "ask an admin to empty it")
+    return 0
+
+
+def _empty_flags(parser: Parser) -> None:
+    parser.add_argument("folder", nargs="?", default="", type=flags.prefix, help="only what was deleted in this folder")
+    parser.add_argument(
+        "--uploads", action="store_true", help="also give up unfinished uploads that have been idle for a minute"
+    )
+    yes_flag(parser)
+
+
+def _check_empty(options: argparse.Namespace) -> None:
+    if options.uploads and options.folder.strip("/"):
+        raise UsageError("--uploads gives up the unfinished uploads of all folders", "name no folder with it")
+
+
 async def newest(client: Client, name: str) -> TrashedFile:
     """The file that had a name last, or the one whose id is given.  Raises FileNotFound."""
     found = [each async for each in client.trash() if name in (each.info.name, str(each.info.file_id))]
@@ -59,4 +97,5 @@ def _restore_flags(parser: Parser) -> None:
 TRASH = (
     Action("list", "List the files that can be restored, and for how long.", Command(trash)),
     Action("restore", "Restore a deleted or replaced file.", Command(trash, _restore_flags)),
+    Action("empty", "End deleted files now, to free their space.", Command(empty, _empty_flags, check=_check_empty)),
 )

@@ -9,9 +9,10 @@ from attrs import evolve
 
 from dfs.cli import flags
 from dfs.cli.command import Action, Command, Parser
+from dfs.cli.confirm import confirm, yes_flag
 from dfs.cli.errors import UsageError
 from dfs.cli.history import shared
-from dfs.cli.history.shared import confirm, known_folder, lock_document, lock_text, report
+from dfs.cli.history.shared import known_folder, lock_document, lock_text, report
 from dfs.cli.output import printable
 from dfs.client.api import Client
 from dfs.client.folders import under
@@ -103,7 +104,7 @@ def _enable_flags(parser: Parser) -> None:
     parser.add_argument(
         "--longest", type=flags.age, metavar="AGE", help="the longest lock in compliance mode (default: ten years)"
     )
-    shared.yes_flag(parser)
+    yes_flag(parser)
 
 
 def _check_enable(options: argparse.Namespace) -> None:
@@ -123,7 +124,7 @@ def _set_flags(parser: Parser) -> None:
     parser.add_argument("--remove", action="store_true", help="end the retention; before its date that needs --bypass")
     parser.add_argument("--hold", action=argparse.BooleanOptionalAction, help="set or lift a legal hold")
     shared.bypass_flag(parser)
-    shared.yes_flag(parser)
+    yes_flag(parser)
 
 
 def _check_set(options: argparse.Namespace) -> None:

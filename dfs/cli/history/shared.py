@@ -1,15 +1,15 @@
-"""What the commands on the past have in common: top folders, questions, and locks as text and as flags."""
+"""What the commands on the past have in common: top folders, and locks as text and as flags."""
 
 from __future__ import annotations
 
 import argparse
-import sys
 from datetime import UTC, datetime
 from typing import Any
 
 from dfs.cli import flags
 from dfs.cli.command import Parser
-from dfs.cli.errors import CommandFailed, UsageError
+from dfs.cli.confirm import confirm
+from dfs.cli.errors import UsageError
 from dfs.cli.output import print_json
 from dfs.cli.output import show_time as utc_time
 from dfs.client.api import Client
@@ -45,10 +45,6 @@ def folder_flag(parser: Parser) -> None:
     parser.add_argument("folder", type=top, help="a top folder")
 
 
-def yes_flag(parser: Parser) -> None:
-    parser.add_argument("-y", "--yes", action="store_true", help="do not ask")
-
-
 def bypass_flag(parser: Parser) -> None:
     parser.add_argument("--bypass", action="store_true", help="override governance mode; needs the right manage")
 
@@ -74,18 +70,6 @@ def report(options: argparse.Namespace, text: str, **fields: Any) -> int:
     else:
         print(text)
     return 0
-
-
-async def confirm(options: argparse.Namespace, runtime: Runtime, consequence: str) -> None:
-    """Return if the user agrees.  Raises UsageError where nobody can be asked, and CommandFailed for a no."""
-    if options.yes:
-        return
-    if options.json or not sys.stdin.isatty():
-        raise UsageError(f"{consequence}; nothing was changed", "add --yes to go ahead")
-    sys.stdout.flush()
-    print(f"dfs: {consequence}. Go ahead? [y/N] ", end="", file=sys.stderr, flush=True)
-    if (await runtime.threads.run(sys.stdin.readline)).strip().lower() not in ("y", "yes"):
-        raise CommandFailed("nothing was changed")
 
 
 def retention_flags(parser: Parser) -> None:

@@ -9,6 +9,7 @@ from typing import Any
 
 from dfs.cli import flags
 from dfs.cli.command import Action, Command, Parser
+from dfs.cli.confirm import yes_flag
 from dfs.cli.errors import UsageError
 from dfs.cli.history import shared
 from dfs.cli.history.shared import known_folder, lock_document, lock_text, report
@@ -96,7 +97,7 @@ def _create_flags(parser: Parser) -> None:
     parser.add_argument("label", nargs="?", type=shared.label, help="its name (default: snap- and the time)")
     parser.add_argument("--at", metavar="TIME", help="keep an earlier moment, such as 10m, while it is still complete")
     shared.retention_flags(parser)
-    shared.yes_flag(parser)
+    yes_flag(parser)
 
 
 def _delete_flags(parser: Parser) -> None:

@@ -8,10 +8,11 @@ from collections.abc import AsyncIterator, Collection
 
 from dfs.cli import flags
 from dfs.cli.command import Command, Parser
+from dfs.cli.confirm import confirm, yes_flag
 from dfs.cli.errors import UsageError
 from dfs.cli.files.past import TIMES, find_moment, partial_flag, scope_of, undo_line
 from dfs.cli.files.tally import Tally
-from dfs.cli.history.shared import confirm, report, yes_flag
+from dfs.cli.history.shared import report
 from dfs.cli.output import Bar, count, print_json, printable
 from dfs.client.api import Client
 from dfs.client.errors import DFSError, FileNotFound

@@ -8,11 +8,12 @@ from attrs import asdict
 
 from dfs.cli import flags
 from dfs.cli.command import Action, Command, Parser
+from dfs.cli.confirm import confirm, yes_flag
 from dfs.cli.errors import UsageError
 from dfs.cli.files.past import TIMES
 from dfs.cli.history import shared
 from dfs.cli.history.locks import locking_document, locking_text
-from dfs.cli.history.shared import confirm, known_folder, lock_text, report
+from dfs.cli.history.shared import known_folder, lock_text, report
 from dfs.cli.history.snapshots import schedules_document, schedules_text
 from dfs.cli.history.versions import STATES
 from dfs.cli.output import count, printable, table
@@ -73,14 +74,15 @@ async def drop(client: Client, options: argparse.Namespace, runtime: Runtime) ->
     before, is_now = show_time(moment.wall_ms), options.before == "now"
     older = [each for each in await client.history.snapshots(folder) if is_now or each.stamp < moment.stamp]
     lost = f"what was deleted or replaced in {name} before {before}, and {count(len(older), 'snapshot')}"
-    await confirm(options, runtime, f"this ends for good {lost}")
-    locked = await client.history.drop(folder, "now" if is_now else moment)
+    await confirm(options, runtime, f"this ends for good {lost}{', and the older S3 versions' * options.versions}")
+    locked = await client.history.drop(folder, "now" if is_now else moment, versions=options.versions)
     lines = [f"dropped the history of {name} before {before}"]
     for each in locked:
         reason = f"it belongs to the mirror {each.mirror}" if each.mirror else lock_text(each.lock)
         lines.append(f"  the snapshot {printable(each.label)} stays: {reason}")
-    if (await client.folders.info(folder)).past.versions:
-        lines.append("  S3 versions stay; `dfs expire --versions-after` removes them")
+    if size := (await client.folders.info(folder)).past.version_bytes:
+        reason = "they are locked, or newer" if options.versions else "--versions erases them too"
+        lines.append(f"  {format_size(size)} of older S3 versions stay: {reason}")
     labels = [each.label for each in locked]
     return report(options, "\n".join(lines), folder=folder, before=utc_time(moment.wall_ms), locked_snapshots=labels)
 
@@ -95,7 +97,7 @@ def _set_flags(parser: Parser) -> None:
         "--keep", type=_window, metavar="AGE", help="keep every moment for this long, such as 30d; off ends the window"
     )
     parser.add_argument("--feed", action=argparse.BooleanOptionalAction, help="record the changes, for watchers")
-    shared.yes_flag(parser)
+    yes_flag(parser)
 
 
 def _check_set(options: argparse.Namespace) -> None:
@@ -106,7 +108,8 @@ def _check_set(options: argparse.Namespace) -> None:
 def _drop_flags(parser: Parser) -> None:
     shared.folder_flag(parser)
     parser.add_argument("--before", required=True, metavar="TIME", help=f"now, or a time {TIMES}")
-    shared.yes_flag(parser)
+    parser.add_argument("--versions", action="store_true", help="also erase older S3 versions that are not locked")
+    yes_flag(parser)
 
 
 HISTORY = (

@@ -10,6 +10,7 @@ from attrs import asdict
 from dfs.cli import flags
 from dfs.cli.command import Action, Command, Parser
 from dfs.cli.commands.status import mirror_line
+from dfs.cli.confirm import yes_flag
 from dfs.cli.errors import UsageError
 from dfs.cli.history import shared
 from dfs.cli.mirror import check, recover, run
@@ -140,7 +141,7 @@ def _check_flags(parser: Parser) -> None:
 def _promote_flags(parser: Parser) -> None:
     parser.add_argument("folder", type=_folder, help=f"the copy in this cluster, as {SCHEME}FOLDER")
     parser.add_argument("--keep-newer", action="store_true", help="keep what changed after the last finished round")
-    shared.yes_flag(parser)
+    yes_flag(parser)
 
 
 def _restore_flags(parser: Parser) -> None:

@@ -9,9 +9,10 @@ from functools import partial
 
 from attrs import evolve
 
+from dfs.cli.confirm import confirm
 from dfs.cli.errors import CommandFailed, UsageError
 from dfs.cli.files.tally import Tally
-from dfs.cli.history.shared import confirm, report
+from dfs.cli.history.shared import report
 from dfs.cli.mirror.places import FolderPlace, Place, Setup, open_place
 from dfs.cli.mirror.run import WATCH_EVERY
 from dfs.cli.mirror.settings import apply_settings

@@ -1,7 +1,8 @@
 """Where the metadata members belong, and the next step to get them there. Pure.
 
 There are three voters, or as many as there are disks. Each lies on a disk of its own, and they are spread over as many
-machines as possible. A member is added and has caught up before the one that it replaces is removed.
+machines as possible. A member is added and has caught up before the one that it replaces is removed.  A member leaves a
+disk that another program has filled, if its machine has a disk with room.
 
 Every machine computes the same step from what the leader says. The machine of the disk adds a member; the machine of
 the leader promotes and removes. Raft refuses any step that would cost the majority.
@@ -15,11 +16,10 @@ from collections.abc import Collection, Mapping
 from attrs import frozen
 
 from dfs.client.health.words import in_order
+from dfs.disk.marks import Fullness
 from dfs.runtime.local_cluster import disk_of
 
 VOTERS = 3
-ROOM = 400 << 20
-"""Free bytes that a disk needs for a new member. With less than 256 MiB a member raises an alarm."""
 
 MACHINE_WAIT = 3600.0
 """Seconds for which the member of a silent machine keeps its vote, if its successor would share a machine. Each
@@ -34,7 +34,11 @@ class Place:
     is_alive: bool = True
     is_leaving: bool = False
     is_excused: bool = False
-    free: int = ROOM
+    fullness: Fullness = Fullness.ROOMY
+
+    @property
+    def is_full(self) -> bool:
+        return self.fullness >= Fullness.FULL
 
 
 @frozen
@@ -83,12 +87,15 @@ def next_step(places: Mapping[str, Place], seats: Collection[Seat], patience: fl
     lost = [seat for seat in seats if (seat.silent_for or 0) > patience and not place_of[seat.name].is_excused]
     voters = [seat for seat in seats if seat.is_voter]
     good = [seat for seat in voters if seat not in leaving and seat not in lost]
+    cramped = [seat for seat in good if place_of[seat.name].fullness is Fullness.OVERFULL]
     crowd = Counter(place_of[seat.name].machine for seat in good)
 
     if len(voters) > VOTERS:
         worst = max(
             reversed(voters),
-            key=lambda seat: (seat not in good, seat.silent_for is not None, crowd[place_of[seat.name].machine]),
+            key=lambda seat: (
+                seat not in good, seat.silent_for is not None, crowd[place_of[seat.name].machine], seat in cramped
+            ),
         )
         return Remove(worst.name)
     for seat in (seat for seat in seats if not seat.is_voter):
@@ -101,13 +108,13 @@ def next_step(places: Mapping[str, Place], seats: Collection[Seat], patience: fl
     free = [
         name
         for name, place in places.items()
-        if name not in taken and place.is_alive and not place.is_leaving and place.free >= ROOM
+        if name not in taken and place.is_alive and not place.is_leaving and place.fullness < Fullness.OVERFULL
     ]
     if not free:
         useless = [seat for seat in voters if seat in leaving and place_of[seat.name].is_alive]
         useless += [seat for seat in voters if seat not in good and len(voters) == VOTERS and _is_gone(seat, places)]
         return Remove(useless[0].name) if useless and len(voters) > 1 else None
-    best = min(free, key=lambda name: (crowd[places[name].machine], in_order(name)))
+    best = min(free, key=lambda name: (crowd[places[name].machine], places[name].is_full, in_order(name)))
     neighbours = crowd[places[best].machine]
     running = {place.machine for place in places.values() if place.is_alive}
     for seat in (seat for seat in voters if seat not in good):
@@ -117,6 +124,10 @@ def next_step(places: Mapping[str, Place], seats: Collection[Seat], patience: fl
     is_whole = len(good) == len(voters) and all(seat.silent_for is None for seat in voters)
     if is_whole and (len(voters) < VOTERS or neighbours + 1 < max(crowd.values())):
         return Add(best)
+    for seat in cramped if is_whole else ():  # it moves within its machine, so that the members stay as far apart
+        machine = place_of[seat.name].machine
+        if roomy := [name for name in free if places[name].machine == machine and not places[name].is_full]:
+            return Add(min(roomy, key=in_order))
     return None
 
 

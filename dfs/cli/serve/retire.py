@@ -90,11 +90,13 @@ async def retire(client: Client, options: argparse.Namespace, reactor: Any) -> i
 
 
 async def _reported_nodes(client: Client, reactor: Any) -> Sequence[NodeInfo]:
-    """A new leader knows the free space of a disk only from its first heartbeat."""
+    """A new leader knows the free space of a disk only from its first heartbeat.  Until then the disk may
+    count as suspect."""
     end = reactor.seconds() + REPORTS
     while True:
         nodes = await client.operator.nodes()
-        if reactor.seconds() > end or all(node.total for node in nodes if node.state is NodeState.ALIVE):
+        silent = [node.name for node in nodes if node.state in (NodeState.ALIVE, NodeState.SUSPECT) and not node.total]
+        if not silent or reactor.seconds() > end:
             return nodes
         await pause(reactor, POLL)
 
@@ -109,6 +111,8 @@ async def _check_rest(client: Client, leaving: list[NodeInfo], staying: list[Nod
         )
         raise CommandFailed(f"{count(len(staying), 'disk')} would be left, but files need {copies}", hint, 2)
     size, free = sum(node.bytes for node in leaving), sum(node.free for node in staying)
+    if size > free and (silent := [node.name for node in staying if not node.total]):
+        raise CommandFailed(f"the free space of {', '.join(silent)} is not known yet", "try again in a moment", 5)
     if size > free:
         message = f"{format_size(size)} would have to move, but the other disks have only {format_size(free)} free"
         raise CommandFailed(message, "add a disk first", 2)

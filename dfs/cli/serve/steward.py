@@ -307,5 +307,5 @@ def _place(node: NodeInfo) -> plan.Place:
         is_alive=node.state in (NodeState.ALIVE, *LEAVING),
         is_leaving=node.removing or node.state in LEAVING,
         is_excused=node.state is NodeState.MAINTENANCE,
-        free=node.free,
+        fullness=node.fullness,
     )

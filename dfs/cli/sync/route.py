@@ -14,7 +14,7 @@ from dfs.cli.files.tally import at_once
 from dfs.cli.sync.compare import Change, Entry
 from dfs.client.api import Client
 from dfs.client.concurrency import gather, locked, pause
-from dfs.client.errors import DFSError, Unavailable
+from dfs.client.errors import ClusterFull, DFSError, Unavailable
 from dfs.client.many import Ended, OnFileDone
 from dfs.client.progress import Meter, Observer
 from dfs.client.remote_file import RemoteFile
@@ -102,7 +102,7 @@ class FlatRoute(Route):
                 size, error, copy = 0, None, partial(self._copy, change, meter.advance)
                 try:
                     size = await (copy() if change.entry.size <= SMALL else locked(large, copy))
-                except Unavailable:
+                except (Unavailable, ClusterFull):
                     raise
                 except DFSError as failure:
                     error = failure

@@ -30,6 +30,7 @@ from dfs.protocol.messages import (
     GetNotifications,
     GetOverview,
     GetSafety,
+    GetSpace,
     GetTrends,
     Members,
     MetaMetrics,
@@ -43,6 +44,7 @@ from dfs.protocol.messages import (
     ReportGateway,
     Safety,
     SpaceSample,
+    SpaceUse,
     Trends,
     Usage,
 )
@@ -142,6 +144,10 @@ class Monitor:
     async def overview(self) -> Overview:
         """How many chunks there are, and who copies to whom."""
         return await self._context.ask(GetOverview(), Overview)
+
+    async def space(self) -> SpaceUse:
+        """What holds the space of the disks, and the one step that would free the most."""
+        return await self._context.ask(GetSpace(), SpaceUse)
 
     async def trends(self) -> Trends:
         """The used space of the last 30 days, and the gateways' traffic of the last hour."""

@@ -13,6 +13,7 @@ from functools import cached_property
 from attrs import frozen
 
 from dfs.client.health.words import in_order, listed
+from dfs.disk.marks import Fullness
 from dfs.disk.probe import DiskState
 from dfs.protocol.messages import ChunkServerInfo, DiskLabel, MemberInfo, Status, drive_of
 from dfs.protocol.values import NodeState
@@ -273,5 +274,4 @@ def _disk(server: ChunkServerInfo, label: DiskLabel | None, starter: Starter) ->
 
 def _space(server: ChunkServerInfo) -> tuple[int, bool]:
     """The room for uploads, and whether the disk is nearly full."""
-    room = max(0, server.free - (80 << 20))
-    return room, room < server.used / 10
+    return server.free, server.fullness >= Fullness.NEARLY_FULL

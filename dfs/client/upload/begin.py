@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from typing import TypeVar
 
 from attrs import evolve
@@ -18,9 +19,10 @@ from dfs.client.upload.manifest import Manifest, ManifestFolder, manifest_key
 from dfs.client.upload.send import hash_body
 from dfs.client.upload.sources import BufferedBody, FileBody, PathSource
 from dfs.codec.record import record
-from dfs.protocol.errors import FileExists, FileNotFound, InternalError, TooManyParts, UploadGone
+from dfs.protocol.errors import FileExists, FileNotFound, InternalError, TooManyParts, UnknownRequest, UploadGone
 from dfs.protocol.messages import (
     AbortUpload,
+    CheckRoom,
     ChunkPage,
     CommittedChunk,
     CreateUpload,
@@ -56,6 +58,7 @@ LARGE_FILE = 256 << 20
 LARGE_CHUNK_SIZE = 16 << 20  # of files from LARGE_FILE on: fewer syncs and commits, and a failed chunk is still cheap
 PARALLEL = 8  # chunks in flight
 SENDERS = 2  # of them are sent at once, while the others wait for the disks of their replicas
+WORTH_ASKING = 64 << 20  # bytes from which on an upload asks first whether it fits
 GIVING_UP = 0.5  # seconds that telling metadata of an upload's failure may take
 
 REPLACE = "replace it with --force, or choose another name"
@@ -155,6 +158,14 @@ async def create(context: Context, options: UploadOptions, size: int | None) -> 
     )
 
 
+async def check_room(context: Context, options: UploadOptions, length: int) -> None:
+    """Raises NoSpace before the first byte of a long upload that cannot fit.  It would fill the disks for all other
+    writers, and end the trash, for nothing."""
+    if length >= WORTH_ASKING:
+        with suppress(UnknownRequest):  # an older leader refuses only when the disks are full
+            await context.ask(CheckRoom(options.name, length, options.replication), Done)
+
+
 async def abort_upload(context: Context, granted: UploadGranted) -> None:
     """Tell metadata, so that the chunks are collected now and not after a day; the lease's end does it else."""
     with context.session.operation() as operation:
@@ -208,6 +219,7 @@ async def begin(
     cluster = context.caller.cluster.hex()
     key = manifest_key(cluster, options.name, path, source.size, source.modified)
     if not options.resume:
+        await check_room(context, options, source.allocated)
         granted = await create(context, options, source.size)  # first: a refused upload loses no manifest
         await _forget(folder, key)
         return StartedUpload(None, granted, {}, None)
@@ -222,6 +234,7 @@ async def begin(
                     return resumed
             elif former is None or former.replication == options.replication:
                 return resumed
+    await check_room(context, options, source.allocated)
     granted = await create(context, options, source.size)  # first: a refused upload loses nothing of the former
     if former is not None:
         await abort_upload(context, former)

@@ -116,7 +116,10 @@ def not_regular(path: str) -> LocalFileError:
 
 @implementer(ISource)
 class PathSource:
-    """A regular file, read at any offset.  ``stat`` is what it was when it was opened."""
+    """A regular file, read at any offset.  Its attributes are those of the time when it was opened.
+
+    :ivar allocated: its bytes without the holes, which take no space in the cluster either.
+    """
 
     def __init__(self, disk: IDisk, threads: IThreads, path: str, chunk_size: int = CHUNK_SIZE) -> None:
         self._disk = disk
@@ -126,7 +129,7 @@ class PathSource:
         self._file: IDiskFile | None = None
         self._next = 0
         self.size: int | None = None
-        self.modified = 0.0
+        self.modified, self.allocated = 0.0, 0
         self.properties: Properties | None = None
 
     async def open(self) -> None:
@@ -143,7 +146,7 @@ class PathSource:
         except DiskError as error:
             kind = LocalFileMissing if isinstance(error, NotFound) else LocalFileError
             raise kind(f"cannot read {error}", "check the path and its permissions") from error
-        self.size, self.modified = stat.length, stat.modified
+        self.size, self.modified, self.allocated = stat.length, stat.modified, min(stat.length, stat.allocated)
         self.properties = properties_of(stat)
 
     def set_chunk_size(self, chunk_size: int) -> None:

@@ -21,11 +21,20 @@ from dfs.client.context import Context
 from dfs.client.errors import LocalFileChanged, LocalFileError
 from dfs.client.progress import Meter, Observer
 from dfs.client.results import UploadResult
-from dfs.client.upload.begin import PARALLEL, SENDERS, UploadOptions, abort_upload, begin, create, with_scheme
+from dfs.client.upload.begin import (
+    PARALLEL,
+    SENDERS,
+    UploadOptions,
+    abort_upload,
+    begin,
+    check_room,
+    create,
+    with_scheme,
+)
 from dfs.client.upload.manifest import Manifest, ManifestFolder
-from dfs.client.upload.sources import ChunkBody, ISource, PathSource
+from dfs.client.upload.sources import ChunkBody, ISource, PathSource, StreamSource
 from dfs.client.upload.store_chunk import ChunkUploader, Stored
-from dfs.protocol.errors import DFSError, StaleEpoch, UploadGone
+from dfs.protocol.errors import ClusterFull, DFSError, StaleEpoch, UploadGone
 from dfs.protocol.limits import MAX_SMALL
 from dfs.protocol.messages import CommitFile, CommittedChunk, FileInfo, Lease, RenewLease, UploadGranted
 from dfs.protocol.redundancy import Scheme
@@ -235,7 +244,7 @@ async def upload_path(
         )
         try:
             digest = await upload.run()
-        except LocalFileChanged:  # what is durable is of a file that is no more
+        except (LocalFileChanged, ClusterFull):  # what is durable is of no use, or would keep the disks full for a day
             await abort_upload(context, start.granted)
             raise
         await upload.commit(digest, options)
@@ -252,6 +261,8 @@ async def upload_stream(
     size, an upload that does not fit is refused before the first byte."""
     began = context.runtime.reactor.seconds()
     options = await with_scheme(context, evolve(options, chunk_size=options.chunk_size_for(None)), source.size)
+    if isinstance(source, StreamSource) and source.size:  # other sources may have holes
+        await check_room(context, options, source.size)
     granted = await create(context, options, source.size)
     return await _upload_once(context, source, granted, options, progress, began)
 

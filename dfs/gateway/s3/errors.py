@@ -70,7 +70,8 @@ class S3Error(Exception):
 def translate(error: S3Error | dfs.DFSError) -> S3Error:
     if isinstance(error, S3Error):
         return error
-    return S3Error(next(CODES[kind] for kind in type(error).__mro__ if kind in CODES), str(error))
+    sentence = f"{error}; {error.hint}" if isinstance(error, dfs.NoSpace) and error.hint else str(error)
+    return S3Error(next(CODES[kind] for kind in type(error).__mro__ if kind in CODES), sentence)
 
 
 def number(text: str | None, what: str, least: int = 0, most: int = (1 << 63) - 1) -> int:

@@ -12,7 +12,7 @@ from attrs import evolve
 from dfs.metaserver.apply import ranges
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import RemoveReplicas
-from dfs.metaserver.apply.uploads import NO_HASH, mark_garbage
+from dfs.metaserver.apply.uploads import LEAP, NO_HASH, mark_garbage
 from dfs.metaserver.tables.records import MAX_NODES_OF_A_CHUNK, ChunkRecord, ReplicaRecord, UploadRecord
 from dfs.metaserver.tables.transaction import ShortChunk, SparePiece, Transaction
 from dfs.protocol.messages import AddReplicas, ChunkCommit, CommitChunks, CommitOutcome, CommitOutcomes, DurableReplica
@@ -28,6 +28,7 @@ def _commit(state: Transaction, item: ChunkCommit) -> CommitOutcome:
     upload = state.upload(item.file_id)
     chunk = state.chunk(item.file_id, item.index)
     if upload is None and state.file(item.file_id) is None:
+        chunk = chunk or (_mark_garbage_abandoned(state, item) if state.has_level(6) else None)
         if chunk is not None:
             _note_tried(state, item, chunk)  # they hold it now: the order to delete reaches them as well
         return CommitOutcome.GONE
@@ -175,19 +176,27 @@ def unrecorded_shard(state: Transaction, item: ChunkCommit) -> ChunkRecord | Non
 
 
 def _mark_garbage_abandoned(state: Transaction, item: ChunkCommit) -> ChunkRecord | None:
-    """What an interrupted writer left under a reserved id becomes garbage like any other.  So does a shard that was
-    written while its file was deleted; only the job that wrote it reports one without a record, never an inventory."""
-    if is_shard(item.index):
-        is_issued = state.has_level(5) and may_delete(Generation(state.head.generation), item.generation)
-        if not is_issued or wanted(state, item.file_id, item.index) is not None:
-            return None
-    elif item.index or ranges.unused(state, item.file_id, item.generation) is not ranges.Unused.ABANDONED:
+    """What an interrupted writer left under a reserved id becomes garbage like any other.  So does a replica that was
+    written while its file ended.  Only whoever has just written it reports one without a record, never an inventory."""
+    is_abandoned = not item.index and ranges.unused(state, item.file_id, item.generation) is ranges.Unused.ABANDONED
+    if not is_abandoned and not _was_written_late(state, item):
         return None
     chunk = ChunkRecord(item.generation, 1, False, 0, NO_HASH, (), ())
     state.put_chunk(item.file_id, item.index, chunk)
     if state.garbage(item.file_id) is None:
         mark_garbage(state, item.file_id, was_committed=False)
     return chunk
+
+
+def _was_written_late(state: Transaction, item: ChunkCommit) -> bool:
+    """Whether this metadata has issued its generation, and its file has ended since.  A file from before a recovery or
+    a rebuild may only have been forgotten."""
+    issued = Generation(state.head.generation)
+    if not may_delete(issued, item.generation) or wanted(state, item.file_id, item.index) is not None:
+        return False
+    if not state.has_level(6):
+        return state.has_level(5) and is_shard(item.index)
+    return issued - item.generation < LEAP // 2 and ranges.unused(state, item.file_id) is not ranges.Unused.PENDING
 
 
 def _note_tried(state: Transaction, item: ChunkCommit, chunk: ChunkRecord) -> None:

@@ -19,7 +19,7 @@ from attrs import evolve
 from dfs.metaserver.apply import commit, extents, files, names
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import CommitFile, SkipIds, filled
-from dfs.metaserver.apply.uploads import RECOVERED, check_shape
+from dfs.metaserver.apply.uploads import LEAP, RECOVERED, check_shape
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.quoting import quoted
 from dfs.metaserver.tables.records import ChunkRecord, FileRecord, FileState, RebuildRecord, UploadRecord
@@ -36,9 +36,6 @@ from dfs.protocol.messages import (
 )
 from dfs.protocol.redundancy import is_piece_of, is_shard, piece_length
 from dfs.protocol.values import LOST, NO_DIGEST, check_name, check_properties
-
-LEAP = 1 << 32
-"""Ids and generations that may have been issued beyond the highest that was seen."""
 
 NOBODY = Operation(bytes(16), 0, 0)
 

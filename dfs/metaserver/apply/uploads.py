@@ -62,6 +62,8 @@ from dfs.protocol.values import (
 )
 
 MAX_INDEX = (1 << 32) - 2
+LEAP = 1 << 32
+"""After a recovery or a rebuild, so many ids and generations are skipped: the lost metadata may have issued them."""
 NO_HASH = bytes(32)
 RECOVERED = 0  # the epoch of an upload that a rebuild fills: it has no writer, gets none, and never expires
 

@@ -9,6 +9,7 @@
     coding.py              stored chunks are converted to the scheme of their folder
     trims.py               surplus and outdated replicas are removed
     garbage.py             what deleted files left behind is removed
+    space.py               the trash yields when the disks run short
     folders.py             usage is counted, folders are renamed, old files expire
     node_admin.py          drains, removals and maintenance end; rebalancing
     user_keys.py           users' keys expire, and are sealed again after a rotation

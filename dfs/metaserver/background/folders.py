@@ -124,7 +124,8 @@ async def tend_history(leader: Leader) -> bool:
         while page := await database.look(_history_due, table, after):
             for after, is_due in page:
                 if is_due:
-                    await database.propose(TendHistory(after), Changed)
+                    if (await database.propose(TendHistory(after), Changed)).count:
+                        leader.returning.expect(leader.services.seconds())
                     worked = True
     return worked
 

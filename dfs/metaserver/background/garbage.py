@@ -17,7 +17,7 @@ from dfs.metaserver.leader.jobs import make_job
 from dfs.metaserver.leader.leader import Leader
 from dfs.protocol.errors import DFSError
 from dfs.protocol.messages import JobKind
-from dfs.protocol.values import GrantKind
+from dfs.protocol.values import GrantKind, NodeState
 
 AT_ONCE = 256
 """Commands proposed together: they share entries and syncs of the log."""
@@ -37,6 +37,8 @@ async def round(leader: Leader) -> bool:
     reachable = set(filter(leader.may_delete, numbers))
     for order in collector.plan(services.seconds(), reachable, held=leader.conversions.writing):
         _order(leader, order)
+    if any(leader.state(number) is NodeState.ALIVE for number in set(numbers) - reachable):
+        return False  # its inventory may show a copy that it made just before a crash, and that needs the record
     proposals = [Deferred.fromCoroutine(_propose(leader, command)) for command in collector.commands(AT_ONCE)]
     for _, result in await DeferredList(proposals, consumeErrors=True):
         if isinstance(result, Failure):

@@ -20,13 +20,11 @@ from dfs.metaserver.apply.commands import (
 )
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.tables import multipart, queries
-from dfs.protocol.values import NodeState
 
 MAX_EXPIRED = 100  # uploads in one round
 MAX_LISTS = 64  # lists of extents that are taken apart in one round
 MAX_ENDED = 256  # deleted files whose waiting ends in one round
 SPARED_MS = 600_000  # a file stays in the trash for so long, however many are there
-SHORT = 20  # a disk runs short when less than one part in so many of it is free
 MAX_DRIFT_MS = 500
 MAX_LAG_MS = 2_000  # of the applied time behind the leader's clock: more is worth a log entry
 
@@ -55,7 +53,8 @@ async def end_multiparts(leader: Leader) -> bool:
     since_ms = max(0, head.time_ms - int(leader.services.config.upload_ttl * 1000))
     due = await database.look(multipart.idle_uploads, since_ms, MAX_EXPIRED)
     for upload_id in due:
-        await database.propose(EndMultipart(upload_id, since_ms), Changed)
+        if (await database.propose(EndMultipart(upload_id, since_ms), Changed)).count:
+            leader.returning.expect(leader.services.seconds())
     return bool(due)
 
 
@@ -98,21 +97,6 @@ async def purge_trash(leader: Leader) -> bool:
     if due and leader.active:
         await services.database.propose(PurgeTrash(due, False), Changed)
     return bool(lists) or len(due) + len(early) == MAX_ENDED
-
-
-async def make_room(leader: Leader) -> bool:
-    """Where a disk runs short, as many deleted files end early as it takes, those first whose time ends next."""
-    missing = sum(max(0, view.total // SHORT - view.free) for view in leader.views() if view.state is NodeState.ALIVE)
-    while missing > 0 and leader.active:
-        ended: list[int] = []
-        for file_id, file in await leader.services.database.look(queries.next_in_trash, MAX_ENDED):
-            if missing > 0:
-                ended.append(file_id)
-                missing -= 0 if file.past.is_stand_in else file.size * file.replication
-        if not ended or not leader.active:
-            break
-        await leader.services.database.propose(PurgeTrash(tuple(ended), True), Changed)
-    return False
 
 
 async def advance_time(leader: Leader) -> bool:

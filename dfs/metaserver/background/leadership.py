@@ -26,6 +26,7 @@ from dfs.metaserver.background import (
     mirrors,
     node_admin,
     repair,
+    space,
     table_changes,
     trims,
     user_keys,
@@ -68,7 +69,7 @@ JOBS: dict[str, tuple[float, Round]] = {
     "expired files": (10.0, folders.expire_files),
     "history": (5.0, folders.tend_history),
     "mirrors": (5.0, mirrors.round),
-    "room": (30.0, housekeeping.make_room),  # so that a round knows what space the last one gave back
+    "room": (1.0, space.round),
     "user keys": (2.0, user_keys.round),
     "cluster time": (1.0, housekeeping.advance_time),
     "member identities": (2.0, lambda leader: leader.services.identities.pin(leader.services.database)),

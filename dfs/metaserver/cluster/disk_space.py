@@ -1,53 +1,102 @@
-"""Free space on the disks of the metadata servers.
+"""Free space on the disks of the metadata servers (doc/adr/disk-space.md).
 
-A server whose disk has little space left raises an alarm.  Where a majority has little, new files are refused and all
-else goes on: reads, deletions and the ends of uploads need almost no space, and deletions free some.  Where still less
-is free the Raft log waits (``spare_length``), and a leader hands leadership over: one full disk stops nobody.
+Chunk servers leave a part of each disk to the member, and the member holds a reserve besides.  If something takes from
+both, the member is *short* and raises an alarm.  Where a majority is short, new files are refused and all else goes on:
+reads and deletions need little space, and deletions free some.  With still less the Raft log waits, and a leader hands
+leadership over, so one full disk stops nobody.
 """
 
 from __future__ import annotations
 
+from contextlib import suppress
+
+from twisted.logger import Logger
+
 from dfs.disk.errors import DiskError
-from dfs.disk.interfaces import IDisk
+from dfs.disk.interfaces import IDisk, Space
+from dfs.disk.marks import MarksOf
+from dfs.metaserver.cluster import reserve
 from dfs.metaserver.cluster.alarms import Alarms
 from dfs.metaserver.cluster.members import Members
 from dfs.metaserver.cluster.peers import Peers
-from dfs.protocol.errors import Unavailable
+from dfs.metaserver.config import MetaConfig
 from dfs.protocol.messages import DiskInfo, GetRoom, ProblemKind, RoomFound
+from dfs.runtime.interfaces import ILane, Runtime
+from dfs.runtime.ticker import Ticker
 
-LITTLE = 2  # times the free space at which the log waits
-ENOUGH = 3  # times that: a segment of the log, which comes and goes, makes no difference
+_log = Logger()
+
+INTERVAL = 1.0
+LAST_BYTES = 256 << 10  # with fewer, the tables get the reserve even while another program still writes
 
 
 class DiskSpace:
-    """Of this server's disk.
+    """Watches this server's disk, and keeps its reserve.  All that blocks runs on the lane of the tables.
 
-    :param node: this server's name, for the alarm.
-    :param spare: free bytes at which the log waits; 0: nothing is checked.
-    :ivar is_short: whether there is little space.
+    :ivar tables: the length of the tables, as last measured.
+    :ivar is_short: whether a quarter of this member's part is gone, with the reserve counted in.
     """
 
-    def __init__(self, disk: IDisk, folder: str, node: str, spare: int, alarms: Alarms) -> None:
-        self._disk, self._folder, self.node, self._alarms = disk, folder, node, alarms
-        self._spare = spare
-        self.is_short = False
+    def __init__(self, config: MetaConfig, runtime: Runtime, disk: IDisk, alarms: Alarms) -> None:
+        self.node, self.tables, self.is_short = config.node, 0, False
+        self._disk, self._folder, self._alarms = disk, config.folder, alarms
+        self._marks: MarksOf = config.marks
+        self._ticker = Ticker(runtime.reactor, INTERVAL, self._tick, "disk space")
+        self._lane: ILane | None = None
+        self._is_looking = False
+        self._writable = 0  # at the last look
+        self._asked = (0, 0)  # the last length that was asked for, and what the reserve held then
 
-    def measure(self) -> int | None:
-        """The free bytes; None where nothing is checked or the disk does not answer: then the log, which asks it too,
-        ends the server.  Blocks for a moment."""
+    def start(self, lane: ILane) -> None:
+        self._lane = lane
+        self._ticker.start(now=True)
+
+    def stop(self) -> None:
+        """Idempotent."""
+        self._ticker.stop()
+        self._lane = None
+
+    def before_write(self) -> None:
+        """The tables cannot wait, and a write that fails would end the server.  Blocks."""
+        with suppress(DiskError):  # the write will meet it too
+            if (space := self._disk.space(self._folder)).writable < LAST_BYTES:
+                self._resize(space, space.writable)
+
+    def _tick(self, _ticks: int) -> None:
+        if self._lane is not None and not self._is_looking:
+            self._is_looking = True
+            self._lane.run(self._look).addCallback(self._found)  # type: ignore[unused-awaitable]
+
+    def _look(self) -> bool | None:
+        """Whether the member is short.  None if the disk does not answer, which its probe reports.  Blocks."""
         try:
-            return self._disk.space(self._folder).free if self._spare else None
-        except DiskError:
+            space = self._disk.space(self._folder)
+            before, self._writable = self._writable, space.writable
+            own = space.writable + self._resize(space, before)
+        except DiskError as error:
+            _log.debug("the free space is not known: {error}", error=error)
             return None
+        part = self._marks(space.total, self.tables).member
+        return own < (part if self.is_short else part * 3 // 4)
 
-    def found(self, free: int | None) -> None:
-        """So many bytes were free."""
-        if free is None or LITTLE * self._spare <= free < ENOUGH * self._spare:
+    def _resize(self, space: Space, before: int) -> int:
+        """Give the reserve the length that it should have now.  Returns the length that it had."""
+        marks, held = self._marks(space.total, self.tables), reserve.held(self._disk, self._folder)
+        length = reserve.wanted(marks, held, space, before)
+        if length != held and (length, held) != self._asked:  # not again where the file system reserves nothing
+            reserve.resize(self._disk, self._folder, length)
+            if space.writable < marks.log:
+                _log.warn("the disk of {folder} is full, so the metadata member uses its reserve", folder=self._folder)
+        self._asked = length, held
+        return held
+
+    def _found(self, is_short: bool | None) -> None:
+        self._is_looking = False
+        if is_short is None or self._lane is None:
             return
-        self.is_short = free < ENOUGH * self._spare
-        if self.is_short:
-            least = LITTLE * self._spare >> 20
-            sentence = f"{self.node}: less than {least} MiB are free in {self._folder}; free some space there"
+        self.is_short = is_short
+        if is_short:
+            sentence = f"{self.node}: the disk of {self._folder} is full, and little is left for metadata"
             self._alarms.set(ProblemKind.METADATA_SPACE, self.node, sentence)
         else:
             self._alarms.clear(ProblemKind.METADATA_SPACE, self.node)
@@ -56,12 +105,13 @@ class DiskSpace:
 class ClusterDiskSpace:
     """For one leadership: whether a majority of the metadata servers has space.
 
+    :ivar short: the members that are short, if the others are no majority.
     :ivar disks: what each of the other members last said about its disk.
     """
 
     def __init__(self, own: DiskSpace, peers: Peers, members: Members) -> None:
         self._own, self._peers, self._members = own, peers, members
-        self._short: list[str] = []
+        self.short: list[str] = []
         self.disks: dict[str, DiskInfo | None] = {}
 
     async def ask(self) -> bool:
@@ -70,13 +120,5 @@ class ClusterDiskSpace:
         self.disks |= {member: found.disk for member, found in answers.items()}
         short = [member for member, found in answers.items() if found.is_short]
         short += [self._own.node] if self._own.is_short else []
-        self._short = sorted(short) if 2 * len(short) >= len(self._members) else []
+        self.short = sorted(short) if 2 * len(short) >= len(self._members) else []
         return False
-
-    def check(self) -> None:
-        """Before a new file.  Raises Unavailable."""
-        if self._short:
-            raise Unavailable(
-                f"the disks of {', '.join(self._short)} are too full to accept new files",
-                hint="free some space there; `dfs status` names the folders",
-            )

@@ -10,6 +10,7 @@ from collections.abc import Callable, Collection, Mapping
 
 from attrs import define, field
 
+from dfs.disk.marks import Fullness, Marks, MarksOf, marks_of
 from dfs.disk.probe import DiskState
 from dfs.metaserver.placement.policy import NodeView
 from dfs.metaserver.placement.racks import place_of
@@ -17,9 +18,11 @@ from dfs.metaserver.tables.records import NodeAdminRecord, NodeRecord, Standing
 from dfs.protocol.errors import Forbidden
 from dfs.protocol.interfaces import PeerInfo
 from dfs.protocol.limits import MAX_CHUNK_SERVERS
-from dfs.protocol.messages import ChunkServerInfo, DiskInfo, Heartbeat, ReportHealth
+from dfs.protocol.messages import ChunkServerInfo, DiskInfo, Heartbeat, Register, ReportHealth
 from dfs.protocol.messages.keys import NOISE_LEVEL, RingHolder
-from dfs.protocol.values import NodeNumber, NodeState, Target
+from dfs.protocol.values import CHUNK_SIZE, NodeNumber, NodeState, Target
+
+OLD_RESERVE = 64 << 20  # what a chunk server below feature level 6 takes off its free space
 
 
 def _machine(record: NodeRecord) -> str:
@@ -27,17 +30,22 @@ def _machine(record: NodeRecord) -> str:
     return "" if record.standing == Standing.DEAD else record.machine
 
 
+def _available(report: Register | Heartbeat) -> int:
+    return (report.free and report.free + OLD_RESERVE) if report.available is None else report.available
+
+
 @define
 class ChunkServerEntry:
     """One node number.  ``heard`` is monotonic seconds, None before its first heartbeat to this process; ``promised``
     counts the transfers that it was given since, and ``promised_bytes`` what they will take.  ``trouble``: why its disk
-    is to be avoided, "" for nothing."""
+    is to be avoided, "" for nothing.  ``available`` and ``is_freeing`` are as in Heartbeat."""
 
     record: NodeRecord
     life: NodeAdminRecord = field(factory=NodeAdminRecord)
     heard: float | None = None
     total: int = 0
-    free: int = 0
+    available: int = 0
+    is_freeing: bool = False
     used: int = 0
     chunks: int = 0
     quarantined: int = 0
@@ -54,6 +62,11 @@ class ChunkServerEntry:
     outdated: bool = False
     level: int = 0
     disk: DiskInfo | None = None
+
+    @property
+    def device(self) -> tuple[str, int]:
+        """The same for nodes that share a file system."""
+        return self.record.machine, 0 if self.disk is None else self.disk.device
 
     @property
     def disk_state(self) -> DiskState:
@@ -77,12 +90,14 @@ class Roster:
     """By node number; bounded, for nodes register only with the cluster's key.
 
     :ivar changed: nodes whose weight in placement may have changed; the reader empties it.
+    :ivar tables: the length of the metadata tables, with which the marks of the disks grow.
     :ivar bad_paths: by reporter and node, the rate of a BadPath.
     :ivar slow: the nodes that count as slow by these reports.
     """
 
-    def __init__(self, suspect_after: float) -> None:
-        self._suspect_after = suspect_after
+    def __init__(self, suspect_after: float, marks: MarksOf = marks_of) -> None:
+        self._suspect_after, self._marks = suspect_after, marks
+        self.tables = 0
         self._entries: dict[int, ChunkServerEntry] = {}
         self._machines: dict[str, set[int]] = {}  # host -> its nodes that are not dead
         self.changed: set[int] = set()
@@ -165,12 +180,12 @@ class Roster:
         record = self._entries[number].record
         return place_of(record.rack, _machine(record) if self.neighbours(number) else "")
 
-    def registered(self, number: int, total: int, free: int, now: float) -> None:
+    def registered(self, number: int, request: Register, now: float) -> None:
         """It registered, and told its space."""
         entry = self._entries.get(number)
         if entry is not None:
             self.changed.add(number)
-            entry.heard, entry.total, entry.free = now, total, free
+            entry.heard, entry.total, entry.available = now, request.total, _available(request)
             entry.promised = entry.promised_bytes = 0
 
     def beat(self, beat: Heartbeat, now: float) -> None:
@@ -181,7 +196,8 @@ class Roster:
         self.changed.add(beat.node)
         entry.heard = now
         entry.promised = entry.promised_bytes = 0
-        entry.total, entry.free, entry.used = beat.total, beat.free, beat.used
+        entry.total, entry.available, entry.used = beat.total, _available(beat), beat.used
+        entry.is_freeing = beat.is_freeing
         entry.chunks, entry.quarantined, entry.streams = beat.chunks, beat.quarantined, beat.streams
         entry.clients, entry.client_rate = beat.clients, beat.client_rate
         entry.ring = beat.ring
@@ -284,6 +300,22 @@ class Roster:
             return NodeState.SUSPECT if entry.disk_state is DiskState.FAILED else heard
         return NodeState(entry.record.standing)
 
+    def marks(self, entry: ChunkServerEntry) -> Marks:
+        """Of the node's disk."""
+        return self._marks(entry.total, self.tables)
+
+    def room(self, entry: ChunkServerEntry) -> int:
+        """What uploads may still take there.  A disk that has no room for a chunk of the usual size gets none."""
+        room = entry.available - self.marks(entry).uploads
+        return room if room >= CHUNK_SIZE else 0
+
+    def fullness(self, entry: ChunkServerEntry) -> Fullness:
+        """ROOMY as long as the node has not told its space."""
+        if not entry.total:
+            return Fullness.ROOMY
+        passed = self.marks(entry).fullness(entry.available)
+        return passed if self.room(entry) else max(passed, Fullness.FULL)
+
     def view(self, number: int, state: NodeState, settled: bool = True) -> NodeView:
         """For placement.  A node whose space is not known gets nothing; one whose disk is in trouble counts as suspect.
         One whose disk refuses writes counts as leaving: its replicas are sources, and each chunk gets
@@ -293,12 +325,14 @@ class Roster:
             state = NodeState.DRAINED
         elif entry.trouble and state is NodeState.ALIVE:
             state = NodeState.SUSPECT
+        marks, left = self.marks(entry), entry.available - entry.promised_bytes
         return NodeView(
             number=number,
             rack=self.place(number),
             state=state,
             total=entry.total,
-            free=max(0, entry.free - entry.promised_bytes),
+            free=max(0, left - marks.healing),
+            room=max(0, left - marks.uploads),
             streams=entry.streams + entry.promised,
             settled=settled,
             clients=entry.clients,
@@ -316,11 +350,13 @@ class Roster:
             state=state,
             rack=entry.record.rack,
             used=entry.used,
-            free=entry.free,
+            free=self.room(entry),
             chunks=entry.chunks,
             quarantined=entry.quarantined,
             quarantined_bytes=entry.quarantined_bytes,
             scrubbed=entry.scrubbed,
             to_scrub=entry.to_scrub,
             disk=entry.disk,
+            fullness=self.fullness(entry),
+            total=entry.total,
         )

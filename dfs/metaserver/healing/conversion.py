@@ -11,13 +11,11 @@ from collections.abc import Callable, Collection, Iterable, Mapping
 from attrs import frozen
 
 from dfs.metaserver.apply.commands import PlacedPiece
-from dfs.metaserver.placement.policy import RESERVE, NodePool, NodeView, room_for
+from dfs.metaserver.placement.policy import NodePool, NodeView, size_for
 from dfs.metaserver.tables.conversions import Pieces
 from dfs.metaserver.tables.records import RetiredRecord
 from dfs.protocol.redundancy import MAX_PARITY, Policy, Scheme, data_of, piece_length, position_of
 from dfs.protocol.values import NodeState
-
-LAST_RESERVE = RESERVE // 4
 
 
 @frozen
@@ -32,10 +30,11 @@ class Nodes:
         return node in self.views and self.views[node].state is NodeState.ALIVE
 
     def has_room(self, node: int, length: int, frees_space: bool = True) -> bool:
-        """A conversion that frees space may use most of the reserve.  Else a cluster that uploads have filled with
-        copies could never code them."""
-        need = length + LAST_RESERVE if frees_space else room_for(length)
-        return self.is_sound(node) and self.views[node].free >= need
+        """A conversion that takes more space stops where uploads do.  One that frees space goes on as far as healing,
+        so it still has room in a cluster that uploads or the other kind have filled."""
+        if not self.is_sound(node):
+            return False
+        return self.views[node].free >= length if frees_space else self.views[node].room >= size_for(length)
 
     def can_hold(self, goal: Policy) -> bool:
         """Whether enough sound nodes have room for the pieces of a chunk."""

@@ -11,6 +11,7 @@ from __future__ import annotations
 
 from collections import Counter, deque
 from collections.abc import Callable, Collection, Iterable
+from itertools import islice
 
 from dfs.metaserver.apply.commands import CreateUpload, Striped
 from dfs.metaserver.cluster.roster import Roster
@@ -90,7 +91,7 @@ class Allocation:
             ails = view is not None and (view.is_slow or view.state is not NodeState.ALIVE)
             (self._ailing.add if ails else self._ailing.discard)(number)
             for size, pool in self._pools.items():
-                if view is not None and has_room(view, size):
+                if view is not None and has_room(view, size, is_upload=True):
                     pool.put(view)
                 else:
                     pool.drop(number)
@@ -116,18 +117,26 @@ class Reservation:
         self, first: int, count: int, upload: UploadRecord | CreateUpload, policy: Policy | None = None
     ) -> tuple[tuple[Nodes, ...], Striped | None]:
         """Nodes for ``count`` chunks from index ``first``, drawn for each.  With a policy they are for shards, up to
-        the first chunk that cannot be coded now."""
+        the first chunk that cannot be coded now.
+
+        On nearly full disks there may be fewer, but one at least.  The writer asks for the rest when it needs them, and
+        so a chunk that may never be written neither fails the upload nor gets a worse place than the first."""
         lengths = {index: _length(index, upload.chunk_size, upload.size) for index in range(first, first + count)}
         found: list[Nodes] = []
         for index, length in lengths.items():
             if policy is None or not can_be_coded(index, length, upload.name):
                 break
             if not (nodes := self._choose_stripe(policy, shard := -(-length // policy.scheme.data))):
+                lengths = dict(islice(lengths.items(), len(found) or count))
                 break
             self._given.append((index, nodes, shard))
             found.append(nodes)
         striped = Striped(policy.scheme, len(found)) if policy is not None and found else None
-        found += [self.chunk(index, upload.replication, lengths[index]) for index in list(lengths)[len(found) :]]
+        for index in list(lengths)[len(found) :]:
+            nodes = self.chunk(index, upload.replication, lengths[index])
+            if found and len(nodes) < min(upload.replication, len(found[0])):
+                break
+            found.append(nodes)
         return tuple(found), striped
 
     def chunk(

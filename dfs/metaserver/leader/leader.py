@@ -37,6 +37,7 @@ from dfs.metaserver.leader.leases import LeaseTable
 from dfs.metaserver.leader.liveness import Liveness
 from dfs.metaserver.leader.periodic import Periodic
 from dfs.metaserver.leader.reserved_ids import ReservedIds
+from dfs.metaserver.leader.space import ReturningSpace
 from dfs.metaserver.placement.policy import NodeView
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables import conversions, queries
@@ -90,6 +91,7 @@ class Leader:
         self.removals = Removals()
         self.census = CensusTaker(services)
         self.unused_folders: dict[str, tuple[float, tuple[UnusedFolder, ...]]] = {}
+        self.returning = ReturningSpace()
         self.copies.on_surplus = self.trims.offer
         self.copies.on_unplaceable = self._unplaceable
         self.head = Cached(services.database, queries.head)
@@ -153,6 +155,15 @@ class Leader:
     def views(self) -> tuple[NodeView, ...]:
         """All chunk servers."""
         return tuple(self.view(number) for number in self.services.roster.numbers())
+
+    def is_freeing_space(self) -> bool:
+        """Whether work is under way that gives space back, on some disks at least."""
+        is_moving = self.copies.is_busy() and not self.copies.is_short()
+        if self.garbage.busy() or self.trims.busy() or self.conversions.running or is_moving:
+            return True
+        roster = self.services.roster
+        freeing = (number for number in roster.numbers() if (entry := roster.entry(number)) and entry.is_freeing)
+        return any(self.state(number) is NodeState.ALIVE for number in freeing)
 
     def may_delete(self, number: int) -> bool:
         """Whether a replica of the node may be deleted: the node is not dead, and its inventory is known."""

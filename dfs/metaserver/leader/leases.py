@@ -64,6 +64,11 @@ class LeaseTable:
         lease.due_ms = now_ms + self._term_ms
         return self.lease_ms
 
+    def has_lapsed(self, file_id: int, now_ms: int) -> bool:
+        """Whether the writer has been silent for the time of a lease."""
+        lease = self._leases.get(file_id)
+        return lease is not None and lease.due_ms - self._term_ms + self.lease_ms <= now_ms
+
     def ended(self, file_id: int) -> None:
         """Committed, aborted, deleted or expired; idempotent."""
         self._leases.pop(file_id, None)

@@ -25,7 +25,6 @@ from dfs.metaserver.placement.candidates import Candidates
 from dfs.metaserver.placement.racks import closeness, crowding
 from dfs.protocol.values import CHUNK_SIZE, MAX_CHUNK_SIZE, NodeState
 
-RESERVE = 64 << 20  # free bytes that a node keeps for its own needs
 SIZES = (CHUNK_SIZE, MAX_CHUNK_SIZE)  # of chunks: a node that is nearly full takes those of the usual size at least
 _MOST_KNOWN = 10_000
 _PLACEABLE = (NodeState.ALIVE, NodeState.SUSPECT)
@@ -34,6 +33,7 @@ _PLACEABLE = (NodeState.ALIVE, NodeState.SUSPECT)
 @frozen
 class NodeView:
     """A node as the leader sees it now.  ``rack``: its place, see dfs.metaserver.placement.racks.
+    ``free``: the bytes that healing may still take there, and ``room`` those that uploads may (dfs.disk.marks).
     ``streams``: transfers that run there or were promised lately.  ``weight``: see :func:`weigh`.
     ``settled``: it did not come back from the dead only a moment ago.
     ``clients``: transfers of clients there, ``client_rate`` their bytes/s.
@@ -52,6 +52,11 @@ class NodeView:
     client_rate: int = 0
     is_slow: bool = False
     held: int = field(eq=False)
+    room: int = field(eq=False)
+
+    @room.default
+    def _free(self) -> int:
+        return self.free
 
     @held.default
     def _used(self) -> int:
@@ -71,19 +76,14 @@ def weigh(view: NodeView, streams: int) -> int:
     return max(1, (view.free >> 16) ** 2 // max(view.total >> 16, 1) * 16 // (1 + streams))
 
 
-def has_room(view: NodeView, need: int) -> bool:
+def has_room(view: NodeView, need: int, is_upload: bool = False) -> bool:
     """Whether ``need`` bytes could be placed there."""
-    return view.free >= need + RESERVE and view.state in _PLACEABLE
+    return (view.room if is_upload else view.free) >= need and view.state in _PLACEABLE
 
 
 def size_for(length: int) -> int:
     """The size for which a node must have room to take a chunk of this length."""
     return next(size for size in SIZES if length <= size)
-
-
-def room_for(length: int) -> int:
-    """The free bytes that a node must have to take a chunk of this length."""
-    return size_for(length) + RESERVE
 
 
 def takes(view: NodeView) -> int:
@@ -149,7 +149,7 @@ class Racks:
     """The racks where a replica could go now, to tell whether a chunk could lie better."""
 
     def __init__(self, nodes: Iterable[NodeView]) -> None:
-        least = MAX_CHUNK_SIZE + RESERVE
+        least = MAX_CHUNK_SIZE
         self._racks = sorted({node.rack for node in nodes if node.state is NodeState.ALIVE and node.free >= least})
         self._known: dict[tuple[str, ...], bool] = {}
 

@@ -109,7 +109,7 @@ def _fullness(view: NodeView) -> int:
 
 def room_of(view: NodeView) -> tuple[str, NodeState, bool]:
     """What decides whether chunks could find a better place there: its rack, its state, whether any chunk fits."""
-    return view.rack, view.state, view.free > MAX_CHUNK_SIZE + placement.RESERVE
+    return view.rack, view.state, view.free >= MAX_CHUNK_SIZE
 
 
 def may_have_surplus(former: NodeView, view: NodeView) -> bool:

@@ -5,7 +5,7 @@
     service.py          passes each request to its method
     handlers.py         finds that method by its signature
     uploads.py          writers: create, resume, place, commit, delete, rename; single files and batches
-    full_disks.py       what they are told when the disks are full
+    full_disks.py       what they are told when the disks are full; space_use.py: what holds the space
     files.py            readers: find, list, open
     folders.py          folders: remove, rename, usage, quota, expiry
     history.py          the past: moments, snapshots, versions, locks, the feed

@@ -37,7 +37,7 @@ from dfs.protocol.limits import MAX_CHUNK_SERVERS
 from dfs.protocol.messages import Heartbeat, HeartbeatAnswer, ProblemKind, Register, Registered
 from dfs.protocol.messages.keys import NOISE_LEVEL, GetProtection, Protection
 from dfs.protocol.redundancy import SHARDS_LEVEL
-from dfs.protocol.values import NodeNumber, NodeState
+from dfs.protocol.values import CHUNK_SIZE, NodeNumber, NodeState
 
 SOON = 0.5  # seconds between heartbeats while something is to be healed
 MAX_BEATS = 1_000  # heartbeats a second that are asked for, of all nodes together
@@ -140,7 +140,7 @@ class ChunkServerRequests:
         now = self._services.seconds()
         is_new_process = leader.liveness.boot(number) != request.boot
         leader.liveness.registered(number, request.boot, now)
-        self._services.roster.registered(number, request.total, request.free, now)
+        self._services.roster.registered(number, request, now)
         self._services.alarms.clear(ProblemKind.CLONE, request.name)
         leader.inventories.registered(number, is_new_process)
         if is_new_process:
@@ -217,15 +217,17 @@ class ChunkServerRequests:
             register=register,
             inventory=beat is not None and leader.inventories.ask(beat.node, now),
             jobs=jobs,
-            next_ms=int(1000 * self._interval(leader)),
+            next_ms=int(1000 * self._interval(leader, beat)),
+            tables=self._services.roster.tables,
         )
 
-    def _interval(self, leader: Leader) -> float:
+    def _interval(self, leader: Leader, beat: Heartbeat | None) -> float:
         """Seconds until the node's next heartbeat: few while a node is silent, something is to be healed or deleted, so
-        that jobs reach their nodes within a second."""
+        that jobs reach their nodes within a second.  A full disk reports as often, so uploads soon see its room."""
         usual = self._services.config.heartbeat_interval
         is_busy = leader.copies.is_busy() or leader.garbage.busy() or leader.conversions.running
-        if not (is_busy or leader.is_anyone_silent()):
+        is_full = beat is not None and (beat.is_freeing or beat.free < CHUNK_SIZE)
+        if not (is_busy or is_full or leader.is_anyone_silent()):
             return usual
         return min(usual, max(SOON, len(self._services.roster.numbers()) / MAX_BEATS))
 

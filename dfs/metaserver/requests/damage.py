@@ -7,6 +7,9 @@ do, so a new leader avoids what the old one avoided.
 Before bytes in quarantine are deleted, survivors are counted, never assumed: a replica counts only at another node,
 recorded there, alive now, and of a node whose whole inventory this leader has seen.  What metadata does not know is
 kept, what is of another history is kept, and nothing is deleted once a node holds what this history never issued.
+
+The exception is a replica that metadata itself had trimmed, after it had verified the others.  Metadata has no record
+of it from then on, so no order follows when its file ends.  It goes when its time is over.
 """
 
 from __future__ import annotations
@@ -190,6 +193,8 @@ def _judge_one(
         ends = aside.expired and node in proven
         return QuarantineVerdict.DELETE if ends else QuarantineVerdict.KEEP
     copies = queries.in_force(store, aside.file_id, aside.index)
+    if copies is None and aside.was_trimmed and not queries.is_known(store, aside.file_id):
+        return QuarantineVerdict.DELETE if aside.expired and node in proven else QuarantineVerdict.KEEP
     if copies is None or aside.generation > copies.generation:
         return QuarantineVerdict.KEEP
     others = [other for other in copies.nodes if other != node]

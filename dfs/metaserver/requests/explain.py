@@ -12,7 +12,7 @@ from collections.abc import Callable, Mapping, Sequence
 from dfs.metaserver.healing.choice import urgency_of
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.placement import policy as placement
-from dfs.metaserver.placement.policy import NodeView, room_for
+from dfs.metaserver.placement.policy import NodeView, size_for
 from dfs.metaserver.placement.racks import closeness, rack_of
 from dfs.metaserver.placement.replication import LEAVING, Need, counting, staying
 from dfs.metaserver.services import Services
@@ -131,9 +131,9 @@ def _obstacle(view: NodeView, chunk: ChunkCopies) -> str | None:
         return REFUSED[view.state]
     if view.number in chunk.retired:
         return "was told to remove its replica, but may still have it: restoring it is tried first"
-    least = room_for(chunk.length)
+    least = size_for(chunk.length)
     if view.free < least:
-        return f"no room: {format_size(view.free)} free, but it needs {format_size(least)} including its reserve"
+        return f"no room: {format_size(view.free)} free, but it needs {format_size(least)}"
     return None
 
 

@@ -1,40 +1,155 @@
-"""What a writer is told when its chunk has no place because the disks are full.
+"""What a writer is told when the disks are full, and the requests that lead out of that.
 
-The state machine only sees that too few nodes were chosen.  The leader knows why.  The error stays Unavailable, so the
-writer goes on trying, and succeeds if coding or a deletion frees space meanwhile.
+The state machine only sees that too few nodes were chosen.  The leader knows why.  While space is on its way back the
+error is Unavailable, so the writer goes on trying.  Otherwise it is ClusterFull, which is final.
 """
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from attrs import evolve
 
+from dfs.metaserver.apply.answers import Changed
+from dfs.metaserver.apply.commands import EndMultipart, ExpireUpload
 from dfs.metaserver.leader.leader import Leader
-from dfs.metaserver.placement.policy import has_room
-from dfs.protocol.errors import Unavailable
-from dfs.protocol.messages import Refusal, UploadsGranted
-from dfs.protocol.values import CHUNK_SIZE, NodeState
+from dfs.metaserver.placement.policy import size_for
+from dfs.metaserver.placement.room import most_that_fits
+from dfs.metaserver.requests.space_use import SpaceCount, unfinished
+from dfs.metaserver.tables import queries, space
+from dfs.protocol import messages as m
+from dfs.protocol.errors import BadRequest, ClusterFull, DFSError, FileTooLarge, NoSpace, Unavailable
+from dfs.protocol.limits import MAX_HINT
+from dfs.protocol.messages.space import Remedy
+from dfs.protocol.redundancy import Scheme
+from dfs.protocol.values import MAX_REPLICATION, NodeState
+from dfs.runtime.units import format_size
+
+FULL = "the disks are full"
+MOST_ENDED = 256  # uploads in one request
 
 
-def refusal(leader: Leader, replication: int) -> Unavailable | None:
-    """None unless enough disks work for the write quorum, but too few of them have room."""
-    quorum = leader.services.config.write_quorum.of(replication)
-    working = [view for view in leader.views() if view.state is NodeState.ALIVE and view.total]
-    full = sum(not has_room(view, CHUNK_SIZE) for view in working)
-    if not len(working) - full < quorum <= len(working):
+async def refusal(leader: Leader, replication: int, length: int) -> DFSError | None:
+    """Why a chunk of this length got too few nodes.  None unless enough disks work for the write quorum."""
+    quorum, rooms = leader.services.config.write_quorum.of(replication), _rooms(leader)
+    if len(rooms) < quorum:
         return None
-    sentence = f"the disks are full: {full} of {len(working)} have no room, and the write quorum is {quorum}"
-    if leader.conversions.running:
-        return Unavailable(f"{sentence}; erasure coding is converting files", hint="try again when it has freed space")
-    return Unavailable(sentence, hint="add a disk, delete files, or see what `dfs redundancy / auto --dry-run` saves")
+    if sum(room >= size_for(length) for room in rooms) >= quorum:
+        is_promised = sum(view.room >= size_for(length) for view in leader.views()) < quorum
+        return Unavailable("other uploads were promised the last room", hint="try again") if is_promised else None
+    return await _full(leader, FULL)
 
 
-def explained(leader: Leader, replication: int, granted: UploadsGranted) -> UploadsGranted:
-    """The same for the files of a batch."""
-    if len(granted.targets) >= granted.quorum or (error := refusal(leader, replication)) is None:
+async def check_members(leader: Leader) -> None:
+    """Before a new file, which makes the tables grow.  Raises ClusterFull, Unavailable."""
+    if short := leader.disk_space.short:
+        raise await _full(leader, f"the disks of the metadata members {', '.join(short)} are full")
+
+
+async def explained(leader: Leader, replication: int, length: int, granted: m.UploadsGranted) -> m.UploadsGranted:
+    """The same for the files of a batch, of which only the empty ones were granted."""
+    if len(granted.targets) >= granted.quorum or (error := await refusal(leader, replication, length)) is None:
         return granted
-    better = Refusal(error.code, error.message, error.hint)
+    better = m.Refusal(error.code, error.message, error.hint)
     outcomes = (
-        evolve(each, refusal=better) if each.refusal and each.refusal.code == error.code else each
+        evolve(each, refusal=better) if each.refusal and each.refusal.code == Unavailable.code else each
         for each in granted.outcomes
     )
     return evolve(granted, outcomes=tuple(outcomes))
+
+
+def _rooms(leader: Leader) -> list[int]:
+    """What uploads may take of each disk that works, as its server last told."""
+    roster = leader.services.roster
+    entries = [roster.entry(view.number) for view in leader.views() if view.state is NodeState.ALIVE]
+    return [roster.room(entry) for entry in entries if entry and entry.total]
+
+
+async def _full(leader: Leader, sentence: str) -> DFSError:
+    if await _is_returning(leader) or await _trash_length(leader):  # the trash is about to yield
+        return Unavailable(f"{sentence}, and space is being freed", hint="try again in a moment")
+    return ClusterFull(sentence)
+
+
+async def _is_returning(leader: Leader) -> bool:
+    """Also right after the entry that ended a file.  A disk that has not reported yet may have room."""
+    await leader.run("table changes")
+    ended_lists = await leader.services.database.look(queries.ended_lists, 1)
+    if leader.is_freeing_space() or ended_lists:
+        leader.returning.expect(leader.services.seconds())
+    is_unheard = any(view.state is NodeState.ALIVE and not view.total for view in leader.views())
+    return is_unheard or leader.returning.is_expected(leader.services.seconds())
+
+
+async def _trash_length(leader: Leader) -> int:
+    head = await leader.head.look()
+    return 0 if head is None else head.waiting_bytes
+
+
+class SpaceRequests:
+    """:param leading: the present leadership; raises NotLeader or Unavailable."""
+
+    def __init__(self, leading: Callable[[], Leader]) -> None:
+        self._leading = leading
+        self._count = SpaceCount()
+
+    async def space(self, request: m.GetSpace, user: m.User) -> m.SpaceUse:
+        leader = self._leading()
+        use, now, ended = await self._count.of(leader), leader.services.seconds(), leader.returning.trash_ended
+        is_folder = use.remedy in (Remedy.DROP_HISTORY, Remedy.DROP_VERSIONS)
+        if is_folder and not (user.gateway or user.may(m.Right.LIST, use.place)):
+            use = evolve(use, remedy=Remedy.ASK_ADMIN, place="")
+        ended_ms = None if ended is None else int(1000 * (now - ended))
+        return evolve(use, is_returning=leader.returning.is_expected(now), trash_ended_ms=ended_ms)
+
+    async def with_advice(self, error: NoSpace, user: m.User) -> NoSpace:
+        """The error, with what holds the space and the step that frees the most."""
+        use = await self.space(m.GetSpace(), user)
+        if len(use.advice.encode()) > MAX_HINT:
+            use = evolve(use, remedy=Remedy.ASK_ADMIN)
+        return type(error)(f"{error.message} ({use.holders})", use.advice)
+
+    async def batch_with_advice(self, granted: m.UploadsGranted, user: m.User, level: int) -> m.UploadsGranted:
+        """The same for the files of a batch, in the code that a peer of this feature level knows."""
+        full = {each.refusal for each in granted.outcomes if each.refusal and each.refusal.code == ClusterFull.code}
+        if not full:
+            return granted
+        error = await self.with_advice(ClusterFull(next(iter(full)).message), user)
+        better = m.Refusal(error.code_for(level), error.message, error.hint)
+        outcomes = (evolve(each, refusal=better) if each.refusal in full else each for each in granted.outcomes)
+        return evolve(granted, outcomes=tuple(outcomes))
+
+    async def check_room(self, request: m.CheckRoom) -> m.Done:
+        """It refuses only what cannot fit even if the quarantine and the whole trash yield."""
+        leader, copies = self._leading(), request.replication
+        if not 1 <= copies <= MAX_REPLICATION:
+            raise BadRequest(f"replication {copies} is not from 1 to {MAX_REPLICATION}")
+        services, scheme = leader.services, await leader.services.database.look(space.scheme_for, request.name)
+        roster, quorum = services.roster, services.config.write_quorum.of(copies)
+        usable = [view.number for view in leader.views() if view.state in (NodeState.ALIVE, NodeState.SUSPECT)]
+        rooms = [roster.room(entry) + entry.quarantined_bytes for entry in map(roster.entry, usable) if entry]
+        schemes = (scheme, Scheme.copies(copies)) if scheme.is_coded else (Scheme.copies(copies),)
+        fits = max(most_that_fits(each, quorum, rooms) for each in schemes)
+        fits += int(await _trash_length(leader) * max(1, scheme.written_copies / min(scheme.overhead, quorum)))
+        if request.length <= fits or len(_rooms(leader)) < max(quorum, len(rooms)) or await _is_returning(leader):
+            return m.Done()
+        if sum(map(bool, _rooms(leader))) < quorum:
+            raise ClusterFull(FULL)
+        size = format_size(request.length)
+        raise FileTooLarge(f"the file has {size}, and the disks take {format_size(fits)} at most")
+
+    async def end_idle_uploads(self, request: m.EndIdleUploads) -> m.UploadsEnded:
+        leader, count, length = self._leading(), 0, 0
+        propose, idle_since_ms = leader.services.database.propose, max(0, leader.now_ms() - leader.leases.lease_ms)
+        async for each in unfinished(leader):
+            if each.is_idle and count == MOST_ENDED:
+                return m.UploadsEnded(count, length, True)
+            if each.is_idle:
+                if each.epoch is None:
+                    await propose(EndMultipart(each.id, idle_since_ms), Changed)
+                    leader.wake("multipart uploads")
+                else:
+                    await propose(ExpireUpload(each.id, each.epoch), Changed)
+                count, length = count + 1, length + each.bytes
+                leader.returning.expect(leader.services.seconds())
+        return m.UploadsEnded(count, length, False)

@@ -50,6 +50,7 @@ class HistoryRequests:
         leader = self._leading()
         done = await self._database.propose(request, m.Done)
         leader.wake("history")
+        leader.returning.expect(leader.services.seconds())
         return done
 
     async def configure(self, request: m.SetVersioning | m.SetLocking) -> m.Done:

@@ -91,19 +91,15 @@ async def _record_copies(leader: Leader, results: Sequence[JobResult]) -> bool:
 
 
 def _commits(store: IKeyValueStore, results: Sequence[JobResult]) -> tuple[ChunkCommit, ...]:
-    """What to record of copies that became durable: with the checksums that were committed."""
-    return tuple(
-        ChunkCommit(
-            result.file_id,
-            result.index,
-            result.generation,
-            chunk.length,
-            chunk.sha256,
-            (DurableReplica(result.node, result.number),),
-        )
-        for result in results
-        if (chunk := queries.chunk(store, result.file_id, result.index)) is not None
-    )
+    """What to record of copies that became durable: with the checksums that were committed.  A copy whose file has
+    ended and was collected meanwhile has none, and becomes garbage."""
+    commits = []
+    for result in results:
+        chunk = queries.chunk(store, result.file_id, result.index)
+        length, sha256 = (0, bytes(32)) if chunk is None else (chunk.length, chunk.sha256)
+        there = (DurableReplica(result.node, result.number),)
+        commits.append(ChunkCommit(result.file_id, result.index, result.generation, length, sha256, there))
+    return tuple(commits)
 
 
 async def _verified(leader: Leader, node: int, result: JobResult) -> None:

@@ -9,6 +9,7 @@ from dfs.metaserver.apply import commands
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import filled
 from dfs.metaserver.leader.leader import Leader
+from dfs.metaserver.requests import full_disks
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables import multipart
 from dfs.metaserver.tables.visible import within
@@ -60,5 +61,5 @@ class MultipartRequests:
     async def _propose(self, command: type[commands.Command], request: object, answer: type[Answer]) -> Answer:
         """The command is the request with the time at which it came."""
         leader = self._leading()
-        leader.disk_space.check()
+        await full_disks.check_members(leader)
         return await self._database.propose(filled(command, request, wall_ms=self._services.wall_ms()), answer)

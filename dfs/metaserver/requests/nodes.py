@@ -75,7 +75,7 @@ class NodeRequests:
             state=leader.state(number),
             removing=is_removing,
             total=entry.total,
-            free=entry.free,
+            free=self._services.roster.room(entry),
             used=entry.used,
             chunks=entry.record.chunks,
             bytes=entry.record.bytes,
@@ -86,6 +86,7 @@ class NodeRequests:
             left_bytes=left.bytes,
             rate=leader.copies.drains.rate(number, self._services.seconds()),
             disk=entry.disk,
+            fullness=self._services.roster.fullness(entry),
         )
 
     async def change_node(self, request: ChangeNode) -> NodeAnswer:

@@ -9,7 +9,6 @@ from attrs import evolve
 
 from dfs.metaserver.cluster import store_limit
 from dfs.metaserver.leader.leader import Leader
-from dfs.metaserver.placement.policy import RESERVE
 from dfs.metaserver.placement.replication import LEAVING
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables import conversions
@@ -128,7 +127,7 @@ def _excess(leader: Leader, former: Scheme, size: int, scheme: Scheme) -> int:
     free: dict[str, list[int]] = {}
     for view in views:
         if view.state not in (NodeState.DEAD, *LEAVING) and (entry := roster.entry(view.number)):
-            free.setdefault(entry.record.machine, []).append(max(0, view.free - RESERVE) + int(share * view.held))
+            free.setdefault(entry.record.machine, []).append(view.room + int(share * view.held))
     excess = max(0, size - room(scheme, list(free.values())))
     if excess and any(view.state is NodeState.ALIVE and not view.total for view in views):
         raise NotReady("some disks have not reported their free space yet")

@@ -26,6 +26,7 @@ from dfs.metaserver.requests.damage import DamageRequests
 from dfs.metaserver.requests.explain import ExplainRequests
 from dfs.metaserver.requests.files import FileRequests
 from dfs.metaserver.requests.folders import FolderRequests
+from dfs.metaserver.requests.full_disks import SpaceRequests
 from dfs.metaserver.requests.handlers import handlers_of
 from dfs.metaserver.requests.history import HistoryRequests
 from dfs.metaserver.requests.inventories import InventoryRequests
@@ -44,7 +45,7 @@ from dfs.metaserver.requests.uploads import UploadRequests
 from dfs.metaserver.requests.users import UserRequests
 from dfs.metaserver.services import Services
 from dfs.protocol import messages as m
-from dfs.protocol.errors import BadRequest, NotReady, UnknownRequest
+from dfs.protocol.errors import BadRequest, NoSpace, NotReady, UnknownRequest
 from dfs.protocol.interfaces import LEVEL, IBlockSink, IConnection, IIncomingStream, IOutgoingStream, IService, PeerInfo
 from dfs.protocol.messages import CommitOutcomes, Done
 from dfs.protocol.messages.users import ADMIN
@@ -70,11 +71,13 @@ class MetaService:
         self.guard = Guard(services, audit, self.leading)
         self.keys = KeyRequests(services, rings, self.leading)
         self._grants = SessionGrants(services, lambda: status.cluster_time_ms)
+        self._space = SpaceRequests(self.leading)
         self._handlers = handlers_of(
             self,
             self.status,
             self.keys,
             self.metrics,
+            self._space,
             ChunkServerRequests(services, self.leading, self._leader, lambda: status.cluster_time_ms),
             AtRestRequests(services, self.leading),
             DamageRequests(services, self.leading, self._leader),
@@ -162,9 +165,13 @@ class MetaService:
     async def _answer(self, peer: PeerInfo, request: object, user: m.User) -> object:
         try:
             answer = await self._dispatch(peer, request, user)
+            if isinstance(answer, m.UploadsGranted):
+                answer = await self._space.batch_with_advice(answer, user, peer.level)
             if peer.level < SHARDS_LEVEL:
                 answer = without_shards(answer)
             return await self._grants.add(peer, user, request, answer)
+        except NoSpace as error:
+            raise await self._space.with_advice(error, user) from None
         except RaftError as error:
             raise translate(error, self.services.members) from error
 

@@ -1,7 +1,7 @@
 """The status of the cluster, answered at once by any member, also during an election or with a slow disk.
 
 The tables are read in every second in which something was applied, and the result is kept; a request asks for a fresh
-one but waits only a moment for it.  The roster, the members' identities and the free space are kept up to date from it.
+one but waits only a moment for it.  The roster, the members' identities and the disks' marks are updated from it.
 """
 
 from __future__ import annotations
@@ -11,6 +11,7 @@ from collections.abc import Callable
 from attrs import frozen
 from twisted.internet.defer import Deferred
 
+from dfs.disk.marks import MIB
 from dfs.kv.errors import StoreError
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.cluster import store_limit
@@ -66,7 +67,7 @@ class View:
     state_hash: bytes
     nodes: tuple[tuple[int, NodeRecord], ...]
     pins: dict[str, bytes]
-    free: int | None  # bytes of the disk
+    length: int  # of the tables
     outgrown: str  # the alarm of a store near its limit
     labels: tuple[DiskLabel, ...]
 
@@ -179,9 +180,9 @@ class StatusRequests:
                     waiter.callback(None)
         self._read_at = self._services.seconds()
         self._services.identities.read(self._view.pins)
-        self._services.disk_space.found(self._view.free)
         outgrown = {self._services.config.node: self._view.outgrown} if self._view.outgrown else {}
         self._services.alarms.replace(ProblemKind.METADATA_STORE, outgrown)
+        self._services.disk_space.tables = self._services.roster.tables = self._view.length
         for number, record in self._view.nodes:
             self._services.roster.recorded(number, record)
         if self._leader() is None:  # a leader follows its tables by itself
@@ -189,11 +190,11 @@ class StatusRequests:
 
     def _look(self, store: IKeyValueStore) -> View:
         """On the thread of the tables."""
-        machine, free = self._services.machine, self._services.disk_space.measure()
+        machine, length = self._services.machine, store.length() // MIB * MIB
         nodes = queries.nodes_page(store, 0, MAX_CHUNK_SERVERS)
         outgrown = store_limit.warning(self._services.config.node, store)
         labels = tuple(queries.labels(store).values())
-        return View(machine.head, machine.state_hash(), tuple(nodes), members(store), free, outgrown, labels)
+        return View(machine.head, machine.state_hash(), tuple(nodes), members(store), length, outgrown, labels)
 
     async def status(self, _: GetStatus, user: User) -> Status:
         """A gateway gets all alarms, because it sends the notifications."""

@@ -30,7 +30,7 @@ from dfs.metaserver.tables import multipart, queries
 from dfs.metaserver.tables.records import UploadRecord
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol import messages as m
-from dfs.protocol.errors import BadRequest, DFSError, Unavailable, UploadGone
+from dfs.protocol.errors import BadRequest, DFSError, NotReady, Unavailable, UploadGone
 from dfs.protocol.interfaces import PeerInfo
 from dfs.protocol.limits import MAX_MEDIUM, MAX_PLACEMENTS, MAX_SMALL, MEDIUM_LEVEL
 from dfs.protocol.messages import (
@@ -75,7 +75,7 @@ class UploadRequests:
 
     async def create(self, peer: PeerInfo, request: m.CreateUpload) -> UploadGranted:
         leader = self._leading()
-        leader.disk_space.check()
+        await full_disks.check_members(leader)
         check_replication(request.replication)
         if request.part is not None and not request.part.number:
             await self._database.read(multipart.check_recipe, request.name, request.part)
@@ -86,8 +86,10 @@ class UploadRequests:
         policy = await self._policy(leader, command, request.scheme)
         reservation = leader.allocation.reserve()
         placements, striped = reservation.chunks(0, count, command, policy)
+        if len(placements) == 1 < count and request.size is not None:  # writers take that for the whole file
+            placements, striped = (), None
         command = evolve(command, placements=placements, striped=striped)
-        granted = await self._placed(leader, reservation, command, UploadGranted, request.replication)
+        granted = await self._placed(leader, reservation, command, UploadGranted, request)
         return _granted(leader, peer, request, granted)
 
     async def resume(self, peer: PeerInfo, request: m.ResumeUpload) -> UploadGranted:
@@ -100,7 +102,7 @@ class UploadRequests:
         if upload is not None:
             placements, _ = reservation.chunks(0, count, upload)
         command = commands.ResumeUpload(request.operation, request.file_id, placements)
-        granted = await self._placed(leader, reservation, command, UploadGranted, upload.replication if upload else 1)
+        granted = await self._placed(leader, reservation, command, UploadGranted, upload)
         return _granted(leader, peer, upload or await self._existing(request.file_id), granted)
 
     async def allocate(self, peer: PeerInfo, request: m.AllocateChunks) -> Placements:
@@ -114,7 +116,7 @@ class UploadRequests:
         reservation = leader.allocation.reserve()
         placements, striped = reservation.chunks(request.first_index, count, upload, policy)
         command = commands.AllocateChunks(request.file_id, request.epoch, request.first_index, placements, striped)
-        placed = await self._placed(leader, reservation, command, Placements, upload.replication)
+        placed = await self._placed(leader, reservation, command, Placements, upload)
         leader.check()
         leader.leases.granted(request.file_id, request.epoch, leader.now_ms())
         return Placements(_signed(leader, peer, request.file_id, upload, placed))
@@ -130,7 +132,7 @@ class UploadRequests:
         if len(nodes) < upload.quorum:  # better a node that failed before than none
             nodes = reservation.chunk(request.index, upload.replication, length, (), request.preference)
         command = filled(commands.ReplaceChunk, request, nodes=nodes)
-        placed = await self._placed(leader, reservation, command, Placements, upload.replication)
+        placed = await self._placed(leader, reservation, command, Placements, upload)
         leader.check()
         return Placements(_signed(leader, peer, request.file_id, upload, placed))
 
@@ -184,7 +186,7 @@ class UploadRequests:
 
     async def compose(self, request: m.ComposeFile) -> FileInfo:
         leader = self._leading()
-        leader.disk_space.check()
+        await full_disks.check_members(leader)
         command = filled(commands.ComposeFile, request, wall_ms=self._services.wall_ms())
         return await self._database.propose(command, FileInfo)
 
@@ -192,7 +194,7 @@ class UploadRequests:
 
     async def create_batch(self, peer: PeerInfo, request: m.CreateUploads) -> UploadsGranted:
         leader = self._leading()
-        leader.disk_space.check()
+        await full_disks.check_members(leader)
         check_replication(request.replication)
         if not request.uploads:
             raise BadRequest("a batch of no uploads")
@@ -209,7 +211,7 @@ class UploadRequests:
         finally:
             reservation.answered(taken)
         leader.check()
-        granted = full_disks.explained(leader, request.replication, granted)
+        granted = await full_disks.explained(leader, request.replication, length, granted) if length else granted
         for outcome in granted.outcomes:
             if outcome.granted is not None:
                 leader.leases.granted(outcome.granted.file_id, 1, leader.now_ms())
@@ -217,7 +219,7 @@ class UploadRequests:
 
     async def reserve_batch(self, peer: PeerInfo, request: m.ReserveUploads) -> UploadsGranted:
         leader, config = self._leading(), self._services.config
-        leader.disk_space.check()
+        await full_disks.check_members(leader)
         check_replication(request.replication)
         quorum = config.write_quorum.of(request.replication)
         check_shape(None, request.chunk_size, request.replication, quorum)
@@ -310,15 +312,19 @@ class UploadRequests:
         return policy if policy is not None and policy.scheme == offered else None
 
     async def _placed(
-        self, leader: Leader, reservation: Reservation, command: commands.Command, answer: type[Placed], copies: int
-    ) -> Placed:
+        self, leader: Leader, reservation: Reservation, command: commands.Command, answer: type[Placed],
+        upload: UploadRecord | m.CreateUpload | None,
+    ) -> Placed:  # fmt: skip
         """The answer of a command that carries placements; nodes that it did not take are given back."""
         taken: tuple[m.Placement, ...] = ()
         try:
             placed = await self._database.propose(command, answer)
             taken = placed.placements
         except Unavailable as error:
-            raise full_disks.refusal(leader, copies) or error from None
+            if upload is None or isinstance(error, NotReady):
+                raise
+            length = min(upload.chunk_size, upload.size or MAX_CHUNK_SIZE, MAX_CHUNK_SIZE)
+            raise await full_disks.refusal(leader, upload.replication, length) or error from None
         finally:
             reservation.answered(taken)
         return placed

@@ -506,6 +506,11 @@ def in_force(store: IKeyValueStore, file_id: int, index: int) -> ChunkCopies | N
     return copies(store, file_id, index) or copies(store, file_id, first)
 
 
+def is_known(store: IKeyValueStore, file_id: int) -> bool:
+    """Whether the id is that of a file, in any state, or of an upload."""
+    return any(store.get(table.key(file_id)) is not None for table in (schema.FILES, schema.UPLOADS))
+
+
 def most_wanted(store: IKeyValueStore, number: int, limit: int = 256) -> int:
     """The most disks that one of the first chunks of a node needs; 0 where it holds none."""
     held = [copies(store, file_id, index) for file_id, index, _ in replicas_page(store, number, limit=limit)]

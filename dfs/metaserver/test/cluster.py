@@ -46,7 +46,6 @@ class Meta:
                 suspect_after=3.0,
                 dead_after=6.0,
                 segment_length=1 << 20,
-                reserve_length=64 << 10,
             )
         )
 

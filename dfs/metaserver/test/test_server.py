@@ -9,13 +9,15 @@ from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.disk.errors import Locked
+from dfs.disk.marks import LOG_MARK, LOG_SEGMENT
 from dfs.kv.errors import StoreCorrupt, StoreFailed
 from dfs.kv.interfaces import Batch
+from dfs.metaserver.cluster import reserve
 from dfs.metaserver.server import MetaServer
 from dfs.metaserver.startup import open_machine
 from dfs.metaserver.test.cluster import KEY, PORT, Cluster, Meta
 from dfs.protocol import messages as m
-from dfs.protocol.errors import DFSError, Unavailable
+from dfs.protocol.errors import ClusterFull, DFSError
 from dfs.protocol.values import CHUNK_SIZE
 from dfs.raft.errors import StorageCorrupt, WrongCluster
 
@@ -255,25 +257,26 @@ class LifeTests(SynchronousTestCase):
         self.fill(leader)
         cluster.world.run(16.0)
         (alarm,) = cluster.status(leader).alarms
-        self.assertIn("less than 256 MiB are free in /data; free some space there", alarm)
+        self.assertIn("the disk of /data is full, and little is left for metadata", alarm)
         file = cluster.store("a")
         self.fill(other)
         cluster.world.run(16.0)
         create = m.CreateUpload(cluster.operation(), "b", 1, CHUNK_SIZE, 3, 1)
-        refused = self.assertRaises(Unavailable, cluster.ask, cluster.leader(), create)
-        self.assertIn(f"the disks of {', '.join(sorted((leader.name, other.name)))}", refused.message)
+        refused = self.assertRaises(ClusterFull, cluster.ask, cluster.leader(), create)
+        self.assertIn(f"members {', '.join(sorted((leader.name, other.name)))} are full", refused.message)
         self.assertEqual(cluster.done(m.DeleteFile(cluster.operation(), "a", None), m.FileInfo), file)
-        leader.host.disk.capacity += 64 << 20  # a segment of the log that comes and goes changes nothing
+        leader.host.disk.volume.foreign -= LOG_SEGMENT  # a segment of the log that comes and goes changes nothing
         cluster.world.run(16.0)
-        self.assertRaises(Unavailable, cluster.ask, cluster.leader(), create)
-        leader.host.disk.capacity += 1 << 30
+        self.assertRaises(ClusterFull, cluster.ask, cluster.leader(), create)
+        leader.host.disk.volume.foreign = 0
         cluster.world.run(16.0)
         self.assertEqual(cluster.status(leader).alarms, ())
         cluster.store("b")
 
     def fill(self, meta: Meta) -> None:
-        """Leave it room for what is at hand, and for no new files."""
-        meta.host.disk.capacity = meta.host.disk.used + 2 * meta.config().spare_length - (1 << 20)
+        """Another program takes the member's reserve too, and leaves room for what is at hand but for no new files."""
+        reserve.resize(meta.host.disk, "/data", 0)
+        meta.host.disk.fill(LOG_MARK + 2 * LOG_SEGMENT)
 
     def test_a_disk_that_is_nearly_full(self) -> None:
         """R32: a leader whose disk has room left for its tables alone steps aside, the others go on, and it follows
@@ -281,11 +284,12 @@ class LifeTests(SynchronousTestCase):
         cluster = self.cluster(3)
         leader = cluster.leader()
         disk = leader.host.disk
-        disk.capacity = disk.used + leader.config().spare_length - 1
+        reserve.resize(disk, "/data", 0)
+        disk.fill(LOG_MARK - 1)
         cluster.store("a")
         other = cluster.leader(others=(leader,))
         self.assertLess(cluster.status(leader).applied, cluster.status(other).applied)
-        disk.capacity += 1 << 30
+        disk.volume.foreign = 0
         cluster.world.run_until(lambda: cluster.status(leader).applied == cluster.status(other).applied)
         self.assertEqual(leader.fatal, [])
 

@@ -11,6 +11,7 @@
     batches   many small files in one request
     chunks    chunk servers: registration, heartbeats and jobs, inventories; streams of chunks
     health    damage, disks, quarantine, comparison of inventories
+    space     what holds the space, and what frees it
     nodes     operators: drain, maintenance, rebalancing, events, redundancy
     machines  invitations; the certificate authority
     members   metadata servers: membership, status, checkpoints
@@ -55,5 +56,6 @@ from dfs.protocol.messages.rebuild import *
 from dfs.protocol.messages.recipes import *
 from dfs.protocol.messages.removal import *
 from dfs.protocol.messages.safety import *
+from dfs.protocol.messages.space import *
 from dfs.protocol.messages.trends import *
 from dfs.protocol.messages.users import *

@@ -42,6 +42,7 @@ class Register:
     free: U64
     number: U64
     encrypted: Annotated[bool, Since(5)] = False  # its folder, as in DiskInfo
+    available: Annotated[U64 | None, Since(6)] = None  # as in Heartbeat
 
 
 @record
@@ -170,7 +171,10 @@ class JobResult:
 class Heartbeat:
     """Goes to every metadata node.  ``number`` is the last durable add or remove; ``streams`` the transfers in
     progress, ``clients`` those of clients among them, ``client_rate`` their bytes/s since the last beat; ``running``
-    the jobs accepted and not yet reported."""
+    the jobs accepted and not yet reported.
+
+    ``available`` are the free bytes of its file system, and ``free`` those of them that uploads may take.
+    ``is_freeing``: it is short of space, and is giving some back from its quarantine or its segments."""
 
     node: NodeNumber
     incarnation: Bytes16
@@ -187,13 +191,15 @@ class Heartbeat:
     clients: U32 = 0
     client_rate: U64 = 0
     ring: Annotated[U64, Since(4)] = 0  # the version of its key ring
+    available: Annotated[U64 | None, Since(6)] = None
+    is_freeing: Annotated[bool, Since(6)] = False
 
 
 @record
 class HeartbeatAnswer:
     """``leads`` tells whether the answerer led in ``term`` when it answered: only then are results taken and jobs
     given.  ``register`` asks for a registration anew, ``inventory`` for a full inventory.  ``next_ms`` is when the next
-    beat is due, 0: as before."""
+    beat is due, 0: as before.  ``tables`` is the length of the metadata, for dfs.disk.marks."""
 
     leads: bool
     term: U64
@@ -203,6 +209,7 @@ class HeartbeatAnswer:
     jobs: Annotated[tuple[Job, ...], AtMost(MAX_JOBS)]
     next_ms: U32 = 0
     protection: Annotated[Protection | None, Since(4)] = None
+    tables: Annotated[U64, Since(6)] = 0
 
 
 @record

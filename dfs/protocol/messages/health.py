@@ -109,7 +109,8 @@ class ReportHealth:
 @record
 class SetAside:
     """A replica in quarantine.  ``whole``: it is what its footer says.  It was just read whole, or was whole when it
-    was set aside and is read before it is served again."""
+    was set aside and is read before it is served again.  ``expired``: its time is over, or its disk needs the space.
+    ``was_trimmed``: metadata itself ordered it away."""
 
     file_id: FileId
     index: U32
@@ -118,6 +119,7 @@ class SetAside:
     sha256: Sha256
     whole: bool
     expired: bool
+    was_trimmed: Annotated[bool, Since(6)] = False
 
 
 @record

@@ -7,6 +7,7 @@ from typing import Annotated
 
 from dfs.codec.fields import U16, U64, AtMost, Blob, Bytes16, Bytes32, Since
 from dfs.codec.record import record
+from dfs.disk.marks import Fullness
 from dfs.protocol.limits import MAX_ALARMS, MAX_CHECKPOINTS, MAX_CHUNK_SERVERS, MAX_META_MEMBERS, Sentence
 from dfs.protocol.messages.health import DiskInfo
 from dfs.protocol.messages.metrics import MAX_GATEWAYS, GatewayInfo
@@ -145,7 +146,9 @@ class MetaMember:
 @record
 class ChunkServerInfo:
     """``quarantined`` files of ``quarantined_bytes`` are set aside.  The scrub has verified ``scrubbed`` bytes of about
-    ``to_scrub`` in this pass.  ``disk`` is what the server last reported, None if it has not."""
+    ``to_scrub`` in this pass.  ``disk`` is what the server last reported, None if it has not.
+
+    ``free`` is what uploads may still take."""
 
     name: NodeName
     address: Address
@@ -159,6 +162,8 @@ class ChunkServerInfo:
     scrubbed: U64
     to_scrub: U64
     disk: Annotated[DiskInfo | None, Since(5)] = None
+    fullness: Annotated[Fullness, Since(6)] = Fullness.ROOMY
+    total: Annotated[U64, Since(6)] = 0
 
 
 @record

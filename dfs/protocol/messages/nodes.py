@@ -7,6 +7,7 @@ from typing import Annotated
 
 from dfs.codec.fields import U16, U32, U64, AtMost, Since
 from dfs.codec.record import record
+from dfs.disk.marks import Fullness
 from dfs.protocol.limits import MAX_CHUNK_SERVERS, MAX_NODES, MAX_PAGE, MAX_PAUSED, Sentence
 from dfs.protocol.messages.health import DiskInfo
 from dfs.protocol.values import Address, NodeName, NodeNumber, NodeState
@@ -24,7 +25,8 @@ class ListNodes:
 class NodeInfo:
     """One chunk server.  ``chunks`` and ``bytes`` are its recorded replicas; ``left_chunks`` and ``left_bytes`` those
     that a drain or removal still has to find another place for, as last counted, and ``rate`` the bytes/s at which that
-    goes.  ``until_ms`` is when maintenance ends (cluster time, 0: none is announced)."""
+    goes.  ``until_ms`` is when maintenance ends (cluster time, 0: none is announced).  ``free`` is what uploads may
+    still take."""
 
     node: NodeNumber
     name: NodeName
@@ -44,6 +46,7 @@ class NodeInfo:
     left_bytes: U64
     rate: U64
     disk: Annotated[DiskInfo | None, Since(5)] = None
+    fullness: Annotated[Fullness, Since(6)] = Fullness.ROOMY
 
 
 @record

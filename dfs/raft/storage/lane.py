@@ -57,7 +57,7 @@ class StorageLane:
 
     :param durable: called with each Ready, in order, when it is durable.
     :param failed: called once with the Failure that ends the storage.
-    :param full: called at each attempt that found the disk full, and told False when one succeeds again.
+    :param full: called at each attempt that found the disk full.
     """
 
     def __init__(
@@ -67,7 +67,7 @@ class StorageLane:
         clock: IReactorTime,
         durable: Callable[[Ready], None],
         failed: Callable[[Failure], None],
-        full: Callable[[bool], None],
+        full: Callable[[], None],
     ) -> None:
         self._lane = lane
         self._storage = storage
@@ -159,10 +159,7 @@ class StorageLane:
     def _written(self, result: object) -> None:
         if result is _NOT_WRITTEN:
             return
-        self._since = None
-        if self._was_full:
-            self._was_full = False
-            self._full(False)
+        self._since, self._was_full = None, False
         self._report()
         self._begin()
 
@@ -188,7 +185,7 @@ class StorageLane:
             _log.error("the disk is full; nothing is acknowledged until there is room: {reason}", reason=failure.value)
         self._was_full = True
         self._retry = self._clock.callLater(RETRY_DELAY, self._write)
-        self._full(True)
+        self._full()
         return _NOT_WRITTEN
 
     def _tell_idle(self) -> None:

@@ -21,6 +21,7 @@ import struct
 from collections.abc import Sequence
 
 from dfs.disk.interfaces import IDisk
+from dfs.disk.marks import LOG_SEGMENT
 from dfs.raft.core.types import SnapshotMark
 from dfs.raft.errors import StorageCorrupt
 from dfs.raft.messages import Entry
@@ -31,7 +32,7 @@ from dfs.raft.storage.segment import Segment, corrupt, segment_name
 
 BOUNDARY_NAME = "boundary"
 BOUNDARY_KIND = 2
-SEGMENT_LENGTH = 64 << 20
+SEGMENT_LENGTH = LOG_SEGMENT
 _BOUNDARY = struct.Struct(">QQQ")
 
 class Log:
@@ -142,7 +143,7 @@ class Log:
         span = self._spans.find(self.last_index)
         if span is None:
             return []
-        return self.read(max(span.first, self.base.index + 1), self.last_index, SEGMENT_LENGTH)
+        return self.read(max(span.first, self.base.index + 1), self.last_index, span.end - span.start)
 
     def fresh_at(self) -> SnapshotMark | None:
         """The base of a log without entries, else None."""

@@ -79,6 +79,7 @@ class MirroredRecord:
     def create(cls, disk: IDisk, path: str, kind: int, payload: bytes) -> MirroredRecord:
         """Make the file with both copies, durable but for its name: the caller syncs the folder."""
         record = cls(disk.open(path, create=True), kind, 0, payload)
+        record._file.allocate(len(COPY_OFFSETS) * PAGE)  # so that a longer payload fits on a full disk
         record.write(payload)
         return record
 

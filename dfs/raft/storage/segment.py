@@ -1,12 +1,13 @@
 """One segment file of the log: made, appended to, read.
 
-Space for a whole segment is reserved when it is made, so a full disk shows
-itself there and not in the middle of a batch.  All methods block.
+Space for a whole segment is reserved when it is made.  A disk that has no room for that gets a segment that grows
+with each batch, so that a nearly full disk still takes the deletions that free it.  All methods block.
 """
 
 from __future__ import annotations
 
 from collections.abc import Iterator
+from contextlib import suppress
 
 from dfs.disk.errors import DiskFull
 from dfs.disk.interfaces import IDisk, IDiskFile
@@ -62,7 +63,8 @@ class Segment:
         try:
             file = disk.open(path, create=True)
             file.truncate(0)
-            file.allocate(length)
+            with suppress(DiskFull):
+                file.allocate(length)
             file.pwrite([sector], 0)
         except DiskFull as error:
             if file is not None:

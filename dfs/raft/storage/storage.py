@@ -1,9 +1,7 @@
 """Everything that a member keeps on disk, behind one interface.
 
 The folder holds ``identity``, ``term-and-vote``, ``boundary``, the segments
-``log-<sequence>``, a ``lock``, and ``reserve``: space given back to the file
-system when it is full, so that the state machine can be synced and the log
-compacted, which frees more.
+``log-<sequence>``, and a ``lock``.
 
 A folder whose disk failed a sync has the mark ``sync-failed.BOOT`` and is refused until a reboot
 (:mod:`dfs.disk.failed_sync`).
@@ -22,7 +20,7 @@ from typing import Any, TypeVar
 from attrs import frozen
 
 from dfs.disk import failed_sync
-from dfs.disk.errors import DiskError, DiskFull, Locked, NotFound, SyncFailed
+from dfs.disk.errors import DiskError, Locked, NotFound, SyncFailed
 from dfs.disk.interfaces import IDisk, IDiskLock
 from dfs.raft.codec import encode_entry
 from dfs.raft.core.types import HardState, LogView, SnapshotMark
@@ -38,7 +36,6 @@ from dfs.raft.storage.mirrored_record import MirroredRecord
 from dfs.raft.storage.segment import NoSpace
 
 LOCK_NAME = "lock"
-RESERVE_NAME = "reserve"
 FOUNDING_TERM = 1
 """The term of entry 1 on every founder."""
 
@@ -69,7 +66,6 @@ class LogStorage:
         identity: Identity,
         hard: HardStateFile,
         log: Log,
-        reserve: int,
         spare: int,
     ) -> None:
         self._disk = disk
@@ -77,8 +73,7 @@ class LogStorage:
         self._lock = lock
         self._hard = hard
         self._log = log
-        self._reserve_length, self._spare_length = reserve, spare
-        self.has_reserve = True
+        self._spare_length = spare
         self._incoming = InstallingFile(disk, folder)
         self._failed: str | None = None
         self.identity = identity
@@ -146,8 +141,10 @@ class LogStorage:
 
     def _spare(self) -> None:
         """Leave room for what the state machine makes of the log: that cannot wait, and a log can.  Raises NoSpace."""
-        free = self._disk.space(self._folder).free
-        least = self._spare_length + (0 if self.has_reserve else self._reserve_length)
+        try:
+            free, least = self._disk.space(self._folder).writable, self._spare_length
+        except NotFound:
+            return  # the folder is gone, which the probe of the disk reports in plain words
         if free < least:
             raise NoSpace(f"{self._folder}: {free >> 20} MiB are free, and {least >> 20} are kept for the tables")
 
@@ -174,18 +171,6 @@ class LogStorage:
     def brought_by(self, mark: SnapshotMark) -> bytes:
         """The configuration that was noted last, if it was for this mark; else b""."""
         return self._incoming.configuration(mark)
-
-    def release_reserve(self) -> None:
-        """The disk is full: give the reserved space back to the file system."""
-        path = f"{self._folder}/{RESERVE_NAME}"
-        self.has_reserve = False
-        if self._disk.exists(path):
-            self._guarded(self._disk.unlink, path)
-
-    def restore_reserve(self) -> bool:
-        """Reserve it again; False while there is no room."""
-        self.has_reserve = self._guarded(_reserve, self._disk, self._folder, self._reserve_length)
-        return self.has_reserve
 
     def close(self) -> None:
         """Release everything."""
@@ -217,12 +202,10 @@ def open_storage(
     folder: str,
     founder: Identity,
     segment_length: int = SEGMENT_LENGTH,
-    reserve_length: int = 16 << 20,
     spare_length: int = 0,
 ) -> LogStorage:
     """Open the folder, or found it as ``founder`` if it is new.  Blocks.
 
-    :param reserve_length: bytes held for the day on which the disk is full.
     :param spare_length: free bytes below which the log counts the disk as full.
 
     Raises StorageCorrupt, StorageFailed, and Locked where another process has it.
@@ -234,7 +217,7 @@ def open_storage(
             if doubt := failed_sync.reason_to_refuse(disk, folder):
                 raise StorageFailed(doubt)
             _found_if_new(disk, folder, founder, segment_length)
-            storage = _open(disk, folder, lock, segment_length, reserve_length, spare_length)
+            storage = _open(disk, folder, lock, segment_length, spare_length)
         except SyncFailed:
             failed_sync.leave_mark(disk, folder)
             lock.release()
@@ -249,9 +232,7 @@ def open_storage(
     return storage
 
 
-def _open(
-    disk: IDisk, folder: str, lock: IDiskLock, segment_length: int, reserve_length: int, spare_length: int
-) -> LogStorage:
+def _open(disk: IDisk, folder: str, lock: IDiskLock, segment_length: int, spare_length: int) -> LogStorage:
     try:
         record = MirroredRecord.open(disk, f"{folder}/{IDENTITY_NAME}", IDENTITY_KIND)
         hard = HardStateFile.open(disk, folder)
@@ -268,10 +249,7 @@ def _open(
             f"{folder}: entries up to {hard.commit} were durable and committed, but the log ends at {log.last_index}. "
             "Keep the folder for inspection, and see doc/machines.md to replace the member."
         )
-    has_reserve = _reserve(disk, folder, reserve_length)
-    storage = LogStorage(disk, folder, lock, identity, hard, log, reserve_length, spare_length)
-    storage.has_reserve = has_reserve
-    return storage
+    return LogStorage(disk, folder, lock, identity, hard, log, spare_length)
 
 
 def _found_if_new(disk: IDisk, folder: str, founder: Identity, segment_length: int) -> None:
@@ -302,19 +280,3 @@ def _found_if_new(disk: IDisk, folder: str, founder: Identity, segment_length: i
 def first_entry(configuration: bytes) -> Entry:
     """Entry 1, the same bytes on every founder."""
     return encode_entry(1, FOUNDING_TERM, EntryKind.CONFIGURATION, configuration, 0)
-
-
-def _reserve(disk: IDisk, folder: str, length: int) -> bool:
-    """Hold ``length`` bytes of the disk for a full day; False if there is no room for it now."""
-    path = f"{folder}/{RESERVE_NAME}"
-    if disk.exists(path):
-        return True
-    file = disk.open(path, create=True)
-    try:
-        file.allocate(length)
-    except DiskFull:
-        disk.unlink(path)
-        return False
-    finally:
-        file.close()
-    return True

@@ -174,7 +174,7 @@ class Cluster:
         self.world = World(seed)
         names = "abcde"[:count]
         self.addresses = {name: f"{name}:1" for name in names}
-        self.settings = {"segment_length": 1 << 14, "reserve_length": 1 << 12, **settings}
+        self.settings = {"segment_length": 1 << 14, **settings}
         self.members = {name: Member(name, self.world.host(name)) for name in names}
         self.cut: set[tuple[str, str]] = set()
         self.reached: dict[str, dict[str, str]] = {}

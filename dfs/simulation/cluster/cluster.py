@@ -50,6 +50,7 @@ class ClusterSettings:
     """Sizes and times (seconds) of a simulated cluster: short, so that a minute shows much.
 
     :ivar disks: chunk servers on each machine.
+    :ivar shares_disks: each founding member takes its space from the disk of a chunk server, as under `dfs serve`.
     """
 
     meta_nodes: int = 3
@@ -71,13 +72,13 @@ class ClusterSettings:
     trailing_entries: int = 10_000
     sync_interval: float = 2.0
     segment_length: int = 1 << 20
-    reserve: int = 0
     scrub_period: float = 60.0
     quarantine: float = 30.0
     segments: bool = True
     keep_deleted: float = 0.0
     encrypted: bool = False
     disks: int = 1
+    shares_disks: bool = False
 
 
 class HostDown(Exception):
@@ -219,6 +220,8 @@ class SimulatedCluster:
         for number in range(self.settings.chunk_servers):
             racks = self.settings.racks
             self.add_chunk_server(f"chunk-{number + 1}", key, racks[number % len(racks)] if racks else "")
+        for member, server in zip(hosts, self.chunks.values(), strict=False) if self.settings.shares_disks else ():
+            member.disk.share(server.host.disk)
 
     @property
     def meta_addresses(self) -> str:
@@ -316,8 +319,6 @@ class SimulatedCluster:
                 trailing_entries=settings.trailing_entries,
                 sync_interval=settings.sync_interval,
                 segment_length=settings.segment_length,
-                reserve_length=1 << 16,
-                spare_length=0,
                 probe_interval=settings.probe_interval,
                 versions=self.versions.get(host.name, SPOKEN),
             )
@@ -342,7 +343,6 @@ class SimulatedCluster:
                 meta=(*self.peers.values(), *self.joined.values()),
                 key=key,
                 rack=rack,
-                reserve=settings.reserve,
                 scrub_period=settings.scrub_period,
                 quarantine=settings.quarantine,
                 segments=self.packs.get(host.name, settings.segments),

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from dfs.disk.errors import DiskError
+from dfs.disk.marks import marks_of
+from dfs.protocol.values import CHUNK_SIZE
 from dfs.simulation.cluster.cluster import DATA
 from dfs.simulation.cluster.disk_view import paths, peek, peek_part
 from dfs.simulation.cluster.nodes import SimulatedNode
@@ -25,16 +27,20 @@ def slow_disk(context: FaultContext, rot_map: RotMap) -> None:
 
 
 def full_disk(context: FaultContext, rot_map: RotMap) -> None:
-    """Little or nothing more fits on the disk (S21).  A metadata server may end because of it."""
+    """Another program fills a disk, to its last bytes or to one of its marks (S21).  A metadata server may end because
+    of it."""
     node = context.any_node()
     disk = node.host.disk
-    context.excused[node.name] = None
-    disk.capacity = disk.used + context.dice.pick([0, 1000, 100_000])
-    context.note("full disk", str(disk.capacity))
+    sharing = [each for each in context.cluster.nodes.values() if each.host.disk.volume is disk.volume]
+    context.excused |= dict.fromkeys(each.name for each in sharing)
+    marks = marks_of(disk.capacity)
+    disk.fill(context.dice.pick([0, 1000, 100_000, marks.log + 1000, marks.uploads + CHUNK_SIZE + 100_000]))
+    context.note("full disk", f"{node.name} {disk.free}")
 
     def fits() -> None:
-        disk.capacity = HUGE
-        context.start(node)
+        disk.volume.foreign = 0
+        for each in sharing:
+            context.start(each)
 
     context.later(0.5, 5.0, fits)
 

@@ -9,7 +9,8 @@
     moves.py         drains, trims, racks, balance (S03 to S20)
     damage.py        disks that hold something else than was written (S07, S09, S10, S30)
     failing_disks.py disks that fail as a whole, refuse writes, or only have a bad sector (S49 to S51)
-    obstacles.py     full disks, slow and unreachable servers, strangers (S13 to S23, S33, S43, S44)
+    full_disks.py    disks that members share with chunk servers fill up (S21)
+    obstacles.py     slow and unreachable servers, strangers (S13 to S23, S33, S43, S44)
     networks.py      links that are slow, far, silent, or lose large packets (S22, S23)
     consensus.py     metadata and consensus (S24 to S31, S34, S35)
     metadata.py      lost answers, large files, states that differ (S26 to S38)
@@ -40,6 +41,7 @@ from dfs.simulation.scenarios import (
     conversions,
     damage,
     failing_disks,
+    full_disks,
     history,
     keys,
     machines,
@@ -64,6 +66,7 @@ ALL: tuple[Scenario, ...] = (
     *moves.SCENARIOS,
     *damage.SCENARIOS,
     *failing_disks.SCENARIOS,
+    *full_disks.SCENARIOS,
     *obstacles.SCENARIOS,
     *networks.SCENARIOS,
     *consensus.SCENARIOS,

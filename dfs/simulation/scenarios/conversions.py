@@ -10,8 +10,8 @@ from itertools import count
 from attrs import evolve
 
 from dfs.chunkserver.store.store import ChunkStore
-from dfs.client.errors import BadRequest, Unavailable
-from dfs.metaserver.placement.policy import RESERVE
+from dfs.client.errors import BadRequest, ClusterFull
+from dfs.disk.marks import marks_of
 from dfs.metaserver.tables import schema
 from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import ChunkRef
@@ -64,11 +64,11 @@ async def with_little_room(env: Environment) -> None:
     copies is refused."""
     await env.put("d/many", 3 * CHUNK)
     for node in env.cluster.chunks.values():
-        node.host.disk.capacity = node.host.disk.used + RESERVE - CHUNK
+        node.host.disk.fill(marks_of(node.host.disk.capacity).uploads - CHUNK)
     await env.sleep(1.0)
     for length in (100, CHUNK):
-        full = await refused(env.client.files.upload(env.content(length), "d/more"), Unavailable)
-        check("the disks are full: 6 of 6" in str(full), f"an upload is told: {full}")
+        full = await refused(env.client.files.upload(env.content(length), "d/more"), ClusterFull)
+        check("the disks are full" in str(full), f"an upload is told: {full}")
     await converted(env, "4+2")
     await env.sleep(1.0)
     error = await refused(env.client.files.folders.set_redundancy("d", "6"), BadRequest)

@@ -92,7 +92,7 @@ async def follower_was_away(env: Environment) -> None:
     away.start()
     await env.put("meanwhile")
     await env.until(partial(has_caught_up, away, behind), 20.0, "the follower has caught up")
-    check(boundary(away.program) > 30, "it caught up without a snapshot: the scenario shows nothing")
+    await env.until(lambda: boundary(away.program) > 30, 0.3, "its log begins at the snapshot")
 
 
 async def no_room_for_a_snapshot(env: Environment) -> None:

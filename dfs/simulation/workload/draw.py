@@ -46,6 +46,7 @@ def _plan_of(seed: int) -> Plan:
     )
     settings, changers = evolve(settings, segments=dice.chance(0.5)), dice.pick([0, 0, 0, 3])
     settings = evolve(settings, encrypted=Dice(World(seed).random("encryption")).chance(0.25))
+    settings = evolve(settings, shares_disks=Dice(World(seed).random("shared disks")).chance(0.5))
     if changers:
         settings = evolve(settings, keep_deleted=dice.pick([0.0, 3.0, 3.0]))
     plan = evolve(plan, past_changers=Dice(World(seed).random("history")).pick([0, 0, 2]))

@@ -179,6 +179,15 @@ class SimulatedFile:
         self._disk.begin(operation, self.path, length, offset)
 
 
+@define(eq=False)
+class Volume:
+    """The space of a file system, which several disks may share.  ``foreign`` bytes belong to other programs."""
+
+    capacity: int
+    disks: list[SimulatedDisk]
+    foreign: int = 0
+
+
 @implementer(IDisk)
 class SimulatedDisk:
     """One machine's disk; it outlives its processes.
@@ -196,7 +205,7 @@ class SimulatedDisk:
     def __init__(
         self, capacity: int = 1 << 40, now: Callable[[], float] = lambda: 0.0, costs: Costs | None = None
     ) -> None:
-        self.capacity = capacity
+        self.volume = Volume(capacity, [self])
         self.costs = costs if costs is not None else Costs()
         self.slowness = 1.0
         self.read_only = self.is_shut_down = False
@@ -316,8 +325,29 @@ class SimulatedDisk:
 
     @property
     def used(self) -> int:
-        """Bytes taken by the files that have a name."""
-        return self._used
+        """Bytes taken by the files that have a name, and by all else on its volume."""
+        return self.volume.foreign + sum(disk._used for disk in self.volume.disks)
+
+    @property
+    def capacity(self) -> int:
+        return self.volume.capacity
+
+    @capacity.setter
+    def capacity(self, capacity: int) -> None:
+        self.volume.capacity = capacity
+
+    @property
+    def free(self) -> int:
+        return max(0, self.capacity - self.used)
+
+    def share(self, other: SimulatedDisk) -> None:
+        """Take space from the other's volume from now on, as two folders of one file system do."""
+        self.volume = other.volume
+        self.volume.disks.append(self)
+
+    def fill(self, free: int) -> None:
+        """Another program stores, or removes, as much as leaves so many bytes free."""
+        self.volume.foreign = max(0, self.volume.foreign + self.capacity - self.used - free)
 
     # What its files ask.
 
@@ -364,7 +394,7 @@ class SimulatedDisk:
     def fit(self, inode: Inode, length: int) -> int:
         """How long a file may get, at most ``length``."""
         grow = length - inode.charge
-        free = max(0, self.capacity - self._used)
+        free = self.free if grow > 0 else 0
         return length if grow <= free or not inode.linked else inode.charge + free
 
     def changed(self, inode: Inode, charge_before: int) -> None:
@@ -403,8 +433,8 @@ class SimulatedDisk:
     def stat(self, path: str) -> FileStat:
         self._begin_at("stat", path)
         place = self._find(path)
-        length = 0 if isinstance(place, Folder) else len(place.content)
-        return FileStat(length, place.modified, place.is_folder, inode=place.number)
+        length, allocated = (0, 0) if isinstance(place, Folder) else (len(place.content), place.charge)
+        return FileStat(length, place.modified, place.is_folder, inode=place.number, allocated=allocated)
 
     def exists(self, path: str) -> bool:
         self.begin("exists", path)
@@ -477,7 +507,7 @@ class SimulatedDisk:
     def space(self, path: str) -> Space:
         self._begin_at("space", path)
         self._find(path)
-        return Space(self.capacity, max(0, self.capacity - self._used))
+        return Space(self.capacity, self.free)
 
     def boot_id(self) -> str:
         return str(self.boot)

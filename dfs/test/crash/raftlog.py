@@ -22,7 +22,6 @@ from dfs.test.crash.subjects import Mark, Opened, Refused, Wrong
 
 FOUNDER = Identity("a", b"c" * 16, b"i" * 16, b"configuration")
 SEGMENT_LENGTH = 4096
-RESERVE = 4096
 LENGTHS = (0, 10, 300, 1500)
 
 
@@ -177,6 +176,6 @@ class RaftLog:
 
     def open(self, disk: IDisk, folder: str) -> Opened:
         try:
-            return OpenedLog(open_storage(disk, f"{folder}/raft", FOUNDER, SEGMENT_LENGTH, RESERVE))
+            return OpenedLog(open_storage(disk, f"{folder}/raft", FOUNDER, SEGMENT_LENGTH))
         except RaftError as error:
             raise Refused(str(error)) from error

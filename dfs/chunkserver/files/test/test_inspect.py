@@ -10,7 +10,7 @@ from dfs.chunkserver.files.inspect import FoundReplica, inspect_folder, layout_o
 from dfs.chunkserver.files.segment_format import ASIDE, BODY, PAGE
 from dfs.chunkserver.files.segment_writer import body_of
 from dfs.chunkserver.files.writer import WriteRules
-from dfs.chunkserver.test.fakes import CLUSTER
+from dfs.chunkserver.test.fakes import CLUSTER, keeping
 from dfs.chunkserver.test.packed import ROOT, PackedCase, bytes_of, ref, small
 from dfs.disk.errors import NotFound
 from dfs.protocol.values import chunk_id
@@ -22,7 +22,7 @@ class LookingCase(PackedCase):
     def setUp(self) -> None:
         super().setUp()
         self.put(1, 2)
-        self.store = self.start(rules=WriteRules(reserve=0))
+        self.store = self.start(rules=WriteRules(marks=keeping(0)))
         self.put(3)
 
     def look(self, prefix: str = "", verify: bool = False) -> list[FoundReplica]:

@@ -16,7 +16,7 @@ from dfs.chunkserver.files.segment_writer import SmallPut
 from dfs.chunkserver.files.writer import WriteRules
 from dfs.chunkserver.store.handles import SmallWriteHandle, WriteHandle
 from dfs.chunkserver.store.test.test_crash import keeper_of
-from dfs.chunkserver.test.fakes import InlineThreads, blocks_of, put, sha256_of
+from dfs.chunkserver.test.fakes import InlineThreads, blocks_of, keeping, put, sha256_of
 from dfs.chunkserver.test.packed import PACK, ROOT, PackedCase, bytes_of, open_packed, ref, small
 from dfs.disk.errors import DiskFull, SyncFailed
 from dfs.protocol.errors import (
@@ -145,7 +145,7 @@ class StoreTests(PackedCase):
         """Where nothing is packed any more, what was packed is served and removed; new ones get files."""
         self.put(1, 2)
         self.disk.end_process()
-        self.store = self.start(rules=WriteRules(reserve=0))
+        self.store = self.start(rules=WriteRules(marks=keeping(0)))
         self.put(3)
         self.assertIsInstance(self.successResultOf(self.store.put_small([small(4)]))[0], HeldReplica)
         self.assertEqual([self.holds(file_id) for file_id in (1, 2, 3, 4)], [True] * 4)
@@ -158,7 +158,7 @@ class StoreTests(PackedCase):
         """A folder that may have segments says so in its identity before it has one, so that a program that knows none
         refuses it; one without stays as it was (S39)."""
         disk = SimulatedDisk()
-        self.run_now(open_packed(disk, rules=WriteRules(reserve=0)))
+        self.run_now(open_packed(disk, rules=WriteRules(marks=keeping(0))))
         self.assertEqual((read(disk, ROOT).version, disk.exists(self.layout.segments)), (1, False))
         disk.end_process()
         self.run_now(open_packed(disk))
@@ -204,7 +204,7 @@ class StoreTests(PackedCase):
         """Each trim takes room for a copy: with less than half of the reserve free it is refused, and the replica
         stays.  What is damaged is set aside all the same (S21)."""
         self.disk.end_process()
-        self.store = self.start(rules=evolve(PACK, reserve=1 << 20))
+        self.store = self.start(rules=evolve(PACK, marks=keeping(1 << 20)))
         self.successResultOf(self.store.put_small([small(file_id) for file_id in (1, 2, 3)]))
         held = self.store.index.page(b"", 2)[0]
         self.disk.capacity = self.disk.used + (1 << 19)
@@ -247,7 +247,7 @@ class StoreTests(PackedCase):
         self.put(1)
         before = self.content()
         self.disk.capacity = self.disk.used + 6000
-        self.patch(self.store.packed._writer, "room", lambda: 1 << 30)
+        self.patch(self.store.disk.room, "left", lambda is_upload: 1 << 30)
         outcomes = self.successResultOf(self.store.put_small([small(2), small(3)]))
         self.assertEqual([type(outcome) for outcome in outcomes], [NoSpace, NoSpace])
         self.assertEqual(self.content(), before)

@@ -11,7 +11,7 @@ from dfs.chunkserver.files import numbers, startup
 from dfs.chunkserver.files.writer import WriteRules
 from dfs.chunkserver.store import index, saved
 from dfs.chunkserver.store.store import ChunkStore
-from dfs.chunkserver.test.fakes import opened
+from dfs.chunkserver.test.fakes import keeping, opened
 from dfs.chunkserver.test.storecase import StoreCase
 from dfs.protocol.values import ChunkRef, FileId, Generation
 
@@ -51,7 +51,7 @@ class SavedIndexTests(StoreCase):
 
     def test_no_file_is_opened(self) -> None:
         """Packed replicas are left to their segments, and the index goes on working."""
-        packing = opened(self.runtime, self.disk, self.root, rules=WriteRules(reserve=0, segments=True))
+        packing = opened(self.runtime, self.disk, self.root, rules=WriteRules(marks=keeping(0), segments=True))
         self.store, self.examined = self.successResultOf(Deferred.fromCoroutine(packing)), 0
         packed = ChunkRef(FileId(2), 1, Generation(1))
         self.put(packed, b"small")

@@ -9,11 +9,12 @@ from twisted.internet.defer import Deferred
 from dfs.chunkserver.files.numbers import LEAP, SLOT, read_reserved
 from dfs.chunkserver.files.writer import WriteRules
 from dfs.chunkserver.store.store import ChunkStore
-from dfs.chunkserver.test.fakes import REF, RULES, blocks_of, content_of, put, sha256_of
+from dfs.chunkserver.test.fakes import REF, RULES, blocks_of, content_of, keeping, put, sha256_of
 from dfs.chunkserver.test.storecase import CONTENT, StoreCase
 from dfs.disk import real
 from dfs.disk.errors import DiskError, DiskFull, SyncFailed
 from dfs.disk.interfaces import Space
+from dfs.disk.marks import marks_of
 from dfs.disk.real import RealDisk
 from dfs.protocol.errors import BadRequest, DiskFailed, NoSpace, ReplicaCorrupt, StaleGeneration
 from dfs.protocol.values import PIECE, ChunkRef, FileId, Generation
@@ -111,14 +112,27 @@ class WriteTests(StoreCase):
 
     def test_reserve(self) -> None:
         """Writes leave the reserve free (S21)."""
-        self.store = ChunkStore(self.runtime, self.disk, self.layout, "chunk-1", WriteRules(reserve=1 << 60))
+        self.store = ChunkStore(self.runtime, self.disk, self.layout, "chunk-1", WriteRules(marks=keeping(1 << 60)))
         self.put_fails(NoSpace)
+
+    def test_healing_goes_further_than_uploads(self) -> None:
+        """Each stops at its own mark, and the marks rise with the tables (S21)."""
+        total = 1 << 30
+        self.patch(RealDisk, "space", lambda disk, path: Space(total, marks_of(total).uploads))
+        self.store = ChunkStore(self.runtime, self.disk, self.layout, "chunk-1")
+        blocks = blocks_of(CONTENT, size=PIECE)[:1]
+        self.failureResultOf(self.store.begin(REF, len(CONTENT), None).append(blocks), NoSpace)
+        healing = self.store.begin(REF, len(CONTENT), None, is_upload=False)
+        self.successResultOf(healing.append(blocks))
+        self.successResultOf(Deferred.fromCoroutine(healing.abort()))
+        self.store.disk.room.tables = 12 << 20
+        self.failureResultOf(self.store.begin(REF, len(CONTENT), None, is_upload=False).append(blocks), NoSpace)
 
     def test_reserve_beside_other_writes(self) -> None:
         """What other writes have still to bring counts as taken, until they end (S21)."""
         free = 1 << 30
         self.patch(RealDisk, "space", lambda disk, path: Space(free, free))
-        rules = WriteRules(reserve=free - len(CONTENT) - PIECE)
+        rules = WriteRules(marks=keeping(free - len(CONTENT) - PIECE))
         self.store = ChunkStore(self.runtime, self.disk, self.layout, "chunk-1", rules)
         first = self.store.begin(REF, len(CONTENT), len(CONTENT))
         self.successResultOf(first.append(blocks_of(CONTENT, size=PIECE)[:1]))

@@ -14,11 +14,11 @@ from dfs.chunkserver.files.segment_writer import Record
 from dfs.chunkserver.store.damage import Damage
 from dfs.chunkserver.store.store import ChunkStore
 from dfs.chunkserver.store.test.test_crash import DyingThreads
-from dfs.chunkserver.test.fakes import fake_runtime
+from dfs.chunkserver.test.fakes import fake_runtime, keeping
 from dfs.chunkserver.test.packed import PACK, PackedCase, ref, small
 from dfs.chunkserver.upkeep import compaction
 from dfs.chunkserver.upkeep.compaction import INTERVAL, Compactor, read_body
-from dfs.protocol.errors import DiskFailed, NoSpace, ReplicaCorrupt, ReplicaNotFound
+from dfs.protocol.errors import DiskFailed, ReplicaCorrupt, ReplicaNotFound
 from dfs.protocol.messages import DamageKind
 from dfs.runtime.interfaces import IThreads
 from dfs.simulation.world.disk import SimulatedDisk
@@ -126,8 +126,7 @@ class CompactingTests(CompactingCase):
     def test_full_disk(self) -> None:
         """Without room for the copies everything stays as it is (S21)."""
         self.disk.capacity = self.disk.used
-        failure = self.failureResultOf(Deferred.fromCoroutine(Compactor(fake_runtime(), self.store).round()))
-        self.assertIsInstance(failure.value, NoSpace)
+        self.assertEqual(self.compact(), 0)
         self.assertEqual(self.held(), [2, 4])
         self.assertTrue(self.holds(2) and self.holds(4))
 
@@ -280,7 +279,8 @@ class CompactingTests(CompactingCase):
             self.run_now(self.store.delete(ref(file_id)))
         self.assertEqual(self.compact(), 0)
         full = self.disk.used
-        self.disk.capacity = full + 4 * PAGE  # of the reserve
+        self.disk.capacity = full + 8 * PAGE
+        self.patch(self.store.disk.room, "_marks_of", keeping(32 * PAGE))
         while self.compact():
             pass
         self.assertLess(self.disk.used, full - 15 * PAGE)

@@ -6,6 +6,7 @@ from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.cli.serve.members import MACHINE_WAIT, Add, Place, Promote, Remove, Seat, Wait, next_step
+from dfs.disk.marks import Fullness
 from dfs.runtime.local_cluster import disk_of
 
 PATIENCE = 30.0
@@ -82,9 +83,20 @@ class PlanTests(SynchronousTestCase):
         self.assertEqual(next_step(disks(a=2), [*seats("a-1"), behind], PATIENCE), Wait())
         self.assertIsNone(next_step(disks(a=2), [*seats("a-1"), evolve(behind, silent_for=99.0)], PATIENCE))
 
+    def test_full_disks(self):
+        """A disk that dfs has filled still takes a member.  A member leaves a disk that another program has filled, but
+        only for one that has room."""
+        full, overfull = Place("a", fullness=Fullness.NO_HEALING), Place("a", fullness=Fullness.OVERFULL)
+        three = seats("a-1", "a-2", "a-3")
+        self.assertEqual(settle(disks(a=2) | {"a-3": full}, three[:2])[0], ["a-1", "a-2", "a-3"])
+        self.assertEqual(settle(disks(a=4) | {"a-3": full}, three[:2])[0], ["a-1", "a-2", "a-4"])
+        self.assertEqual(settle(disks(a=4) | {"a-1": overfull}, three), (["a-2", "a-3", "a-4"], 3))
+        self.assertIsNone(next_step(disks(a=4) | {"a-1": overfull, "a-4": full}, three, PATIENCE))
+
     def test_hands_off(self):
         """Nothing moves to a full disk, or while somebody's own member is among them."""
-        self.assertIsNone(next_step(disks(a=1) | {"a-2": Place("a", free=1 << 20)}, seats("a-1"), PATIENCE))
+        overfull = Place("a", fullness=Fullness.OVERFULL)
+        self.assertIsNone(next_step(disks(a=1) | {"a-2": overfull}, seats("a-1"), PATIENCE))
         self.assertIsNone(next_step(disks(a=3), [*seats("a-1"), Seat("meta-9")], PATIENCE))
 
     @settings(max_examples=150, deadline=None, derandomize=True, database=None)

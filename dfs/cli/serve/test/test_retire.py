@@ -50,9 +50,10 @@ class HeartbeatTests(SynchronousTestCase):
         self.assertEqual(self.printed, [{"disks": ["nas-1"], "bytes": 10, "retired": False}])
 
     def test_wait_ends(self):
-        """A disk that never reports counts as full after a while."""
+        """A disk that never reports is named after a while, and is not said to be full."""
         self.report(*self.nodes[:3])
         self.clock.advance(retire.REPORTS - 2 * retire.POLL)
         self.assertNoResult(self.retiring)
         self.clock.advance(2 * retire.POLL)
-        self.assertIn("only 8 B free", self.failureResultOf(self.retiring, CommandFailed).value.message)
+        error = self.failureResultOf(self.retiring, CommandFailed).value
+        self.assertEqual(error.message, "the free space of nas-4 is not known yet")

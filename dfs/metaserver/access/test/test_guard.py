@@ -106,7 +106,7 @@ class GuardTests(SynchronousTestCase):
         """Of all requests a guest may ask only who it is, and a user without rules only how the cluster stands."""
         self.assertEqual(self.allowed(None), {m.GetAccess, m.Echo})
         cluster = {m.GetStatus, m.GetMembers, m.ListNodes, m.GetRedundancy, m.GetMetrics, m.GetOverview}
-        cluster |= {m.GetTrends, m.GetSafety}
+        cluster |= {m.GetTrends, m.GetSafety, m.GetSpace}
         cluster |= {m.GetAuthority, m.ListPublic, m.ListMirrors}  # the lists are cut down to what the user may list
         self.assertEqual(self.allowed(self.user().login), {m.GetAccess, m.Echo, m.GetTicket, m.ReportCorrupt, *cluster})
 
@@ -241,6 +241,8 @@ class GuardTests(SynchronousTestCase):
         second, brief = self.client(self.do(users.new_key("ann"))), self.client(self.do(users.new_key("ann", 3)))
         self.do(users.revoke("ann", first.login.key))
         self.denied(first.list())
+        self.assertRaises(PermissionDenied, lambda: self.do(collect(self.client(first.login).list("reports/"))))
+        self.world.run(0.5)  # a follower greets with the key until it has applied the entry
         self.assertRaises(PermissionDenied, self.client, first.login)
         self.assertRaises(PermissionDenied, self.client, evolve(second.login, secret=bytes(32)))
         self.assertRaises(PermissionDenied, self.client, evolve(second.login, user="admin"))

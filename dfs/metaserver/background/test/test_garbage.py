@@ -46,6 +46,7 @@ class CollectingTests(SynchronousTestCase):
             "collected": lambda file_id, finished: told.append((file_id, finished)),
         }.items():
             self.patch(collector, name, value)
+        self.patch(term, "may_delete", lambda number: True)
         self.patch(term.services.database, "propose", refused)
         self.failureResultOf(Deferred.fromCoroutine(garbage.round(term)), Busy)
         self.assertEqual(told, [(1, False), (2, False), (3, False)])

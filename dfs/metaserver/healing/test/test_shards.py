@@ -56,7 +56,7 @@ class PlacementTests(CodingCase):
             disks = [(f"m{number}", size << 29) for number, machine in enumerate(sizes) for size in machine]
             machines, goal = {node: each[0] for node, each in enumerate(disks)}, policy_for(scheme, [*map(len, sizes)])
             found = {
-                node: NodeView(node, place_of("", machine), NodeState.ALIVE, size, size + conversion.LAST_RESERVE, 0)
+                node: NodeView(node, place_of("", machine), NodeState.ALIVE, size, size, 0)
                 for node, (machine, size) in enumerate(disks)
             }
             stored = 0

@@ -10,7 +10,7 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.metaserver.placement.policy import RESERVE, NodePool, NodeView, has_room
+from dfs.metaserver.placement.policy import NodePool, NodeView, has_room
 from dfs.protocol.values import MAX_CHUNK_SIZE, NodeState
 
 GIB = 1 << 30
@@ -39,7 +39,7 @@ views = st.builds(
     st.integers(1, 8),
     st.sampled_from(["", "r1", "r2", "r3"]),
     st.sampled_from(list(NodeState)),
-    st.sampled_from([0, RESERVE, GIB, 50 * GIB]),
+    st.sampled_from([0, 0, GIB, 50 * GIB]),
     st.integers(0, 3),
 )
 
@@ -65,7 +65,7 @@ class PlacementTests(SynchronousTestCase):
                 node
                 for node in nodes
                 if node.number not in exclude
-                and node.free > RESERVE
+                and node.free > 0
                 and node.state in (NodeState.ALIVE, NodeState.SUSPECT)
             ]
             self.assertEqual(len(set(chosen)), len(chosen))

@@ -7,7 +7,6 @@ import random
 from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.metaserver.placement import policy as placement
 from dfs.metaserver.placement.policy import NodeView
 from dfs.metaserver.placement.test.test_policy import place
 from dfs.metaserver.requests.explain import judge, lack
@@ -43,7 +42,7 @@ class ExplainTests(SynchronousTestCase):
             view(5, NodeState.SUSPECT, rack="c"),
             view(6, NodeState.DRAINING, rack="c"),
             view(7, NodeState.MAINTENANCE, rack="c"),
-            view(8, free=placement.RESERVE, rack="c"),
+            view(8, free=0, rack="c"),
             view(9, NodeState.DEAD, rack="c"),
         )
         said = {
@@ -68,7 +67,7 @@ class ExplainTests(SynchronousTestCase):
         for _ in range(300):
             states = [NodeState.ALIVE] * 4 + [NodeState.SUSPECT, NodeState.DEAD]
             views = [
-                view(n, dice.choice(states), dice.choice([placement.RESERVE, GIB]), dice.choice(["a/1", "a/2", "b/1"]))
+                view(n, dice.choice(states), dice.choice([0, GIB]), dice.choice(["a/1", "a/2", "b/1"]))
                 for n in range(1, 8)
             ]
             chunk = copies(*dice.sample(range(1, 8), 2))

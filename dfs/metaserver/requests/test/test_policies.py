@@ -21,7 +21,7 @@ class NewLeaderTests(SynchronousTestCase):
     def test_unknown_space(self):
         """Files are said not to fit only when every disk has reported its free space."""
         self.assertEqual(_excess(self.leader, CODE, 1, Scheme.copies(3)), 0)
-        self.entry.total = self.entry.free = 0
+        self.entry.total = self.entry.available = 0
         self.assertRaises(NotReady, _excess, self.leader, CODE, 1, Scheme.copies(3))
         self.entry.total = 1 << 40
         self.assertEqual(_excess(self.leader, CODE, 1, Scheme.copies(3)), 1)

@@ -93,7 +93,7 @@ class StorageLaneTests(SynchronousTestCase):
             self.clock,
             lambda found: self.events.append(found.number),
             lambda failure: self.events.append(failure.value),
-            lambda full: self.events.append(("full", full)),
+            lambda: self.events.append("full"),
         )
 
     def test_next_batch_gathers_while_one_is_written(self) -> None:
@@ -124,12 +124,12 @@ class StorageLaneTests(SynchronousTestCase):
         """R32: a full disk keeps the batch, says so, and writes it again a second later."""
         self.writes.submit(ready(1, entries=(entry(1),)))
         self.lane.calls[0][1].errback(Failure(NoSpace("full")))
-        self.assertEqual(self.events, [("full", True)])
+        self.assertEqual(self.events, ["full"])
         self.clock.advance(1.0)
         self.assertEqual(self.lane.calls[1][0], self.lane.calls[0][0])
         self.assertEqual(self.writes.outstanding(), 1.0)
         self.lane.calls[1][1].callback(None)
-        self.assertEqual(self.events, [("full", True), ("full", False), 1])
+        self.assertEqual(self.events, ["full", 1])
 
     def test_failure_is_final(self) -> None:
         """R27: any other failure is reported once and nothing is written again."""

@@ -22,19 +22,19 @@ class RealDiskTests(SynchronousTestCase):
         path = os.path.abspath(folder)
         model = Model()
         for change in SCRIPT:
-            storage = open_storage(disk, path, FOUNDER, 4096, 4096)
+            storage = open_storage(disk, path, FOUNDER, 4096)
             carry_out(storage, change)
             model.step(change)
             self.assertEqual(state_of(storage), model.state())
             storage.close()
-        storage = open_storage(disk, path, FOUNDER, 4096, 4096)
+        storage = open_storage(disk, path, FOUNDER, 4096)
         self.assertEqual(storage.hard_state, HardState(6, "a"))
         self.assertEqual(storage.base, SnapshotMark(100, 6))
 
     def test_second_process(self) -> None:
         """A folder that another process has open is refused."""
         disk, path = RealDisk(), os.path.abspath(self.mktemp())
-        storage = open_storage(disk, path, FOUNDER, 4096, 4096)
-        self.assertRaises(Locked, open_storage, disk, path, FOUNDER, 4096, 4096)
+        storage = open_storage(disk, path, FOUNDER, 4096)
+        self.assertRaises(Locked, open_storage, disk, path, FOUNDER, 4096)
         storage.close()
-        open_storage(disk, path, FOUNDER, 4096, 4096).close()
+        open_storage(disk, path, FOUNDER, 4096).close()

@@ -23,7 +23,7 @@ SEGMENT_LENGTH = 4096
 
 
 def open_on(disk: MemoryDisk) -> LogStorage:
-    return open_storage(disk, FOLDER, FOUNDER, SEGMENT_LENGTH, 4096)
+    return open_storage(disk, FOLDER, FOUNDER, SEGMENT_LENGTH)
 
 
 def entry(index: int, term: int, payload: bytes = b"x" * 100) -> Entry:
@@ -270,30 +270,20 @@ class StorageTests(SynchronousTestCase):
         write = Write(HardState(2), None, None, entries(2, 3, 2))
         disk.full = True
         self.assertRaises(NoSpace, storage.write, write)
-        storage.release_reserve()
-        self.assertFalse(storage.restore_reserve())
         disk.full = False
-        self.assertTrue(storage.restore_reserve())
         storage.write(Write(HardState(2), None, None, entries(2, 2, 2)))
         self.assertEqual(state_of(open_on(disk))[2], [*Model().log.values(), *entries(2, 2, 2)])
 
     def test_room_for_the_tables(self) -> None:
-        """R32: the log waits while there is room for the state machine only, also where that is its own reserve given
-        back."""
+        """R32: the log waits while there is room for the state machine only.  A vote needs no room."""
         disk = MemoryDisk()
-        storage = open_storage(disk, FOLDER, FOUNDER, SEGMENT_LENGTH, 4096, 1000)
+        storage = open_storage(disk, FOLDER, FOUNDER, SEGMENT_LENGTH, 1000)
         write = Write(None, None, None, entries(2, 3, 1))
         disk.free = 999
         self.assertRaises(NoSpace, storage.write, write)
         storage.write(Write(HardState(2, "b")))
-        storage.release_reserve()
-        disk.free += 4096
-        self.assertRaises(NoSpace, storage.write, write)
         disk.free += 1
         storage.write(write)
-        self.assertTrue(storage.restore_reserve())
-        disk.free -= 4096
-        storage.write(Write(None, None, None, entries(4, 4, 1)))
 
     def test_full_at_rotation(self) -> None:
         """R32: no space for a new segment leaves no half-made one behind, neither a name nor an open file: it is tried
@@ -317,7 +307,7 @@ class StorageTests(SynchronousTestCase):
         disk = MemoryDisk()
         open_on(disk).close()
         other = Identity("a", b"d" * 16, b"j" * 16, b"other")
-        found = open_storage(disk, FOLDER, other, SEGMENT_LENGTH, 4096).identity
+        found = open_storage(disk, FOLDER, other, SEGMENT_LENGTH).identity
         self.assertEqual(found, FOUNDER)
         self.assertIn("folder", str(self.assertRaises(WrongCluster, check_identity, found, "b", None)))
         self.assertIn("cluster", str(self.assertRaises(WrongCluster, check_identity, found, "a", b"d" * 16)))

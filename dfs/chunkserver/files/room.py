@@ -1,0 +1,50 @@
+"""What writes may still take of a chunk server's disk.  Used on any thread.
+
+The server obeys its marks itself, whatever the leader believes.
+"""
+
+from __future__ import annotations
+
+from typing import Protocol
+
+from dfs.disk.interfaces import IDisk, Space
+from dfs.disk.marks import Marks, MarksOf
+
+
+class Writer(Protocol):
+    @property
+    def missing(self) -> int:
+        """Bytes that its file will still take."""
+
+
+class Room:
+    """:param folder: one within the data folder.  Without its disk, the mount point would be another disk's.
+
+    :ivar tables: the length of the cluster's metadata tables, as the leader last told it.
+    :ivar writers: those that began.  The file system does not know what they will still take.
+    :ivar space: as it was last measured; None before.
+    :ivar has_refused: a write did not fit.  Whoever tells the leader resets it.
+    """
+
+    def __init__(self, disk: IDisk, folder: str, marks_of: MarksOf) -> None:
+        self._disk, self._folder, self._marks_of = disk, folder, marks_of
+        self.tables = 0
+        self.writers: set[Writer] = set()
+        self.space: Space | None = None
+        self.has_refused = False
+
+    @property
+    def marks(self) -> Marks:
+        return self._marks_of(0 if self.space is None else self.space.total, self.tables)
+
+    def measure(self) -> Space:
+        """Blocks.  Raises DiskError."""
+        self.space = space = self._disk.space(self._folder)
+        return space
+
+    def left(self, is_upload: bool) -> int:
+        """The bytes above the mark for uploads, or else for healing, that no writer counts on.  Blocks.  Raises
+        DiskError."""
+        free, marks = self.measure().free, self.marks
+        coming = sum(writer.missing for writer in list(self.writers))  # the set changes on other threads
+        return free - coming - (marks.uploads if is_upload else marks.healing)

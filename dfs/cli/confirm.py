@@ -1,0 +1,26 @@
+"""Asking before a step that cannot be undone."""
+
+from __future__ import annotations
+
+import argparse
+import sys
+
+from dfs.cli.command import Parser
+from dfs.cli.errors import CommandFailed, UsageError
+from dfs.runtime.interfaces import Runtime
+
+
+def yes_flag(parser: Parser) -> None:
+    parser.add_argument("-y", "--yes", action="store_true", help="do not ask")
+
+
+async def confirm(options: argparse.Namespace, runtime: Runtime, consequence: str) -> None:
+    """Return if the user agrees.  Raises UsageError where nobody can be asked, and CommandFailed for a no."""
+    if options.yes:
+        return
+    if options.json or not sys.stdin.isatty():
+        raise UsageError(f"{consequence}; nothing was changed", "add --yes to go ahead")
+    sys.stdout.flush()
+    print(f"dfs: {consequence}. Go ahead? [y/N] ", end="", file=sys.stderr, flush=True)
+    if (await runtime.threads.run(sys.stdin.readline)).strip().lower() not in ("y", "yes"):
+        raise CommandFailed("nothing was changed")

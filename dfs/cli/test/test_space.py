@@ -1,0 +1,107 @@
+"""The commands that give space back, and the advice that leads to them, on a simulated cluster."""
+
+import shlex
+
+from dfs.cli.test import test_history
+from dfs.client.errors import ClusterFull
+from dfs.client.many import Pair
+from dfs.disk.marks import MIB, marks_of
+from dfs.protocol.messages import Remedy
+from dfs.protocol.messages.folders import Locking
+from dfs.protocol.messages.space import SpaceUse
+from dfs.simulation.cluster.cluster import ClusterSettings
+
+
+class SpaceTests(test_history.HistoryCase):
+    settings = ClusterSettings(meta_nodes=1, keep_deleted=3600.0, upload_ttl=3600.0)
+
+    def run_now(self, coroutine):
+        return self.cluster.run(coroutine)
+
+    def space(self):
+        self.wait(2)
+        return self.run_now(self.fs.monitor.space())
+
+    def follow(self, remedy, frees):
+        """The advice is this, and after its command nothing but the files holds space."""
+        use = self.space()
+        self.assertEqual((use.remedy, use.frees), (remedy, frees))
+        self.dfs(shlex.join([*shlex.split(use.command)[1:], "--yes"]))
+        use = self.space()
+        self.assertEqual(use, SpaceUse(use.files, is_returning=use.is_returning))
+
+    def test_trash(self):
+        """It asks first, and a folder limits it."""
+        self.put("p/a", b"x" * 1000)
+        self.dfs("rm q/d p/a")
+        self.dfs("trash empty", 2)
+        self.assertEqual(self.dfs("trash empty q --yes"), "removed 1 file from the trash, 1 B\n")
+        self.follow(Remedy.EMPTY_TRASH, 1001)
+        self.dfs("trash restore p/a", 3)
+
+    def test_window(self):
+        """Emptying the trash frees nothing that a window goes on holding, so it is not advised."""
+        self.dfs("history set p --keep 30d")
+        self.put("p/a", b"x" * 1000)
+        self.dfs("rm p/a")
+        self.follow(Remedy.DROP_HISTORY, 1001)
+
+    def test_versions(self):
+        """The newest version of each name stays, and a deleted name stays deleted."""
+        self.dfs("versioning p --enable")
+        for number in range(70):
+            self.put("p/a", b"%09d" % number)
+        self.dfs("rm p/ab")
+        self.assertIn("--versions erases them too", self.dfs("history drop p --before now --yes"))
+        self.follow(Remedy.DROP_VERSIONS, 69 * 9 + 3)
+        self.assertEqual(self.contents(), {"p/a": b"000000069", "p/sub/c": b"c", "q/d": b"d"})
+
+    def test_versions_before(self):
+        """A version counts from the time when it was replaced."""
+        self.dfs("versioning p --enable")
+        self.put("p/a", b"second")
+        self.wait(60)
+        self.put("p/a", b"third")
+        self.dfs("history drop p --before 30s --versions --yes")
+        self.assertEqual(self.space().versions, len(b"second"))
+
+    def test_locks(self):
+        """Locked versions stay, and are not promised."""
+        self.dfs("versioning p --enable")
+        self.run_now(self.fs.versions.set_locking("p/", Locking()))
+        self.put("p/a", b"x" * 1000)
+        self.run_now(self.fs.versions.set_lock("p/a", legal_hold=True))
+        self.put("p/a", b"y")
+        self.assertIs(self.space().remedy, Remedy.DELETE_FILES)
+        self.assertIn("1000 B of older S3 versions stay", self.dfs("history drop p --before now --versions --yes"))
+
+    def test_unfinished_uploads(self):
+        """Only those that are idle are given up."""
+        multipart = self.fs.multipart
+        idle = self.run_now(multipart.begin("p/idle"))
+        self.run_now(multipart.upload_part(idle, 1, b"x" * 5000))
+        self.assertEqual((self.space().uploads, self.space().remedy), (5000, Remedy.DELETE_FILES))
+        self.wait(10)
+        self.dfs("trash empty p --uploads --yes", 2)
+        fresh = self.run_now(multipart.begin("p/fresh"))
+        self.follow(Remedy.END_UPLOADS, 5000)
+        self.run_now(multipart.upload_part(fresh, 1, b"y"))
+
+    def test_refusal(self):
+        """A tree ends with one message.  A user who may not see a folder is not told its name."""
+        self.dfs("history set p --keep 30d")
+        self.put("p/a", b"x" * 1000)
+        self.put("p/a", b"y")
+        for node in self.cluster.chunks.values():
+            node.host.disk.capacity = marks_of(64 * MIB).uploads
+        self.wait(10)
+        error = self.assertRaises(ClusterFull, self.put, "q/more", b"z")
+        self.assertIn("the disks are full (snapshots 1001 B, files ", error.message)
+        self.assertIn("`dfs history drop p/ --before now` frees up to 1001 B", error.hint)
+        ended = []
+        pairs = [Pair(self.cluster.clients[0].put_local(b"z"), f"q/{number}") for number in range(5)]
+        self.assertRaises(ClusterFull, self.run_now, self.fs.trees.upload(pairs, ended.append))
+        self.assertEqual(ended, [])
+        self.cluster.login = self.run_now(self.fs.users.add("anna", "q/:write"))
+        error = self.assertRaises(ClusterFull, self.run_now, self.cluster.client().upload(b"z", "q/more"))
+        self.assertEqual(error.hint, "ask an admin to run `dfs status`, which says how to free the most")

@@ -1,0 +1,87 @@
+"""The one plan for the space of a disk: what gives way, and in which order, while it fills (doc/adr/disk-space.md).
+
+Pure.  A mark is a number of free bytes.  Chunk servers, metadata members and the leader all take theirs from
+:func:`marks_of`, so a member that shares a disk with a chunk server always keeps its part.
+"""
+
+from __future__ import annotations
+
+import enum
+from collections.abc import Callable
+from functools import lru_cache
+
+from attrs import frozen
+
+MIB = 1 << 20
+
+LOG_SEGMENT = 8 * MIB
+"""The Raft log grows by so much at a time."""
+
+LOG_MARK = 8 * MIB
+"""The tables cannot wait for space, and the log can.  So it leaves this much to the entries that it holds already."""
+
+
+class Fullness(enum.IntEnum):
+    """The lowest mark that a disk has passed.  Each value includes those before it."""
+
+    ROOMY = 0
+    NEARLY_FULL = 1  # the owner is warned
+    YIELDING = 2  # the quarantine ends early, and then the trash
+    FULL = 3  # uploads are refused
+    NO_HEALING = 4  # healing, conversions, drains and rebalancing stop
+    OVERFULL = 5  # something has taken space from the part of the metadata member
+
+
+@frozen
+class Marks:
+    """The marks of one disk, from the highest to the lowest.
+
+    :ivar warning: the owner is warned.
+    :ivar quarantine: replicas in the quarantine are deleted early, and segments are compacted sooner.
+    :ivar trash: deleted files end early.
+    :ivar uploads: the chunk server takes no more bytes from clients.
+    :ivar healing: it takes none from other chunk servers either.
+    :ivar member: the rest belongs to the metadata member, for its log and its tables.  The member holds as much again
+        in a reserve file, which it gives back when another program has filled the disk.
+    :ivar log: the Raft log waits.
+    :ivar step: the most that a chunk server or a store of tables should need for a moment to give space back.  It is
+        the length of a segment of small replicas.
+    """
+
+    warning: int
+    quarantine: int
+    trash: int
+    uploads: int
+    healing: int
+    member: int
+    log: int
+    step: int
+
+    def fullness(self, free: int) -> Fullness:
+        marks = self.warning, self.quarantine, self.uploads, self.healing, self.member
+        return Fullness(sum(free < mark for mark in marks))
+
+    def scratch(self, free: int) -> int:
+        """How many of the free bytes may be used for a moment by work that then gives back more.  Such work is the way
+        out of a full disk, so it may borrow from the member."""
+        return max(free - self.log, free // 2)
+
+
+MarksOf = Callable[[int, int], Marks]
+
+
+@lru_cache(256)
+def marks_of(total: int, tables: int = 0) -> Marks:
+    """The marks of a file system of ``total`` bytes, in a cluster whose metadata tables take ``tables`` bytes.
+
+    They are the same whether or not the disk has a member now, because it may get one at any time."""
+    step = _between(4 * MIB, total // 64, 64 * MIB)
+    member = LOG_MARK + 2 * LOG_SEGMENT + 3 * step + min(2 * tables, total // 4)  # tables grow, and are rewritten
+    healing = member + step
+    uploads = healing + _between(24 * MIB, total // 256, 512 * MIB)
+    warning, quarantine, trash = (uploads + total // part for part in (10, 14, 20))
+    return Marks(warning, quarantine, trash, uploads, healing, member, LOG_MARK, step)
+
+
+def _between(least: int, value: int, most: int) -> int:
+    return max(least, min(value, most))

@@ -1,0 +1,41 @@
+"""The marks of a disk."""
+
+from attrs import astuple
+from hypothesis import given, settings
+from hypothesis import strategies as st
+from twisted.trial.unittest import SynchronousTestCase
+
+from dfs.disk.marks import LOG_SEGMENT, MIB, Fullness, marks_of
+
+TOTALS = st.integers(64 * MIB, 100 * 10**12)
+
+
+class MarksTests(SynchronousTestCase):
+    @settings(derandomize=True, database=None, deadline=None)
+    @given(TOTALS, st.integers(0, 100 << 30))
+    def test_order(self, total, tables):
+        """On a disk of any size each mark comes before the next, and the member has room for its log."""
+        marks = marks_of(total, tables)
+        falling = astuple(marks)[:7]
+        self.assertEqual(list(falling), sorted(set(falling), reverse=True))
+        self.assertGreater(marks.member, marks.log + 2 * LOG_SEGMENT)
+        self.assertGreaterEqual(marks.uploads - marks.healing, 16 * MIB)
+
+    @settings(derandomize=True, database=None, deadline=None)
+    @given(TOTALS, st.integers(0, 1000))
+    def test_tables(self, total, permille):
+        """The member's part has room for the growth of the tables and for a second copy."""
+        tables = total // 8 * permille // 1000
+        self.assertEqual(marks_of(total, tables).member - marks_of(total).member, 2 * tables)
+
+    def test_documented(self):
+        """The figures of the manual."""
+        small, large = marks_of(512 * MIB), marks_of(20 * 10**12)
+        self.assertEqual([round(each / MIB) for each in astuple(small)[:6]], [131, 117, 106, 80, 56, 48])
+        self.assertEqual([each // MIB for each in astuple(large)[3:6]], [792, 280, 216])
+
+    def test_fullness(self):
+        """A disk that stands exactly at a mark has not passed it."""
+        marks = marks_of(512 * MIB)
+        free = marks.warning, marks.quarantine, marks.uploads, marks.healing, marks.member, 0
+        self.assertEqual([marks.fullness(each) for each in free], list(Fullness))

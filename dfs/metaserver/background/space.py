@@ -1,0 +1,77 @@
+"""The trash yields when the disks run short: as many deleted files end early as it takes, the oldest first.
+
+It yields last.  Space that is on its way back anyway, from the quarantine or from files that ended, comes first.  And
+one short disk among many roomy ones costs no deleted file, because uploads do not need that disk.
+"""
+
+from __future__ import annotations
+
+from twisted.logger import Logger
+
+from dfs.metaserver.apply.answers import Changed
+from dfs.metaserver.apply.commands import PurgeTrash
+from dfs.metaserver.leader.leader import Leader
+from dfs.metaserver.placement.room import shortfall
+from dfs.metaserver.tables import queries, space
+from dfs.protocol.values import NodeState
+
+_log = Logger()
+
+MAX_ENDED = 256  # deleted files in one command
+PATIENCE = 20.0
+"""Seconds for which the trash waits for other space, which may never stop trickling back, while uploads are refused.
+Writers wait longer than that."""
+SLOW_PATIENCE = 600.0
+"""The same while uploads still have room."""
+
+
+async def round(leader: Leader) -> bool:
+    returning, now = leader.returning, leader.services.seconds()
+    if leader.is_freeing_space():
+        returning.expect(now)
+    above_trash, above_uploads = _margins(leader)
+    head = await leader.head.look() if min(above_trash, default=0) < 0 else None
+    if head is None or not head.waiting + head.stand_ins:
+        returning.trash_waits_since = None
+        return False
+    needed = (await leader.services.database.look(space.scheme_for, "")).written_copies
+    if leader.copies.work().unplaceable:  # healing may need any of the disks
+        needed = len(above_trash)
+    if not (missing := shortfall(above_trash, needed)):
+        returning.trash_waits_since = None
+        return False
+    since = returning.trash_waits_since = returning.trash_waits_since or now
+    if returning.is_expected(now) and now - since < (PATIENCE if shortfall(above_uploads, needed) else SLOW_PATIENCE):
+        return False
+    await _end_early(leader, missing)
+    return False
+
+
+def _margins(leader: Leader) -> tuple[list[int], list[int]]:
+    """By how much each disk that works is above the mark of the trash, and above that of uploads."""
+    roster, above_trash, above_uploads = leader.services.roster, [], []
+    for view in leader.views():
+        entry = roster.entry(view.number)
+        if view.state is NodeState.ALIVE and entry is not None and entry.total:
+            marks = roster.marks(entry)
+            above_trash.append(entry.available - marks.trash)
+            above_uploads.append(roster.room(entry) - 1)
+    return above_trash, above_uploads
+
+
+async def _end_early(leader: Leader, missing: int) -> None:
+    database, count = leader.services.database, 0
+    while missing > 0 and leader.active:
+        ended: list[int] = []
+        for file_id, file in await database.look(queries.next_in_trash, MAX_ENDED):
+            if missing > 0:
+                ended.append(file_id)
+                missing -= 0 if file.past.is_stand_in else file.size * file.replication
+        if not ended or not leader.active:
+            break
+        count += (await database.propose(PurgeTrash(tuple(ended), True), Changed)).count
+        now = leader.services.seconds()
+        leader.returning.trash_ended, leader.returning.trash_waits_since = now, None
+        leader.returning.expect(now)
+    if count:
+        _log.warn("the disks are nearly full, so the trash ends early; deleted files ended: {count}", count=count)

@@ -1,0 +1,144 @@
+"""Counts what holds the space, and finds the one step that would free the most."""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import AsyncIterator
+
+from attrs import evolve, frozen
+
+from dfs.disk.marks import Fullness
+from dfs.metaserver.apply.uploads import RECOVERED
+from dfs.metaserver.cluster.roster import Roster
+from dfs.metaserver.leader.leader import Leader
+from dfs.metaserver.tables import space
+from dfs.protocol.messages.space import Remedy, SpaceUse
+from dfs.protocol.values import NodeState
+from dfs.runtime.locks import Lock
+
+REST = 10
+"""A count is used again for so many times as long as it took, so that counting takes little of the tables' time."""
+
+WORTH = 100
+"""A remedy is advised if it frees at least one part in so many of all that is stored."""
+
+PADDING = 4096
+"""About what a replica takes of its disk beyond its bytes."""
+
+
+@frozen
+class Unfinished:
+    """An upload, with the epoch of its writer; or a multipart upload, which has none."""
+
+    id: int
+    epoch: int | None
+    bytes: int
+    is_idle: bool
+
+
+async def unfinished(leader: Leader) -> AsyncIterator[Unfinished]:
+    """All of them.  One is idle if nobody has written to it for the time of a lease."""
+    look, leases, start = leader.services.database.look, leader.leases, 0
+    busy: set[int] = set()  # multipart uploads of which a part is being written
+    while rows := await look(space.uploads, start):
+        for file_id, upload in rows:
+            is_idle = upload.epoch != RECOVERED and leases.has_lapsed(file_id, leader.now_ms())
+            if upload.part is not None and not is_idle:
+                busy.add(upload.part.owner)
+            yield Unfinished(file_id, upload.epoch, upload.bytes, is_idle)
+        start = rows[-1][0] + 1
+    next_id: int | None = 0
+    while next_id is not None:
+        multiparts, next_id = await look(space.open_multiparts, next_id)
+        for upload_id, active_ms in multiparts:
+            is_idle = upload_id not in busy and active_ms <= leader.now_ms() - leases.lease_ms
+            yield Unfinished(upload_id, None, await _parts_length(leader, upload_id), is_idle)
+
+
+async def _parts_length(leader: Leader, upload_id: int) -> int:
+    total = 0
+    number: int | None = 0
+    while number is not None:
+        length, number = await leader.services.database.look(space.parts_length, upload_id, number)
+        total += length
+    return total
+
+
+class SpaceCount:
+    """Counts on demand, one count at a time."""
+
+    def __init__(self) -> None:
+        self._lock = Lock()
+        self._found, self._good_until = SpaceUse(), 0.0
+
+    async def of(self, leader: Leader) -> SpaceUse:
+        """Raises DFSError."""
+        seconds = leader.services.seconds
+        async with self._lock:
+            if (began := seconds()) >= self._good_until:
+                self._found = await _count(leader)
+                self._good_until = seconds() + REST * (seconds() - began)
+        return _with_other_files(self._found, leader)
+
+
+async def _count(leader: Leader) -> SpaceUse:
+    head = await leader.head.look()
+    if head is None:
+        return SpaceUse()
+    versions = snapshots = uploads = idle = 0
+    trash = head.waiting_bytes  # of it, what nothing else would go on holding
+    drop = 0, Remedy.DROP_HISTORY, ""
+    folder: str | None = ""
+    while folder is not None:
+        pasts, folder = await leader.services.database.look(space.folder_pasts, folder)
+        for past in pasts:
+            versions, snapshots = versions + past.usage.version_bytes, snapshots + past.usage.held_bytes
+            trash -= past.usage.trashed_bytes if past.outlives_trash else 0
+            drop = max(drop, _drop(past), key=lambda each: each[0])
+    async for each in unfinished(leader):
+        uploads, idle = uploads + each.bytes, idle + each.bytes * each.is_idle
+    use = SpaceUse(head.file_bytes, head.waiting_bytes, versions, snapshots, uploads)
+    least = (use.files + use.trash + versions + snapshots + uploads) // WORTH
+    # Of steps that free the same, the one that gives up the least comes first.
+    steps = (least, Remedy.DELETE_FILES, ""), (trash, Remedy.EMPTY_TRASH, ""), (trash + idle, Remedy.END_UPLOADS, "")
+    frees, remedy, place = max((*steps, drop), key=lambda each: each[0])
+    return use if remedy is Remedy.DELETE_FILES else evolve(use, remedy=remedy, place=place, frees=frees)
+
+
+def _drop(past: space.FolderPast) -> tuple[int, Remedy, str]:
+    """What `dfs history drop` would free in a folder.  Nothing is promised that a lock may keep."""
+    usage = past.usage
+    if past.has_locked_snapshots or not past.folder:
+        return 0, Remedy.DROP_HISTORY, ""
+    versions = 0 if past.may_lock_versions else usage.version_bytes
+    remedy = Remedy.DROP_VERSIONS if versions else Remedy.DROP_HISTORY
+    return usage.trashed_bytes + usage.held_bytes + versions, remedy, past.folder
+
+
+def _with_other_files(use: SpaceUse, leader: Leader) -> SpaceUse:
+    roster = leader.services.roster
+    other = _other_files(roster, [n for n in roster.numbers() if leader.state(n) is NodeState.ALIVE])
+    if not other:
+        return use
+    use = evolve(use, other=other.total())
+    stored = use.files + use.trash + use.versions + use.snapshots + use.uploads
+    held = sum(entry.used for number in roster.numbers() if (entry := roster.entry(number)))
+    if use.other <= use.frees * max(1, held / max(1, stored)):  # ``frees`` does not count copies and parity
+        return use
+    return evolve(use, remedy=Remedy.REMOVE_OTHER_FILES, place=other.most_common(1)[0][0], frees=use.other)
+
+
+def _other_files(roster: Roster, numbers: list[int]) -> Counter[str]:
+    """By data folder, about how much of a nearly full file system is not ours.  It is left out where it could be the
+    file system's own needs, the metadata member, or gaps in segments."""
+    entries = [entry for number in numbers if (entry := roster.entry(number)) and entry.disk and entry.total]
+    ours = Counter[tuple[str, int]]()
+    for entry in entries:
+        ours[entry.device] += entry.used + entry.quarantined_bytes + PADDING * entry.chunks
+    found, machines = Counter[str](), {entry.record.machine for entry in entries}
+    for device, entry in {entry.device: entry for entry in entries}.items():
+        rest = entry.total - entry.available - ours[device]
+        unsure = entry.total // 8 + 2 * roster.marks(entry).member + roster.tables
+        if entry.disk and roster.fullness(entry) >= Fullness.NEARLY_FULL and rest > unsure:
+            found[f"{entry.disk.folder} at {device[0]}" if len(machines) > 1 else entry.disk.folder] = rest
+    return found

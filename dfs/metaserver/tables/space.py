@@ -1,0 +1,72 @@
+"""Reading what holds the space besides the files that have a name.  Each call reads one bounded page."""
+
+from __future__ import annotations
+
+from attrs import frozen
+
+from dfs.kv.interfaces import IKeyValueStore
+from dfs.metaserver.tables import schema
+from dfs.metaserver.tables.records import FolderRecord, UploadRecord
+from dfs.metaserver.tables.transaction import Transaction
+from dfs.protocol.messages.folders import PastUsage
+from dfs.protocol.redundancy import DEFAULT_COPIES, Scheme
+from dfs.protocol.values import Lock
+
+PAGE = 256
+
+
+@frozen
+class FolderPast:
+    """The past of a top folder.
+
+    :ivar outlives_trash: a window or a snapshot may take over what leaves the trash.
+    :ivar has_locked_snapshots, may_lock_versions: then nobody can promise to free what these hold.
+    """
+
+    folder: str
+    usage: PastUsage
+    outlives_trash: bool
+    has_locked_snapshots: bool
+    may_lock_versions: bool
+
+
+def folder_pasts(store: IKeyValueStore, start: str) -> tuple[list[FolderPast], str | None]:
+    """Of the folders from ``start`` on that have a past, and the folder at which the next page begins."""
+    rows, found = schema.USAGE.page(store, PAGE + 1, start=(start,)), []
+    for folder, usage in rows[:PAGE]:
+        if usage.past is not None:
+            record = schema.FOLDERS.get(store, folder) or FolderRecord()
+            outlives = bool(record.snapshots or record.settings.history.window_ms)
+            is_locked = bool(record.snapshots) and _has_locked_snapshot(store, folder, len(record.snapshots))
+            found.append(FolderPast(folder, usage.past, outlives, is_locked, record.settings.locking is not None))
+    return found, rows[PAGE][0] if len(rows) > PAGE else None
+
+
+def _has_locked_snapshot(store: IKeyValueStore, folder: str, count: int) -> bool:
+    snapshots = (row.snapshot for _, row in schema.SNAPSHOTS.page(store, count, folder + "\0"))
+    return any(each.mirror or each.lock not in (None, Lock()) for each in snapshots)
+
+
+def uploads(store: IKeyValueStore, start: int) -> list[tuple[int, UploadRecord]]:
+    """The unfinished uploads from this file id on."""
+    return schema.UPLOADS.page(store, PAGE, start=(start,))
+
+
+def open_multiparts(store: IKeyValueStore, start: int) -> tuple[list[tuple[int, int]], int | None]:
+    """The id and the cluster time of the last use of those from ``start`` on, and where the next page begins."""
+    rows = schema.MULTIPARTS.page(store, PAGE + 1, start=(start,))
+    found = [(upload_id, record.active_ms) for upload_id, record in rows[:PAGE] if record.is_open]
+    return found, rows[PAGE][0] if len(rows) > PAGE else None
+
+
+def parts_length(store: IKeyValueStore, upload_id: int, start: int) -> tuple[int, int | None]:
+    """The bytes of some parts of a multipart upload from the number ``start`` on, and where the next page begins."""
+    rows = schema.PARTS.page(store, PAGE + 1, upload_id, start=(upload_id, start))
+    return sum(part.length for _, part in rows[:PAGE]), rows[PAGE][0] if len(rows) > PAGE else None
+
+
+def scheme_for(store: IKeyValueStore, name: str) -> Scheme:
+    """That of the name's top folder, or else the cluster's."""
+    state = Transaction.for_reading(store)
+    policy = state.folder(name).settings.policy or state.folder("").settings.policy
+    return policy.scheme if policy else Scheme.copies(DEFAULT_COPIES)

@@ -1,0 +1,118 @@
+"""What holds the space of the disks, and what would free it (doc/adr/disk-space.md)."""
+
+from __future__ import annotations
+
+import enum
+import shlex
+from typing import Annotated
+
+from dfs.codec.fields import U8, U32, U64, Text
+from dfs.codec.record import record
+from dfs.protocol.messages.health import MAX_FOLDER
+from dfs.protocol.values import Name
+from dfs.runtime.units import format_size
+
+SPACE_LEVEL = 6  # from this level on a peer knows the marks of dfs.disk.marks
+
+
+class Remedy(enum.IntEnum):
+    """The one step that frees the most."""
+
+    DELETE_FILES = 0  # nothing else is worth it
+    EMPTY_TRASH = 1
+    END_UPLOADS = 2
+    DROP_HISTORY = 3
+    DROP_VERSIONS = 4
+    REMOVE_OTHER_FILES = 5
+    ASK_ADMIN = 6  # it concerns a folder that the reader may not see
+
+
+@record
+class GetSpace:
+    """The leader answers with SpaceUse."""
+
+
+@record
+class SpaceUse:
+    """What holds the space.  Sizes are those of the files, without their copies and parity.  Bytes that several files
+    share count for each.
+
+    :ivar snapshots: what only snapshots and windows keep.
+    :ivar uploads: what unfinished uploads have stored so far.
+    :ivar other: about how many bytes other programs have put on disks that are nearly full.
+    :ivar remedy: what would free the most, up to ``frees`` bytes.
+    :ivar place: the top folder of the remedy.  For other files it is the data folder on the disk that has the most.
+    :ivar is_returning: space is on its way back, so uploads wait for it.
+    :ivar trash_ended_ms: how long ago deleted files last ended early for lack of space.  It is None if that has not
+        happened under this leader.
+    """
+
+    files: U64 = 0
+    trash: U64 = 0
+    versions: U64 = 0
+    snapshots: U64 = 0
+    uploads: U64 = 0
+    other: U64 = 0
+    remedy: Remedy = Remedy.DELETE_FILES
+    place: Annotated[str, Text(2 * MAX_FOLDER)] = ""
+    frees: U64 = 0
+    is_returning: bool = False
+    trash_ended_ms: U64 | None = None
+
+    @property
+    def holders(self) -> str:
+        """Such as "files 1.2 GiB, trash 80.0 MiB", the largest first."""
+        sizes = {
+            "files": self.files, "trash": self.trash, "versions": self.versions, "snapshots": self.snapshots,
+            "unfinished uploads": self.uploads, "other programs": self.other,
+        }  # fmt: skip
+        names = sorted((name for name, size in sizes.items() if size or name == "files"), key=lambda name: -sizes[name])
+        return ", ".join(f"{name} {format_size(sizes[name])}" for name in names)
+
+    @property
+    def command(self) -> str:
+        """The remedy as it is typed, or "" if it is no command of ours."""
+        folder = shlex.quote(self.place)
+        flags = "--before now --versions" if self.remedy is Remedy.DROP_VERSIONS else "--before now"
+        drop = f"dfs history drop {flags} -- {folder}" if folder[0] == "-" else f"dfs history drop {folder} {flags}"
+        return {
+            Remedy.EMPTY_TRASH: "dfs trash empty",
+            Remedy.END_UPLOADS: "dfs trash empty --uploads",
+            Remedy.DROP_HISTORY: drop,
+            Remedy.DROP_VERSIONS: drop,
+        }.get(self.remedy, "")
+
+    @property
+    def advice(self) -> str:
+        """The remedy as the end of a sentence."""
+        if self.command:
+            return f"`{self.command}` frees up to {format_size(self.frees)}, or add a disk"
+        if self.remedy is Remedy.REMOVE_OTHER_FILES:
+            return f"remove what other programs have stored outside dfs on the disk of {self.place}, or add a disk"
+        if self.remedy is Remedy.ASK_ADMIN:
+            return "ask an admin to run `dfs status`, which says how to free the most"
+        return "add a disk, or delete files; `dfs du` shows the largest folders"
+
+
+@record
+class CheckRoom:
+    """Before a long upload.  The leader answers with Done, or fails with FileTooLarge or ClusterFull."""
+
+    name: Name
+    length: U64
+    replication: U8
+
+
+@record
+class EndIdleUploads:
+    """Give up the unfinished uploads, multipart ones too, that nobody has written to for the time of a lease.  The
+    leader answers with UploadsEnded.  The request may be repeated."""
+
+
+@record
+class UploadsEnded:
+    """If there are ``more``, ask again."""
+
+    count: U32
+    bytes: U64
+    more: bool

@@ -1,0 +1,244 @@
+"""Disks that metadata members share with chunk servers fill up, and the cluster goes on (S21).
+
+The marks are the real ones.  Most of each disk belongs to another program from the start, so that a few MiB fill it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+
+from attrs import evolve
+
+from dfs.client.errors import ClusterFull, FileTooLarge
+from dfs.disk.marks import LOG_SEGMENT, MIB, marks_of
+from dfs.protocol.messages import RebalanceAction, Remedy
+from dfs.protocol.values import NodeState
+from dfs.simulation.cluster.cluster import DATA, ClusterSettings
+from dfs.simulation.cluster.disk_view import paths
+from dfs.simulation.cluster.inspection import chunk_server_states
+from dfs.simulation.scenarios.scenario import Environment, Scenario, check, outcome, refused
+from dfs.simulation.world.disk import SimulatedDisk
+
+CAPACITY = 512 * MIB
+MARKS = marks_of(CAPACITY)
+DAY = 86_400.0
+SHARED = ClusterSettings(
+    shares_disks=True, chunk_size=MIB, segment_length=LOG_SEGMENT, keep_deleted=7 * DAY, quarantine=DAY
+)
+
+
+def disks(env: Environment) -> list[SimulatedDisk]:
+    return [node.host.disk for node in env.cluster.chunks.values()]
+
+
+async def leave(env: Environment, free: int) -> None:
+    """Make the disks small, and let another program take all but so many bytes of each."""
+    for disk in disks(env):
+        disk.capacity = CAPACITY
+    await env.sleep(2.0)  # the members fit their reserves to that size
+    for disk in disks(env):
+        disk.fill(free)
+    await env.sleep(2.0)
+
+
+async def leave_room(env: Environment, room: int) -> None:
+    await leave(env, max(MARKS.uploads, MARKS.log) + room)
+
+
+async def fill(env: Environment, folder: str = "d") -> ClusterFull:
+    """Store files until one is refused, which must be within seconds."""
+    for number in range(100):
+        began = env.world.clock.now
+        if isinstance(error := await outcome(env.put(f"{folder}/{number}", 2 * MIB)), Exception):
+            check(isinstance(error, ClusterFull), f"an upload to full disks ends with {error!r}")
+            check(env.world.clock.now - began < 10.0, "the refusal took more than ten seconds")
+            assert isinstance(error, ClusterFull)
+            return error
+    raise AssertionError("the disks never filled")
+
+
+async def delete(env: Environment, *names: str) -> None:
+    for name in names:
+        await (await env.client.enter()).delete(name)
+        del env.stored[name]
+
+
+async def goes_on(env: Environment, *names: str) -> None:
+    """Reading works, and deleting each of these files: the first at once, the second after all servers were killed."""
+    for name in names:
+        await env.check_readable()
+        await delete(env, name)
+        for node in env.cluster.nodes.values():
+            if node.up:
+                env.dice.pick([node.kill, node.crash])()
+                node.start()
+        await env.cluster.wait_leader()
+    await env.check_readable()
+
+
+async def endless_upload(env: Environment) -> None:
+    """One upload is larger than the room.  It is refused, and leaves nothing behind."""
+    await env.put("a")
+    await env.put("b")
+    await leave_room(env, 12 * MIB)
+
+    async def endless() -> AsyncIterator[bytes]:
+        piece = env.content(MIB)
+        while True:
+            yield piece
+
+    await refused(env.client.files.upload(endless(), "dump", chunk_size=MIB), ClusterFull)
+    await env.put("after", 2 * MIB)  # it waits for the space of the one that failed
+    await goes_on(env, "a", "b")
+
+
+async def too_large(env: Environment) -> None:
+    """A file that cannot fit is refused before its first byte, so the trash does not yield to it."""
+    await env.put("a")
+    await delete(env, "a")
+    await leave(env, MARKS.warning)
+    path = env.client.put_local(b"x" * (MARKS.warning - MARKS.uploads + 16 * MIB))
+    before = [disk.free for disk in disks(env)]
+    await refused(env.client.files.upload(path, "large"), FileTooLarge)
+    check(all(was - disk.free < MIB for was, disk in zip(before, disks(env), strict=True)), "bytes were sent in vain")
+    check([each.info.name async for each in env.client.files.trash()] == ["a"], "the trash has ended")
+    await env.client.files.history.empty_trash()
+
+
+async def trash_yields(env: Environment) -> None:
+    """All files of full disks are deleted.  The next upload waits a moment, and is stored."""
+    await leave_room(env, 12 * MIB)
+    error = await fill(env)
+    check("files " in error.message and "add a disk" in error.hint, f"the refusal says: {error.message}; {error.hint}")
+    await delete(env, *env.stored)
+    await env.put("new", 2 * MIB)
+    check((await env.client.files.monitor.space()).trash_ended_ms is not None, "nobody is told of the trash")
+
+
+async def trash_yields_last(env: Environment) -> None:
+    """The trash stays while uploads have room on enough disks, and then only as much of it ends as is needed."""
+    for number in range(4):
+        await env.put(f"{number}", 2 * MIB)
+    await delete(env, *env.stored)
+    await leave(env, MARKS.warning)
+    disks(env)[0].fill(MARKS.healing)
+    await env.sleep(10.0)
+    check(len([each async for each in env.client.files.trash()]) == 4, "one full disk of four has ended the trash")
+    for disk in disks(env):
+        disk.fill(MARKS.trash - MIB // 2)
+    await env.sleep(30.0)
+    left = [each.info.name async for each in env.client.files.trash()]
+    check(left in (["1", "2", "3"], ["2", "3"]), f"the trash holds {left}")
+    await env.client.files.history.empty_trash()
+
+
+async def versions_hold_it(env: Environment) -> None:
+    """Versions and snapshots never yield.  The refusal names the command that ends them, and then uploads work."""
+    files = await env.client.enter()
+    await files.versions.enable("d/")
+    await leave(env, MARKS.quarantine)
+    for _ in range(6):
+        await env.put("d/same", 2 * MIB, replace=True)
+    await files.history.create_snapshot("d/", "last")
+    await env.put("d/same", 2 * MIB, replace=True)
+    await leave_room(env, 0)
+    error = await refused(env.put("d/more"), ClusterFull)
+    check("versions 12.0 MiB" in error.message, f"the refusal says: {error.message}")
+    use = await files.monitor.space()
+    check(use.other > 0 and use.remedy is Remedy.REMOVE_OTHER_FILES, f"the other program is not named: {use}")
+    await files.history.drop("d/", versions=True)
+    await env.put("d/more", 2 * MIB)
+    use = await files.monitor.space()
+    check(use.trash + use.versions + use.snapshots == 0, f"the past still holds space: {use}")
+
+
+async def healing_fills(env: Environment) -> None:
+    """A disk dies and the others cannot take all that it held.  Healing stops, and leaves the members their part."""
+    for number in range(12):
+        await env.put(f"d/{number}", 3 * MIB)
+    await leave(env, max(MARKS.healing, MARKS.log) + 6 * MIB)
+    before = sum(disk.free for disk in disks(env)[:3])
+    env.cluster.chunks["chunk-4"].crash()
+    await env.sleep(20.0)
+    free = [disk.free for disk in disks(env)[:3]]
+    check(sum(free) < before - 3 * MIB, "healing did not use the room that uploads must leave")
+    check(min(free) > MARKS.member, f"healing has left only {free} bytes")
+    await refused(env.put("more"), ClusterFull)
+    await goes_on(env, "d/0", "d/1")
+    for disk in disks(env):
+        disk.volume.foreign = 0
+
+
+async def foreign_program(env: Environment) -> None:
+    """Another program writes until each disk is full to its last byte.  The members give back their reserves only after
+    that, and take them again when there is room."""
+    for name in "abc":
+        await env.put(name)
+    await leave_room(env, 12 * MIB)
+    writing = disks(env)
+    while writing := [disk for disk in writing if disk.free]:
+        for disk in writing:
+            disk.fill(max(0, disk.free - MIB))
+        await env.sleep(0.2)
+    await goes_on(env, "a", "b")
+    error = await refused(env.put("more"), ClusterFull)
+    check("other programs" in error.hint, f"the refusal advises: {error.hint}")
+    for disk in disks(env):
+        disk.volume.foreign = 0
+    await env.sleep(7.0)
+    await env.put("more")
+    for disk in disks(env):
+        disk.fill(0)
+    await goes_on(env, "c")
+    for disk in disks(env):
+        disk.volume.foreign = 0
+    await env.client.files.history.empty_trash()
+    check(not any(node.fatal for node in env.cluster.nodes.values()), "a server has stopped")
+
+
+async def disk_is_added(env: Environment) -> None:
+    """New disks end a full cluster within a minute: what rebalancing moves does not wait in the quarantine."""
+    await leave_room(env, 30 * MIB)
+    await fill(env)
+    new = env.cluster.add_chunk_server("chunk-9")
+    new.host.disk.capacity = CAPACITY
+    new.start()
+    leader = await env.leader()
+    await env.until(lambda: chunk_server_states(leader.program).get(new.name) is NodeState.ALIVE, 10.0, "it is known")
+    await env.client.files.operator.rebalance(RebalanceAction.START, 1)
+    end = env.world.clock.now + 60.0
+    while isinstance(error := await outcome(env.put("more", 2 * MIB)), Exception):
+        check(isinstance(error, ClusterFull) and env.world.clock.now < end, f"an upload ends with {error!r}")
+        await env.sleep(1.0)
+    await env.client.files.operator.rebalance(RebalanceAction.STOP)
+    for disk in disks(env):
+        disk.volume.foreign = 0
+
+
+async def surplus_of_deleted_files(env: Environment) -> None:
+    """A surplus copy leaves the quarantine when its time is over, also if its file has ended before."""
+
+    def aside() -> list[str]:
+        return [path for disk in disks(env) for path in paths(disk, f"{DATA}/quarantine")]
+
+    await env.put("d/a")
+    await env.client.files.folders.set_redundancy("d", "2")
+    await env.until(lambda: len(aside()) == 1, 30.0, "the third copy is in the quarantine")
+    await env.sleep(2.0)
+    await delete(env, "d/a")
+    await env.client.files.history.empty_trash()
+    await env.until(lambda: not aside(), 60.0, "the quarantine is empty")
+
+
+FOUR = evolve(SHARED, chunk_servers=4)
+SCENARIOS = (
+    Scenario("S21", "an endless upload", endless_upload, SHARED),
+    Scenario("S21", "a file that is too large", too_large, SHARED),
+    Scenario("S21", "the trash yields", trash_yields, SHARED),
+    Scenario("S21", "the trash yields last", trash_yields_last, FOUR),
+    Scenario("S21", "versions hold the space", versions_hold_it, SHARED),
+    Scenario("S21", "healing fills the disks", healing_fills, FOUR),
+    Scenario("S21", "another program fills the disks", foreign_program, SHARED),
+    Scenario("S21", "a disk is added to full ones", disk_is_added, SHARED),
+    Scenario("S21", "the surplus of deleted files", surplus_of_deleted_files, evolve(SHARED, quarantine=20.0)),
+)
