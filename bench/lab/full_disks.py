@@ -1,0 +1,311 @@
+"""A cluster of `dfs serve` at its defaults, on small ext4 disks of unequal size, is filled in every way that we know.
+
+After each way it must read and delete, also after SIGKILL, and take uploads again after the step that it advises.
+``test_full_disks`` tries each way, each number of disks and each store.  ``trial bench.lab.full_disks`` tries all of
+their combinations, which takes about half an hour.
+"""
+
+from __future__ import annotations
+
+import os
+import random
+import re
+import shlex
+import shutil
+import subprocess
+import time
+from collections.abc import Callable, Sequence
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import ExitStack
+from pathlib import Path
+from typing import Any
+
+from twisted.trial.unittest import SkipTest
+
+from bench.chaos.places import NotPermitted
+from bench.lab.disks import LoopDisk
+from dfs.disk.marks import LOG_SEGMENT, MIB, marks_of
+from dfs.kv.engines import is_installed
+from dfs.test.functional.served import ServeCase, Served
+
+SIZES = (224, 256, 192, 288, 208, 240)  # MiB
+BUCKET = "files"
+AT_ONCE = 15.0
+"""Seconds within which a write that cannot fit must fail, on a busy machine.  A writer that waits gives up after 30."""
+
+EMPTY_CHUNKS = 4 * MIB
+"""What the chunk server of a disk holds at most once everything is deleted."""
+EMPTY_TABLES = 2 * LOG_SEGMENT + 32 * MIB
+"""The same for a member, beside its reserve."""
+
+
+def body(name: str, length: int) -> bytes:
+    return random.Random(name).randbytes(length)
+
+
+def taken(folder: Path) -> int:
+    return int(subprocess.run(["du", "-sB1", folder], capture_output=True, text=True, check=False).stdout.split()[0])
+
+
+class FullDisksCase(ServeCase):
+    """:ivar stored: the lengths of the objects that must be readable, by key."""
+
+    timeout = 1800
+
+    def setUp(self) -> None:
+        super().setUp()  # type: ignore[no-untyped-call, unused-ignore]
+        self.environment = {
+            name: value
+            for name, value in self.environment.items()
+            if not name.startswith("DFS_") or name == "DFS_STATE"
+        }
+        self.cleanup = ExitStack()
+        self.addCleanup(self.cleanup.close)
+        self.loops: list[LoopDisk] = []
+        self.stored: dict[str, int] = {}
+        self.client: Any = None
+
+    # ---- the cluster
+
+    def plug(self, size: int) -> None:
+        try:
+            self.loops.append(LoopDisk(Path(self.folder), f"disk{len(self.loops) + 1}", self.cleanup, size * MIB))
+        except NotPermitted as error:
+            raise SkipTest(str(error)) from None
+
+    def boot(self, **changes: str) -> Served:
+        self.dir = str(self.loops[0].path)
+        words = ["--address", self.address(1), "--name", "nas", *(str(disk.path) for disk in self.loops)]
+        self.running = self.start(words, ["env"], **changes)
+        self.until(lambda: "room" in self.running.out or self.running.process.poll() is not None, "the start", 120)
+        self.assertIsNone(self.running.process.poll(), self.running.errors)
+        return self.running
+
+    def build(self, count: int, store: str, sizes: Sequence[int] = SIZES, **changes: str) -> None:
+        if not is_installed(store):
+            raise SkipTest(f"{store} is not installed")
+        self.environment["DFS_STORE"] = store
+        for size in sizes[:count]:
+            self.plug(size)
+        self.boot(**changes)
+        self.until(lambda: len(self.seats()) == min(3, count), "all members", 120)
+        self.client = self.s3(f"http://{self.address(1)}:9000")
+        self.client.create_bucket(Bucket=BUCKET)
+
+    def story(self, count: int, store: str, ways: Sequence[Callable[[], None]]) -> None:
+        self.build(count, store)
+        for way in ways:
+            began = time.monotonic()
+            for key in ("kept", "first", "second"):
+                self.put(key, 3 * MIB)
+            way()
+            self.put("afterwards", 2 * MIB)
+            self.check_readable()
+            self.clear()
+            print(f"\n{count} disks, {store}, {way.__name__}: {time.monotonic() - began:.0f} s", end="", flush=True)
+        self.until(self.is_empty, "empty disks", 120)
+        for fault in ("Traceback", "has no record of"):
+            self.assertNotIn(fault, "".join(served.errors for served in self.served))
+
+    # ---- what a user does
+
+    def put(self, key: str, length: int) -> None:
+        self.client.put_object(Bucket=BUCKET, Key=key, Body=body(key, length))
+        self.stored[key] = length
+
+    def refusal(self, key: str, length: int) -> str:
+        """Why the object was not stored, or "" if it was."""
+        began = time.monotonic()
+        try:
+            self.put(key, length)
+        except self.client.exceptions.ClientError as error:
+            self.assertEqual(error.response["ResponseMetadata"]["HTTPStatusCode"], 507, error)
+            self.assertLess(time.monotonic() - began, AT_ONCE)
+            return str(error.response["Error"]["Message"])
+        return ""
+
+    def fill(self, length: int = 4 * MIB, key: str = "") -> str:
+        """Store objects until one is refused.  Returns why."""
+        for number in range(2000):
+            if reason := self.refusal(key or f"filler-{length}-{number}", length):
+                return reason
+        self.fail("the disks never filled")
+
+    def endless_pipe(self, **changes: str) -> subprocess.CompletedProcess[str]:
+        line = f"yes | {shlex.join(self.command('put', '-', f'{BUCKET}/dump', '--dir', self.dir))}"
+        environment = {**self.environment, **changes}
+        return subprocess.run(
+            ["sh", "-c", line], env=environment, cwd=self.folder, capture_output=True, text=True, check=False
+        )
+
+    def delete(self, *keys: str) -> None:
+        for start in range(0, len(keys), 1000):
+            objects = [{"Key": key} for key in keys[start : start + 1000]]
+            self.assertNotIn("Errors", self.client.delete_objects(Bucket=BUCKET, Delete={"Objects": objects}))
+        for key in keys:
+            del self.stored[key]
+
+    def check_readable(self) -> None:
+        keys = sorted(self.stored)
+        for key in {"kept", *keys[:: 1 + len(keys) // 8]}:
+            self.assertEqual(self.client.get_object(Bucket=BUCKET, Key=key)["Body"].read(), body(key, self.stored[key]))
+
+    def goes_on(self) -> None:
+        """Reading and deleting work, also after SIGKILL and a new start."""
+        self.check_readable()
+        self.delete("first")
+        self.power_off(self.running)
+        self.boot()
+        self.check_readable()
+        self.delete("second")
+
+    def follow(self, reason: str) -> None:
+        """Do what the refusal advises."""
+        self.assertNotIn("free some space", reason)
+        if command := re.search(r"`dfs ([^`]+)` frees", reason):
+            self.dfs(*shlex.split(command[1]), "--yes")
+        else:
+            self.assertIn("delete files", reason)
+            self.delete(*(key for key in self.stored if key != "kept"))
+
+    def clear(self) -> None:
+        self.delete(*self.stored)
+        self.dfs("history", "drop", BUCKET, "--before", "now", "--versions", "--yes")
+
+    def is_healing_stuck(self) -> bool:
+        status = self.status()
+        return status["leader"] is not None and 0 < status["debt"]["chunks"] == status["healing"]["aside"]
+
+    def is_empty(self) -> bool:
+        for disk in self.loops:
+            member, reserve = disk.path / "metadata", marks_of(shutil.disk_usage(disk.path).total, 8 * MIB).member
+            is_member_large = member.exists() and taken(member) > reserve + EMPTY_TABLES
+            if is_member_large or taken(disk.path / "chunks") > EMPTY_CHUNKS:
+                return False
+        return True
+
+    # ---- the ways
+
+    def one_put(self) -> None:
+        """One PUT that is larger than all disks."""
+        with open(Path(self.folder, "huge"), "w+b") as file:
+            file.writelines(body("huge", MIB) for _ in range(sum(SIZES[: len(self.loops)]) // 2 + 100))
+            file.seek(0)
+            error = self.assertRaises(
+                self.client.exceptions.ClientError, self.client.put_object, Bucket=BUCKET, Key="huge", Body=file
+            )
+            os.unlink(file.name)
+        self.assertEqual(error.response["ResponseMetadata"]["HTTPStatusCode"], 507, error)
+        self.goes_on()
+
+    def pipe(self) -> None:
+        """An endless pipe into the command."""
+        done = self.endless_pipe()
+        self.assertEqual(done.returncode, 5, done.stderr)
+        self.assertIn("the disks are full (", done.stderr)
+        self.goes_on()
+
+    def small_objects(self) -> None:
+        """They lie in segments, which give space back only when they are compacted."""
+        with ThreadPoolExecutor(4) as pool:
+            reason, *_ = pool.map(self.fill, [(60 << 10) + each for each in range(2)] + [500_000, 500_001])
+        self.goes_on()
+        self.delete(*[key for key in sorted(self.stored) if key.startswith("filler")][::2])
+        self.put("between", 2 * MIB)
+        self.follow(reason)
+
+    def versions(self) -> None:
+        self.client.put_bucket_versioning(Bucket=BUCKET, VersioningConfiguration={"Status": "Enabled"})
+        self.fill(key="same")
+        self.goes_on()
+        reason = self.fill(key="same")
+        self.assertIn("--versions` frees", reason)
+        self.follow(reason)
+        self.client.put_bucket_versioning(Bucket=BUCKET, VersioningConfiguration={"Status": "Suspended"})
+
+    def conversion(self) -> None:
+        """Files get more copies while uploads take the room that these were to have."""
+        count = min(4, len(self.loops))
+        self.dfs("redundancy", BUCKET, "1", "--yes")
+        for number in range(12):
+            self.put(f"converted-{number}", 4 * MIB)
+        self.dfs("redundancy", BUCKET, str(count), "--yes")
+        self.fill()
+        self.goes_on()
+        self.follow(self.fill(MIB))
+        self.dfs("redundancy", BUCKET, "unset", "--yes")
+
+    def foreign_file(self) -> None:
+        """Another program writes to each disk until it fails."""
+        files = [disk.path / "foreign" for disk in self.loops]
+        for file in files:
+            subprocess.run(["dd", "if=/dev/zero", f"of={file}", "bs=64k"], capture_output=True, check=False)
+        self.goes_on()
+        self.assertIn("other programs have stored", self.fill())
+        for file in files:
+            file.unlink()
+        self.until(lambda: not self.refusal("probe", MIB), "an upload", 15)
+
+    def healing(self) -> None:
+        """A disk of a full cluster dies, and healing fills the others."""
+        self.fill()
+        dead = self.loops.pop()
+        dead.shut_down()
+        self.until(lambda: any(each["state"] == "dead" for each in self.status()["chunk_servers"]), "its death", 120)
+        dead.unmount()
+        self.until(self.is_healing_stuck, "the end of healing", 120)
+        self.goes_on()
+        self.follow(self.fill(MIB))
+
+    def new_disk(self) -> None:
+        """One more disk ends a full cluster within a minute."""
+        self.fill()
+        self.running.stop()
+        self.plug(512)
+        self.boot()
+        began = time.monotonic()
+
+        def is_stored() -> bool:
+            try:
+                self.put("after the new disk", 4 * MIB)
+            except self.client.exceptions.ClientError:
+                return False
+            return True
+
+        self.until(is_stored, "an upload", 60)
+        self.assertLess(time.monotonic() - began, 60)
+
+    def ways(self, count: int) -> list[Callable[[], None]]:
+        """One disk has no other scheme, and the loss of one of two disks leaves no majority of the members."""
+        ways = [self.one_put, self.pipe, self.small_objects, self.foreign_file]
+        ways += [self.conversion] if count > 1 else []
+        return [*ways, self.versions, *([self.healing] if count > 2 else [])]
+
+
+class AllCombinations(FullDisksCase):
+    def both(self, count: int, store: str) -> None:
+        self.story(count, store, self.ways(count))
+
+    def test_1_semidbm(self) -> None:
+        self.both(1, "semidbm")
+
+    def test_1_berkeleydb(self) -> None:
+        self.both(1, "berkeleydb")
+
+    def test_2_semidbm(self) -> None:
+        self.both(2, "semidbm")
+
+    def test_2_berkeleydb(self) -> None:
+        self.both(2, "berkeleydb")
+
+    def test_4_semidbm(self) -> None:
+        self.both(4, "semidbm")
+
+    def test_4_berkeleydb(self) -> None:
+        self.both(4, "berkeleydb")
+
+    def test_6_semidbm(self) -> None:
+        self.both(6, "semidbm")
+
+    def test_6_berkeleydb(self) -> None:
+        self.both(6, "berkeleydb")

@@ -1,0 +1,47 @@
+"""Full disks under `dfs serve`: each way to fill them, each number of disks and each store at least once."""
+
+from __future__ import annotations
+
+import shlex
+import subprocess
+from pathlib import Path
+
+from twisted.trial.unittest import SkipTest
+
+from bench.lab import full_disks
+
+RELEASE = "edacbd4d"
+
+
+class FullDiskTests(full_disks.FullDisksCase):
+    def test_one_disk(self) -> None:
+        self.story(1, "berkeleydb", [self.small_objects, self.foreign_file, self.new_disk])
+
+    def test_two_disks(self) -> None:
+        self.story(2, "semidbm", [self.one_put, self.conversion, self.versions])
+
+    def test_four_disks(self) -> None:
+        self.story(4, "semidbm", [self.pipe, self.foreign_file, self.new_disk])
+
+    def test_six_disks(self) -> None:
+        self.story(6, "berkeleydb", [self.healing])
+
+    def test_stopped_by_the_third_release(self) -> None:
+        """That release let one upload take the members' space, and then had no leader.  This one serves its disks."""
+        old = Path(self.folder, "old")
+        old.mkdir()
+        unpack = f"git archive {RELEASE} dfs twisted | tar -x -C {shlex.quote(str(old))}"
+        if subprocess.run(unpack, shell=True, cwd=Path(__file__).parents[2], check=False).returncode:  # noqa: S602
+            raise SkipTest(f"git does not have the commit {RELEASE}")
+        self.build(4, "semidbm", sizes=(640, 640, 640, 640), PYTHONPATH=str(old))
+        for key in ("kept", "first", "second"):
+            self.put(key, 3 << 20)
+        self.assertTrue((self.loops[0].path / "metadata/raft/reserve").exists(), "it is not that release")
+        self.endless_pipe(PYTHONPATH=str(old), DFS_PATIENCE="5")
+        self.until(lambda: self.status()["leader"] is None, "the end of that cluster", 60)
+        self.power_off(self.running)
+        self.boot()
+        self.goes_on()
+        self.until(lambda: "--uploads` frees" in self.fill(), "the advice to end the upload", 120)
+        self.follow(self.fill())
+        self.put("afterwards", 16 << 20)
