@@ -150,7 +150,8 @@ class ClaimCheck:
             original, disk = node.host.disk, twin.nodes[name].host.disk
             disk.read_only = Trouble.READ_ONLY in own
             if Trouble.FULL in own:
-                disk.capacity = disk.used + original.capacity - original.used
+                disk.capacity = original.capacity
+                disk.fill(original.free)
             if Trouble.GONE in own:
                 twin.lose(name)
         return twin
@@ -240,7 +241,7 @@ def _troubles_of(node: SimulatedNode) -> list[Trouble]:
     found = {
         Trouble.GONE: not node.up or disk.is_shut_down,
         Trouble.READ_ONLY: disk.read_only,
-        Trouble.FULL: disk.capacity - disk.used < ROOMY,
+        Trouble.FULL: disk.free < ROOMY,
     }
     return [trouble for trouble, has_it in found.items() if has_it]
 

@@ -61,7 +61,7 @@ async def full_disks(env: Environment) -> None:
     claims = ClaimCheck(env.durability, env.counts)
     await env.put("a")
     for node in env.cluster.chunks.values():
-        node.host.disk.capacity = node.host.disk.used + 1000
+        node.host.disk.fill(1000)
     claim = await claims.check(Promise.WITHOUT_PAUSE, Unit.DISKS)
     check(claim is not None and not claim.can_upload, f"Health says {claim!r}")
 

@@ -70,6 +70,20 @@ class SenderTests(NotifierCase):
         self.cluster.start()
         self.assertEqual(self.told(), [("a", "ended", "disk")])
 
+    def test_filling_disks(self):
+        """The owner hears of filling disks while uploads still work, again when they stop, and gets one all-clear."""
+        disks, client = [node.host.disk for node in self.cluster.chunks.values()], self.cluster.clients[0]
+
+        def fill(share):
+            for disk in disks:
+                disk.fill(int(disk.capacity * (1 - share)))
+            return self.told()
+
+        self.assertEqual(fill(0.92), [("a", "began", "full")])
+        self.cluster.run(client.upload(b"it fits", "new"))
+        self.assertEqual(fill(1.0), [("a", "began", "full")])
+        self.assertEqual(fill(0.5), [("a", "ended", "full")])
+
     def test_outage_takes_the_sender(self):
         """One of the gateways that are left tells of the outage and of its end."""
         self.crash("a", "meta-1", "meta-2")
