@@ -25,6 +25,7 @@ from dfs.runtime.units import format_duration, format_size
 
 OPEN = "open: whoever reaches the ports may read, write and delete; `dfs protect on` ends that"
 AT_REST = "all encrypted; a chunk server without encryption is refused"
+HOLDERS = ("files", "trash", "versions", "snapshots", "uploads", "other")
 CONDITIONS = {DiskState.SOUND: "", DiskState.READ_ONLY: "READ-ONLY", DiskState.FAILED: "FAILED"}
 
 
@@ -121,7 +122,7 @@ def problem_lines(problem: Problem, cluster: Sequence[str] = ()) -> list[str]:
 
 
 def _disk_row(disk: Disk, layout: Layout) -> dict[str, str]:
-    space = "full" if not disk.room else "nearly full" if disk.is_nearly_full else ""
+    space = "full" if not disk.free else "nearly full" if disk.is_nearly_full else ""
     is_known = disk.has_reported and not disk.is_lost
     notes = (
         CONDITIONS[disk.condition] or (space if disk.is_working else ""),
@@ -207,6 +208,7 @@ def health_document(health: Health, cluster: Sequence[str] = ()) -> dict[str, An
         "can_upload": health.can_upload,
         "survives": health.survives and asdict(health.survives) | {"counted_ago": health.counted_ago},
         "room": room and {"bytes": room.fits, "scheme": room.written.word, "full_in": room.full_in},
+        "space": health.space and {holder: getattr(health.space, holder) for holder in HOLDERS},
         "problems": [
             {"kind": each.kind, "subject": each.subject, "summary": each.summary, "effect": each.effect}
             | {"disks": list(each.disks), "advice": advice(each.advice)}

@@ -90,6 +90,8 @@ async def gather_facts(runtime: Runtime, look: Look, via: Via, counts: bool = Tr
         address = None
     safety, trends = await optional(GetSafety(counts), Safety), await optional(GetTrends(), Trends)
     overview = await optional(GetOverview(), Overview) if layout.in_state(NodeState.SUSPECT) else None
+    is_tight = any(disk.is_nearly_full for disk in layout.disks)
+    space = await optional(GetSpace(), SpaceUse) if counts or is_tight else None
     targets = await optional(GetNotifications(test=False), Notifications) if look.coding else None
     return Facts(
         layout=layout,
@@ -103,6 +105,7 @@ async def gather_facts(runtime: Runtime, look: Look, via: Via, counts: bool = Tr
         healing=look.redundancy,
         coding=look.coding,
         safety=safety,
+        space=space,
         dead_in_ms=overview.dead_in_ms if overview else None,
         samples=trends.space if trends else (),
         hour=int(runtime.wall_time() // 3600),

@@ -1,12 +1,16 @@
 """What to do, in the commands that fit how the cluster was started.  Pure.
 
-No command here destroys data or makes a second cluster, and one is offered only where it would be accepted.
+No command here makes a second cluster or erases a present file.  One that erases the past says so, and never comes
+first.  A command is offered only where it would be accepted.
 """
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Iterable, Sequence
 from itertools import islice
+
+from attrs import evolve
 
 from dfs.client.health.answer import Advice
 from dfs.client.health.facts import Facts
@@ -14,13 +18,22 @@ from dfs.client.health.layout import Disk, Layout, Member, Starter
 from dfs.client.health.room import fitting
 from dfs.client.health.words import count, joined, listed
 from dfs.disk.probe import DiskState
+from dfs.protocol.messages.space import Remedy
 from dfs.protocol.redundancy import Scheme, is_weaker, machines_survived, safe_scheme
 from dfs.protocol.values import NodeState
+from dfs.runtime.units import format_size
 
 MAX_COMMANDS = 5
 GROWTH = "#/growth"
 COUNTS_AGAIN = "What it holds counts again as soon as it is back."
 WAIT = Advice("Wait: it heals by itself.")
+HANDS_OFF = "Never remove anything from the folders `chunks` and `metadata`."
+ERASED = {
+    Remedy.EMPTY_TRASH: "the files in the trash",
+    Remedy.END_UPLOADS: "the unfinished uploads",
+    Remedy.DROP_HISTORY: "the snapshots and the past of {folder}",
+    Remedy.DROP_VERSIONS: "the older versions, the snapshots and the past of {folder}",
+}
 
 
 def _commands(lines: Iterable[tuple[str, ...]]) -> tuple[tuple[str, ...], ...]:
@@ -30,6 +43,22 @@ def _commands(lines: Iterable[tuple[str, ...]]) -> tuple[tuple[str, ...], ...]:
 def add_disk(layout: Layout, text: str = "Add a disk.", reason: str = "") -> Advice:
     how = "Start `dfs serve` again, with the folder of the new disk as well."
     return Advice(text, joined(reason, how if layout.starter is Starter.SERVE else ""), link=GROWTH)
+
+
+def make_room(facts: Facts) -> tuple[Advice, ...]:
+    """The step that erases nothing comes first, because a notice has only that one."""
+    space, layout = facts.space, facts.layout
+    add = add_disk(layout)
+    if space is not None:
+        add = evolve(add, reason=joined(add.reason, f"What holds the space: {space.holders}."))
+    if space is not None and space.remedy in ERASED:
+        text = f"Or erase {ERASED[space.remedy].format(folder=space.place)} for good."
+        return add, Advice(text, f"That frees up to {format_size(space.frees)}.", (tuple(shlex.split(space.command)),))
+    if space is not None and space.remedy is Remedy.REMOVE_OTHER_FILES:
+        disk = next((each for each in layout.disks if space.place in (each.path, f"{each.path}/chunks")), None)
+        where = disk.path if disk else space.place
+        return add, Advice(f"Or remove what other programs have stored on the disk of {where}.", HANDS_OFF)
+    return add, Advice("Or delete files. This shows the largest folders.", HANDS_OFF, (("dfs", "du"),))
 
 
 # ---- disks and machines that are missing
@@ -116,7 +145,7 @@ def regain_majority(layout: Layout) -> list[Advice]:
 def free_members(full: Sequence[Member], layout: Layout) -> Advice:
     """Members that wait for space come back by themselves, so no recovery is offered."""
     places = listed([layout.member_name(member) for member in full])
-    reason = "Remove what other programs have stored there. Never delete anything in the folders of dfs."
+    reason = f"Remove what other programs have stored there. {HANDS_OFF}"
     return Advice(f"Make room on the disk{'s' * (len(full) > 1)} of {places}.", reason)
 
 

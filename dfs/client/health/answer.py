@@ -11,7 +11,7 @@ from attrs import frozen
 from dfs.client.health.layout import Layout
 from dfs.client.health.words import joined
 from dfs.client.mirrors import MirrorStatus
-from dfs.protocol.messages import Census, ProblemKind, Redundancy
+from dfs.protocol.messages import Census, ProblemKind, Redundancy, SpaceUse
 from dfs.protocol.redundancy import Scheme
 
 STARTS = ("serve", "cluster")
@@ -157,6 +157,7 @@ class Health:
     :ivar can_read: every file can be read, also those in the trash, in versions and in snapshots.
     :ivar can_upload: a new file is taken.
     :ivar survives: from where the copies and shards lie.  While nothing is stored, it is what new files will survive.
+    :ivar space: what holds the space.
     :ivar census: all chunks, by how safe they are.
     :ivar healing: the pieces that are missing, and how fast they are made.
     """
@@ -176,6 +177,7 @@ class Health:
     bytes: int = 0
     census: Census | None = None
     healing: Redundancy | None = None
+    space: SpaceUse | None = None
     mirrors: tuple[MirrorStatus, ...] = ()
 
     @property

@@ -36,6 +36,7 @@ class Facts:
     healing: m.Redundancy | None = None
     coding: m.Coding | None = None
     safety: m.Safety | None = None
+    space: m.SpaceUse | None = None
     dead_in_ms: int | None = None
     samples: tuple[m.SpaceSample, ...] = ()
     hour: int = 0

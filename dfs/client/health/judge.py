@@ -34,6 +34,7 @@ def judge(facts: Facts) -> Health:
         bytes=facts.bytes,
         census=facts.census,
         healing=facts.healing,
+        space=facts.space,
         mirrors=facts.mirrors,
     )
     return evolve(health, verdict=verdict(facts, health), advice=tuple(further_advice(facts, health)))

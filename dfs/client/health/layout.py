@@ -49,7 +49,7 @@ class Disk:
     :ivar drive: equal for disks that fail together.
     :ivar reason: why its ``condition`` is not sound.
     :ivar has_reported: the leader has heard from it.  A new leader calls every disk alive until its time is up.
-    :ivar room: bytes that uploads may still take there.
+    :ivar free: bytes that uploads may still take there.
     """
 
     name: str
@@ -67,7 +67,6 @@ class Disk:
     chunks: int = 0
     used: int = 0
     free: int = 0
-    room: int = 0
     is_nearly_full: bool = False
 
     @property
@@ -249,7 +248,7 @@ def _starter(status: Status) -> Starter:
 
 
 def _disk(server: ChunkServerInfo, label: DiskLabel | None, starter: Starter) -> Disk:
-    info, (room, is_nearly_full) = server.disk, _space(server)
+    info = server.disk
     folder = info.folder if info else ""
     return Disk(
         name=server.name,
@@ -259,7 +258,7 @@ def _disk(server: ChunkServerInfo, label: DiskLabel | None, starter: Starter) ->
         state=server.state,
         condition=info.state if info else DiskState.SOUND,
         reason=info.reason if info else "",
-        has_reported=bool(info or server.used or server.free),
+        has_reported=bool(info or server.total or server.used or server.free),
         rack=server.rack,
         model=label.model if label else "",
         serial=label.serial if label else "",
@@ -267,11 +266,5 @@ def _disk(server: ChunkServerInfo, label: DiskLabel | None, starter: Starter) ->
         chunks=server.chunks,
         used=server.used,
         free=server.free,
-        room=room,
-        is_nearly_full=is_nearly_full,
+        is_nearly_full=server.fullness >= Fullness.NEARLY_FULL,
     )
-
-
-def _space(server: ChunkServerInfo) -> tuple[int, bool]:
-    """The room for uploads, and whether the disk is nearly full."""
-    return server.free, server.fullness >= Fullness.NEARLY_FULL

@@ -14,7 +14,7 @@ from dfs.client.health.answer import Advice, Problem, Room, Tone
 from dfs.client.health.facts import Facts
 from dfs.client.health.layout import Disk, Member, Starter, host_of
 from dfs.client.health.room import has_too_few_disks, is_full
-from dfs.client.health.words import count, joined, rounded, sentence_of, without_figures
+from dfs.client.health.words import DAY, count, joined, rounded, sentence_of, without_figures
 from dfs.disk.probe import DiskState
 from dfs.protocol.messages import Alarm
 from dfs.protocol.messages import ProblemKind as Kind
@@ -47,7 +47,8 @@ class _Finder:
         hardware = [*self._machines_and_disks(), *self._members()]
         space = [*self._too_few_disks(), *self._full()]
         is_explained = bool(space) or any(problem.disks for problem in hardware)
-        found = [*self._unreadable(), *space, *hardware, *self._stuck(is_explained), *self._other_alarms()]
+        found = [*self._unreadable(), *space, *hardware, *self._trash(), *self._stuck(is_explained)]
+        found += self._other_alarms()
         return sorted(found, key=lambda problem: problem.tone is not Tone.MISSING)
 
     def _take(self, subject: str, *kinds: Kind) -> str:
@@ -187,8 +188,8 @@ class _Finder:
         for member in layout.members:
             self._take(member.name, Kind.METADATA_SPACE)
         working = [disk for disk in layout.disks if disk.is_working]
-        full = [disk for disk in working if disk.is_nearly_full or not disk.room]
-        state = "full" if refuses or not any(disk.room for disk in full) else "nearly full"
+        full = [disk for disk in working if disk.is_nearly_full or not disk.free]
+        state = "full" if refuses or not any(disk.free for disk in full) else "nearly full"
         summary = layout.sentence(full, f"is {state}", f"are {state}")
         if len(full) in (0, len(working)) and len(working) != 1:
             summary = f"The disks are {state}."
@@ -196,9 +197,17 @@ class _Finder:
         effect += "." if room.full_in is None else f", which lasts about {rounded(room.full_in)}."
         if not room.fits:
             effect = "Uploads are refused." if refuses else "New files may get fewer copies than they should."
-        todo = (advice.add_disk(layout), Advice("Or delete files.", "Never delete anything on the disks by hand."))
+        todo = advice.make_room(self._facts)
         names = tuple(disk.name for disk in full)
         yield Problem(Kind.FULL, "", Tone.MISSING if refuses else Tone.DOUBT, summary, effect, todo, names)
+
+    def _trash(self) -> Iterator[Problem]:
+        space, layout = self._facts.space, self._layout
+        has_ended = space is not None and space.trash_ended_ms is not None and space.trash_ended_ms < 1000 * DAY
+        if has_ended and any(disk.is_nearly_full and disk.is_working for disk in layout.disks):
+            summary = "The trash ends early, because the disks need its space."
+            effect = "Deleted and replaced files may be gone before their time."
+            yield Problem(Kind.TRASH, "", Tone.DOUBT, summary, effect, advice.make_room(self._facts))
 
     # ---- the rest
 

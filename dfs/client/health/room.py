@@ -43,7 +43,7 @@ def uploads_with(disks: int, scheme: Scheme, quorum: int) -> Literal["whole", "d
 
 def fitting(scheme: Scheme, disks: Sequence[Disk]) -> int:
     """Bytes of large files."""
-    return room_now(scheme, [(disk.host, disk.drive, disk.room) for disk in disks])
+    return room_now(scheme, [(disk.host, disk.drive, disk.free) for disk in disks])
 
 
 def has_too_few_disks(facts: Facts) -> bool:
@@ -59,7 +59,7 @@ def is_full(facts: Facts) -> bool:
     """Whether uploads are refused for lack of space."""
     short = sum(alarm.kind == ProblemKind.METADATA_SPACE for alarm in facts.alarms)
     usable = [disk for disk in facts.layout.disks if disk.is_working or disk.is_in_doubt]
-    with_room = sum(bool(disk.room) or not disk.has_reported for disk in usable)
+    with_room = sum(bool(disk.free) or not disk.has_reported for disk in usable)
     return with_room < min(facts.write_quorum, len(usable)) or 0 < len(facts.layout.members) <= 2 * short
 
 
@@ -69,7 +69,7 @@ def can_upload(facts: Facts) -> bool | None:
     if has_too_few_disks(facts) or is_full(facts):
         return False
     troubled = {alarm.subject for alarm in facts.alarms if alarm.kind == ProblemKind.DISK}
-    takers = sum(disk.is_working and disk.room > 0 and disk.name not in troubled for disk in facts.layout.disks)
+    takers = sum(disk.is_working and disk.free > 0 and disk.name not in troubled for disk in facts.layout.disks)
     return takers >= facts.write_quorum or None
 
 

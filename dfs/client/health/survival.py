@@ -36,7 +36,7 @@ def survival(facts: Facts) -> Survival | None:
     layout, groups = facts.layout, facts.census.groups
     stored = [Losses(group.disks, group.machines) for group in groups]
     files = reduce(and_, stored) if stored else of_scheme(facts.scheme, layout)
-    writable = [disk for disk in layout.disks if disk.is_working and disk.room]
+    writable = [disk for disk in layout.disks if disk.is_working and disk.free]
     uploads = _leaving(writable, facts.write_quorum) if len(writable) >= facts.write_quorum else files
     majority = sum(member.is_voter for member in layout.members) // 2 + 1
     return Survival(files, of_names(layout), files & uploads & _leaving(_voters(layout), majority))

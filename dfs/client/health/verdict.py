@@ -28,12 +28,14 @@ def verdict(facts: Facts, health: Health) -> Verdict:
         headline, why = (news.effect, news.summary) if news.effect else (news.summary, "")
         return Verdict(news.tone, headline, joined(why, "Stored files stay on the disks."), news)
     shortage, doubt = _shortage(facts), _doubt(facts)
+    readable = "All files can be read." if health.can_read else ""
     if news is not None and not (shortage and news.tone is Tone.DOUBT):
         headline, effect = _split(news)
         is_whole = not shortage and health.survives is not None and health.can_read
-        safety = _protection(facts, health.survives) if is_whole else ()
+        safety: tuple[str, ...] = _protection(facts, health.survives) if is_whole else ()
+        if news.kind in (Kind.FULL, Kind.TOO_FEW_DISKS):  # a promise of no pause would be out of place
+            safety = (readable, *safety[:1])
         return Verdict(news.tone, headline, joined(effect, shortage, _progress(facts, news), *safety), news)
-    readable = "All files can be read." if health.can_read else ""
     if shortage and facts.healing is not None:
         headline = "Some files would not survive a lost disk." if facts.healing.single else LESS_SAFE
         counts = "" if _is_coded(facts) else shortage

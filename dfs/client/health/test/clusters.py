@@ -17,10 +17,10 @@ COPIES, SHARDS, SINGLE = (THREE, (0, 1, 2)), (CODED, (0, 1, 2, 3)), (ONE, (3,))
 QUIET = Redundancy(0, 0, 0, 0, 0, False, 0, 0, 0, 0, "", None, ())
 STATES = {
     "failed": {"state": NodeState.SUSPECT, "condition": DiskState.FAILED, "reason": "Input/output error"},
-    "read-only": {"condition": DiskState.READ_ONLY, "reason": "Read-only file system", "free": 0, "room": 0},
-    "unheard": {"has_reported": False, "free": 0, "room": 0, "used": 0},
-    "nearly full": {"is_nearly_full": True, "room": 3},
-    "full": {"is_nearly_full": True, "room": 0},
+    "read-only": {"condition": DiskState.READ_ONLY, "reason": "Read-only file system", "free": 0},
+    "unheard": {"has_reported": False, "free": 0, "used": 0},
+    "nearly full": {"is_nearly_full": True, "free": 3},
+    "full": {"is_nearly_full": True, "free": 0},
 }
 
 
@@ -36,7 +36,7 @@ def facts(*states, hosts="abcd", drives="123456", seats=(0, 1, 2), silent=(), fi
     disks = []
     for number, (host, drive, state) in enumerate(zip(hosts, drives, (*states, *["alive"] * 6), strict=False), 1):
         name = f"nas{host}-{number}" if starter is Starter.SERVE else "abcdef"[number - 1]
-        disk = Disk(name, f"{host}:{number}", f"/mnt/{number}", (host, drive), chunks=75, used=75, free=100, room=100)
+        disk = Disk(name, f"{host}:{number}", f"/mnt/{number}", (host, drive), chunks=75, used=75, free=100)
         disks.append(evolve(disk, **STATES.get(state) or {"state": NodeState[state.upper()]}))
     members = [
         Member(f"{disk.name}.m1", f"{disk.host}:700{at}", disk.drive, disk.name * (starter is Starter.SERVE))

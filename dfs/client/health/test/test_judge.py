@@ -10,6 +10,7 @@ from dfs.client.health.room import fitting
 from dfs.client.health.survival import limits_of_promise, metadata_sentence, of_scheme
 from dfs.client.health.test.clusters import CODED, COPIES, ONE, SHARDS, SINGLE, THREE, TWO, facts, served
 from dfs.protocol.messages import Alarm, Coding, SpaceSample
+from dfs.protocol.messages.space import Remedy, SpaceUse
 from dfs.protocol.redundancy import PACKING, Scheme
 
 NO_LEADER = {"leader": None, "healing": None, "safety": None}
@@ -175,7 +176,7 @@ class RoomTests(SynchronousTestCase):
             ("aaabc", "12345", (900, 900, 900, 10, 10), CODED, 20),
         ):
             disks = facts(hosts=hosts, drives=drives).layout.disks
-            disks = [evolve(disk, room=room) for disk, room in zip(disks, rooms, strict=True)]
+            disks = [evolve(disk, free=room) for disk, room in zip(disks, rooms, strict=True)]
             self.assertEqual(fitting(scheme, disks), int(PACKING * expected))
 
     def test_no_growth_by_a_loss(self):
@@ -201,6 +202,25 @@ class RoomTests(SynchronousTestCase):
         samples = tuple(SpaceSample(hour, 300 - (48 - hour)) for hour in range(48))
         (problem,) = judge(served(*["nearly full"] * 4, samples=samples, hour=48)).problems
         self.assertEqual(problem.effect, "There is room for about 3 B more, which lasts about 9 h.")
+
+    def test_what_holds_the_space(self):
+        """The notice says what holds the space.  A command that erases comes last, and says what it erases."""
+        space = SpaceUse(files=1024, versions=4096, remedy=Remedy.DROP_VERSIONS, place="my box/", frees=4096)
+        (problem,) = judge(served(*["full"] * 4, space=space)).problems
+        self.assertIn("versions 4.0 KiB, files 1.0 KiB", problem.sentence)
+        self.assertNotIn("history drop", problem.sentence)
+        self.assertEqual(problem.advice[-1].lines(), ["dfs history drop 'my box/' --before now --versions"])
+        self.assertIn("for good", problem.advice[-1].text)
+
+    def test_trash(self):
+        """A trash that has ended early is a problem for a day, unless there is room again."""
+        for state, hours, kinds in (
+            ("nearly full", 1, ["full", "trash"]),
+            ("nearly full", 25, ["full"]),
+            ("alive", 1, []),
+        ):
+            given = served(*[state] * 4, space=SpaceUse(trash_ended_ms=hours * 3_600_000))
+            self.assertEqual([kind for kind, _ in identities(given)], kinds)
 
     def test_too_few_disks(self):
         """With one of two disks left, uploads are refused, and the way out is named."""

@@ -136,7 +136,7 @@ def _disk(disk: Disk, layout: Layout, unhealed: float, problem: ProblemKind | No
     if disk.state is NodeState.DEAD and disk.condition is DiskState.SOUND and layout.starter is Starter.SERVE:
         trouble = "missing"
     if problem is ProblemKind.FULL:
-        trouble = trouble or ("nearly full" if disk.room else "full")
+        trouble = trouble or ("nearly full" if disk.free else "full")
     is_known_by_path = layout.starter is Starter.SERVE and bool(disk.path)
     return {
         "name": disk.name,
