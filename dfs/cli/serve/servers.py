@@ -114,6 +114,7 @@ class Running:
 class Servers:
     """:ivar has_gateway: the gateway is held back until the steward has seen the cluster.
     :ivar has_members: the members are held back while one of them is made the survivor.
+    :ivar dismissed: members that are stopped, so that their folders can be deleted.
     :ivar mirrors: the words of `dfs mirror run` for each.  They start with the gateway.
     """
 
@@ -130,6 +131,7 @@ class Servers:
         self.mirrors: dict[str, list[str]] = {}
         self.has_gateway = False
         self.has_members = True
+        self.dismissed: set[str] = set()
         self._machine, self._launcher, self._key_file, self._reactor = machine, launcher, key_file, runtime.reactor
         self._supervisor = Supervisor(runtime.reactor.seconds, tell)
         self._running: dict[str, Running] = {}
@@ -145,6 +147,9 @@ class Servers:
 
     def runs(self, plugin: str) -> bool:
         return any(each.wanted.plugin == plugin and not each.has_ended for each in self._running.values())
+
+    def has_ended(self, name: str) -> bool:
+        return name not in self._running or self._running[name].has_ended
 
     def last_words(self, name: str) -> str:
         """Why a server does not run, or "" if it does."""
@@ -188,7 +193,8 @@ class Servers:
         for disk, record in machine.in_use():
             if disk.saved is not None:
                 yield self._chunk_server(disk, record)
-                if self.has_members and record.member and disk.saved.member == record.member:
+                is_member = record.member and record.member not in self.dismissed
+                if self.has_members and is_member and disk.saved.member == record.member:
                     yield self._member(disk, record)
         if self.has_gateway:
             yield self._gateway()

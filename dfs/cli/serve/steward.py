@@ -262,7 +262,9 @@ class Steward:
         step = plan.next_step(places, seats, self._dead_after)
         names = {member.name for member in members.members}
         for disk, record in machine.in_use():
-            if step == plan.Add(record.name):
+            if record.member in self._servers.dismissed:
+                self._delete_member(disk, record.member)
+            elif step == plan.Add(record.name):
                 await self._add_member(client, disk)
             elif record.member and record.member not in names:
                 await self._drop_member(client, disk, record.member)
@@ -272,7 +274,7 @@ class Steward:
             elif isinstance(step, plan.Remove):
                 await client.membership.remove(step.member)
                 self._tell(f"the metadata member on {disk_of(step.member)} is no longer needed")
-        return step is not None
+        return step is not None or not self._servers.dismissed.isdisjoint(each.member for _, each in machine.in_use())
 
     async def _add_member(self, client: Client, disk: Disk) -> None:
         assert disk.record is not None
@@ -292,8 +294,15 @@ class Steward:
         """Its folder is deleted only after the cluster has confirmed that it is no member."""
         with suppress(NoSuchMember):
             await client.membership.remove(name)
-        if disk.record is not None and disk.record.member == name:
-            self._machine.drop_member(disk)
+        self._servers.dismissed.add(name)
+        self._delete_member(disk, name)
+
+    def _delete_member(self, disk: Disk, name: str) -> None:
+        """It closes its tables first."""
+        if self._servers.has_ended(name):
+            self._servers.dismissed.discard(name)
+            if disk.record is not None and disk.record.member == name:
+                self._machine.drop_member(disk)
 
 
 def _has_reported(node: NodeInfo) -> bool:
