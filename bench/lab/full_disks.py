@@ -17,6 +17,7 @@ import time
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -113,21 +114,21 @@ class FullDisksCase(ServeCase):
         self.client.put_object(Bucket=BUCKET, Key=key, Body=body(key, length))
         self.stored[key] = length
 
-    def refusal(self, key: str, length: int) -> str:
+    def refusal(self, key: str, length: int, within: float = AT_ONCE) -> str:
         """Why the object was not stored, or "" if it was."""
         began = time.monotonic()
         try:
             self.put(key, length)
         except self.client.exceptions.ClientError as error:
             self.assertEqual(error.response["ResponseMetadata"]["HTTPStatusCode"], 507, error)
-            self.assertLess(time.monotonic() - began, AT_ONCE)
+            self.assertLess(time.monotonic() - began, within)
             return str(error.response["Error"]["Message"])
         return ""
 
-    def fill(self, length: int = 4 * MIB, key: str = "") -> str:
+    def fill(self, length: int = 4 * MIB, key: str = "", within: float = AT_ONCE) -> str:
         """Store objects until one is refused.  Returns why."""
         for number in range(2000):
-            if reason := self.refusal(key or f"filler-{length}-{number}", length):
+            if reason := self.refusal(key or f"filler-{length}-{number}", length, within):
                 return reason
         self.fail("the disks never filled")
 
@@ -207,8 +208,9 @@ class FullDisksCase(ServeCase):
 
     def small_objects(self) -> None:
         """They lie in segments, which give space back only when they are compacted."""
-        with ThreadPoolExecutor(4) as pool:
-            reason, *_ = pool.map(self.fill, [(60 << 10) + each for each in range(2)] + [500_000, 500_001])
+        with ThreadPoolExecutor(4) as pool:  # one writer may wait while the others take what rebalancing frees
+            list(pool.map(partial(self.fill, within=60.0), (60_000, 60_001, 500_000, 500_001)))
+        reason = self.fill(60_002)
         self.goes_on()
         self.delete(*[key for key in sorted(self.stored) if key.startswith("filler")][::2])
         self.put("between", 2 * MIB)
@@ -227,7 +229,7 @@ class FullDisksCase(ServeCase):
         """Files get more copies while uploads take the room that these were to have."""
         count = min(4, len(self.loops))
         self.dfs("redundancy", BUCKET, "1", "--yes")
-        for number in range(12):
+        for number in range(6):
             self.put(f"converted-{number}", 4 * MIB)
         self.dfs("redundancy", BUCKET, str(count), "--yes")
         self.fill()

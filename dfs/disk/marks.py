@@ -29,7 +29,7 @@ class Fullness(enum.IntEnum):
     YIELDING = 2  # the quarantine ends early, and then the trash
     FULL = 3  # uploads are refused
     NO_HEALING = 4  # healing, conversions, drains and rebalancing stop
-    OVERFULL = 5  # something has taken space from the part of the metadata member
+    OVERFULL = 5  # half of the metadata member's part is gone, which its own log does not take
 
 
 @frozen
@@ -58,7 +58,7 @@ class Marks:
     step: int
 
     def fullness(self, free: int) -> Fullness:
-        marks = self.warning, self.quarantine, self.uploads, self.healing, self.member
+        marks = self.warning, self.quarantine, self.uploads, self.healing, self.member // 2
         return Fullness(sum(free < mark for mark in marks))
 
     def scratch(self, free: int) -> int:

@@ -34,8 +34,13 @@ class MarksTests(SynchronousTestCase):
         self.assertEqual([round(each / MIB) for each in astuple(small)[:6]], [131, 117, 106, 80, 56, 48])
         self.assertEqual([each // MIB for each in astuple(large)[3:6]], [792, 280, 216])
 
+    def test_own_log(self):
+        """A member whose log grows on a disk that healing has filled is no reason to move it."""
+        marks = marks_of(128 * MIB)
+        self.assertIs(marks.fullness(marks.healing - 2 * LOG_SEGMENT), Fullness.NO_HEALING)
+
     def test_fullness(self):
         """A disk that stands exactly at a mark has not passed it."""
         marks = marks_of(512 * MIB)
-        free = marks.warning, marks.quarantine, marks.uploads, marks.healing, marks.member, 0
+        free = marks.warning, marks.quarantine, marks.uploads, marks.healing, marks.member // 2, 0
         self.assertEqual([marks.fullness(each) for each in free], list(Fullness))
