@@ -29,6 +29,7 @@ PROCESSES_TIMEOUT = 900.0  # one test on real processes
 COMMAND_TIMEOUT = 600.0
 TYPED = ("dfs", "twisted/plugins", "bench", "tools")
 DOCUMENTS = "dfs.test.test_documents"
+FOCUS = "history", "coding", "health"
 SEEDS = range(5, 40)
 """Of random clusters.  The unit tests have those below."""
 FOCUSED_SEEDS = range(5)
@@ -99,7 +100,7 @@ def lint() -> Group:
 def seeds() -> Group:
     """Each is named as the command that repeats it."""
     runs = [f"sim --seed {seed}" for seed in SEEDS]
-    runs += [f"sim --seed {seed} --focus {focus}" for focus in ("history", "coding") for seed in FOCUSED_SEEDS]
+    runs += [f"sim --seed {seed} --focus {focus}" for focus in FOCUS for seed in FOCUSED_SEEDS]
     lines = {f"dfs {run}": [sys.executable, "-m", "dfs.cli.main", *run.split()] for run in runs}
     return checks("seeds", commands(lines))
 

@@ -92,9 +92,9 @@ def traces(options: argparse.Namespace) -> Count:
 
 
 def features(options: argparse.Namespace) -> Count:
-    """Short runs that exercise history, and short runs that exercise erasure coding."""
+    """Short runs that exercise history, erasure coding or the claims of Health."""
     failed = 0
-    for focus in ("history", "coding"):
+    for focus in ("history", "coding", "health"):
         seeds = ["--seeds", f"0..{options.seeds - 1}", "--focus", focus]
         status, text = run(f"features-{focus}", "-m", "dfs.cli.main", "sim", *seeds, "--jobs", "2", "--json")
         failed += len(document(text).get("violations", [])) or int(status != 0)
