@@ -2,13 +2,17 @@
 
 from __future__ import annotations
 
+import errno
+import os
 import shlex
+import shutil
 import subprocess
 from pathlib import Path
 
 from twisted.trial.unittest import SkipTest
 
 from bench.lab import full_disks
+from dfs.mount.fusermount import PROGRAM
 
 RELEASE = "edacbd4d"
 
@@ -25,6 +29,23 @@ class FullDiskTests(full_disks.FullDisksCase):
 
     def test_six_disks(self) -> None:
         self.story(6, "berkeleydb", [self.healing])
+
+    def test_mount(self) -> None:
+        """A program that writes for ever gets ENOSPC from `write`, and deleting works."""
+        if not (shutil.which(PROGRAM) and os.access("/dev/fuse", os.W_OK)):
+            raise SkipTest("FUSE is not available here")
+        self.build(1, "semidbm")
+        self.put("kept", 3 << 20)
+        mounted = Path(self.folder, "mounted")
+        mount = self.begin("mount", str(mounted), "--prefix", full_disks.BUCKET, "--foreground")
+        self.assertIn(b"is mounted", mount.stdout.readline())
+        self.addCleanup(subprocess.run, [PROGRAM, "-uz", mounted], check=True)
+        file, piece = os.open(mounted / "endless", os.O_WRONLY | os.O_CREAT), full_disks.body("piece", 1 << 20)
+        error = self.assertRaises(OSError, lambda: [os.write(file, piece) for _ in range(4000)])
+        self.assertEqual((error.errno, self.assertRaises(OSError, os.close, file).errno), (errno.ENOSPC, errno.ENOSPC))
+        self.check_readable()
+        (mounted / "kept").unlink()
+        (mounted / "afterwards").write_bytes(piece)
 
     def test_stopped_by_the_third_release(self) -> None:
         """That release let one upload take the members' space, and then had no leader.  This one serves its disks."""

@@ -28,7 +28,7 @@ from twisted.internet.defer import CancelledError, Deferred
 
 from dfs.client.api import Client
 from dfs.client.download.download import DOWNLOAD_PARALLEL
-from dfs.client.errors import DFSError, FileExists, FileNotFound, PreconditionFailed, Unavailable
+from dfs.client.errors import DFSError, FileExists, FileNotFound, NoSpace, PreconditionFailed, Unavailable
 from dfs.client.remote_file import RemoteFile
 from dfs.client.results import UploadResult
 from dfs.client.upload.begin import LateProperties
@@ -216,6 +216,8 @@ class Files:
         if (offset or 0) + len(data) > LARGEST_FILE:
             raise refusal(errno.EFBIG)
         async with self._changing(file):
+            if file.early and file.early.result.called and isinstance(refused := await file.early.result, NoSpace):
+                raise refused
             copy, inode = self._copy(file), file.inode
             file.is_appended &= offset is None
             offset = copy.size if offset is None else offset
