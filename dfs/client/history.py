@@ -398,8 +398,9 @@ class History:
                 newer = version
 
         async def erase(version: m.Version) -> None:
+            listed = version.name, version.version_id, version.changed_ms
             with suppress(FileNotFound, Locked):
-                await versions.erase(version.name, version.version_id)
+                await self._context.mutate(lambda operation: m.EraseOlderVersion(operation, *listed), m.Version)
 
         await self._for_each(older(), erase)
 

@@ -169,6 +169,7 @@ COMMANDS: dict[int, Row] = {
     200: Row(m.ChangeNotifyTarget, 5, notify.change_target),
     201: Row(m.RecordSpace, 5, space.record_space),
     210: Row(c.LabelDisks, 6, nodes.label),
+    211: Row(m.EraseOlderVersion, 6, trash.erase_older_version),
 }
 
 FORMS: Forms = {

@@ -15,7 +15,7 @@ from dfs.metaserver.tables.records import FileState, NumberRecord
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest, FileExists, FileNotFound
 from dfs.protocol.messages.files import DeleteFile, FileInfo, RestoreFile
-from dfs.protocol.messages.history import EraseVersion, MarkDeleted, PurgeFile, Version
+from dfs.protocol.messages.history import EraseOlderVersion, EraseVersion, MarkDeleted, PurgeFile, Version
 from dfs.protocol.values import APPEND, NOTHING, check_name
 
 
@@ -63,6 +63,13 @@ def mark_deleted(state: Transaction, command: MarkDeleted) -> Version:
 
 def erase_version(state: Transaction, command: EraseVersion) -> Version:
     return names.erase(state, command.name, command.version_id, command.bypass)
+
+
+def erase_older_version(state: Transaction, command: EraseOlderVersion) -> Version:
+    found = versions.find(state, command.name, command.version_id)
+    if found.is_latest or found.changed_ms != command.changed_ms:
+        raise FileNotFound(f"{quoted(command.name)} no longer has that older version")
+    return names.erase(state, command.name, command.version_id)
 
 
 def set_time(state: Transaction, command: SetTrashTime) -> Changed:

@@ -61,7 +61,7 @@ class HistoryRequests:
         self._leading()
         return await self._database.propose(request, m.Snapshot)
 
-    async def delete(self, request: m.MarkDeleted | m.EraseVersion) -> m.Version:
+    async def delete(self, request: m.MarkDeleted | m.EraseVersion | m.EraseOlderVersion) -> m.Version:
         self._leading()
         return await self._database.propose(request, m.Version)
 

@@ -222,6 +222,17 @@ class EraseVersion:
     bypass: bool
 
 
+@record
+class EraseOlderVersion:
+    """Remove a version or delete marker that was listed with this time, unless it has become the newest of its name.
+    The id alone is not enough, because the id 0 is used again while versioning is suspended."""
+
+    operation: Operation
+    name: Name
+    version_id: U64
+    changed_ms: U64
+
+
 # ---- locks
 
 
