@@ -29,7 +29,7 @@ from dfs.disk.marks import LOG_SEGMENT, MIB, marks_of
 from dfs.kv.engines import is_installed
 from dfs.test.functional.served import ServeCase, Served
 
-SIZES = (224, 256, 192, 288, 208, 240)  # MiB
+SIZES = (224, 256, 240, 288, 208, 192)  # MiB
 BUCKET = "files"
 AT_ONCE = 15.0
 """Seconds within which a write that cannot fit must fail, on a busy machine.  A writer that waits gives up after 30."""
@@ -222,6 +222,7 @@ class FullDisksCase(ServeCase):
         self.goes_on()
         reason = self.fill(key="same")
         self.assertIn("--versions` frees", reason)
+        self.assertIn("--before now --versions", self.run_dfs("status", "--dir", self.dir).stdout.decode())
         self.follow(reason)
         self.client.put_bucket_versioning(Bucket=BUCKET, VersioningConfiguration={"Status": "Suspended"})
 

@@ -126,7 +126,7 @@ def explain(root: str, error: DiskError) -> str:
             f"{root} cannot be written ({error.reason}): check its owner, its mode and whether it is mounted read-only"
         )
     if isinstance(error, DiskFull):
-        return f"the disk of {root} is full: free some space, then start again"
+        return f"the disk of {root} is full: remove what other programs have stored there, or use another disk"
     return f"{root} cannot be used: {error}"
 
 

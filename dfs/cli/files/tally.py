@@ -12,7 +12,7 @@ from collections.abc import Awaitable
 
 from dfs.cli.files.walk import Skipped
 from dfs.cli.output import Bar, count, print_error, print_json, printable
-from dfs.client.errors import BadName, DFSError, FileExists, LocalFileError, Unavailable
+from dfs.client.errors import BadName, ClusterFull, DFSError, FileExists, LocalFileError, Unavailable
 from dfs.client.many import Ended
 from dfs.runtime.options import PARALLEL
 from dfs.runtime.settings import Settings
@@ -115,8 +115,8 @@ def at_once(options: argparse.Namespace, settings: Settings) -> int:
 
 
 async def or_how_to_go_on(work: Awaitable[None]) -> None:
-    """A tree on its way; where the cluster does not answer any more the hint tells how to go on.  Raises DFSError."""
+    """A tree on its way; if the cluster is full or does not answer, the hint tells how to go on.  Raises DFSError."""
     try:
         await work
-    except Unavailable as error:
-        raise Unavailable(error.message, f"{error.hint}; {GO_ON}" if error.hint else GO_ON) from error
+    except (Unavailable, ClusterFull) as error:
+        raise type(error)(error.message, f"{error.hint}; {GO_ON}" if error.hint else GO_ON) from error

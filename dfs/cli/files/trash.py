@@ -52,14 +52,16 @@ async def show(client: Client, as_json: bool) -> int:
 
 async def empty(client: Client, options: argparse.Namespace, runtime: Runtime) -> int:
     """`dfs trash empty`."""
-    folder = under(options.folder) if options.folder.strip("/") else ""
+    folder = under((options.folder or "").lstrip("/"))
     what = f"the deleted files of {printable(folder)}" if folder else "all deleted files"
     await confirm(options, runtime, f"this ends for good {what}{' and the unfinished uploads' * options.uploads}")
     emptied = await client.history.empty_trash(folder, uploads=options.uploads)
     if options.json:
         print_json(asdict(emptied))
     else:
-        print(f"removed {count(emptied.files, 'file')} from the trash, {format_size(emptied.bytes)}")
+        removed = f"removed {count(emptied.files, 'file')} from the trash, {format_size(emptied.bytes)}"
+        nothing = f"the trash has no file of {printable(folder)}; `dfs trash list` shows what it has"
+        print(nothing if folder and not (emptied.files or emptied.forbidden) else removed)
         if options.uploads:
             print(f"gave up {count(emptied.uploads, 'unfinished upload')}, {format_size(emptied.upload_bytes)}")
     if emptied.forbidden:
@@ -69,7 +71,7 @@ async def empty(client: Client, options: argparse.Namespace, runtime: Runtime) -
 
 
 def _empty_flags(parser: Parser) -> None:
-    parser.add_argument("folder", nargs="?", default="", type=flags.prefix, help="only what was deleted in this folder")
+    parser.add_argument("folder", nargs="?", type=flags.prefix, help="only what was deleted in this folder")
     parser.add_argument(
         "--uploads", action="store_true", help="also give up unfinished uploads that have been idle for a minute"
     )
@@ -77,7 +79,9 @@ def _empty_flags(parser: Parser) -> None:
 
 
 def _check_empty(options: argparse.Namespace) -> None:
-    if options.uploads and options.folder.strip("/"):
+    if options.folder == "":  # such as a variable of the shell that is not set
+        raise UsageError("the name of the folder is empty", "name a folder, or none for the whole trash")
+    if options.uploads and (options.folder or "").strip("/"):
         raise UsageError("--uploads gives up the unfinished uploads of all folders", "name no folder with it")
 
 

@@ -5,6 +5,7 @@ import shlex
 from dfs.cli.test import test_history
 from dfs.client.errors import ClusterFull
 from dfs.client.many import Pair
+from dfs.client.versions import Versions
 from dfs.disk.marks import MIB, marks_of
 from dfs.protocol.messages import Remedy
 from dfs.protocol.messages.folders import Locking
@@ -35,7 +36,9 @@ class SpaceTests(test_history.HistoryCase):
         self.put("p/a", b"x" * 1000)
         self.dfs("rm q/d p/a")
         self.dfs("trash empty", 2)
-        self.assertEqual(self.dfs("trash empty q --yes"), "removed 1 file from the trash, 1 B\n")
+        self.dfs("trash empty '' --yes", 2)
+        self.assertIn("has no file of nothing/", self.dfs("trash empty nothing --yes"))
+        self.assertEqual(self.dfs("trash empty /q --yes"), "removed 1 file from the trash, 1 B\n")
         self.follow(Remedy.EMPTY_TRASH, 1001)
         self.dfs("trash restore p/a", 3)
 
@@ -65,14 +68,48 @@ class SpaceTests(test_history.HistoryCase):
         self.dfs("history drop p --before 30s --versions --yes")
         self.assertEqual(self.space().versions, len(b"second"))
 
+    def test_versions_that_change_meanwhile(self):
+        """A listed version that has become the newest stays, and so does a later one with its id."""
+        self.dfs("versioning p --enable")
+        for name in ("p/a", "p/ab"):
+            self.put(name, b"second")
+        self.dfs("versioning p --suspend")
+        listing, fs = Versions.list, self.fs
+
+        async def overtaken(versions, folder):
+            listed = [each async for each in listing(versions, folder)]
+            await fs.upload(b"third", "p/a", replace=True)
+            await fs.versions.erase("p/ab", next(each.version_id for each in listed if each.name == "p/ab"))
+            for each in listed:
+                yield each
+
+        self.patch(Versions, "list", overtaken)
+        before = self.contents()
+        self.run_now(self.fs.history.drop("p", versions=True))
+        after = self.contents()
+        self.assertEqual((after["p/a"], after.keys()), (b"third", before.keys()))
+
+    def test_trash_yields_to_any_scheme(self):
+        """One roomy disk is enough for the default of one copy, but not for a folder with three."""
+        for folder, copies in (("", "1"), ("q", "3")):
+            self.run_now(self.fs.folders.set_redundancy(folder, copies))
+        self.put("q/old", b"x" * 16 * MIB)
+        self.dfs("rm q/old")
+        self.wait(5)
+        for node in list(self.cluster.chunks.values())[1:]:
+            node.host.disk.fill(marks_of(node.host.disk.capacity).uploads - MIB)
+        self.wait(2)
+        self.put("q/new", b"y")
+        self.assertEqual(self.space().trash, 0)
+
     def test_locks(self):
-        """Locked versions stay, and are not promised."""
+        """Locked versions stay, and the advice says that they may."""
         self.dfs("versioning p --enable")
         self.run_now(self.fs.versions.set_locking("p/", Locking()))
         self.put("p/a", b"x" * 1000)
         self.run_now(self.fs.versions.set_lock("p/a", legal_hold=True))
         self.put("p/a", b"y")
-        self.assertIs(self.space().remedy, Remedy.DELETE_FILES)
+        self.assertIn("--versions` frees up to 1001 B that are not locked", self.space().advice)
         self.assertIn("1000 B of older S3 versions stay", self.dfs("history drop p --before now --versions --yes"))
 
     def test_unfinished_uploads(self):
@@ -88,7 +125,7 @@ class SpaceTests(test_history.HistoryCase):
         self.run_now(multipart.upload_part(fresh, 1, b"y"))
 
     def test_refusal(self):
-        """A tree ends with one message.  A user who may not see a folder is not told its name."""
+        """A tree ends with one message.  A user is not told a step that only an admin may take."""
         self.dfs("history set p --keep 30d")
         self.put("p/a", b"x" * 1000)
         self.put("p/a", b"y")
@@ -102,6 +139,6 @@ class SpaceTests(test_history.HistoryCase):
         pairs = [Pair(self.cluster.clients[0].put_local(b"z"), f"q/{number}") for number in range(5)]
         self.assertRaises(ClusterFull, self.run_now, self.fs.trees.upload(pairs, ended.append))
         self.assertEqual(ended, [])
-        self.cluster.login = self.run_now(self.fs.users.add("anna", "q/:write"))
+        self.cluster.login = self.run_now(self.fs.users.add("anna", "*:all"))
         error = self.assertRaises(ClusterFull, self.run_now, self.cluster.client().upload(b"z", "q/more"))
         self.assertEqual(error.hint, "ask an admin to run `dfs status`, which says how to free the most")

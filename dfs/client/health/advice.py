@@ -21,7 +21,6 @@ from dfs.disk.probe import DiskState
 from dfs.protocol.messages.space import Remedy
 from dfs.protocol.redundancy import Scheme, is_weaker, machines_survived, safe_scheme
 from dfs.protocol.values import NodeState
-from dfs.runtime.units import format_size
 
 MAX_COMMANDS = 5
 GROWTH = "#/growth"
@@ -53,7 +52,7 @@ def make_room(facts: Facts) -> tuple[Advice, ...]:
         add = evolve(add, reason=joined(add.reason, f"What holds the space: {space.holders}."))
     if space is not None and space.remedy in ERASED:
         text = f"Or erase {ERASED[space.remedy].format(folder=space.place)} for good."
-        return add, Advice(text, f"That frees up to {format_size(space.frees)}.", (tuple(shlex.split(space.command)),))
+        return add, Advice(text, f"That frees {space.gain}.", (tuple(shlex.split(space.command)),))
     if space is not None and space.remedy is Remedy.REMOVE_OTHER_FILES:
         disk = next((each for each in layout.disks if space.place in (each.path, f"{each.path}/chunks")), None)
         where = disk.path if disk else space.place

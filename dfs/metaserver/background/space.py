@@ -11,9 +11,9 @@ from twisted.logger import Logger
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import PurgeTrash
 from dfs.metaserver.leader.leader import Leader
+from dfs.metaserver.leader.space import margins
 from dfs.metaserver.placement.room import shortfall
 from dfs.metaserver.tables import queries, space
-from dfs.protocol.values import NodeState
 
 _log = Logger()
 
@@ -29,12 +29,12 @@ async def round(leader: Leader) -> bool:
     returning, now = leader.returning, leader.services.seconds()
     if leader.is_freeing_space():
         returning.expect(now)
-    above_trash, above_uploads = _margins(leader)
+    above_trash, above_uploads = margins(leader.services.roster, leader.views())
     head = await leader.head.look() if min(above_trash, default=0) < 0 else None
     if head is None or not head.waiting + head.stand_ins:
         returning.trash_waits_since = None
         return False
-    needed = (await leader.services.database.look(space.scheme_for, "")).written_copies
+    needed = max((await leader.services.database.look(space.scheme_for, "")).written_copies, returning.needed(now))
     if leader.copies.work().unplaceable:  # healing may need any of the disks
         needed = len(above_trash)
     if not (missing := shortfall(above_trash, needed)):
@@ -45,18 +45,6 @@ async def round(leader: Leader) -> bool:
         return False
     await _end_early(leader, missing)
     return False
-
-
-def _margins(leader: Leader) -> tuple[list[int], list[int]]:
-    """By how much each disk that works is above the mark of the trash, and above that of uploads."""
-    roster, above_trash, above_uploads = leader.services.roster, [], []
-    for view in leader.views():
-        entry = roster.entry(view.number)
-        if view.state is NodeState.ALIVE and entry is not None and entry.total:
-            marks = roster.marks(entry)
-            above_trash.append(entry.available - marks.trash)
-            above_uploads.append(roster.room(entry) - 1)
-    return above_trash, above_uploads
 
 
 async def _end_early(leader: Leader, missing: int) -> None:

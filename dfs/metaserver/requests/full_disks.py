@@ -13,8 +13,9 @@ from attrs import evolve
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import EndMultipart, ExpireUpload
 from dfs.metaserver.leader.leader import Leader
+from dfs.metaserver.leader.space import margins
 from dfs.metaserver.placement.policy import size_for
-from dfs.metaserver.placement.room import most_that_fits
+from dfs.metaserver.placement.room import most_that_fits, shortfall
 from dfs.metaserver.requests.space_use import SpaceCount, unfinished
 from dfs.metaserver.tables import queries, space
 from dfs.protocol import messages as m
@@ -37,13 +38,14 @@ async def refusal(leader: Leader, replication: int, length: int) -> DFSError | N
     if sum(room >= size_for(length) for room in rooms) >= quorum:
         is_promised = sum(view.room >= size_for(length) for view in leader.views()) < quorum
         return Unavailable("other uploads were promised the last room", hint="try again") if is_promised else None
-    return await _full(leader, FULL)
+    return await _full(leader, FULL, quorum)
 
 
 async def check_members(leader: Leader) -> None:
     """Before a new file, which makes the tables grow.  Raises ClusterFull, Unavailable."""
     if short := leader.disk_space.short:
-        raise await _full(leader, f"the disks of the metadata members {', '.join(short)} are full")
+        sentence = f"the disks of the metadata members {', '.join(short)} are full"
+        raise await _full(leader, sentence, len(_rooms(leader)))
 
 
 async def explained(leader: Leader, replication: int, length: int, granted: m.UploadsGranted) -> m.UploadsGranted:
@@ -65,8 +67,13 @@ def _rooms(leader: Leader) -> list[int]:
     return [roster.room(entry) for entry in entries if entry and entry.total]
 
 
-async def _full(leader: Leader, sentence: str) -> DFSError:
-    if await _is_returning(leader) or await _trash_length(leader):  # the trash is about to yield
+async def _full(leader: Leader, sentence: str, disks: int) -> DFSError:
+    """:param disks: how many need room.  The trash yields until they have it."""
+    above_trash, _ = margins(leader.services.roster, leader.views())
+    will_yield = shortfall(above_trash, disks) and await _trash_length(leader)
+    if will_yield:
+        leader.returning.need(disks, leader.services.seconds())
+    if will_yield or await _is_returning(leader):
         return Unavailable(f"{sentence}, and space is being freed", hint="try again in a moment")
     return ClusterFull(sentence)
 
@@ -96,8 +103,8 @@ class SpaceRequests:
     async def space(self, request: m.GetSpace, user: m.User) -> m.SpaceUse:
         leader = self._leading()
         use, now, ended = await self._count.of(leader), leader.services.seconds(), leader.returning.trash_ended
-        is_folder = use.remedy in (Remedy.DROP_HISTORY, Remedy.DROP_VERSIONS)
-        if is_folder and not (user.gateway or user.may(m.Right.LIST, use.place)):
+        is_for_admins = use.remedy in (Remedy.END_UPLOADS, Remedy.DROP_HISTORY, Remedy.DROP_VERSIONS)
+        if is_for_admins and not (user.admin or user.gateway):
             use = evolve(use, remedy=Remedy.ASK_ADMIN, place="")
         ended_ms = None if ended is None else int(1000 * (now - ended))
         return evolve(use, is_returning=leader.returning.is_expected(now), trash_ended_ms=ended_ms)

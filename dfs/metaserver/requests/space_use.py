@@ -87,7 +87,7 @@ async def _count(leader: Leader) -> SpaceUse:
         return SpaceUse()
     versions = snapshots = uploads = idle = 0
     trash = head.waiting_bytes  # of it, what nothing else would go on holding
-    drop = 0, Remedy.DROP_HISTORY, ""
+    drop = locked_drop = 0, Remedy.DROP_HISTORY, ""
     folder: str | None = ""
     while folder is not None:
         pasts, folder = await leader.services.database.look(space.folder_pasts, folder)
@@ -95,6 +95,7 @@ async def _count(leader: Leader) -> SpaceUse:
             versions, snapshots = versions + past.usage.version_bytes, snapshots + past.usage.held_bytes
             trash -= past.usage.trashed_bytes if past.outlives_trash else 0
             drop = max(drop, _drop(past), key=lambda each: each[0])
+            locked_drop = max(locked_drop, _drop(past, with_locked=True), key=lambda each: each[0])
     async for each in unfinished(leader):
         uploads, idle = uploads + each.bytes, idle + each.bytes * each.is_idle
     use = SpaceUse(head.file_bytes, head.waiting_bytes, versions, snapshots, uploads)
@@ -102,15 +103,19 @@ async def _count(leader: Leader) -> SpaceUse:
     # Of steps that free the same, the one that gives up the least comes first.
     steps = (least, Remedy.DELETE_FILES, ""), (trash, Remedy.EMPTY_TRASH, ""), (trash + idle, Remedy.END_UPLOADS, "")
     frees, remedy, place = max((*steps, drop), key=lambda each: each[0])
-    return use if remedy is Remedy.DELETE_FILES else evolve(use, remedy=remedy, place=place, frees=frees)
+    if may_be_locked := remedy is Remedy.DELETE_FILES and locked_drop[0] > least:
+        frees, remedy, place = locked_drop
+    if remedy is Remedy.DELETE_FILES:
+        return use
+    return evolve(use, remedy=remedy, place=place, frees=frees, may_be_locked=may_be_locked)
 
 
-def _drop(past: space.FolderPast) -> tuple[int, Remedy, str]:
-    """What `dfs history drop` would free in a folder.  Nothing is promised that a lock may keep."""
+def _drop(past: space.FolderPast, with_locked: bool = False) -> tuple[int, Remedy, str]:
+    """What `dfs history drop` would free in a folder, without or with what a lock may keep."""
     usage = past.usage
-    if past.has_locked_snapshots or not past.folder:
+    if (past.has_locked_snapshots and not with_locked) or not past.folder:
         return 0, Remedy.DROP_HISTORY, ""
-    versions = 0 if past.may_lock_versions else usage.version_bytes
+    versions = 0 if past.may_lock_versions and not with_locked else usage.version_bytes
     remedy = Remedy.DROP_VERSIONS if versions else Remedy.DROP_HISTORY
     return usage.trashed_bytes + usage.held_bytes + versions, remedy, past.folder
 
@@ -125,7 +130,8 @@ def _with_other_files(use: SpaceUse, leader: Leader) -> SpaceUse:
     held = sum(entry.used for number in roster.numbers() if (entry := roster.entry(number)))
     if use.other <= use.frees * max(1, held / max(1, stored)):  # ``frees`` does not count copies and parity
         return use
-    return evolve(use, remedy=Remedy.REMOVE_OTHER_FILES, place=other.most_common(1)[0][0], frees=use.other)
+    ((place, _),) = other.most_common(1)
+    return evolve(use, remedy=Remedy.REMOVE_OTHER_FILES, place=place, frees=use.other, may_be_locked=False)
 
 
 def _other_files(roster: Roster, numbers: list[int]) -> Counter[str]:

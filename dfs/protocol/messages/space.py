@@ -24,7 +24,7 @@ class Remedy(enum.IntEnum):
     DROP_HISTORY = 3
     DROP_VERSIONS = 4
     REMOVE_OTHER_FILES = 5
-    ASK_ADMIN = 6  # it concerns a folder that the reader may not see
+    ASK_ADMIN = 6  # the reader may not take the step, and perhaps may not see its folder
 
 
 @record
@@ -45,6 +45,7 @@ class SpaceUse:
     :ivar is_returning: space is on its way back, so uploads wait for it.
     :ivar trash_ended_ms: how long ago deleted files last ended early for lack of space.  It is None if that has not
         happened under this leader.
+    :ivar may_be_locked: locks may keep what the remedy would free.  Such a remedy is named only if there is no other.
     """
 
     files: U64 = 0
@@ -58,6 +59,7 @@ class SpaceUse:
     frees: U64 = 0
     is_returning: bool = False
     trash_ended_ms: U64 | None = None
+    may_be_locked: bool = False
 
     @property
     def holders(self) -> str:
@@ -83,10 +85,15 @@ class SpaceUse:
         }.get(self.remedy, "")
 
     @property
+    def gain(self) -> str:
+        """What the remedy frees, in words."""
+        return f"up to {format_size(self.frees)}{' that are not locked' if self.may_be_locked else ''}"
+
+    @property
     def advice(self) -> str:
         """The remedy as the end of a sentence."""
         if self.command:
-            return f"`{self.command}` frees up to {format_size(self.frees)}, or add a disk"
+            return f"`{self.command}` frees {self.gain}, or add a disk"
         if self.remedy is Remedy.REMOVE_OTHER_FILES:
             return f"remove what other programs have stored outside dfs on the disk of {self.place}, or add a disk"
         if self.remedy is Remedy.ASK_ADMIN:
