@@ -17,7 +17,6 @@ import time
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
-from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -114,22 +113,25 @@ class FullDisksCase(ServeCase):
         self.client.put_object(Bucket=BUCKET, Key=key, Body=body(key, length))
         self.stored[key] = length
 
-    def refusal(self, key: str, length: int, within: float = AT_ONCE) -> str:
+    def refusal(self, key: str, length: int) -> str:
         """Why the object was not stored, or "" if it was."""
-        began = time.monotonic()
         try:
             self.put(key, length)
         except self.client.exceptions.ClientError as error:
             self.assertEqual(error.response["ResponseMetadata"]["HTTPStatusCode"], 507, error)
-            self.assertLess(time.monotonic() - began, within)
             return str(error.response["Error"]["Message"])
         return ""
 
-    def fill(self, length: int = 4 * MIB, key: str = "", within: float = AT_ONCE) -> str:
-        """Store objects until one is refused.  Returns why."""
+    def fill(self, length: int = 4 * MIB, key: str = "") -> str:
+        """Store objects until one is refused twice.  Returns why.  The first try may wait for space that is being
+        freed, and the second has nothing to wait for."""
         for number in range(2000):
-            if reason := self.refusal(key or f"filler-{length}-{number}", length, within):
-                return reason
+            name = key or f"filler-{length}-{number}"
+            if self.refusal(name, length):
+                began = time.monotonic()
+                if reason := self.refusal(name, length):
+                    self.assertLess(time.monotonic() - began, AT_ONCE)
+                    return reason
         self.fail("the disks never filled")
 
     def endless_pipe(self, **changes: str) -> subprocess.CompletedProcess[str]:
@@ -208,9 +210,8 @@ class FullDisksCase(ServeCase):
 
     def small_objects(self) -> None:
         """They lie in segments, which give space back only when they are compacted."""
-        with ThreadPoolExecutor(4) as pool:  # one writer may wait while the others take what rebalancing frees
-            list(pool.map(partial(self.fill, within=60.0), (60_000, 60_001, 500_000, 500_001)))
-        reason = self.fill(60_002)
+        with ThreadPoolExecutor(4) as pool:
+            reason, *_ = pool.map(self.fill, (60_000, 60_001, 500_000, 500_001))
         self.goes_on()
         self.delete(*[key for key in sorted(self.stored) if key.startswith("filler")][::2])
         self.put("between", 2 * MIB)
