@@ -37,13 +37,25 @@ async def round(leader: Leader) -> bool:
     reachable = set(filter(leader.may_delete, numbers))
     for order in collector.plan(services.seconds(), reachable, held=leader.conversions.writing):
         _order(leader, order)
-    if any(leader.state(number) is NodeState.ALIVE for number in set(numbers) - reachable):
-        return False  # its inventory may show a copy that it made just before a crash, and that needs the record
-    proposals = [Deferred.fromCoroutine(_propose(leader, command)) for command in collector.commands(AT_ONCE)]
+    untold = {leader.state(number) for number in set(numbers) - reachable} & {NodeState.ALIVE, NodeState.SUSPECT}
+    if collector.has_missed() or (NodeState.ALIVE in untold and not leader.inventories.is_behind):
+        await _expect_space(leader)
+    if not collector.busy() or not leader.active:
+        return False
+    if untold:
+        return False  # an inventory may show a copy that was made just before a crash, and that needs the record
+    commands = collector.commands(AT_ONCE, held=leader.copies.files())
+    proposals = [Deferred.fromCoroutine(_propose(leader, command)) for command in commands]
     for _, result in await DeferredList(proposals, consumeErrors=True):
         if isinstance(result, Failure):
             result.raiseException()
     return len(proposals) == AT_ONCE
+
+
+async def _expect_space(leader: Leader) -> None:
+    """Garbage that could not be deleted yet soon will be, so a writer on full disks waits for it."""
+    if (head := await leader.head.look()) is not None and head.garbage:
+        leader.returning.expect(leader.services.seconds())
 
 
 def _order(leader: Leader, order: Delete) -> None:

@@ -221,14 +221,17 @@ class Collector:
             work.freed.append(Freed(order.index, order.node))
         self._advance(order.file_id, work)
 
-    def commands(self, most: int = MAX_FILES) -> list[CollectGarbage]:
+    def commands(self, most: int = MAX_FILES, held: Container[int] = ()) -> list[CollectGarbage]:
         """What to propose now, about so many; each is answered by :meth:`collected`.  A file waits until all nodes that
-        were told have answered, so that one command takes them all off its record."""
+        were told have answered, so that one command takes them all off its record.
+
+        :param held: files that keep their records, because a copy of them is under way.
+        """
         found: list[CollectGarbage] = []
         for file_id, work in self._work.items():
             if len(found) >= most:
                 break
-            if (work.to_order or work.ordered) and len(work.freed) < MAX_COMMITS:
+            if file_id in held or ((work.to_order or work.ordered) and len(work.freed) < MAX_COMMITS):
                 continue
             if work.is_read and work.is_empty:
                 work.is_empty = False
@@ -258,6 +261,10 @@ class Collector:
             del self._work[file_id]
         else:
             self._work[file_id] = _Work(first=work.after)
+
+    def has_missed(self) -> bool:
+        """Whether a node has become reachable since the last sweep began, so that the next one comes soon."""
+        return self._missed
 
     def busy(self) -> int:
         """Files being worked on or known to wait."""

@@ -88,6 +88,9 @@ class PendingCopies:
             pending.is_doubtful = True
         return pending is not None
 
+    def files(self) -> set[int]:
+        return {file_id for file_id, _ in self._of_key}
+
     def at(self, node: int) -> list[Copy]:
         """Those from or to the node."""
         return [each.copy for each in self._of_job.values() if node in (each.copy.source, each.copy.target)]

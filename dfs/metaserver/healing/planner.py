@@ -409,6 +409,10 @@ class Planner:
         """Whether anything is to be copied now, or is being copied."""
         return bool(self._backlog or self._pending)
 
+    def files(self) -> set[int]:
+        """The files of which a chunk is being copied."""
+        return self._pending.files()
+
     def is_looking(self) -> bool:
         """Whether chunks that may lack copies, or have too many, are still to be judged."""
         is_reading = self._request is not None and bool(self._request.chunks)

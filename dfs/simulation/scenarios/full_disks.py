@@ -92,6 +92,24 @@ async def endless_upload(env: Environment) -> None:
     await goes_on(env, "a", "b")
 
 
+async def garbage_at_a_restart(env: Environment) -> None:
+    """All servers are killed before they have deleted a file that ended.  The next upload waits for that space."""
+    await leave_room(env, 12 * MIB)
+    await fill(env)
+    for node in env.cluster.chunks.values():
+        node.kill()
+    await delete(env, *env.stored)
+    await env.client.files.history.empty_trash()
+    for node in env.cluster.meta.values():
+        node.kill()
+        node.start()
+    await env.cluster.wait_leader()
+    await env.sleep(1.0)
+    for node in env.cluster.chunks.values():
+        node.start()
+    await env.put("new", 2 * MIB)
+
+
 async def too_large(env: Environment) -> None:
     """A file that cannot fit is refused before its first byte, so the trash does not yield to it."""
     await env.put("a")
@@ -233,6 +251,7 @@ async def surplus_of_deleted_files(env: Environment) -> None:
 FOUR = evolve(SHARED, chunk_servers=4)
 SCENARIOS = (
     Scenario("S21", "an endless upload", endless_upload, SHARED),
+    Scenario("S21", "garbage at a restart", garbage_at_a_restart, SHARED),
     Scenario("S21", "a file that is too large", too_large, SHARED),
     Scenario("S21", "the trash yields", trash_yields, SHARED),
     Scenario("S21", "the trash yields last", trash_yields_last, FOUR),

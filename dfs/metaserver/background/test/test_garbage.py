@@ -42,7 +42,8 @@ class CollectingTests(SynchronousTestCase):
         for name, value in {
             "request": lambda now: None,
             "plan": lambda now, reachable, held: [],
-            "commands": lambda most: waiting,
+            "busy": lambda: len(waiting),
+            "commands": lambda most, held: waiting,
             "collected": lambda file_id, finished: told.append((file_id, finished)),
         }.items():
             self.patch(collector, name, value)

@@ -82,6 +82,18 @@ class CollectorTests(SynchronousTestCase):
         assert node is not None
         self.assertEqual((node.chunks, node.bytes), (0, 0))
 
+    def test_copy_under_way(self) -> None:
+        """The records stay until the copy has ended.  Its target may crash before it tells, and is then found out only
+        through them."""
+        self.bench.store_file("a", 1)
+        self.delete("a")
+        orders = self.turn()
+        for order in orders:
+            self.collector.result(order.job, True)
+        self.assertEqual(self.collector.commands(held={orders[0].file_id}), [])
+        self.propose()
+        self.assertEqual(self.left(), [])
+
     def test_uncommitted_targets_are_ordered_too(self) -> None:
         """An abandoned upload's targets, of every generation that was tried, are told to delete."""
         granted = self.bench.create("a", 2)

@@ -10,6 +10,10 @@ class FullDiskScenarios(ScenarioCase):
         """An upload that is larger than the room is refused, and reading and deleting go on."""
         self.play("S21", "an endless upload")
 
+    def test_garbage_at_a_restart(self):
+        """A new leader does not call the disks full while it has yet to delete what ended before."""
+        self.play("S21", "garbage at a restart")
+
     def test_too_large(self):
         """A file that cannot fit is refused before its first byte."""
         self.play("S21", "a file that is too large")
