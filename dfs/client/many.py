@@ -30,6 +30,7 @@ from dfs.client.upload.begin import (
     UploadOptions,
     has_copies,
     has_same_bytes,
+    is_readable,
     is_stored,
     verify_finished,
     with_scheme,
@@ -41,7 +42,7 @@ from dfs.disk.errors import DiskError
 from dfs.disk.interfaces import IDisk
 from dfs.protocol.errors import DFSError, FileExists, FileNotFound, Unavailable
 from dfs.protocol.limits import MAX_BATCH, MAX_SMALL, MAX_TOGETHER
-from dfs.protocol.messages import FileInfo, GetFile
+from dfs.protocol.messages import FileInfo, GetFile, OpenedFile
 from dfs.protocol.values import NOTHING, Properties, file_digest
 from dfs.runtime.locks import Lock
 
@@ -191,8 +192,8 @@ class UploadMany:
         """Raises DFSError where it is there with other bytes, and must not be replaced."""
         if len(content) > MAX_SMALL:  # it may be stored in several chunks
             return await self._stored_size(pair, options) is not None
-        info = await self._find(options.name)
-        if info is None:
+        opened = await self._find(options.name)
+        if (info := opened.info) is None:
             return False
         if info.size == len(content) and is_composed(info):
             same = await has_same_bytes(self._context, info, partial(_part, content), 1)
@@ -203,13 +204,13 @@ class UploadMany:
             if options.replaces != NOTHING:
                 return False
             raise FileExists(f"{options.name!r} exists with other bytes", REPLACE)
-        return has_copies(info, options)
+        return has_copies(info, options) and await is_readable(self._context, info, options, opened.chunk)
 
-    async def _find(self, name: str) -> FileInfo | None:
+    async def _find(self, name: str) -> OpenedFile:
         try:
-            return (await open_small(self._requests, GetFile(name, None))).info
+            return await open_small(self._requests, GetFile(name, None))
         except FileNotFound:
-            return None
+            return OpenedFile(None, None)
 
     async def _upload_large(self, pair: Pair, options: UploadOptions) -> tuple[bool, int]:
         if self._skip_same and (size := await self._stored_size(pair, options)) is not None:
@@ -233,7 +234,7 @@ class UploadMany:
     async def _stored_size(self, pair: Pair, options: UploadOptions) -> int | None:
         """That of a file which is there with the same bytes, None where it is to be uploaded.  Raises DFSError where it
         is there with others and must not be replaced."""
-        info = await self._find(options.name)
+        info = (await self._find(options.name)).info
         if info is None:
             return None
         source = PathSource(self._context.disk, self._context.runtime.threads, pair.path, info.chunk_size)

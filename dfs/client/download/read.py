@@ -28,7 +28,7 @@ ROUNDS_OF_CORRUPTION = 2  # how often all replicas must be found bad before we s
 BRING_BACK = "`dfs stat` shows where its replicas are; bring one of those nodes back, then run the same command again"
 FROM_ELSEWHERE = (
     "`dfs explain` names the nodes that may have damaged bytes of it in quarantine; if you have the file elsewhere, "
-    "upload it under another name, then replace this one with `dfs mv --force`"
+    "upload it again with `dfs put --force`"
 )
 NONE_IS_SOUND = "no chunk server is known to have a sound replica"  # none is recorded, as a dead node's would be
 

@@ -19,10 +19,19 @@ from dfs.client.upload.manifest import Manifest, ManifestFolder, manifest_key
 from dfs.client.upload.send import hash_body
 from dfs.client.upload.sources import BufferedBody, FileBody, PathSource
 from dfs.codec.record import record
-from dfs.protocol.errors import FileExists, FileNotFound, InternalError, TooManyParts, UnknownRequest, UploadGone
+from dfs.protocol.errors import (
+    FileExists,
+    FileNotFound,
+    Forbidden,
+    InternalError,
+    TooManyParts,
+    UnknownRequest,
+    UploadGone,
+)
 from dfs.protocol.messages import (
     AbortUpload,
     CheckRoom,
+    ChunkInfo,
     ChunkPage,
     CommittedChunk,
     CreateUpload,
@@ -42,6 +51,7 @@ from dfs.protocol.values import (
     NOTHING,
     FileId,
     FileSpec,
+    NodeState,
     PartKey,
     Properties,
     file_digest,
@@ -293,8 +303,8 @@ async def _has_name(context: Context, name: str, info: FileInfo) -> bool:
 
 
 async def is_stored(context: Context, source: PathSource, info: FileInfo, options: UploadOptions) -> bool:
-    """Whether a file that is there is as good as this upload: it has the same bytes and enough copies.  Where that is
-    not so and it must not be replaced, raises FileExists or LocalFileChanged."""
+    """Whether a file that is there is as good as this upload: it has the same bytes and enough copies, and can be
+    read.  Where that is not so and it must not be replaced, raises FileExists or LocalFileChanged."""
     if not has_copies(info, options):
         return False
     try:
@@ -303,7 +313,28 @@ async def is_stored(context: Context, source: PathSource, info: FileInfo, option
         if options.replaces == NOTHING:
             raise
         return False
-    return True
+    return await is_readable(context, info, options)
+
+
+async def is_readable(context: Context, info: FileInfo, options: UploadOptions, only: ChunkInfo | None = None) -> bool:
+    """Whether metadata knows enough pieces of each chunk of a file that is there.  Whoever restores a damaged file from
+    a backup uploads the same bytes again.  Raises FileExists where it is damaged and must not be replaced.
+
+    :param only: its one chunk, if that is known.
+    """
+    parts, is_whole = ChunkMap(context, info).walk(), only is None or _has_enough(only)
+    with suppress(Forbidden):  # a user who may only write is not told where the chunks are
+        while is_whole and only is None and (part := await parts.take()) is not None:
+            is_whole = _has_enough(part[1].chunk)
+    if not is_whole and options.replaces == NOTHING:
+        raise FileExists(f"{info.name!r} exists, but cannot be read", REPLACE)
+    return is_whole
+
+
+def _has_enough(chunk: ChunkInfo) -> bool:
+    pieces = [shard.replicas for shard in chunk.stripe.shards] if chunk.stripe else [chunk.replicas]
+    present = sum(any(replica.state is not NodeState.DEAD for replica in replicas) for replicas in pieces)
+    return present >= (chunk.stripe.scheme.data if chunk.stripe else 1)
 
 
 def has_copies(info: FileInfo, options: UploadOptions) -> bool:

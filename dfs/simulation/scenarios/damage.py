@@ -3,14 +3,15 @@
 
 from __future__ import annotations
 
-from dfs.client.errors import DFSError
+from dfs.client.errors import DFSError, FileExists
+from dfs.client.many import Ended, Pair
 from dfs.protocol.values import NodeState
 from dfs.raft.storage.log_format import SECTOR
 from dfs.simulation.cluster.cluster import DATA, LOCAL, ClusterSettings
 from dfs.simulation.cluster.disk_view import paths, peek
 from dfs.simulation.faults.rot_map import CHUNKS, LOG, QUARANTINE, RotMap
 from dfs.simulation.scenarios.replicas import FIVE, state
-from dfs.simulation.scenarios.scenario import Environment, Scenario, check, outcome
+from dfs.simulation.scenarios.scenario import Environment, Scenario, check, outcome, refused
 from dfs.simulation.world.inode import Inode
 
 
@@ -127,10 +128,34 @@ async def one_after_the_other(env: Environment) -> None:
     check(not [path for path in paths(env.client.host.disk, LOCAL) if path.endswith(".part")], "a part is left")
 
 
+async def restored_from_a_backup(env: Environment) -> None:
+    """Files have rotted everywhere.  Uploading the same local files again stores them, and does not skip them."""
+    files, ended = await env.client.enter(), list[Ended]()
+    contents = {"alone": env.content(200_000), "large": env.content(2_000_000), "small": env.content(1000)}
+    pairs = [Pair(env.client.put_local(content), name) for name, content in contents.items()]
+    for pair in pairs:
+        await files.upload(pair.path, pair.name)
+    await env.sleep(2.0)
+    for name, node in env.cluster.chunks.items():
+        for replica in env.replicas.stored(name):
+            replica.rot(node.host.disk, 0)
+    for name in contents:
+        check(isinstance(await outcome(files.read(name)), DFSError), f"{name} has not rotted")
+    await env.sleep(5.0)
+    await refused(files.upload(pairs[0].path, "alone"), FileExists)
+    await files.upload(pairs[0].path, "alone", replace=True)
+    await files.trees.upload(pairs, ended.append, skip_same=True, replace=True)
+    check([each.name for each in ended if each.skipped] == ["alone"], f"the tree ended with {ended}")
+    env.stored |= contents
+    await env.check_readable()
+    await files.history.empty_trash()
+
+
 SCENARIOS = (
     Scenario("S07", "a corrupt source", corrupt_source, FIVE),
     Scenario("S09", "killed at each step of a write", killed_at_each_step, ClusterSettings(chunk_servers=4)),
     Scenario("S10", "replicas cut short at rest", cut_short_at_rest, ClusterSettings(chunk_servers=3)),
     Scenario("S30", "a rotten log", rotten_log),
+    Scenario("S11", "restored from a backup", restored_from_a_backup, ClusterSettings(chunk_servers=3)),
     Scenario("S11", "one rotten server after the other", one_after_the_other, ClusterSettings(chunk_servers=3)),
 )

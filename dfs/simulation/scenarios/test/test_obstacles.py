@@ -20,6 +20,10 @@ class DamageScenarios(ScenarioCase):
         """Empty, zero-filled and truncated replicas never outrank good ones at a start (S10)."""
         self.play("S10", "replicas cut short at rest")
 
+    def test_restored_from_a_backup(self) -> None:
+        """A file that cannot be read is not as good as uploaded (S11)."""
+        self.play("S11", "restored from a backup")
+
     def test_one_rotten_server_after_the_other(self) -> None:
         """All replicas rot in turn: readers get good bytes, and each is replaced (S11)."""
         self.play("S11", "one rotten server after the other")
