@@ -210,8 +210,16 @@ class FullDisksCase(ServeCase):
 
     def small_objects(self) -> None:
         """They lie in segments, which give space back only when they are compacted."""
+
+        def race(length: int) -> None:
+            try:
+                self.fill(length)
+            except self.failureException as error:  # for 30 s the other writers took all that rebalancing freed
+                self.assertIn("space is being freed", str(error))
+
         with ThreadPoolExecutor(4) as pool:
-            reason, *_ = pool.map(self.fill, (60_000, 60_001, 500_000, 500_001))
+            list(pool.map(race, (60_000, 60_001, 500_000, 500_001)))
+        reason = self.fill(60_002)
         self.goes_on()
         self.delete(*[key for key in sorted(self.stored) if key.startswith("filler")][::2])
         self.put("between", 2 * MIB)
@@ -281,8 +289,8 @@ class FullDisksCase(ServeCase):
 
     def ways(self, count: int) -> list[Callable[[], None]]:
         """One disk has no other scheme, and the loss of one of two disks leaves no majority of the members."""
-        ways = [self.one_put, self.pipe, self.small_objects, self.foreign_file]
-        ways += [self.conversion] if count > 1 else []
+        ways = [self.conversion] if count > 1 else []  # first, while the tables leave the smallest disk room for it
+        ways += [self.one_put, self.pipe, self.small_objects, self.foreign_file]
         return [*ways, self.versions, *([self.healing] if count > 2 else [])]
 
 
