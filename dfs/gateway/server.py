@@ -10,10 +10,13 @@ from twisted.internet.defer import Deferred
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
+from dfs.client.api import default_state_folder
 from dfs.client.concurrency import pause
+from dfs.disk.real import RealDisk
 from dfs.gateway.console.metrics import Reporter
 from dfs.gateway.console.routes import Console, is_for_console
 from dfs.gateway.http import Exchange, HttpServer, Request, Response
+from dfs.gateway.notify.all_clears import AllClearFile
 from dfs.gateway.notify.notifier import Notifier
 from dfs.gateway.probes import Probes, is_probe
 from dfs.gateway.s3.api import S3
@@ -36,7 +39,8 @@ class Gateway(Service):
         self._tls = tls
         self._s3 = S3(self.services)
         self._console, self._reporter = Console(self.services), Reporter(self.services)
-        self._probes, self._notifier = Probes(self.services), Notifier(self.services)
+        all_clears = AllClearFile(RealDisk(), self.services.runtime.threads, default_state_folder())
+        self._probes, self._notifier = Probes(self.services), Notifier(self.services, all_clears)
 
     async def respond(self, request: Request) -> Response:
         if is_probe(request) and not self._s3.hosted_bucket(request):

@@ -75,6 +75,15 @@ class Problems:
 
     def __init__(self) -> None:
         self._watched: dict[tuple[ProblemKind, str], _Watched] = {}
+        self._inherited: dict[Notice, float] = {}  # with the time until which the problem may have lasted
+
+    def inherit(self, all_clears: Iterable[Notice], now: float) -> None:
+        """Take over what the gateway owed before its restart."""
+        self._inherited = dict.fromkeys(all_clears, now)
+
+    def owed(self) -> list[Notice]:
+        """The all-clears of all that was told and has not ended."""
+        return [*self._inherited, *(_ended(each.told) for each in self._watched.values() if each.told)]
 
     def told(self) -> list[Notice]:
         """What a target that is new must hear."""
@@ -83,6 +92,7 @@ class Problems:
     def keep_only_outage(self) -> None:
         """Forget the other problems, because another gateway tells them now."""
         self._watched = {key: each for key, each in self._watched.items() if each.latest.kind is OUTAGE}
+        self._inherited = {notice: seen for notice, seen in self._inherited.items() if notice.kind == OUTAGE}
 
     def look(self, problems: Iterable[Problem], now: float, is_complete: bool) -> list[Notice]:
         """:param is_complete: the leader answered.  Otherwise a problem that is not named may well go on."""
@@ -101,4 +111,19 @@ class Problems:
             elif now - watched.last_seen >= SETTLE:
                 del self._watched[key]
                 notices.append(_ended(watched.told))
-        return notices
+        may_hide = any(each.kind is ProblemKind.MACHINE for each in present.values())
+        return notices + self._end_inherited(now, is_complete and not may_hide)
+
+    def _end_inherited(self, now: float, is_certain: bool) -> list[Notice]:
+        """A problem that goes on is told again, and then gets its all-clear like any other."""
+        watched, ended = {(kind.value, subject): each for (kind, subject), each in self._watched.items()}, []
+        for notice, last_seen in list(self._inherited.items()):
+            again = watched.get((notice.kind, notice.subject))
+            if again and again.told:
+                del self._inherited[notice]
+            elif again or not is_certain:
+                self._inherited[notice] = now
+            elif now - last_seen >= SETTLE:
+                del self._inherited[notice]
+                ended.append(notice)
+        return ended

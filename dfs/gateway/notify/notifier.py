@@ -18,6 +18,7 @@ from dfs.client.health.judge import unreachable
 from dfs.client.health.words import sentence_of
 from dfs.gateway.console.call import within
 from dfs.gateway.notify import delivery
+from dfs.gateway.notify.all_clears import AllClearFile
 from dfs.gateway.notify.notices import OUTAGE, Notice, Problems
 from dfs.gateway.services import Services
 from dfs.protocol import messages as m
@@ -56,8 +57,12 @@ class Notifier:
     """
 
     def __init__(
-        self, services: Services, deliver: Callable[[m.NotifyTarget, dict[str, str]], str] = delivery.deliver
+        self,
+        services: Services,
+        all_clears: AllClearFile,
+        deliver: Callable[[m.NotifyTarget, dict[str, str]], str] = delivery.deliver,
     ) -> None:
+        self._all_clears = all_clears
         self._services, self._reactor, self._deliver = services, services.runtime.reactor, deliver
         self._name = ""
         self._is_sender = self._tells_outage = self._has_heard_leader = False
@@ -79,9 +84,12 @@ class Notifier:
     async def _run(self) -> None:
         with suppress(CancelledError):
             await pause(self._reactor, INTERVAL)
+            owed = await self._all_clears.load(self._services.login.cluster, self._name)
+            self._problems.inherit(owed, self._reactor.seconds())
             while self._running is not None:
                 try:
                     await self._round()
+                    await self._all_clears.save(self._problems.owed())
                 except CancelledError:
                     raise
                 except Exception:  # noqa: BLE001 - one bad round must not end all notifications
@@ -93,7 +101,7 @@ class Notifier:
             self._follow_leader(await within(self._services, WAIT, self._poll_leader()))
         except (DFSError, SettingError):  # no leader, which the look below reports, or one of an older version
             self._follow_members(await self._poll_members())
-        if not (self._outboxes and (self._tells_outage or self._is_sender or self._problems.told())):
+        if not (self._outboxes and (self._tells_outage or self._is_sender or self._problems.owed())):
             return
         (problems, is_complete), now = await self._look(), self._reactor.seconds()
         own = [each for each in problems if (self._tells_outage if each.kind is OUTAGE else self._is_sender)]

@@ -4,6 +4,7 @@ from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.client.errors import BadRequest
+from dfs.gateway.notify.all_clears import AllClearFile
 from dfs.gateway.notify.notifier import Notifier
 from dfs.gateway.services import GatewayConfig, Services
 from dfs.metaserver.tables import schema
@@ -36,7 +37,9 @@ class NotifierCase(SynchronousTestCase):
 
     def boot(self, name, login=None):
         config = GatewayConfig((self.cluster.meta_addresses,), login or self.cluster.login)
-        Notifier(Services(config, self.world.hosts[name].restart()), self.deliver).start(name)
+        runtime = (host := self.world.hosts[name]).restart()
+        all_clears = AllClearFile(host.disk, runtime.threads, "/state")
+        Notifier(Services(config, runtime), all_clears, self.deliver).start(name)
 
     def deliver(self, target, fields):
         if target.is_heartbeat:
@@ -69,6 +72,17 @@ class SenderTests(NotifierCase):
             self.world.run(20.5)
         self.cluster.start()
         self.assertEqual(self.told(), [("a", "ended", "disk")])
+
+    def test_repair_with_a_restart(self):
+        """The all-clear comes although the machine was switched off for the repair, and it comes once."""
+        self.crash("b", "c", "chunk-1")
+        self.assertEqual(self.told(), [("a", "began", "disk")])
+        for is_repaired, expected in ((False, ["began"]), (True, ["ended"]), (True, [])):
+            self.crash("a")
+            if is_repaired:
+                self.cluster.start()
+            self.boot("a")
+            self.assertEqual(self.told(), [("a", event, "disk") for event in expected])
 
     def test_filling_disks(self):
         """The owner hears of filling disks while uploads still work, again when they stop, and gets one all-clear."""

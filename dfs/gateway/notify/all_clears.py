@@ -1,0 +1,56 @@
+"""The all-clears that a gateway owes, kept in a file.  A repair often includes a restart, as when a disk is swapped."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+from collections.abc import Sequence
+from contextlib import closing
+
+from twisted.logger import Logger
+
+from dfs.disk.errors import DiskError, NotFound
+from dfs.disk.interfaces import IDisk
+from dfs.gateway.notify.notices import Notice
+from dfs.protocol.security.keys import replace_file
+from dfs.runtime.interfaces import IThreads
+
+_log = Logger()
+
+
+class AllClearFile:
+    """One file for each cluster and gateway.  If it cannot be used, that is logged and notices go on without it."""
+
+    def __init__(self, disk: IDisk, threads: IThreads, state_folder: str) -> None:
+        self._disk, self._threads, self._folder = disk, threads, f"{state_folder}/notices"
+        self._path = ""
+        self._saved: Sequence[Notice] = []
+
+    async def load(self, cluster: bytes, gateway: str) -> Sequence[Notice]:
+        self._path = f"{self._folder}/{hashlib.sha256(cluster + gateway.encode()).hexdigest()[:32]}.json"
+        try:
+            rows = json.loads(await self._threads.run(self._read))
+            self._saved = [Notice("ended", str(message), str(kind), str(subject)) for kind, subject, message in rows]
+        except NotFound:
+            self._saved = []
+        except (DiskError, ValueError, TypeError) as error:
+            _log.warn("{path} cannot be read, so all-clears may be missing: {error}", path=self._path, error=error)
+        return self._saved
+
+    async def save(self, owed: Sequence[Notice]) -> None:
+        if owed == self._saved:
+            return
+        self._saved = owed
+        rows = [(each.kind, each.subject, each.message) for each in owed]
+        try:
+            await self._threads.run(self._write, json.dumps(rows).encode())
+        except DiskError as error:
+            _log.warn("a restart would lose all-clears: {error}; set DFS_STATE to a writable folder", error=error)
+
+    def _read(self) -> bytes:
+        with closing(self._disk.open(self._path, False, False, False)) as file:
+            return bytes(file.pread(file.size(), 0))
+
+    def _write(self, content: bytes) -> None:
+        self._disk.make_folders(self._folder)
+        replace_file(self._disk, self._path, content)
