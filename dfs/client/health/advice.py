@@ -1,7 +1,7 @@
 """What to do, in the commands that fit how the cluster was started.  Pure.
 
-No command here makes a second cluster or erases a present file.  One that erases the past says so, and never comes
-first.  A command is offered only where it would be accepted.
+No command here makes a second cluster, erases a present file or makes one less safe.  One that erases the past says so,
+and never comes first.  A command is offered only where it would be accepted.
 """
 
 from __future__ import annotations
@@ -19,7 +19,7 @@ from dfs.client.health.room import fitting
 from dfs.client.health.words import count, joined, listed
 from dfs.disk.probe import DiskState
 from dfs.protocol.messages.space import Remedy
-from dfs.protocol.redundancy import Scheme, is_weaker, machines_survived, safe_scheme
+from dfs.protocol.redundancy import is_weaker, machines_survived, safe_scheme
 from dfs.protocol.values import NodeState
 
 MAX_COMMANDS = 5
@@ -167,14 +167,11 @@ def announce_maintenance(disks: Sequence[Disk]) -> Advice:
     return Advice("Wait, or announce maintenance.", "Then nothing is copied meanwhile.", commands)
 
 
-def accept_fewer_copies(facts: Facts) -> list[Advice]:
-    """Stored shards would be converted, so this is offered only for copies."""
-    left = sum(disk.is_working for disk in facts.layout.disks)
-    if not left or facts.scheme.is_coded:
-        return []
-    reason = f"Afterwards set `dfs redundancy / {facts.scheme.word}` again: it does not rise by itself."
-    command = ("dfs", "redundancy", "/", str(left), "--yes")
-    return [Advice(f"Or let files have only {Scheme.copies(left)} until then.", reason, (command,))]
+def regain_quorum(layout: Layout) -> Advice:
+    """A lower scheme would let uploads in too, but it would take the stored files' redundancy with it."""
+    how = "For a new mount point, start `dfs serve` again with that folder as well."
+    reason = how if layout.starter is Starter.SERVE else ""
+    return Advice(f"Bring a {layout.noun} back, or add one.", reason, link=GROWTH)
 
 
 # ---- while nothing is wrong

@@ -177,7 +177,7 @@ class _Finder:
         if has_too_few_disks(facts):
             working = sum(disk.is_working for disk in layout.disks)
             effect = f"They need {count(facts.write_quorum, f'working {layout.noun}')}, and dfs has {working}."
-            todo = (Advice(f"Bring a {layout.noun} back, or add one."), *advice.accept_fewer_copies(facts))
+            todo = (advice.regain_quorum(layout),)
             yield Problem(Kind.TOO_FEW_DISKS, "", Tone.MISSING, "Uploads are refused.", effect, todo)
 
     def _full(self) -> Iterator[Problem]:

@@ -138,8 +138,9 @@ class States:
         self.assertEqual(bring_back["text"], f"Bring back {one} on nas1 and {two} on nas1.")
         self.follow(recover)
         self.until(lambda: self.health()["headline"] == "Uploads are refused.", "the news of too few disks")
-        self.follow(self.health()["problems"][0]["advice"][-1])
-        self.upload(self.original, "photos/new")
+        self.assertNotIn("redundancy", str(self.health()["problems"]))
+        self.dfs("put", "--replication", "1", self.original, "photos/new")
+        self.assert_same("photos/new", self.original)
         self.assert_same("photos/0", self.original)
 
     def test_losing(self):

@@ -223,10 +223,11 @@ class RoomTests(SynchronousTestCase):
             self.assertEqual([kind for kind, _ in identities(given)], kinds)
 
     def test_too_few_disks(self):
-        """With one of two disks left, uploads are refused, and the way out is named."""
+        """With one of two disks left, uploads are refused, and no advice lowers the scheme of the stored files."""
         given = served("dead", hosts="aa", seats=(1,), scheme=TWO, chunks=1, aside=1)
         self.assertEqual(identities(given), [("too-few-disks", ""), ("disk", "nasa-1")])
-        self.assertEqual((judge(given).can_upload, commands(given)), (False, ["dfs redundancy / 1 --yes"]))
+        self.assertEqual((judge(given).can_upload, commands(given)), (False, []))
+        self.assertIn("Bring a disk back, or add one.", judge(given).problems[0].sentence)
 
     def test_one_server_by_hand(self):
         """A single chunk server without a default scheme is no problem: its writers ask for one copy."""
