@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import argparse
 import sys
+from collections.abc import Collection
 from typing import Any
 
 from dfs.cli import flags
@@ -21,15 +22,19 @@ from dfs.client.errors import DFSError
 from dfs.runtime.units import format_size
 
 PARALLEL = 4
+MAX_IDS = 10  # in one command
 
 
 async def fsck(client: Client, options: argparse.Namespace) -> int:
     """One line a finding as it is found, then the sum and the next command."""
 
     bar = Bar("checked", sys.stderr, not options.json)
+    unreadable: dict[int, bool] = {}  # by file id, whether it is deleted or replaced
 
     def show(finding: Finding) -> None:
         bar.end()
+        if finding.damage in (Damage.UNSOUND, Damage.LOST):
+            unreadable[finding.file_id] = finding.is_past
         if options.json:
             print_json(document(finding))
         else:
@@ -52,7 +57,9 @@ async def fsck(client: Client, options: argparse.Namespace) -> int:
     if options.json:
         print_json({"summary": summary(report) | {"disks": disks}})
     else:
-        print(*map(disk_line, disks), closing(report, options.prefix, options.repair), sep="\n")
+        past = [file_id for file_id, is_past in unreadable.items() if is_past]
+        last = closing(report, options.prefix, options.repair, past, is_all_past=len(past) == len(unreadable))
+        print(*map(disk_line, disks), last, sep="\n")
     return report.exit_code
 
 
@@ -92,8 +99,14 @@ def summary(report: Report) -> dict[str, object]:
     }
 
 
-def closing(report: Report, prefix: str, repaired: bool) -> str:
-    """The last lines: what was looked at, what was found, what to do."""
+def closing(
+    report: Report, prefix: str, repaired: bool, past_ids: Collection[int] = (), is_all_past: bool = False
+) -> str:
+    """The last lines: what was looked at, what was found, what to do.
+
+    :param past_ids: of the deleted or replaced files that cannot be read.
+    :param is_all_past: all other files can be read.
+    """
     past = f" ({report.past} deleted or replaced)" if report.past else ""
     looked = f"{count(report.files, 'file')}{past}, {count(report.chunks, 'chunk')}, {format_size(report.bytes)}"
     if report.replicas:
@@ -104,7 +117,19 @@ def closing(report: Report, prefix: str, repaired: bool) -> str:
     if not report.damages:
         return f"{looked}: all whole"
     counted = ", ".join(f"{report.damages[damage]} {damage.value}" for damage in Damage if report.damages[damage])
-    return f"{looked}: {count(report.affected, 'file')} affected ({counted})\n{advice(report, prefix, repaired)}"
+    lines = [f"{looked}: {count(report.affected, 'file')} affected ({counted})"]
+    if report.damages[Damage.LOST] or not (past_ids and is_all_past):  # or nothing is left to restore
+        lines.append(advice(report, prefix, repaired))
+    return "\n".join([*lines, _erasing(past_ids)] if past_ids else lines)
+
+
+def _erasing(ids: Collection[int]) -> str:
+    words = " ".join(f"--id {each}" for each in sorted(ids)[:MAX_IDS])
+    more = "; then check again for the others" if len(ids) > MAX_IDS else ""
+    return (
+        f"next: {count(len(ids), 'deleted or replaced file')} cannot be read; if you can do without, "
+        f"`dfs rm {words}` erases what the trash keeps for good{more}"
+    )
 
 
 def advice(report: Report, prefix: str, repaired: bool) -> str:

@@ -151,8 +151,8 @@ class _Finder:
             layout = self._layout
             lost = [disk for disk in layout.disks if disk.is_lost]
             effect = f"Too few of their copies or shards are left without {layout.phrase(lost)}." if lost else ""
-            todo = Advice("See which files are affected.", "Keep all disks that are down.", (("dfs", "fsck"),))
-            yield Problem(Kind.UNREADABLE, "", Tone.MISSING, "Some files cannot be read.", effect, (todo,))
+            todo = (advice.FIND_UNREADABLE, advice.DROP_UNREADABLE)
+            yield Problem(Kind.UNREADABLE, "", Tone.MISSING, "Some files cannot be read.", effect, todo)
 
     def _stuck(self, is_explained: bool) -> Iterator[Problem]:
         """:param is_explained: another problem is the reason, and ends this one with it."""

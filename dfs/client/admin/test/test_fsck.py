@@ -73,6 +73,16 @@ class RecordTests(FsckCase):
         self.assertEqual((self.told(), report.exit_code), ([("b", 0, Damage.UNSOUND, "")], 6))
         self.assertIn("quarantine", advice(report, "", repaired=False))
 
+    def test_replaced_already(self) -> None:
+        """A damaged file in the trash is to be erased, and only a present one is to be restored."""
+        self.metadata.file("b").chunks[0].nodes = []
+        report = self.check("b")
+        for is_all_past in (True, False):
+            said = closing(report, "", False, [7, 9], is_all_past)
+            self.assertIn("`dfs rm --id 7 --id 9`", said)
+            self.assertEqual("from a backup" in said, not is_all_past)
+        self.assertNotIn("dfs rm", closing(report, "", False, [], True))
+
     def test_suspect_nodes_count(self) -> None:
         """A node that is only suspect, or in maintenance, still holds what it holds."""
         self.metadata.states = {"chunk-1": NodeState.SUSPECT, "chunk-2": NodeState.MAINTENANCE}

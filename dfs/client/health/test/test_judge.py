@@ -335,6 +335,12 @@ class AdviceTests(SynchronousTestCase):
         for files, is_told in (([COPIES], False), ([(ONE, (0,))], True), (None, True)):
             self.assertEqual("Do not erase" in judge(served("failed", files=files)).problems[-1].sentence, is_told)
 
+    def test_damaged_file_in_the_trash(self):
+        """The cure is named, but not in the first advice, which is all that a notice has."""
+        (problem,) = judge(served(chunks=1, lost=1)).problems
+        self.assertIn("dfs rm --id ID", problem.advice[-1].reason)
+        self.assertNotIn("dfs rm", problem.sentence)
+
     def test_read_only(self):
         """A disk that can still be read may hold the only copies, so the owner is to ask before replacing it."""
         given = served("read-only", files=[(ONE, (0,))])
