@@ -141,8 +141,12 @@ def regain_majority(layout: Layout) -> list[Advice]:
         host = left[0].host
         text = f"Only if that is lost for good, run this on {layout.machine_name(host)}."
         reason = "It goes on from the metadata there, which may lack the last changes. What is missing must stay off."
-        here = (paths[member.disk] for member in left if member.host == host)
-        todo.append(Advice(text, reason, (("dfs", "serve", "--recover", *here),)))
+        words = [paths[member.disk] for member in left if member.host == host]
+        servers: list[Disk | Member] = [*layout.disks, *layout.members]
+        if any(each.is_encrypted and each.host == host for each in servers):
+            words += ["--disk-key-file", "KEY_FILE"]
+            reason = joined(reason, "The disks are encrypted: for KEY_FILE, put the file with their disk key.")
+        todo.append(Advice(text, reason, (("dfs", "serve", "--recover", *words),)))
     return todo
 
 

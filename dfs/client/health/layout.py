@@ -121,6 +121,7 @@ class Member:
     is_up: bool = True
     is_voter: bool = True
     path: str = ""
+    is_encrypted: bool = False
 
     @property
     def host(self) -> str:
@@ -236,7 +237,8 @@ def layout_of(best: Status, views: Sequence[Status], heard: Iterable[MemberInfo]
             drive, path = disk.drive, disk.path
         is_up = view is not None or (info is not None and info.alive)
         is_voter = view.role != "learner" if view else info is None or info.voter
-        members.append(Member(each.name, each.address, drive, disk_of(each.name), is_up, is_voter, path))
+        is_encrypted = bool(own and own.encrypted)
+        members.append(Member(each.name, each.address, drive, disk_of(each.name), is_up, is_voter, path, is_encrypted))
     return Layout(disks, tuple(members), starter)
 
 

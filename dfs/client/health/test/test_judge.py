@@ -341,6 +341,14 @@ class AdviceTests(SynchronousTestCase):
         self.assertIn("dfs rm --id ID", problem.advice[-1].reason)
         self.assertNotIn("dfs rm", problem.sentence)
 
+    def test_recovery_with_a_disk_key(self):
+        """The command has the flag without which it is refused, whether a disk or a member tells of the key."""
+        given = served(silent=[0, 1], **NO_LEADER)
+        for kind in ("disks", "members"):
+            sealed = {kind: tuple(evolve(each, is_encrypted=True) for each in getattr(given.layout, kind))}
+            found = commands(evolve(given, layout=evolve(given.layout, **sealed)))
+            self.assertEqual(found, ["dfs serve --recover /mnt/3 --disk-key-file KEY_FILE"])
+
     def test_read_only(self):
         """A disk that can still be read may hold the only copies, so the owner is to ask before replacing it."""
         given = served("read-only", files=[(ONE, (0,))])
