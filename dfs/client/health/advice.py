@@ -88,6 +88,14 @@ def mend_disk(disk: Disk, layout: Layout, is_needed: bool, complaint: str = "") 
     return Advice(f"Check or replace the disk of {disk.name}{disk.path and f', {disk.path}'}.", joined(how, keep))
 
 
+def after_replacement(can_read: bool | None) -> Advice:
+    """A new disk is filled from the others, so what only the old one held does not come back by itself."""
+    if can_read is False:
+        how = "Mount it at another folder, and start `dfs serve` again with that folder as well."
+        return Advice("Keep the old disk, and bring it back.", joined("Files that need it cannot heal.", how))
+    return WAIT if can_read else evolve(WAIT, reason="Do not erase the old disk: some files may need it.")
+
+
 def start_machine(host: str, layout: Layout) -> list[Advice]:
     if layout.starter is Starter.SERVE:
         name = layout.machine_name(host)

@@ -141,7 +141,8 @@ class _Finder:
         said = joined(disk.reason and f"The system says: {disk.reason}.", complaint)
         todo = (advice.mend_disk(disk, layout, self._can_read is not True, said), *advice.forget([disk], self._facts))
         if is_replaced:
-            summary, todo = f"{name} was replaced, and the new disk is being filled.", (advice.WAIT,)
+            filling = " by an empty disk" if self._can_read is False else ", and the new disk is being filled"
+            summary, todo = f"{name} was replaced{filling}.", (advice.after_replacement(self._can_read),)
         return Problem(Kind.DISK, disk.name, Tone.MISSING, summary, EFFECTS[self._can_read], todo, (disk.name,))
 
     # ---- the files

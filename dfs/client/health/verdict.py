@@ -35,7 +35,8 @@ def verdict(facts: Facts, health: Health) -> Verdict:
         safety: tuple[str, ...] = _protection(facts, health.survives) if is_whole else ()
         if news.kind in (Kind.FULL, Kind.TOO_FEW_DISKS):  # a promise of no pause would be out of place
             safety = (readable, *safety[:1])
-        return Verdict(news.tone, headline, joined(effect, shortage, _progress(facts, news), *safety), news)
+        progress = "" if health.can_read is False else _progress(facts, news)  # what cannot be read does not heal
+        return Verdict(news.tone, headline, joined(effect, shortage, progress, *safety), news)
     if shortage and facts.healing is not None:
         headline = "Some files would not survive a lost disk." if facts.healing.single else LESS_SAFE
         counts = "" if _is_coded(facts) else shortage
@@ -152,7 +153,7 @@ def further_advice(facts: Facts, health: Health) -> list[Advice]:
     if healing is None:
         return []
     if healing.chunks:
-        return [advice.WAIT] if healing.chunks > healing.lost and not healing.aside else []
+        return [advice.WAIT] if health.can_read is not False and not healing.aside else []
     if any(problem.kind in NEWS for problem in health.problems):
         return []
     if silent := layout.in_state(NodeState.SUSPECT):

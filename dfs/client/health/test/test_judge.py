@@ -349,6 +349,16 @@ class AdviceTests(SynchronousTestCase):
             found = commands(evolve(given, layout=evolve(given.layout, **sealed)))
             self.assertEqual(found, ["dfs serve --recover /mnt/3 --disk-key-file KEY_FILE"])
 
+    def test_lost_files_do_not_heal(self):
+        """Nothing promises healing while files cannot be read, and a disk that was replaced is asked back."""
+        given = served("dead", hosts="aaaaa", chunks=5, lost=2, left_ms=9000)
+        disks = (*given.layout.disks[:4], evolve(given.layout.disks[4], path="/mnt/1"))
+        replaced = judge(evolve(given, layout=evolve(given.layout, disks=disks)))
+        self.assertIn("Keep the old disk, and bring it back.", replaced.problems[-1].sentence)
+        for health in (replaced, judge(served("failed", files=[(ONE, (0,))], dead_in_ms=30_000))):
+            said = repr((health.verdict, health.problems, health.advice))
+            self.assertNotRegex(said, "heals by itself|starts to heal|Healed in|being filled")
+
     def test_read_only(self):
         """A disk that can still be read may hold the only copies, so the owner is to ask before replacing it."""
         given = served("read-only", files=[(ONE, (0,))])
