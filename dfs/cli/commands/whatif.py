@@ -27,6 +27,7 @@ from dfs.client.health.survival import metadata_after
 from dfs.protocol.messages import ChunkServerInfo, SurveyedNode
 from dfs.protocol.redundancy import DEFAULT_COPIES, Scheme
 from dfs.protocol.values import NodeState
+from dfs.runtime.local_cluster import disk_of, machine_of
 from dfs.runtime.options import REPLICATION
 from dfs.runtime.settings import Settings
 from dfs.runtime.units import format_duration, format_size
@@ -112,7 +113,9 @@ def _names_of(server: Disk | Member, layout: Layout) -> set[str]:
     """What a question may call a server: its name, its machine, its folder or one above that, or MACHINE:FOLDER."""
     folder = PurePosixPath(server.path or "/")
     paths = [str(path) for path in (folder, *folder.parents) if path.name]
-    hosts = {server.host, layout.machine_name(server.host)}
+    hosts = {server.host, *layout.machine_names(server.host)}
+    if layout.starter is Starter.SERVE:  # a disk that was moved still answers to its first machine
+        hosts.add(machine_of(disk_of(server.name) or server.name))
     return {server.name, *hosts, *paths, *(f"{host}:{path}" for host in hosts for path in paths)}
 
 

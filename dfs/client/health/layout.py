@@ -181,11 +181,22 @@ class Layout:
 
     # ---- names
 
-    def machine_name(self, host: str) -> str:
-        """`dfs serve` names a disk after its first machine, so most disks of a machine tell its name."""
+    def machine_names(self, host: str) -> set[str]:
+        """What a machine may be called.  `dfs serve` names a disk after its first machine, and disks may be moved.  A
+        name that all disks of another machine have is that machine's."""
         if self.starter is not Starter.SERVE or host not in self.machines:
-            return host
-        return Counter(machine_of(disk.name) for disk in self.machines[host]).most_common(1)[0][0]
+            return set()
+        own, origins = self._origins[host], self._origins.values()
+        return {name for name in own if {name} not in origins} or own
+
+    @cached_property
+    def _origins(self) -> dict[str, set[str]]:
+        return {host: {machine_of(disk.name) for disk in disks} for host, disks in self.machines.items()}
+
+    def machine_name(self, host: str) -> str:
+        """Its address, if its disks leave its name in doubt."""
+        names = self.machine_names(host)
+        return min(names) if len(names) == 1 else host
 
     def disk_name(self, disk: Disk) -> str:
         """Users of `dfs serve` know their disks by mount point and machine, and others by the names that they gave."""

@@ -10,7 +10,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from dfs.cli.commands.whatif import metadata_loss, whatif
 from dfs.cli.errors import CommandFailed
 from dfs.cli.parse import parse
-from dfs.client.health.layout import Disk, Layout, Member
+from dfs.client.health.layout import Disk, Layout, Member, Starter
 
 
 class FakeClient:
@@ -38,6 +38,19 @@ class NobodyTests(SynchronousTestCase):
             error = self.failureResultOf(asking, CommandFailed).value
             assert isinstance(error, CommandFailed)
             self.assertEqual((error.exit_code, words[-1] in error.message), (3, True))
+
+
+class MovedDisksTests(SynchronousTestCase):
+    def test_own_name(self) -> None:
+        """A machine that has taken in another's disks is lost by its own name, and is never called by the other's."""
+        names = ("nas1-1", "nas1-2", "nas1-3", "nas2-1")
+        for hosts, called, lost in (("bbbb", "b", 4), ("abbb", "nas2", 3)):
+            places = list(zip(names, hosts, strict=True))
+            disks = tuple(Disk(name, f"{host}:1", f"/{name}", (host, name)) for name, host in places)
+            members = tuple(Member(f"{disk.name}.m1", disk.address, disk.drive, disk.name) for disk in disks)
+            layout = Layout(disks, members, Starter.SERVE)
+            self.assertEqual(layout.disk_name(disks[3]), f"/nas2-1 on {called}")
+            self.assertEqual(len(metadata_loss(parse(["whatif", "--lose", "nas2"]), layout)["lost"]), lost)
 
 
 class MetadataTests(SynchronousTestCase):
