@@ -10,10 +10,11 @@ from attrs import asdict
 
 from dfs.cli.command import Command, Parser
 from dfs.cli.commands.exposure import exposure, exposure_lines
-from dfs.cli.connect import folder_login
+from dfs.cli.connect import folder_login, is_served_disk
 from dfs.cli.output import count, print_json, printable, table
 from dfs.client.admin.monitor import gather_facts
-from dfs.client.admin.status import disk_state, look
+from dfs.client.admin.status import START_SERVE, disk_state, look
+from dfs.client.errors import Unavailable
 from dfs.client.health import Advice, Health, Problem
 from dfs.client.health.judge import judge
 from dfs.client.health.layout import Disk, Layout, Starter
@@ -226,7 +227,12 @@ def cluster_flags(options: argparse.Namespace) -> list[str]:
 
 async def _status(runtime: Runtime, addresses: list[str], options: argparse.Namespace) -> int:
     login, cluster = folder_login(options, addresses), cluster_flags(options)
-    seen = await look(runtime, addresses, login)
+    try:
+        seen = await look(runtime, addresses, login)
+    except Unavailable as error:
+        if options.dir and not options.meta and is_served_disk(options.dir):  # the disk has told the addresses
+            raise Unavailable(error.message, START_SERVE) from error
+        raise
     health, document = judge(await gather_facts(runtime, seen, login)), seen.document()
     sentences = [problem.sentence_for(cluster) for problem in health.problems]
     document |= {"problems": sentences} if options.check else await exposure(runtime, document, login)

@@ -53,6 +53,7 @@ Via = Login | LeaderCaller | None
 """A login for connections of their own, or a caller whose connections are kept, for who asks again and again."""
 
 TIMEOUT = 2.0
+START_SERVE = "start `dfs serve` if it is stopped (for a service, see `systemctl status dfs`)"
 GRACE = 0.5  # seconds that the others have once one has answered
 
 
@@ -92,7 +93,7 @@ async def ask_all(
     if not views:
         raise Unavailable(
             f"no metadata server answers ({'; '.join(problems.get(address, address) for address in addresses)})",
-            "check --meta or DFS_META, this machine's own network, and that the servers run"
+            f"{START_SERVE}; else check --meta or DFS_META, this machine's own network, and that the servers run"
             " (`dfs cluster status` for a local cluster)",
         )
     known = {view.node for view in views}

@@ -2,18 +2,24 @@
 
 from __future__ import annotations
 
+import os
+
 from attrs import evolve
 from twisted.internet.defer import Deferred, fail
 from twisted.trial.unittest import SynchronousTestCase
 
+from dfs.cli.commands import status as command
 from dfs.cli.commands.status import show, stored
+from dfs.cli.parse import parse
 from dfs.client.admin.monitor import gather_facts
-from dfs.client.admin.status import Look, ask, ask_all, look, merge, status
+from dfs.client.admin.status import START_SERVE, Look, ask, ask_all, look, merge, status
+from dfs.client.errors import Unavailable
 from dfs.client.health.judge import judge
 from dfs.client.health.test.clusters import served
 from dfs.protocol.errors import Disconnected
 from dfs.protocol.messages import Alarm, GetStatus, Status
 from dfs.runtime.errors import NameNotFound
+from dfs.runtime.local_cluster import DISK_FILE
 from dfs.runtime.names import Names
 from dfs.simulation.cluster.cluster import SimulatedCluster
 from dfs.simulation.world.host import World
@@ -85,6 +91,18 @@ class StatusTests(SynchronousTestCase):
         self.assertEqual(self.roles(address), ["follower", "follower", "leader"])
         other.kill()
         self.assertEqual(self.roles(address), ["follower", "leader", "unreachable"])
+
+    def test_stopped(self) -> None:
+        """The first hint is to start `dfs serve`, and it is the only one if a disk has told the addresses."""
+        for node in self.cluster.meta.values():
+            node.kill()
+        self.patch(command, "folder_login", lambda *_: self.login)
+        os.makedirs(disk := self.mktemp())
+        open(os.path.join(disk, DISK_FILE), "w").close()
+        for words in ([], ["--dir", disk]):
+            asking = command._status(self.reader.runtime, list(self.cluster.peers.values()), parse(["status", *words]))
+            hint = self.assertRaises(Unavailable, self.do, asking).hint
+            self.assertEqual((hint.startswith(START_SERVE), "--meta" in hint), (True, not words))
 
     def test_failed_disk(self) -> None:
         """The table has each server's folder and marks a failed disk; the repair line does not say "nothing to do"."""
