@@ -16,6 +16,7 @@ from dfs.client.admin.monitor import gather_facts
 from dfs.client.admin.status import START_SERVE, disk_state, look
 from dfs.client.errors import Unavailable
 from dfs.client.health import Advice, Health, Problem
+from dfs.client.health.advice import WAIT
 from dfs.client.health.judge import judge
 from dfs.client.health.layout import Disk, Layout, Starter
 from dfs.client.health.words import joined, rounded
@@ -174,7 +175,8 @@ def _servers(document: dict[str, Any]) -> list[str]:
 
 def show(health: Health, document: dict[str, Any], cluster: Sequence[str] = ()) -> str:
     """The verdict, the problems, the disks, and then the rest.  The first two lines tell whether to act."""
-    verdict, problems = health.verdict, len(health.problems)
+    verdict = health.verdict
+    problems = sum([each.text for each in problem.advice] != [WAIT.text] for problem in health.problems)
     action = f"{count(problems, 'problem')} need{'s' * (problems == 1)} you." if problems else "Nothing needs you now."
     lines = [printable(line) for line in (verdict.headline, action, verdict.detail) if line]
     for problem in health.problems:

@@ -81,7 +81,9 @@ def mend_disk(disk: Disk, layout: Layout, is_needed: bool, complaint: str = "") 
     if layout.starter is Starter.SERVE:
         there = f"at {disk.path}" if disk.path else "in its place"
         text = f"Check its cable and mount it again, or mount an empty disk {there}."
-        return Advice(text, joined(keep, which, complaint, "`dfs serve` takes either up without a restart."))
+        chown = shlex.join(("sudo", "chown", "dfs", disk.path or "DISK"))
+        how = f"Neither needs a restart. An empty disk must belong to the user of `dfs serve`, as after `{chown}`."
+        return Advice(text, joined(how, keep, which, complaint))
     if disk.condition is DiskState.SOUND:
         return _start_chunk_servers([disk], layout)
     how = "Stop its chunk server, mount an empty disk in its place, and start the server again."
@@ -142,8 +144,7 @@ def regain_majority(layout: Layout) -> list[Advice]:
         return [Advice("If this lasts, check the network between the metadata servers, and their free space.")]
     if layout.starter is not Starter.SERVE:
         return [start_members(missing, layout)]
-    places = listed([layout.member_name(member) for member in missing])
-    todo = [Advice(f"Bring back {places}.", "Check that `dfs serve` runs there, and that the disks are mounted.")]
+    todo = [_bring_back(missing, layout)]
     paths = {disk.name: disk.path for disk in layout.disks}
     if left := [member for member in voters if member.is_up and paths.get(member.disk)]:
         host = left[0].host
@@ -156,6 +157,17 @@ def regain_majority(layout: Layout) -> list[Advice]:
             reason = joined(reason, "The disks are encrypted: for KEY_FILE, put the file with their disk key.")
         todo.append(Advice(text, reason, (("dfs", "serve", "--recover", *words),)))
     return todo
+
+
+def _bring_back(missing: Sequence[Member], layout: Layout) -> Advice:
+    """Without a leader only the members tell of a machine, so one whose members are all silent seems to be down."""
+    answering = {member.host for member in layout.members if member.is_up}
+    hosts = dict.fromkeys(member.host for member in missing if member.host not in answering)
+    down = [layout.machine_name(host) for host in hosts]
+    places = [*down, *(layout.member_name(member) for member in missing if member.host in answering)]
+    seems = f"{listed(down)} seem{'s' * (len(down) == 1)} to be down." if down else ""
+    check = "Check that `dfs serve` runs there, and that the disks are mounted."
+    return Advice(f"Bring back {listed(places)}.", joined(seems, check))
 
 
 def free_members(full: Sequence[Member], layout: Layout) -> Advice:

@@ -155,6 +155,10 @@ class Layout:
         return "disk" if len(self.drives) == self.drives.total() else "server"
 
     @property
+    def has_lost_disks(self) -> bool:
+        return any(disk.is_lost for disk in self.disks)
+
+    @property
     def has_all_reports(self) -> bool:
         """Whether each disk has reported, or is known to be silent."""
         return all(disk.has_reported for disk in self.in_state(NodeState.ALIVE))

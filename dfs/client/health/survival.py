@@ -95,6 +95,14 @@ def phrase(losses: Losses, noun: str = "disk") -> str:
     return f"the loss of any {spelled(losses.disks, noun)}{machines}"
 
 
+def further(losses: Losses, layout: Layout) -> str:
+    """The same for a cluster as it stands, where a disk may be lost already."""
+    if not (losses.disks and layout.has_lost_disks):
+        return phrase(losses)
+    machines = f" or {spelled(losses.machines, 'machine')}" if losses.machines else ""
+    return f"the loss of {spelled(losses.disks, 'more disk')}{machines}"
+
+
 def promise(scheme: Scheme, machines: Sequence[int], layout: Layout) -> str:
     """What a scheme makes the bytes survive, for somebody who chooses one.  It follows "survives".
 
@@ -139,12 +147,12 @@ def _pause(found: Survival, layout: Layout) -> str:
     if not total.disks:
         return ""
     if smooth == total:
-        return f"Nothing stops at {phrase(smooth)}."
+        return f"Nothing stops at {further(smooth, layout)}."
     recovery = "`dfs serve --recover`" if layout.starter is Starter.SERVE else "a recovery"
     stop = f"the service may stop and need {recovery}"
     if not smooth.disks:
-        return f"After one lost disk, {stop}."
-    return f"Nothing stops at {phrase(smooth)}; after more, {stop}."
+        return f"After one {'more ' * layout.has_lost_disks}lost disk, {stop}."
+    return f"Nothing stops at {further(smooth, layout)}; after more, {stop}."
 
 
 def limits(found: Survival, layout: Layout) -> str:

@@ -8,7 +8,7 @@ from __future__ import annotations
 from dfs.client.health import advice
 from dfs.client.health.answer import Advice, Health, Problem, Survival, Tone, Verdict
 from dfs.client.health.facts import Facts
-from dfs.client.health.survival import limits, phrase
+from dfs.client.health.survival import further, limits
 from dfs.client.health.words import count, joined, rounded
 from dfs.disk.probe import DiskState
 from dfs.protocol.messages import ProblemKind as Kind
@@ -123,7 +123,7 @@ def _protection(facts: Facts, survives: Survival | None) -> tuple[str, str]:
         return "No file lacks a copy or a shard.", "Which losses the files survive is not counted yet."
     age = f"This was counted {rounded(census.age_ms / 1000)} ago." if census.age_ms >= 60_000 else ""
     if not census.groups:
-        promise = f"New files will survive {phrase(survives.total)}."
+        promise = f"New files will survive {further(survives.total, layout)}."
         if not survives.total.disks:
             promise = "New files would not survive a lost disk."
         headline = "Only empty files are stored." if facts.files else "Nothing is stored yet."
@@ -139,7 +139,8 @@ def _protection(facts: Facts, survives: Survival | None) -> tuple[str, str]:
         return headline, joined(why, _conversion(facts), age)
     if not survives.names.disks:
         return "The names of the files are on one disk.", joined(limits(survives, layout), age)
-    return f"Every file survives {phrase(survives.total)}.", joined(limits(survives, layout), _conversion(facts), age)
+    headline = f"Every file survives {further(survives.total, layout)}."
+    return headline, joined(limits(survives, layout), _conversion(facts), age)
 
 
 def _conversion(facts: Facts) -> str:

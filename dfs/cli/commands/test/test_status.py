@@ -92,6 +92,13 @@ class StatusTests(SynchronousTestCase):
         other.kill()
         self.assertEqual(self.roles(address), ["follower", "leader", "unreachable"])
 
+    def test_only_waiting(self) -> None:
+        """A disk that was replaced and is being filled needs nobody."""
+        given = served("dead", hosts="aaaaa", chunks=5)
+        disks = (*given.layout.disks[:4], evolve(given.layout.disks[4], path="/mnt/1"))
+        health = judge(evolve(given, layout=evolve(given.layout, disks=disks)))
+        self.assertRegex(show(health, self.look().document()), "^.* was replaced.*\nNothing needs you now.\n")
+
     def test_stopped(self) -> None:
         """The first hint is to start `dfs serve`, and it is the only one if a disk has told the addresses."""
         for node in self.cluster.meta.values():

@@ -359,6 +359,20 @@ class AdviceTests(SynchronousTestCase):
             said = repr((health.verdict, health.problems, health.advice))
             self.assertNotRegex(said, "heals by itself|starts to heal|Healed in|being filled")
 
+    def test_words_for_a_dead_disk(self):
+        """The advice says whose a new disk must be, and the losses that are survived are further ones."""
+        health = judge(served("dead", silent=[0], files=[SHARDS]))
+        self.assertRegex(health.problems[0].sentence, "at /mnt/1. Neither needs a restart. .*sudo chown dfs /mnt/1")
+        self.assertIn("survives the loss of one more disk. After one more lost disk,", health.verdict.detail)
+
+    def test_machine_without_leader(self):
+        """A machine none of whose members answers is asked back as a whole."""
+        for hosts, said in (
+            ("aabb", "Bring back nasa. nasa seems to be down. Check"),
+            ("aaab", "Bring back /mnt/1 on nasa and /mnt/2 on nasa. Check"),
+        ):
+            self.assertIn(said, judge(served(hosts=hosts, silent=[0, 1], **NO_LEADER)).problems[0].sentence)
+
     def test_read_only(self):
         """A disk that can still be read may hold the only copies, so the owner is to ask before replacing it."""
         given = served("read-only", files=[(ONE, (0,))])
