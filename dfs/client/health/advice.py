@@ -29,7 +29,8 @@ WAIT = Advice("Wait: it heals by itself.")
 FIND_UNREADABLE = Advice("See which files are affected.", "Keep all disks that are down.", (("dfs", "fsck"),))
 DROP_UNREADABLE = Advice(
     "A damaged file still counts after it was deleted or replaced, because the trash keeps it.",
-    "If you can do without it, `dfs rm --id ID` erases it for good. `dfs fsck` tells the id.",
+    "If you can do without it, `dfs rm --id ID` erases it for good. `dfs fsck` tells the id."
+    " This problem ends about a minute later.",
 )
 HANDS_OFF = "Never remove anything from the folders `chunks` and `metadata`."
 ERASED = {

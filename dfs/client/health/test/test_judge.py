@@ -338,7 +338,7 @@ class AdviceTests(SynchronousTestCase):
     def test_damaged_file_in_the_trash(self):
         """The cure is named, but not in the first advice, which is all that a notice has."""
         (problem,) = judge(served(chunks=1, lost=1)).problems
-        self.assertIn("dfs rm --id ID", problem.advice[-1].reason)
+        self.assertRegex(problem.advice[-1].reason, "dfs rm --id ID.* a minute later")
         self.assertNotIn("dfs rm", problem.sentence)
 
     def test_recovery_with_a_disk_key(self):
