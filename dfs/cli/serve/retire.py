@@ -17,6 +17,7 @@ from dfs.cli.output import count, print_json
 from dfs.cli.serve.record import CHUNKS
 from dfs.client.api import Client
 from dfs.client.concurrency import pause
+from dfs.protocol.errors import BadRequest
 from dfs.protocol.messages import NodeChange, NodeInfo
 from dfs.protocol.redundancy import DEFAULT_COPIES
 from dfs.protocol.values import NodeState
@@ -76,7 +77,7 @@ async def retire(client: Client, options: argparse.Namespace, reactor: Any) -> i
             elif not node.removing and (
                 node.state is NodeState.DEAD or (node.state is NodeState.DRAINED and node.name not in seats)
             ):
-                await client.operator.change(f"{node.name}/{node.node}", NodeChange.REMOVE)
+                await _remove(client, node)
         if reactor.seconds() - told > TELL_EVERY and not options.json:
             told, left = reactor.seconds(), sum(node.left_bytes for node in leaving)
             print(f"{format_size(left)} left; `dfs status` shows what the move waits for", file=sys.stderr)
@@ -87,6 +88,16 @@ async def retire(client: Client, options: argparse.Namespace, reactor: Any) -> i
     elif not options.dry_run:
         print(f"{listed}: no longer part of the cluster, and safe to unplug")
     return 0
+
+
+async def _remove(client: Client, node: NodeInfo) -> None:
+    """Since it was listed, a dead disk may have come back, or a drained one may have got a late chunk.  The next round
+    drains it."""
+    try:
+        await client.operator.change(f"{node.name}/{node.node}", NodeChange.REMOVE)
+    except BadRequest:
+        if any((each.node, each.state) == (node.node, node.state) for each in await client.operator.nodes()):
+            raise
 
 
 async def _reported_nodes(client: Client, reactor: Any) -> Sequence[NodeInfo]:

@@ -8,6 +8,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.cli.errors import CommandFailed
 from dfs.cli.serve import retire
+from dfs.protocol.errors import BadRequest
 from dfs.protocol.values import NodeState
 
 
@@ -57,3 +58,18 @@ class HeartbeatTests(SynchronousTestCase):
         self.clock.advance(2 * retire.POLL)
         error = self.failureResultOf(self.retiring, CommandFailed).value
         self.assertEqual(error.message, "the free space of nas-4 is not known yet")
+
+
+class RemovalTests(SynchronousTestCase):
+    def remove(self, state_now):
+        async def refuse(name, change):
+            raise BadRequest("nas-1 is still being drained")
+
+        listed, now = (SimpleNamespace(name="nas-1", node=1, state=state) for state in (NodeState.DEAD, state_now))
+        client = SimpleNamespace(operator=SimpleNamespace(change=refuse, nodes=answering([now])))
+        return Deferred.fromCoroutine(retire._remove(client, listed))
+
+    def test_disk_came_back(self):
+        """A refusal ends the command only if the disk is still as it was listed."""
+        self.successResultOf(self.remove(NodeState.DRAINING))
+        self.failureResultOf(self.remove(NodeState.DEAD), BadRequest)
