@@ -67,6 +67,7 @@ class Service:
             tell,
         )
         self._steward = Steward(machine, servers, runtime, dead_after, tell)
+        self._is_stopping = False
         self._is_announced = self._is_default = False
         self._saved: object = None
         self._trouble = ""
@@ -87,12 +88,13 @@ class Service:
                 self._servers.tend()
                 await pause(self._runtime.reactor, self._interval() / 4)
         finally:
+            self._is_stopping = True  # a request that is cancelled may end as if a server had not answered
             stewarding.cancel()
             try:
                 await self._servers.stop()
             finally:
                 await self._machine.release()
-        if not failures[0].check(CancelledError):
+        if failures and not failures[0].check(CancelledError):
             failures[0].raiseException()
         if not signals:
             self._tell("all disks of this machine were removed from the cluster, so `dfs serve` ends")
@@ -115,7 +117,7 @@ class Service:
         is_growing = bool(machine.new_disks())  # S3 then waits a moment, so that it stores with the new redundancy
         if must_recover:
             self._tell(await recover.go_on(machine, servers, self._runtime))
-        while True:
+        while not self._is_stopping:
             await recover.answer_requests(machine, servers, self._runtime, self._tell)
             try:
                 await steward.round()

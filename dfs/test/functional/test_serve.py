@@ -59,7 +59,7 @@ class StoryTests(TrafficCase):
         served = self.serve(1, [one])
         self.assertIn("Files have 1 copy", served.out)
         traffic = self.traffic(1)
-        self.assertEqual(served.stop(), 0)
+        self.assertEqual(served.stop(), 0, served.errors)
 
         served = self.serve(1, [one, two, three, four])
         self.assertEqual(self.seats(), ["m1-1", "m1-2", "m1-3"])
@@ -223,7 +223,7 @@ class MoreTests(TrafficCase):
                 self.assert_whole(traffic, 1)
         traffic.stop()
         family = served.family()
-        self.assertEqual(served.stop(), 0)
+        self.assertEqual(served.stop(), 0, served.errors)
         self.until(lambda: not any(map(is_running, family)), "the end of all processes")
 
     def test_stuck_thread(self):
@@ -237,7 +237,7 @@ class MoreTests(TrafficCase):
         self.dfs("put", "-", "a", data=b"while a disk hangs")
         self.assertEqual(len(served.family()), 3)
         self.assertIn(f"{four}/chunks/lock", served.open_files("servers"))
-        self.assertEqual(served.stop(), 0)
+        self.assertEqual(served.stop(), 0, served.errors)
 
     def test_container(self):
         """The container's command serves a new volume by `dfs serve`, and one of an earlier version as before."""
