@@ -34,7 +34,8 @@ AT_ONCE = 15.0
 """Seconds within which a write that cannot fit must fail, on a busy machine.  A writer that waits gives up after 30."""
 
 EMPTY_CHUNKS = 4 * MIB
-"""What the chunk server of a disk holds at most once everything is deleted."""
+"""What the chunk server of a disk holds at most once everything is deleted, beside what rebalancing has put into the
+quarantine for a day."""
 EMPTY_TABLES = 2 * LOG_SEGMENT + 32 * MIB
 """The same for a member, beside its reserve."""
 
@@ -43,8 +44,8 @@ def body(name: str, length: int) -> bytes:
     return random.Random(name).randbytes(length)
 
 
-def taken(folder: Path) -> int:
-    return int(subprocess.run(["du", "-sB1", folder], capture_output=True, text=True, check=False).stdout.split()[0])
+def taken(folder: Path, *flags: str) -> int:
+    return int(subprocess.run(["du", "-sB1", *flags, folder], capture_output=True, check=False).stdout.split()[0])
 
 
 class FullDisksCase(ServeCase):
@@ -183,7 +184,7 @@ class FullDisksCase(ServeCase):
         for disk in self.loops:
             member, reserve = disk.path / "metadata", marks_of(shutil.disk_usage(disk.path).total, 8 * MIB).member
             is_member_large = member.exists() and taken(member) > reserve + EMPTY_TABLES
-            if is_member_large or taken(disk.path / "chunks") > EMPTY_CHUNKS:
+            if is_member_large or taken(disk.path / "chunks", "--exclude=quarantine") > EMPTY_CHUNKS:
                 return False
         return True
 

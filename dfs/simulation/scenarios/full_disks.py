@@ -185,6 +185,7 @@ async def healing_fills(env: Environment) -> None:
     await goes_on(env, "d/0", "d/1")
     for disk in disks(env):
         disk.volume.foreign = 0
+    await env.client.files.history.empty_trash()
 
 
 async def foreign_program(env: Environment) -> None:
