@@ -41,7 +41,7 @@ async def add_node(options: argparse.Namespace, runtime: Runtime, say: Say) -> i
         layout = layouts.must_read(folder)
         layout.own_addresses()
         name = layout.new_name(options.kind)
-        (port,) = free_ports(1, runtime.random)
+        (port,) = free_ports(1, runtime.random, layout.ports)
         node = Node(name, options.kind, f"127.0.0.1:{port}", os.path.join(folder, name), options.kind == "meta")
         former, layout = layout, evolve(layout, nodes=(*layout.nodes, node), founders=layout.founding())
         layouts.write(layout)

@@ -22,7 +22,9 @@ from __future__ import annotations
 
 import errno
 import os
-from collections.abc import Mapping
+import socket
+from collections import deque
+from collections.abc import Container, Mapping
 from random import Random
 
 from attrs import frozen
@@ -36,6 +38,7 @@ KEPT_ENVIRONMENT = "DFS_"
 FIRST_PORT = 20_000
 LAST_PORT = 32_000
 MAX_PROBES = 10_000
+MAX_CLAIMS = 256  # each takes a file descriptor
 NOT_KEPT = (
     *("DFS_META", "DFS_STATE", "DFS_DEBUG", "DFS_PATIENCE", "DFS_LOGIN"),  # the client's own
     *("DFS_ACCESS_KEY", "DFS_SECRET_KEY", "DFS_SECRET_KEY_FILE", "DFS_BUCKETS"),  # see dfs.cli.first_key
@@ -90,6 +93,11 @@ class Layout:
         return (*self.nodes, gateway) if self.gateway else self.nodes
 
     @property
+    def ports(self) -> set[int]:
+        """Of all its processes, whether they run or not."""
+        return {node.port for node in self.processes}
+
+    @property
     def url(self) -> str:
         """Of the gateway, for clients on this machine."""
         return gateway_url({"gateway": self.gateway})
@@ -136,16 +144,47 @@ class Layout:
         raise CommandFailed(f"there is no server {name!r} in {self.folder}", f"its servers are {known}", 3)
 
 
-def free_ports(count: int, random: Random) -> list[int]:
-    """So many ports of 127.0.0.1 that nobody listens on now.  They lie below those that the kernel gives to outgoing
-    connections (from 32768 on), so that a stopped node's port is not taken before it starts again."""
+def claim(port: int) -> socket.socket | None:
+    """Keep :func:`free_ports` from choosing a port, in any process, until the result is closed.  None if the port is
+    claimed already.
+
+    A claim is a name in the abstract namespace of Unix sockets.  Like a port it holds for all users of one network
+    namespace, and ends with its process.  It keeps no server from listening.
+    """
+    name = socket.socket(socket.AF_UNIX)
+    try:
+        name.bind(f"\0dfs-port-{port}")
+    except OSError:
+        name.close()
+        return None
+    return name
+
+
+_claims: deque[socket.socket] = deque()
+"""Of the ports that this process chose last."""
+
+
+def free_ports(count: int, random: Random, taken: Container[int] = ()) -> list[int]:
+    """So many ports of 127.0.0.1 that nobody listens on now or has claimed, and that are not ``taken``.
+
+    A server needs seconds until it listens, so they stay claimed while this process lives.  They lie below those that
+    the kernel gives to outgoing connections (from 32768 on), so that a stopped node's port is not taken before it
+    starts again.
+    """
     found: list[int] = []
     for _ in range(MAX_PROBES):
         if len(found) == count:
             return found
         port = FIRST_PORT + int(random.random() * (LAST_PORT - FIRST_PORT))
-        if port not in found and is_free(port):
-            found.append(port)
+        if port in found or port in taken or (claimed := claim(port)) is None:
+            continue
+        if not is_free(port):  # asked after the claim: whoever had it before may listen by now
+            claimed.close()
+            continue
+        found.append(port)
+        _claims.append(claimed)
+        if len(_claims) > MAX_CLAIMS:
+            _claims.popleft().close()
     message = f"could not find {count} free ports between {FIRST_PORT} and {LAST_PORT} on 127.0.0.1"
     raise CommandFailed(message, "stop programs that listen on ports in that range")
 

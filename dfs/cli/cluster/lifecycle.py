@@ -16,7 +16,7 @@ from attrs import evolve
 from dfs.cli.cluster import config as layouts
 from dfs.cli.cluster.config import Layout, Node
 from dfs.cli.cluster.join import let_in_the_rest
-from dfs.cli.cluster.processes import died, kill, running_pid, start, started, stop
+from dfs.cli.cluster.processes import died, kill, running_pid, start, started, stop, wait_for_killed
 from dfs.cli.commands import status as cluster_status
 from dfs.cli.connect import KEY_FILE, LOCK_FILE, cluster_folder, is_served_disk, key_login, no_cluster, save_admin
 from dfs.cli.errors import CommandFailed
@@ -140,7 +140,7 @@ def try_nodes(layout: Layout, nodes: list[Node]) -> dict[str, CommandFailed]:
 
 def start_gateway(layout: Layout, address: str | None, runtime: Runtime) -> Layout:
     """Start it unless it runs; without an address where it was, or on a free port.  Raises CommandFailed."""
-    address = address or layout.gateway or f"127.0.0.1:{layouts.free_ports(1, runtime.random)[0]}"
+    address = address or layout.gateway or f"127.0.0.1:{layouts.free_ports(1, runtime.random, layout.ports)[0]}"
     if address != layout.gateway:
         stop(layout.of_kind("gateway"), STOP_TIMEOUT)
         layout = evolve(layout, gateway=address)
@@ -170,6 +170,7 @@ async def start_all(options: argparse.Namespace, runtime: Runtime, say: Say, mus
     folder = cluster_folder(options)
     with alone(folder):
         layout = lay_out(options, folder, runtime)
+        await runtime.threads.run(wait_for_killed, layout.processes)
         missing = [node for node in layout.nodes if running_pid(node) is None]
         changed = changed_settings(layout, os.environ)
         if changed and len(missing) == len(layout.nodes):

@@ -16,6 +16,7 @@ import signal
 import subprocess
 import sys
 import time
+from collections.abc import Iterable
 
 from dfs.cli.cluster.config import Layout, Node
 from dfs.cli.errors import CommandFailed
@@ -25,6 +26,8 @@ LOG_TAIL = 64 << 10
 PIDFD_SEND_SIGNAL, PIDFD_OPEN = 424, 434  # numbers of Linux system calls
 REMOVED = ("it was removed from the cluster", "belongs to a node that was removed")
 """In the last words of a metadata server after `dfs meta remove`, and of a chunk server after `dfs node remove`."""
+KILL_TIMEOUT = 10.0
+"""Seconds that a killed process gets to end."""
 TWISTD = "from twisted.scripts.twistd import run; run()"
 
 
@@ -36,12 +39,42 @@ def running_pid(node: Node) -> int | None:
 
 def recorded_pid(node: Node) -> int | None:
     """What the pid file says, if it is true."""
+    pid = _written_pid(node)
+    return pid if pid is not None and is_of(node, pid) else None
+
+
+def _written_pid(node: Node) -> int | None:
     try:
         with open(node.pid_file, encoding="ascii") as file:
-            pid = int(file.read().strip())
+            return int(file.read().strip())
     except (OSError, ValueError):
         return None
-    return pid if is_of(node, pid) else None
+
+
+def wait_for_killed(nodes: Iterable[Node]) -> None:
+    """Wait for the end of those that got SIGKILL.  Blocks.
+
+    That takes a while on a busy machine, or in the middle of a sync.  At first such a process looks as if it ran, and
+    then as if it were gone, while it still has its port and its lock.
+    """
+    end = time.monotonic() + KILL_TIMEOUT
+    for pid in map(_written_pid, nodes):
+        if pid is not None and _is_killed(pid):
+            with contextlib.suppress(OSError):  # it is gone
+                descriptor, poll = _system_call(PIDFD_OPEN, pid, 0), select.poll()
+                try:
+                    poll.register(descriptor, select.POLLIN)
+                    poll.poll(max(0.0, end - time.monotonic()) * 1000)
+                finally:
+                    os.close(descriptor)
+
+
+def _is_killed(pid: int) -> bool:
+    """SIGKILL stays among the pending signals of a process to its end."""
+    with contextlib.suppress(OSError), open(f"/proc/{pid}/status", "rb") as file:
+        masks = [int(line.split()[1], 16) for line in file if line.startswith(b"ShdPnd:")]
+        return any(mask >> (signal.SIGKILL - 1) & 1 for mask in masks)
+    return False
 
 
 def unrecorded_pid(node: Node) -> int | None:
@@ -94,6 +127,7 @@ def command_line(layout: Layout, node: Node) -> list[str]:
 
 def start(layout: Layout, node: Node) -> subprocess.Popen[bytes]:
     """Begin to start it; :func:`started` waits for the outcome.  Raises CommandFailed."""
+    wait_for_killed([node])
     if not is_free(node.port):
         raise CommandFailed(
             f"the port of {node.name}, {node.port}, is in use by another program",
@@ -147,23 +181,39 @@ def last_words(node: Node) -> str:
             lines = file.read().decode(errors="replace").splitlines()
     except OSError:
         return ""
+    below: list[str] = []  # the further lines of an entry, from its last one upwards
     for line in reversed(lines):
         if "starting up." in line:
             return ""
         if "#critical] " in line:
-            return line.partition("#critical] ")[2]
+            return _with_error(line.partition("#critical] ")[2], reversed(below))
         if '"level": "critical"' in line:
             with contextlib.suppress(ValueError, KeyError, TypeError):
-                return str(json.loads(line)["message"])
+                entry = json.loads(line)
+                return _with_error(str(entry["message"]), str(entry.get("traceback", "")).splitlines())
+        below = [*below, line] if line.startswith("\t") else []
     return ""
+
+
+def _with_error(sentence: str, traceback: Iterable[str]) -> str:
+    """The last line of a traceback names the error."""
+    last = [line.strip() for line in traceback if line.strip()][-1:]
+    return " ".join(filter(None, (sentence, *(f"({line})" for line in last))))
 
 
 def died(node: Node) -> CommandFailed:
     """What to say of a node whose process ended while it started."""
-    words = last_words(node)
+    words = last_words(node) or _silent_end(node)
     is_removed = any(word in words for word in REMOVED)
     hint = f"take it off this list too: `dfs cluster remove {node.name}`" if is_removed else f"see {node.log}"
-    return CommandFailed(f"{node.name} stopped while it started{': ' if words else ''}{words}", hint)
+    return CommandFailed(f"{node.name} stopped while it started: {words}", hint)
+
+
+def _silent_end(node: Node) -> str:
+    """Why a process ended that left no last words.  One that stops in order removes its pid file."""
+    if os.path.exists(node.pid_file):
+        return "it was killed or it crashed, perhaps for lack of memory"
+    return "it was told to stop, by SIGTERM or `dfs cluster down`"
 
 
 def stop(nodes: list[Node], timeout: float) -> list[str]:
@@ -178,7 +228,7 @@ def kill(node: Node) -> int:
     pid = running_pid(node)
     if pid is None:
         raise CommandFailed(f"{node.name} does not run", f"start it with `dfs cluster restart {node.name}`")
-    signal_and_wait([node], signal.SIGKILL, 10.0)
+    signal_and_wait([node], signal.SIGKILL, KILL_TIMEOUT)
     return pid
 
 

@@ -9,6 +9,7 @@ import signal
 import socket
 import subprocess
 import sys
+from collections import deque
 from pathlib import Path
 from random import Random
 from types import SimpleNamespace
@@ -16,6 +17,8 @@ from typing import Any
 
 from attrs import evolve
 from twisted.internet.defer import Deferred
+from twisted.logger import LogLevel, textFileLogObserver
+from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.chunkserver.test.fakes import fake_runtime
@@ -32,7 +35,17 @@ from dfs.cli.parse import parse
 from dfs.disk.real import RealDisk
 from dfs.protocol.security.keys import read_key_file
 from dfs.protocol.values import cluster_id_of
+from dfs.runtime.local_cluster import is_free
+from dfs.runtime.logging import json_observer
 from dfs.runtime.options import META
+
+SLOW_TO_DIE = """
+import socket, sys
+server = socket.create_server(("127.0.0.1", int(sys.argv[1])))
+memory = b"x" * (256 << 20)  # the kernel frees it before it closes the port
+print(flush=True)
+sys.stdin.read()
+"""
 
 
 class Nodes:
@@ -150,10 +163,24 @@ class LayoutTests(ClusterCase):
 
     def test_ports(self) -> None:
         """Ports that somebody listens on are not taken, and none the kernel may give to outgoing connections."""
+        self.patch(layouts, "_claims", deque())
         taken = layouts.free_ports(1, Random(5))[0]
         with socket.create_server(("127.0.0.1", taken)):
+            layouts._claims.pop().close()
             self.assertNotIn(taken, layouts.free_ports(3, Random(5)))
         self.assertTrue(all(20_000 <= port < 32_768 for port in layouts.free_ports(50, Random(6))))
+
+    def test_ports_are_claimed(self) -> None:
+        """Another command that draws the same numbers gets other ports, although no server listens yet."""
+        ours = layouts.free_ports(3, Random(7))
+        script = "import random, dfs.cli.cluster.config as c; print(c.free_ports(3, random.Random(7)))"
+        theirs = json.loads(subprocess.check_output([sys.executable, "-c", script]))
+        self.assertEqual(len({*ours, *theirs}), 6)
+
+    def test_ports_of_stopped_nodes(self) -> None:
+        """A further server does not get a port that is taken, although nobody listens there."""
+        even = range(0, 65_536, 2)
+        self.assertEqual([port % 2 for port in layouts.free_ports(20, Random(8), even)], [1] * 20)
 
     def test_found_by_clients(self) -> None:
         """A client finds the metadata nodes of --dir; --meta comes first.  Without a cluster, or
@@ -238,6 +265,29 @@ class ProcessTests(ClusterCase):
         self.assertEqual(signal_and_wait([node], signal.SIGTERM, 60.0), [])
         self.assertEqual(process.poll(), -signal.SIGTERM)
 
+    def test_just_killed(self) -> None:
+        """`up` right after `kill -9` starts the node again, and not before the former process has given up its port."""
+        node = self.written().named("chunk-1")
+        os.makedirs(node.folder)
+        command = [sys.executable, "-c", SLOW_TO_DIE, str(node.port), node.data]
+        process = subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, cwd=node.folder)
+        self.addCleanup(process.communicate)
+        self.addCleanup(process.kill)
+        Path(node.pid_file).write_text(str(process.pid), encoding="ascii")
+        assert process.stdout is not None
+        process.stdout.readline()
+        seen = []
+
+        def try_nodes(layout: layouts.Layout, nodes: list[layouts.Node]) -> None:
+            seen.append((node in nodes, is_free(node.port)))
+            raise CommandFailed("no further")
+
+        self.patch(lifecycle, "try_nodes", try_nodes)
+        self.patch(lifecycle, "save_logins", lambda layout: None)
+        process.kill()
+        self.assertEqual(self.failure("up").message, "no further")
+        self.assertEqual(seen, [(True, True)])
+
     def test_missing_disk(self) -> None:
         """A node whose folder links to a disk that is not mounted says so."""
         layout = self.written()
@@ -302,6 +352,21 @@ class CommandTests(ClusterCase):
         self.assertEqual(self.failure("kill", "chunk-1").exit_code, 1)
         self.assertIn("no log", self.failure("logs").message)
         self.assertEqual(self.successResultOf(self.act("down")), 0)
+
+    def test_end_without_a_sentence(self) -> None:
+        """A node that stopped while it started is always told with a reason: a signal, or the error of a traceback."""
+        node = self.written().named("chunk-1")
+        os.makedirs(node.folder)
+        self.assertIn("stopped while it started: it was told to stop", died(node).message)
+        Path(node.pid_file).write_text("999999999", encoding="ascii")
+        self.assertIn("stopped while it started: it was killed", died(node).message)
+        error = Failure(OSError("no way"))
+        event = {"log_level": LogLevel.critical, "log_format": "Unhandled", "log_failure": error, "log_time": 0.0}
+        for observer in (textFileLogObserver, json_observer):
+            with open(node.log, "w", encoding="utf-8") as log:
+                observer(log)(event)
+                observer(log)({"log_level": LogLevel.info, "log_format": "two\nlines", "log_time": 0.0})
+            self.assertRegex(died(node).message, r"started: Unhandled \(.*OSError: no way\)$")
 
     def test_last_words(self) -> None:
         """What a node said when it stopped is told where its process is missed; what an earlier process said is not."""

@@ -17,11 +17,13 @@ import sys
 import tempfile
 import time
 from collections.abc import Callable
+from contextlib import ExitStack
 from threading import Event
 from typing import Any
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from dfs.cli.cluster.config import claim, read
 from dfs.test.functional.command import in_place
 
 QUICK = {
@@ -67,6 +69,8 @@ class RealClusterCase(SynchronousTestCase):
             "DFS_STATE": os.path.join(self.folder, "state"),
             "XDG_CONFIG_HOME": os.path.join(self.folder, "config"),
         }
+        self._claims = ExitStack()
+        self.addCleanup(self._claims.close)
         self.addCleanup(self._clean)
 
     def _clean(self) -> None:
@@ -126,6 +130,8 @@ class RealClusterCase(SynchronousTestCase):
         if code:
             self.assertNotIn("Traceback", done.stderr.decode())
             return done.stderr.decode()
+        if words[:2] in (("cluster", "up"), ("cluster", "add")):
+            self.claim_ports()
         return done.stdout.decode()
 
     def ends(self, process: subprocess.Popen[bytes], code: int = 0) -> str:
@@ -159,13 +165,18 @@ class RealClusterCase(SynchronousTestCase):
         self.environment.update(settings)
         self.dfs("cluster", "up", "--no-gateway", "-m", str(meta), "-s", str(chunks))
 
+    def claim_ports(self) -> None:
+        """Until the test ends, so that no test beside it is given the port of a server that was killed here."""
+        layout = read(self.dir)
+        for claimed in filter(None, map(claim, layout.ports if layout else ())):
+            self._claims.enter_context(claimed)
+
     def nodes(self) -> dict[str, dict[str, Any]]:
         """By name: name, kind, address, pid."""
         return {node["name"]: node for node in self.document("cluster", "status")["nodes"]}
 
     def pids(self) -> dict[str, int | None]:
         """By node name, from the pid files; empty before the cluster is there."""
-        from dfs.cli.cluster.config import read
         from dfs.cli.cluster.processes import running_pid
 
         layout = read(self.dir)

@@ -5,10 +5,10 @@ from __future__ import annotations
 import os
 import shutil
 import signal
-import socket
 import subprocess
+from random import Random
 
-from dfs.cli.cluster.config import Layout, must_read
+from dfs.cli.cluster.config import Layout, free_ports, must_read
 from dfs.cli.cluster.processes import command_line
 from dfs.runtime.local_cluster import is_free
 from dfs.test.functional.cluster import RealClusterCase, end
@@ -18,8 +18,7 @@ SECTOR = 512
 
 def free_listen() -> tuple[str, str]:
     """An endpoint at a free port, and its address."""
-    with socket.create_server(("127.0.0.1", 0)) as taken:
-        port = taken.getsockname()[1]
+    (port,) = free_ports(1, Random())
     return f"tcp:{port}:interface=127.0.0.1", f"127.0.0.1:{port}"
 
 

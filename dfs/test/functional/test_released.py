@@ -56,6 +56,7 @@ class ReleasedCase(RealClusterCase):
             return True
 
         self.until(reserved, "the end of another run of this test")
+        self.claim_ports()
         ports = [node.port for node in must_read(self.dir).nodes]
         self.until(lambda: all(map(is_free, ports)), f"an end of the programs that use the ports {ports}")
 
