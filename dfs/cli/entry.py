@@ -10,12 +10,16 @@ import sys
 from importlib import import_module
 from types import ModuleType
 
+from dfs.cli.sigterm import expect_sigterm
+
 INTERRUPTED = 130
 
 
 def main() -> int:
     """Ctrl-C means the same from the first moment on (S48)."""
     try:
+        if sys.argv[1:2] == ["serve"] and not {"--install", "--recover"} & set(sys.argv):
+            expect_sigterm()
         open_missing_streams()
         gc.disable()  # imports make many objects and no garbage; dfs.cli.main turns the collector on again
         avoid_imports()

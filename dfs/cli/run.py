@@ -21,6 +21,7 @@ from zope.interface import provider
 
 from dfs.cli.errors import CommandFailed, UsageError
 from dfs.cli.output import print_error
+from dfs.cli.sigterm import is_sigterm_expected
 from dfs.client.errors import DFSError
 from dfs.runtime.clock import install_monotonic
 from dfs.runtime.errors import SettingError
@@ -116,7 +117,8 @@ def run_command(
         os._exit(code)
 
     signal.signal(signal.SIGINT, interrupt)
-    signal.signal(signal.SIGTERM, interrupt)
+    if not is_sigterm_expected():
+        signal.signal(signal.SIGTERM, interrupt)
     command: Deferred[Any] = Deferred()
     reactor.callWhenRunning(lambda: command.callback(None))
     command = command.addCallback(lambda _: Deferred.fromCoroutine(whole())).addBoth(ended)

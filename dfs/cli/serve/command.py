@@ -25,6 +25,7 @@ from dfs.cli.serve.launcher import Launcher, LauncherGone, default_processes
 from dfs.cli.serve.machine import MAX_NAME, Machine, Wishes
 from dfs.cli.serve.servers import Doors, KeyFile, Servers
 from dfs.cli.serve.service import Service
+from dfs.cli.sigterm import expect_sigterm
 from dfs.runtime.address import Address, parse_address, parse_addresses
 from dfs.runtime.errors import SettingError
 from dfs.runtime.interfaces import Runtime
@@ -148,6 +149,7 @@ def _check(options: argparse.Namespace) -> None:
 
 def _before(options: argparse.Namespace) -> None:
     """Split into launcher and supervisor while there is neither a reactor nor a thread."""
+    expect_sigterm(not (options.install or options.recover))  # these two have a task, which would be left undone
     settings = settings_of(options)
     if settings[PROTECT] == "off":
         raise SettingError("`dfs serve` makes protected clusters only, because S3 needs logins: unset DFS_PROTECT")

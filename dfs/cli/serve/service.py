@@ -87,6 +87,8 @@ class Service:
                 self._machine.tend()
                 self._servers.tend()
                 await pause(self._runtime.reactor, self._interval() / 4)
+            # Later failures come from the stop.  So may earlier ones, if the signal went to the servers too.
+            failure = failures[0] if failures and not signals else None
         finally:
             self._is_stopping = True  # a request that is cancelled may end as if a server had not answered
             stewarding.cancel()
@@ -94,8 +96,8 @@ class Service:
                 await self._servers.stop()
             finally:
                 await self._machine.release()
-        if failures and not failures[0].check(CancelledError):
-            failures[0].raiseException()
+        if failure is not None and not failure.check(CancelledError):
+            failure.raiseException()
         if not signals:
             self._tell("all disks of this machine were removed from the cluster, so `dfs serve` ends")
         return 0
@@ -125,6 +127,8 @@ class Service:
             except DFSError as error:
                 self._note_trouble(error.message if steward.status else self._no_leader())
             await self._save_login()
+            if self._is_stopping:
+                return
             view = steward.view
             is_ready = view is not None and (view.is_settled or self._age() > SETTLE_TIMEOUT)
             may_store = not is_growing or (view is not None and not view.is_adding) or self._age() > SETTLE_TIMEOUT

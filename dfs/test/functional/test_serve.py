@@ -15,8 +15,9 @@ from pathlib import Path
 
 import dfs.cli.serve.command  # noqa: F401 - so that the forks need not import it
 from dfs.cli.cluster.config import free_ports
+from dfs.cli.serve.record import CHUNKS, METADATA
 from dfs.test.functional.cluster import end
-from dfs.test.functional.served import ServeCase, Traffic, is_running
+from dfs.test.functional.served import ServeCase, Served, Traffic, is_running
 from dfs.test.pieces import ROOT
 
 JOIN = """
@@ -33,6 +34,21 @@ async def main(reactor):
             print("refused")
 react(main)
 """
+
+
+def steps_of_start(served, first, second):
+    """By name, how to tell that `dfs serve` has come so far with its first and second disk."""
+    process = Path(f"/proc/{served.process.pid}")
+    return {
+        "the imports": lambda: b"crc32c" in (process / "maps").read_bytes(),
+        "the supervisor": lambda: len(served.family()) > 1,
+        "the first write": Path(first).exists,
+        "a host": lambda: len(served.family()) > 2,
+        "the first member": Path(first, METADATA).exists,
+        "the second disk": Path(second, CHUNKS).exists,
+        "a member that joins": Path(second, METADATA).exists,
+        "the gateway": lambda: "gateway" in served.family().values(),
+    }
 
 
 class TrafficCase(ServeCase):
@@ -238,6 +254,22 @@ class MoreTests(TrafficCase):
         self.assertEqual(len(served.family()), 3)
         self.assertIn(f"{four}/chunks/lock", served.open_files("servers"))
         self.assertEqual(served.stop(), 0, served.errors)
+
+    def test_stopped_while_it_starts(self):
+        """At each step of the start of the real command, SIGTERM ends it with 0 and without a traceback."""
+        for step in range(8):
+            one, two, three = self.disks(*(f"{step}-{number}" for number in range(3)))
+            words = ["serve", "--address", self.address(1), "--any-folder", one, two, three]
+            out, errors = Path(self.folder, "out"), Path(self.folder, "errors")
+            with out.open("wb") as stdout, errors.open("wb") as stderr:
+                command = [sys.executable, "-m", "dfs.cli.entry", *words]
+                process = subprocess.Popen(command, env=self.environment, stdout=stdout, stderr=stderr)
+            self.addCleanup(end, process)
+            served = Served(process, out, errors)
+            what, has_come = list(steps_of_start(served, one, two).items())[step]
+            self.until(has_come, what)
+            self.assertEqual(served.stop(), 0, f"{what}: {served.errors}")
+            self.assertNotIn("Traceback", served.errors, what)
 
     def test_container(self):
         """The container's command serves a new volume by `dfs serve`, and one of an earlier version as before."""

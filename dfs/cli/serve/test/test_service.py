@@ -1,0 +1,43 @@
+"""How `dfs serve` ends."""
+
+from types import SimpleNamespace
+
+from twisted.internet.defer import Deferred, succeed
+from twisted.internet.task import Clock
+from twisted.trial.unittest import SynchronousTestCase
+
+from dfs.cli.errors import CommandFailed
+from dfs.cli.serve.service import CALM, Service
+
+
+class EndTests(SynchronousTestCase):
+    def setUp(self):
+        self.clock, self.signals = Clock(), []
+        self.work = Deferred(lambda work: work.errback(CommandFailed("a request was cut off")))
+        machine = SimpleNamespace(tend=list, release=lambda: succeed(None), notes=SimpleNamespace(disks={"m-1": None}))
+        servers = SimpleNamespace(tend=list, stop=lambda: succeed(None))
+        service = Service(machine, servers, SimpleNamespace(reactor=self.clock), 60.0, False, self.fail)
+        service._keep_stewarding = self.steward
+        self.running = Deferred.fromCoroutine(service.run(self.signals, False, False, None))
+
+    async def steward(self, *_):
+        await self.work
+
+    def test_failure_caused_by_the_stop(self):
+        """Work that fails because the stop cancels it does not change the exit code."""
+        self.signals.append(15)
+        self.clock.advance(CALM)
+        self.assertEqual(self.successResultOf(self.running), 0)
+
+    def test_servers_got_the_signal_too(self):
+        """A gateway that ended by the same SIGTERM is not one that cannot start."""
+        self.signals.append(15)
+        self.work.errback(CommandFailed("the gateway cannot start: its process got SIGTERM"))
+        self.clock.advance(CALM)
+        self.assertEqual(self.successResultOf(self.running), 0)
+
+    def test_failure_without_a_signal(self):
+        """It ends the command with its sentence."""
+        self.work.errback(CommandFailed("the gateway cannot start"))
+        self.clock.advance(CALM)
+        self.assertEqual(self.failureResultOf(self.running, CommandFailed).value.message, "the gateway cannot start")

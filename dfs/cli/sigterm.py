@@ -1,0 +1,23 @@
+"""SIGTERM is the ordinary end of `dfs serve`, also while it starts: a service manager must not see a failure.
+
+Until the first server is started there is nothing to stop in order, and what was written so far survives any crash.
+This module imports little, because it is needed before all others.
+"""
+
+from __future__ import annotations
+
+import os
+import signal
+
+
+def _leave(*_: object) -> None:
+    os._exit(0)
+
+
+def expect_sigterm(is_expected: bool = True) -> None:
+    """Whether SIGTERM ends this process at once with exit code 0, until another handler is set."""
+    signal.signal(signal.SIGTERM, _leave if is_expected else signal.SIG_DFL)
+
+
+def is_sigterm_expected() -> bool:
+    return signal.getsignal(signal.SIGTERM) is _leave
