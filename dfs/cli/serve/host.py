@@ -225,8 +225,8 @@ class Host:
     def _evict(self, guest: Guest) -> None:
         if guest in self._releases or guest.number not in self._guests:
             return
+        self._loop.remove(guest.reactor)  # first: whoever loses a connection may still ask for a thread
         guest.threads.stop()  # type: ignore[unused-awaitable]
-        self._loop.remove(guest.reactor)
         self._releases[guest] = thread = threading.Thread(target=self._release, args=(guest,), daemon=True)
         thread.start()
 
