@@ -325,6 +325,7 @@ class Transaction:
 
     def has_level(self, level: int) -> bool:
         """Whether all members apply the rules of this level (dfs.metaserver.cluster.feature_level)."""
-        if level > self._level and any(self.has(schema.MEMBERS, schema.pin_of(at)) for at in range(level, LEVEL + 1)):
-            self._level = level
+        if level > self._level:  # from the highest down: where that one is pinned, one lookup answers for all
+            pinned = (at for at in range(LEVEL, level - 1, -1) if self.has(schema.MEMBERS, schema.pin_of(at)))
+            self._level = next(pinned, self._level)
         return level <= self._level

@@ -9,7 +9,6 @@ from dfs.kv.memory import MemoryStore
 from dfs.metaserver.tables import queries, schema
 from dfs.metaserver.tables.records import UploadRecord
 from dfs.metaserver.test.bench import CHUNK, Bench
-from dfs.protocol.interfaces import LEVEL
 from dfs.protocol.messages.chunks import CommitChunks
 from dfs.protocol.messages.files import DeleteFile
 
@@ -82,6 +81,7 @@ class ScaleTests(SynchronousTestCase):
 
     def test_real_file_of_many_chunks(self) -> None:
         """A commit costs the same over 4,096 chunks that are really there; CommitFile looks at the last one."""
+        self.bench.upgrade()  # until a level is pinned, each one is looked up
         granted = self.bench.create("a", 0)
         costs = set()
         for first in range(0, 4096, 64):
@@ -94,8 +94,7 @@ class ScaleTests(SynchronousTestCase):
         self.assertEqual(len(costs), 1)
         self.bench.finish(granted.file_id, 1, 4096)
         gets, scans, changed, _ = self.store.taken()
-        levels = len(range(5, LEVEL + 1))  # no feature level is pinned here, so each from 5 on is looked up
-        self.assertLessEqual((gets, scans), (9 + levels, 0))  # among them the folder's settings
+        self.assertLessEqual((gets, scans), (10, 0))  # among them the feature level and the folder's settings
         self.assertLessEqual(changed, 10)
 
     def test_delete_moves_one_record(self) -> None:
