@@ -115,12 +115,27 @@ class RealTests(ServeCase):
                 self.until(lambda both={former, scheme}: self.schemes("media/big") == both, "half a conversion")
                 self.interrupt(victims(), path)
                 self.assertEqual(self.schemes("media/big"), {scheme})
+            self.restart(DFS_MOVE_RATE="1MiB")  # about 9 MiB are moved, and a second's worth goes at once
             (lost,) = self.busiest()
             self.kill(lost)
             shutil.rmtree(os.path.join(self.dir, lost, "data"))
-            self.until(lambda: self.document("status")["debt"]["chunks"], "a repair")
-            self.interrupt([name for name in victims() if name != lost], path)
+            self.until(self.is_repairing, "a repair")
+            names = [name for name in victims() if name != lost]
+            self.assertTrue(self.is_repairing(), "the repair ended before the kill")
+            self.interrupt(names, path)
+            self.restart(DFS_MOVE_RATE="6MiB")
             self.dfs("redundancy", "media", "3", "--wait")
+
+    def restart(self, **settings):
+        """Settings change only while no server runs."""
+        self.dfs("cluster", "down")
+        self.environment.update(settings)
+        self.heal()
+
+    def is_repairing(self):
+        """Whether some shards have been made again, and others are still missing."""
+        status = self.document("status")
+        return bool(status["debt"]["chunks"] and status["healing"]["rate"])
 
     def busiest(self):
         """The living server that holds the most.  Each holder codes or repairs some chunks."""
