@@ -106,7 +106,7 @@ class Jobs:
         return tuple(jobs[:limit])
 
     def drop(self, node: int) -> None:
-        """The node is dead or removed: what waits for it is dropped."""
-        self._running.pop(node, None)
+        """The node is dead or removed: what it runs and what waits for it fails."""
+        self.restarted(node)
         for each in self._waiting.pop(node, OrderedDict()).values():
             self._expired(each.job)

@@ -252,7 +252,7 @@ class Leader:
             self.conversions.doubt((chunk.file_id, chunk_of(chunk.index)))
 
     def _job_expired(self, job: Job) -> None:
-        """Nobody took the job, or its node restarted: it failed."""
+        """Nobody took the job, or its node restarted or died: it failed."""
         self.conversions.ended(job.job, None)
         match job.kind:
             case JobKind.COPY | JobKind.RESTORE | JobKind.RECODE:

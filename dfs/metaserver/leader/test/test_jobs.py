@@ -71,6 +71,14 @@ class JobsTests(SynchronousTestCase):
         self.jobs.restarted(7)
         self.assertEqual((self.expired, self.due()), ([1], [4]))
 
+    def test_restart_just_after_death(self) -> None:
+        """What a node was running fails, once, even if it is back before any periodic job has seen it dead."""
+        self.jobs.put(7, job(1, JobKind.RECODE), 180.0)
+        self.jobs.heard(7, (1,))
+        self.jobs.drop(7)
+        self.jobs.restarted(7)
+        self.assertEqual(self.expired, [1])
+
     def test_death(self) -> None:
         """What waited for a node that died fails, and nothing is left of it."""
         self.jobs.put(7, job(1), 30.0)
