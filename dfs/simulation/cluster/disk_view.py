@@ -6,6 +6,7 @@ Encrypted files are seen decrypted, but by :func:`peek`, which gives what a thie
 from __future__ import annotations
 
 import hashlib
+from contextlib import closing
 
 from dfs.disk.encrypted import EncryptedFile
 from dfs.disk.interfaces import IDisk
@@ -71,12 +72,17 @@ def folders(disk: SimulatedDisk, folder: str) -> list[str]:
 
 
 def clone(source: SimulatedDisk, target: IDisk, folder: str) -> None:
-    """Copy a folder durably, as somebody does who clones a machine."""
+    """Copy a folder durably, as somebody does who clones a machine.  Reserved space is reserved again."""
     target.make_folders(folder)
     for inner in folders(source, folder):
         target.make_folders(inner)
     for path in paths(source, folder):
-        write_file(target, path, peek(source, path) or b"")
+        inode = source.tree.find(path)
+        assert isinstance(inode, Inode), path
+        write_file(target, path, bytes(inode.content))
+        if inode.reserved:
+            with closing(target.open(path)) as file:
+                file.allocate(inode.reserved)
 
 
 def write_file(disk: IDisk, path: str, content: bytes) -> None:
