@@ -2,7 +2,10 @@
 
 A check asks for Health, copies the cluster, and destroys in the copy as many disks or machines as Health says are
 survived.  It chooses those that hurt most.  Then it reads every file, version and snapshot there, and uploads a file if
-Health says that uploads work.
+Health says that uploads work and either nothing is lost or no pause is promised.
+
+A member and a chunk server on one disk or machine are lost together, as often as both the files and the names are said
+to survive.  Beyond that, a claim about the files costs only chunk servers, and one about the names only members.
 
 Health cannot know everything, and the check allows for that:
 
@@ -69,11 +72,15 @@ class Trouble(enum.Enum):
 
 @frozen
 class Claim:
-    """Health says that ``promise`` holds after the loss of any ``count`` disks or machines."""
+    """Health says that ``promise`` holds after the loss of any ``count`` disks or machines.
+
+    :ivar total: the losses that both the files and the names survive.
+    """
 
     promise: Promise
     unit: Unit
     count: int
+    total: int
     can_upload: bool
 
     def __str__(self) -> str:
@@ -108,7 +115,8 @@ class ClaimCheck:
         if (after := await self._claim(promise, unit)) is None:
             self.counts["claim not made"] += 1
             return None
-        claim = Claim(promise, unit, min(before.count, after.count), before.can_upload and after.can_upload)
+        count, total = min(before.count, after.count), min(before.total, after.total)
+        claim = Claim(promise, unit, count, total, before.can_upload and after.can_upload)
         if (lost := self._victims(claim, weakest)) is None:
             self.counts["claim void by rot"] += 1
             return None
@@ -127,7 +135,7 @@ class ClaimCheck:
         if not health.can_read or health.survives is None or health.counted_ago:
             return None
         count = getattr(getattr(health.survives, promise.value), unit.value)
-        return Claim(promise, unit, count, bool(health.can_upload))
+        return Claim(promise, unit, count, getattr(health.survives.total, unit.value), bool(health.can_upload))
 
     # ---- the faults that Health must know
 
@@ -161,9 +169,8 @@ class ClaimCheck:
     def _places(self, unit: Unit, twin: Twin) -> list[Place]:
         """As they really are, not as Health believes."""
         cluster, found = self._cluster, defaultdict[object, list[str]](list)
-        machines = {node.name: machine[0].name for machine in cluster.machines() for node in machine}
         for name in twin.nodes:
-            found[cluster.nodes[name].host.disk if unit is Unit.DISKS else machines.get(name, name)].append(name)
+            found[cluster.nodes[name].host.disk.volume if unit is Unit.DISKS else cluster.machine_of(name)].append(name)
         return self._dice.shuffled(tuple(names) for names in found.values())
 
     def _weakest_first(self, leader: MetaServer, places: list[Place], count: int) -> list[Place]:
@@ -192,10 +199,12 @@ class ClaimCheck:
         rotten = [place for place in places if any(name in self._durability.damaged for name in place)]
         if len(rotten) > claim.count:
             return None
-        lost = [name for place in list(dict.fromkeys([*rotten, *places]))[: claim.count] for name in place]
+        chosen = list(dict.fromkeys([*rotten, *places]))[: claim.count]
+        lost = [name for place in chosen for name in place]
         if claim.promise is Promise.WITHOUT_PAUSE:
             return lost
-        return [name for name in lost if (name in members) == (claim.promise is Promise.NAMES)]
+        whole = {name for place in chosen[: claim.total] for name in place} if len(rotten) <= claim.total else set()
+        return [name for name in lost if name in whole or (name in members) == (claim.promise is Promise.NAMES)]
 
     # ---- the trial
 
@@ -209,7 +218,8 @@ class ClaimCheck:
                 if claim.promise is Promise.WITHOUT_PAUSE or not (twin.recover() and _elects(twin)):
                     return "there is no leader"
                 self.counts["claim checked after a recovery"] += 1
-            uploads = claim.can_upload and claim.promise is Promise.WITHOUT_PAUSE
+            is_unharmed = not lost and not any(name in self._durability.damaged for name in twin.nodes)
+            uploads = claim.can_upload and (is_unharmed or claim.promise is Promise.WITHOUT_PAUSE)
             return twin.world.run_until(Deferred.fromCoroutine(self._use(twin, known, uploads)), PATIENCE) or ""
         finally:
             twin.stop()

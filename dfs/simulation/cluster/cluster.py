@@ -6,6 +6,9 @@ others open real files), addresses are ``10.0.0.N:7000``.  Clients speak through
 
 With ``ClusterSettings.disks`` several chunk servers are the disks of one machine.  Each is still a host, so it can fail
 alone, but they advertise ports of one IP, ``10.1.0.N``, which the network forwards to them.
+
+With ``ClusterSettings.shares_disks`` each chunk server's disk has a device number of its own, and the n-th founding
+member lies on that of the n-th chunk server.  It reports the same device, and advertises a port of the same IP.
 """
 
 from __future__ import annotations
@@ -39,6 +42,8 @@ from dfs.simulation.world.host import SimulatedHost, World
 T = TypeVar("T")
 
 PORT = 7000
+MEMBER_PORT = 6000
+"""The first port of the members that share the IP of a chunk server."""
 KEY_FILE = "/etc/cluster.key"
 DATA = "/data"
 LOCAL = "/files"
@@ -50,7 +55,7 @@ class ClusterSettings:
     """Sizes and times (seconds) of a simulated cluster: short, so that a minute shows much.
 
     :ivar disks: chunk servers on each machine.
-    :ivar shares_disks: each founding member takes its space from the disk of a chunk server, as under `dfs serve`.
+    :ivar shares_disks: each founding member lies on the disk and machine of a chunk server, as under `dfs serve`.
     """
 
     meta_nodes: int = 3
@@ -220,8 +225,12 @@ class SimulatedCluster:
         for number in range(self.settings.chunk_servers):
             racks = self.settings.racks
             self.add_chunk_server(f"chunk-{number + 1}", key, racks[number % len(racks)] if racks else "")
-        for member, server in zip(hosts, self.chunks.values(), strict=False) if self.settings.shares_disks else ():
-            member.disk.share(server.host.disk)
+        if self.settings.shares_disks:
+            for number, (member, server) in enumerate(zip(hosts, self.chunks.values(), strict=False)):
+                member.disk.share(server.host.disk)
+                ip, port = self.machine_of(server.name), MEMBER_PORT + number
+                world.network.forwarded[ip, port] = member.ip, PORT
+                self.peers[member.name] = f"{ip}:{port}"
 
     @property
     def meta_addresses(self) -> str:
@@ -248,6 +257,8 @@ class SimulatedCluster:
             address = ip, PORT + count
             self.world.network.forwarded[address] = host.ip, PORT
         self._addresses[name] = address
+        if self.settings.shares_disks:
+            host.disk.volume.device = 1 + count
         self.chunks[name] = node = SimulatedNode(host, self._chunk_builder(host, rack))
         return node
 
@@ -257,11 +268,17 @@ class SimulatedCluster:
         assert text is not None
         return bytes.fromhex(text.decode())
 
+    def machine_of(self, name: str) -> str:
+        """The IP that a server advertises."""
+        if name in self._addresses:
+            return self._addresses[name][0]
+        return (self.peers | self.joined)[name].rpartition(":")[0]
+
     def machines(self) -> list[list[SimulatedNode]]:
         """The chunk servers of each machine."""
         found: dict[str, list[SimulatedNode]] = {}
         for name, node in self.chunks.items():
-            found.setdefault(self._addresses[name][0], []).append(node)
+            found.setdefault(self.machine_of(name), []).append(node)
         return list(found.values())
 
     def relabel(self, name: str, rack: str) -> None:

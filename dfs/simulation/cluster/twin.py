@@ -22,6 +22,7 @@ from dfs.simulation.cluster.cluster import DATA, PORT, SimulatedCluster
 from dfs.simulation.cluster.disk_view import clone
 from dfs.simulation.cluster.inspection import leads
 from dfs.simulation.cluster.nodes import Program, SimulatedNode
+from dfs.simulation.world.disk import SimulatedDisk, Volume
 from dfs.simulation.world.host import World
 
 LOG = f"{DATA}/raft"
@@ -36,10 +37,14 @@ class Twin:
         self.nodes: dict[str, SimulatedNode] = {}
         self._members, self._addresses = list(cluster.meta), cluster.meta_addresses
         self._options = ClientOptions(patience=cluster.settings.patience, state_folder="/state", login=cluster.login)
+        volumes: dict[Volume, SimulatedDisk] = {}
         for name, original in cluster.world.hosts.items():  # in order, so that each gets the same address
             host = self.world.host(name)
             host.wall_offset = original.wall_time() - host.wall_time()
             if (node := cluster.nodes.get(name)) is not None:
+                if (first := volumes.setdefault(original.disk.volume, host.disk)) is not host.disk:
+                    host.disk.share(first)
+                host.disk.volume.device = original.disk.volume.device
                 clone(original.disk, host.disk, "/")
                 self.nodes[name] = SimulatedNode(host, node.build)
             else:

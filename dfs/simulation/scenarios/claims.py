@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from attrs import evolve
 
+from dfs.disk.marks import marks_of
 from dfs.simulation.checks.claims import ClaimCheck, Promise, Unit
 from dfs.simulation.cluster.cluster import ClusterSettings
 from dfs.simulation.scenarios.coding import CHUNK, SIX, converted
@@ -11,6 +12,7 @@ from dfs.simulation.scenarios.scenario import Environment, Scenario, check
 
 DAY = 86_400.0
 UNEQUAL = evolve(SIX, meta_nodes=3, chunk_servers=5, disks=4)
+SERVED = ClusterSettings(chunk_servers=4, disks=2, shares_disks=True)
 
 
 async def _tried(env: Environment, claims: ClaimCheck, unit: Unit) -> tuple[int, ...]:
@@ -46,6 +48,19 @@ async def fragile_past(env: Environment) -> None:
     await files.history.create_snapshot("d", "before")
     await files.delete("d/single")
     check((said := await _tried(env, claims, Unit.DISKS)) == (0, 2, 0), f"Health says {said}")
+    check(env.counts["claim uploaded"] == 2, "a copy that has lost nothing was not asked for an upload")
+
+
+async def members_on_disks(env: Environment) -> None:
+    """Two machines have two disks each, and two of the three members lie on the first, as under `dfs serve`."""
+    claims = ClaimCheck(env.durability, env.counts)
+    await env.put("a", 100_000)
+    check((said := await _tried(env, claims, Unit.MACHINES)) == (1, 1, 0), f"of machines Health says {said}")
+    check((said := await _tried(env, claims, Unit.DISKS)) == (2, 2, 1), f"of disks Health says {said}")
+    for node in env.cluster.chunks.values():  # the copy must count the members' reserves once, or it has no room
+        node.host.disk.fill(marks_of(node.host.disk.capacity).uploads + (8 << 20))
+    claim = await claims.check(Promise.WITHOUT_PAUSE, Unit.DISKS)
+    check(claim is not None and claim.can_upload, f"with little room Health says {claim!r}")
 
 
 async def unequal_machines(env: Environment) -> None:
@@ -69,6 +84,7 @@ async def full_disks(env: Environment) -> None:
 SCENARIOS = (
     Scenario("S57", "dying disks", dying_disks, heals=False),
     Scenario("S57", "a fragile past", fragile_past, ClusterSettings(keep_deleted=DAY), heals=False),
+    Scenario("S57", "members on the disks", members_on_disks, SERVED, heals=False),
     Scenario("S57", "unequal machines", unequal_machines, UNEQUAL, heals=False),
     Scenario("S57", "full disks", full_disks, heals=False),
 )

@@ -181,11 +181,15 @@ class SimulatedFile:
 
 @define(eq=False)
 class Volume:
-    """The space of a file system, which several disks may share.  ``foreign`` bytes belong to other programs."""
+    """The space of a file system, which several disks may share.  ``foreign`` bytes belong to other programs.
+
+    :ivar device: the number that ``stat`` reports.
+    """
 
     capacity: int
     disks: list[SimulatedDisk]
     foreign: int = 0
+    device: int = 0
 
 
 @implementer(IDisk)
@@ -434,7 +438,9 @@ class SimulatedDisk:
         self._begin_at("stat", path)
         place = self._find(path)
         length, allocated = (0, 0) if isinstance(place, Folder) else (len(place.content), place.charge)
-        return FileStat(length, place.modified, place.is_folder, inode=place.number, allocated=allocated)
+        return FileStat(
+            length, place.modified, place.is_folder, device=self.volume.device, inode=place.number, allocated=allocated
+        )
 
     def exists(self, path: str) -> bool:
         self.begin("exists", path)

@@ -14,6 +14,10 @@ class ClaimScenarios(ScenarioCase):
         """A file that only a snapshot keeps counts like any other (S57)."""
         self.play("S57", "a fragile past")
 
+    def test_members_on_disks(self):
+        """Members are lost with the disk or the machine that they share with a chunk server (S57)."""
+        self.play("S57", "members on the disks")
+
     def test_unequal_machines(self):
         """The claims follow from where the shards lie, not from the scheme (S57)."""
         self.play("S57", "unequal machines")
