@@ -11,7 +11,7 @@ from attrs import evolve
 
 from dfs.chunkserver.store.store import ChunkStore
 from dfs.client.errors import BadRequest, ClusterFull
-from dfs.disk.marks import marks_of
+from dfs.disk.marks import Fullness, marks_of
 from dfs.metaserver.tables import schema
 from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import ChunkRef
@@ -68,7 +68,9 @@ async def with_little_room(env: Environment) -> None:
     await env.sleep(1.0)
     for length in (100, CHUNK):
         full = await refused(env.client.files.upload(env.content(length), "d/more"), ClusterFull)
-        check("the disks are full" in str(full), f"an upload is told: {full}")
+        check(full.message.startswith("the disks are full (other programs "), f"an upload is told: {full}")
+    levels = [server.fullness for server in (await env.client.files.status()).chunk_servers]
+    check(levels == [Fullness.FULL] * 6, f"not 6 of 6 disks are full for uploads only: {levels}")
     await converted(env, "4+2")
     await env.sleep(1.0)
     error = await refused(env.client.files.folders.set_redundancy("d", "6"), BadRequest)

@@ -92,7 +92,7 @@ async def follower_was_away(env: Environment) -> None:
     away.start()
     await env.put("meanwhile")
     await env.until(partial(has_caught_up, away, behind), 20.0, "the follower has caught up")
-    await env.until(lambda: boundary(away.program) > 30, 0.3, "its log begins at the snapshot")
+    check(boundary(away.program) > 30, "it caught up without a snapshot: the scenario shows nothing")
 
 
 async def no_room_for_a_snapshot(env: Environment) -> None:
@@ -128,9 +128,11 @@ async def behind_the_log(env: Environment) -> SimulatedNode:
 
 
 def has_caught_up(follower: SimulatedNode, leader: MetaServer) -> bool:
-    """Whether it has applied all that the leader's log has no more."""
-    machine = machine_of(follower.program) if follower.up else None
-    return machine is not None and machine.head.index >= boundary(leader)
+    """Whether its tables and its log both reach where the leader's log begins.  A snapshot moves the tables first."""
+    if not follower.up or (machine := machine_of(follower.program)) is None:
+        return False
+    core = core_of(follower.program)
+    return core is not None and min(machine.head.index, core.state.log.last_index) >= boundary(leader)
 
 
 CALM = ClusterSettings(heartbeat_interval=5.0, suspect_after=15.0, dead_after=30.0)
