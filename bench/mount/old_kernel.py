@@ -18,12 +18,13 @@ import tempfile
 from pathlib import Path
 
 KERNEL, MODULES = "linux.uml", Path("/usr/lib/uml/modules")
+PATH = "/usr/sbin:/usr/bin:/sbin:/bin"  # in the guest
 TIMEOUT = 1800
 TESTS = [sys.executable, "-m", "twisted.trial", "--temp-directory=/run/trial", "--reporter=bwverbose", "dfs.mount"]
 
 LOAD = "import ctypes, sys; m = open(sys.argv[1], 'rb').read(); sys.exit(ctypes.CDLL(None).init_module(m, len(m), b''))"
 INIT = """#!/bin/sh
-export PATH=/usr/sbin:/usr/bin:/sbin:/bin HOME=/run TMPDIR=/run LANG=C.UTF-8
+export PATH={path} HOME=/run TMPDIR=/run LANG=C.UTF-8
 mount -t proc proc /proc && mount -t tmpfs tmpfs /run && ip link set lo up && {load} && cd {folder} &&
     echo "Linux $(uname -r)" && {command}
 echo "exit code $?"
@@ -46,7 +47,7 @@ def main() -> int:
     with tempfile.TemporaryDirectory(prefix="dfs-uml-") as folder:
         load, command = shlex.join([sys.executable, "-c", LOAD, str(module)]), shlex.join(sys.argv[1:] or TESTS)
         init = Path(folder, "init")
-        init.write_text(INIT.format(load=load, folder=shlex.quote(str(Path.cwd())), command=command))
+        init.write_text(INIT.format(path=PATH, load=load, folder=shlex.quote(str(Path.cwd())), command=command))
         init.chmod(0o700)
         options = ["mem=1536M", "rootfstype=hostfs", "ro", f"init={init}", f"uml_dir={folder}", "quiet"]
         code = 1

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import re
 import shutil
 import subprocess
 import sys
@@ -14,12 +15,19 @@ from dfs.mount.test.mounts import need_fuse
 from dfs.test.pieces import ROOT
 
 
+def all_passed(printed: str) -> bool:
+    """Whether trial's summary counts nothing but successes."""
+    return re.search(r"^PASSED \(successes=\d+\)$", printed, re.MULTILINE) is not None
+
+
 class ProgramTests(SynchronousTestCase):
-    def passes(self, module: str) -> None:
+    def passes(self, module: str) -> str:
+        """What it printed."""
         done = subprocess.run(
             [sys.executable, "-m", module], cwd=ROOT, capture_output=True, text=True, errors="replace", check=False
         )
         self.assertEqual(done.returncode, 0, done.stdout[-4000:] + done.stderr[-2000:])
+        return done.stdout
 
     def test_programs(self) -> None:
         """tar, rsync, git, vim and sqlite3 work on a mount.  A missing one makes a skip, after the others passed."""
@@ -31,7 +39,16 @@ class ProgramTests(SynchronousTestCase):
             raise SkipTest(f"{', '.join(missing)} is not installed")
 
     def test_old_kernel(self) -> None:
-        """The mount's own tests pass in User-Mode Linux."""
+        """The mount's own tests pass in User-Mode Linux, and none of them is skipped there."""
         if old_kernel.fuse_module() is None:
             raise SkipTest("user-mode-linux is not installed")
-        self.passes(old_kernel.__name__)
+        if not shutil.which("fusermount3", path=old_kernel.PATH):
+            raise SkipTest("fusermount3 is not installed")
+        printed = self.passes(old_kernel.__name__)
+        self.assertTrue(all_passed(printed), printed[-4000:])
+
+    def test_skips_in_the_guest(self) -> None:
+        """Trial ends with 0 also if it skipped tests or found none.  That does not count as a pass."""
+        self.assertTrue(all_passed("Ran 3 tests in 1.0s\nPASSED (successes=3)\nexit code 0\n"))
+        for verdict in ("PASSED (skips=3)", "PASSED (skips=1, successes=2)", "PASSED"):
+            self.assertFalse(all_passed(f"{verdict}\nexit code 0\n"), verdict)
