@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+import ast
 import os
 import shutil
 import subprocess
 import sys
 import tempfile
+from fnmatch import fnmatchcase
 from pathlib import Path
 from textwrap import dedent, indent
 
@@ -47,6 +49,13 @@ def run(tree: Path, *command: str, **environment: str) -> subprocess.CompletedPr
     )  # fmt: skip
 
 
+def skip_reasons(source: str) -> list[str]:
+    """Those that are given as literals."""
+    nodes = ast.walk(ast.parse(source)) if "skiptest(" in source.lower() else ()
+    calls = (node for node in nodes if isinstance(node, ast.Call) and ast.unparse(node.func).endswith("kipTest"))
+    return [str(reason.value) for call in calls for reason in call.args if isinstance(reason, ast.Constant)]
+
+
 class TreeCase(SynchronousTestCase):
     def setUp(self) -> None:
         self.tree = Path(tempfile.mkdtemp(prefix="dfs-tree-"))
@@ -75,8 +84,22 @@ class RunnerTests(TreeCase):
         for folder in Path(name).parents[:-1]:
             (self.tree / folder / "__init__.py").touch()
 
+    def python(self, *words: str) -> subprocess.CompletedProcess[str]:
+        return run(self.tree, sys.executable, *words, NOTES=str(self.tree / "notes"))
+
     def check(self, *words: str) -> subprocess.CompletedProcess[str]:
-        return run(self.tree, sys.executable, "tools/check.py", *words, NOTES=str(self.tree / "notes"))
+        return self.python("tools/check.py", *words)
+
+    def check_after(self, change: str, *words: str) -> subprocess.CompletedProcess[str]:
+        """The same, after a statement has changed the runner."""
+        start = "import sys; sys.path[0] = 'tools'; import check, groups, trials"
+        return self.python("-c", f"{start}; {change}; sys.exit(check.main())", *words)
+
+    def plant(self) -> None:
+        run(self.tree, "git", "init", "-q")
+        self.write(".gitignore", ".build\n__pycache__\n")
+        self.write("dfs/answer.py", "ANSWER = 42\n")
+        self.write("planted/room/wrong.patch", PATCH)
 
     def notes(self) -> list[str]:
         return (self.tree / "notes").read_text().split()
@@ -149,10 +172,7 @@ class RunnerTests(TreeCase):
 
     def test_planted(self) -> None:
         """A bug is seen if its test passes without it and fails with it, and skipped only if that skips anyway."""
-        run(self.tree, "git", "init", "-q")
-        self.write(".gitignore", ".build\n__pycache__\n")
-        self.write("dfs/answer.py", "ANSWER = 42\n")
-        self.write("planted/room/wrong.patch", PATCH)
+        self.plant()
         for body, code, last_line in [
             ("assert ANSWER == 42", 0, "1 passed, 0 failed, 0 skipped"),
             ("pass", 1, "0 passed, 1 failed, 0 skipped"),
@@ -184,6 +204,18 @@ class CoverageTests(SynchronousTestCase):
         self.assertEqual(wanted - {found for name in quick + rest for found in (name, name.rsplit(".", 2)[0])}, set())
         for story in ("test_readme", "test_short_story"):
             self.assertTrue(any(name.endswith(story) for name in quick), story)
+
+    def test_skips_are_listed(self) -> None:
+        """Each reason that a module of tests spells out is allowed for it, also if this machine never gives it."""
+        lines = (ROOT / "tools" / "allowed_skips.txt").read_text().splitlines()
+        rows = [line.split(" | ") for line in lines if not line.startswith("#")]
+        unlisted = []
+        for path in (*ROOT.glob("dfs/**/test_*.py"), *ROOT.glob("bench/**/test_*.py")):
+            module = ".".join(path.relative_to(ROOT).with_suffix("").parts)
+            allowed = [reason for tests, reason in rows if tests.startswith(module) or fnmatchcase(module, tests)]
+            reasons = skip_reasons(path.read_text())
+            unlisted += [(module, each) for each in reasons if not any(fnmatchcase(each, known) for known in allowed)]
+        self.assertEqual(unlisted, [])
 
 
 class ScriptTests(TreeCase):
