@@ -203,7 +203,8 @@ def main() -> int:
         healthy = healthy_tree(Path(folder), options.head)
         for done in run_jobs([*without_bugs(plants, healthy), *proofs(plants, healthy)]):
             outcomes += done.outcomes
-    outcomes = [line for line in judge(plants, outcomes) if line.test.startswith("planted ")]
+    judged = judge(plants, outcomes)
+    outcomes = [line for line in judged if line.test.startswith("planted ") or line.outcome == "failed"]
     width = max((len(line.test) for line in outcomes), default=0)
     for line in sorted(outcomes, key=lambda line: line.test):
         print(f"{line.test:{width}}  {VERDICTS[line.outcome]:8}  {line.detail}")

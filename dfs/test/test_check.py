@@ -170,6 +170,16 @@ class RunnerTests(TreeCase):
         self.assertEqual(self.notes()[1::2], ["cleaned", "cleaned"])
         self.assertFalse(is_running(int(self.notes()[0])))
 
+    def test_proof_dies(self) -> None:
+        """`make planted` fails if a job dies, though the other jobs have seen their bugs."""
+        self.plant()
+        self.write("planted/room/zero.patch", PATCH.replace("41", "0"))
+        self.write("tools/planted.py", (ROOT / "tools/planted.py").read_text().replace("A_JOB = 12", "A_JOB = 1"))
+        body = "ANSWER or os.kill(os.getppid(), signal.SIGKILL); assert ANSWER == 42"
+        self.module("dfs/room/test/test_answer.py", "from dfs.answer import ANSWER", it=body)
+        out = self.ends(self.python("tools/planted.py"), 1, "1 passed, 1 failed, 0 skipped")
+        self.assertIn("a job of planted", out)
+
     def test_planted(self) -> None:
         """A bug is seen if its test passes without it and fails with it, and skipped only if that skips anyway."""
         self.plant()
