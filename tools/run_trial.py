@@ -6,6 +6,7 @@ line is ``{"done": N}``: where it is missing, the run died.  What tests print go
 
 from __future__ import annotations
 
+import inspect
 import json
 import sys
 import time
@@ -15,6 +16,7 @@ from typing import Any, TextIO
 
 from twisted.trial.reporter import Reporter
 from twisted.trial.runner import ErrorHolder, TestLoader, TrialRunner
+from twisted.trial.unittest import TestCase
 
 WORST = ("passed", "skipped", "failed")
 
@@ -25,9 +27,12 @@ class LineReporter(Reporter):
     A test may report more than once (a failure, then a dirty reactor): the worst stands.  An expected failure
     counts as a skip, and an unexpected success as a failure.  Errors outside of any test, such as a module that
     cannot be imported, are lines of their own.
+
+    :cvar overdue: where the running test stood when its time ran out.  It then fails, even if it caught the error.
     """
 
     out: TextIO
+    overdue = ""
 
     def __init__(self, *args: Any, **kwargs: Any) -> None:
         super().__init__(*args, **kwargs)
@@ -41,9 +46,14 @@ class LineReporter(Reporter):
         case = getattr(method, "_originalTest", method)  # trial wraps a SynchronousTestCase
         self._on_processes = getattr(case, "on_processes", False)
         self._began = time.perf_counter()
+        if name := never_run(case):
+            self._reported(method, "failed", f"{name} is a coroutine or generator, which this class does not run")
 
     def stopTest(self, method: Any) -> None:
         super().stopTest(method)
+        if LineReporter.overdue:
+            self._reported(method, "failed", LineReporter.overdue)
+            LineReporter.overdue = ""
         if self._running is not None:
             self._record(self._running, self._outcome, time.perf_counter() - self._began, self._detail)
         self._running, self._on_processes = None, False
@@ -80,6 +90,16 @@ class LineReporter(Reporter):
         self._reported(test, "failed", "it was expected to fail, and passed")
 
 
+def never_run(case: Any) -> str:
+    """The name of a method of this test whose body would not run, or "".  Only trial's TestCase awaits coroutines."""
+    for name in ("setUp", getattr(case, "_testMethodName", ""), "tearDown"):
+        method = getattr(case, name, None)
+        is_lazy = inspect.isgeneratorfunction(method) or inspect.isasyncgenfunction(method)
+        if is_lazy or (inspect.iscoroutinefunction(method) and not isinstance(case, TestCase)):
+            return name
+    return ""
+
+
 def leaves(suite: Any) -> Iterator[Any]:
     if hasattr(suite, "__iter__"):
         for part in suite:
@@ -100,7 +120,7 @@ def find(module: str) -> list[str]:
 
 
 def run(out: Path, folder: Path, names: list[str]) -> None:
-    """Run the named tests, which are imported from the current folder.
+    """Run the named tests, which are imported from the current folder.  A name without a test is a failed line.
 
     :param out: takes the lines.
     :param folder: where the tests run, and leave what they write.
@@ -109,4 +129,8 @@ def run(out: Path, folder: Path, names: list[str]) -> None:
         LineReporter.out = lines
         runner = TrialRunner(LineReporter, stream=sys.stdout, workingDirectory=str(folder.absolute()))
         result: Any = runner.run(TestLoader().loadByNames(names))
+        for name in names:
+            if not list(leaves(TestLoader().loadByNames([name]))):
+                line = {"test": f"run of {name}", "outcome": "failed", "seconds": 0.0, "detail": "no test was found"}
+                lines.write(json.dumps(line) + "\n")
         lines.write(json.dumps({"done": result.testsRun}) + "\n")

@@ -21,7 +21,7 @@ import traceback
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from types import ModuleType
+from types import FrameType, ModuleType
 
 import run_trial
 
@@ -137,9 +137,10 @@ def unwind_at_timeout() -> None:
 
     So it shows where it hung, and leaves no mount, loop device or namespace."""
 
-    def unwind(*_: object) -> None:
+    def unwind(number: int, frame: FrameType | None) -> None:
         signal.signal(signal.SIGALRM, signal.SIG_DFL)
         signal.setitimer(signal.ITIMER_REAL, UNWIND_TIMEOUT)
+        run_trial.LineReporter.overdue = "".join([*traceback.format_stack(frame), "the test ran out of time here"])
         raise AssertionError("the test ran out of time here")
 
     signal.signal(signal.SIGALRM, unwind)
@@ -175,6 +176,8 @@ def wait_as_parent_of_all(work: Callable[[], None]) -> int:
         raise
     finally:
         kill_descendants(os.getpid())
+        with contextlib.suppress(OSError):
+            os.killpg(fork, signal.SIGKILL)  # not every kernel lists children
         prctl(PR_SET_CHILD_SUBREAPER, 0, 0, 0, 0)
 
 
@@ -185,14 +188,23 @@ def reap_until(pid: int) -> int:
     return os.waitstatus_to_exitcode(ended[1])
 
 
+def children_of(pid: int) -> list[int]:
+    """Linux lists each child under the thread that started it."""
+    found: list[int] = []
+    with contextlib.suppress(OSError):
+        for thread in Path(f"/proc/{pid}/task").iterdir():
+            with contextlib.suppress(OSError):  # it has ended
+                found += map(int, (thread / "children").read_text(encoding="ascii").split())
+    return found
+
+
 def kill_descendants(pid: int) -> None:
     """Without waiting for them: one may hang in a frozen file system."""
-    with contextlib.suppress(OSError):
-        for child in map(int, Path(f"/proc/{pid}/task/{pid}/children").read_text(encoding="ascii").split()):
-            with contextlib.suppress(OSError):
-                os.kill(child, signal.SIGSTOP)  # or it might start others meanwhile
-                kill_descendants(child)
-                os.kill(child, signal.SIGKILL)
+    for child in children_of(pid):
+        with contextlib.suppress(OSError):
+            os.kill(child, signal.SIGSTOP)  # or it might start others meanwhile
+            kill_descendants(child)
+            os.kill(child, signal.SIGKILL)
 
 
 def execute_tests(
@@ -228,6 +240,4 @@ def run_tests(
         tail = "\n".join(log.read_text(encoding="utf-8", errors="replace").splitlines()[-12:])
         detail = f"the test run {ended}; its output ({log}) ends:\n{tail}"
         outcomes.append(Outcome(f"run of {label}", "failed", 0.0, detail))
-    elif not outcomes:
-        outcomes.append(Outcome(f"run of {label}", "failed", 0.0, f"no test was found in {' '.join(names)}"))
     return outcomes

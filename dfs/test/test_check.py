@@ -149,6 +149,27 @@ class RunnerTests(TreeCase):
         self.write("dfs/test/functional/test_empty.py", "")
         self.assertIn("nothing_of_this_name", self.ends(self.check("functional"), 1, "2 passed, 3 failed, 0 skipped"))
 
+    def test_empty_in_a_batch(self) -> None:
+        """A module without tests fails also if others of its batch have some."""
+        self.module("dfs/room/test/test_new.py", a="pass")
+        self.write("dfs/room/test/test_empty.py", "class Tests:\n    def test_a(self): pass\n")
+        out = self.ends(self.check("units"), 1, "1 passed, 1 failed, 0 skipped")
+        self.assertIn("failed run of dfs.room.test.test_empty", out.splitlines())
+
+    def test_never_run(self) -> None:
+        """A test fails if nothing would run its body.  Trial's TestCase does run a coroutine."""
+        more = """\
+                async def test_coroutine(self): pass
+                def test_generator(self): yield
+            from twisted.trial import unittest
+            class Awaited(unittest.TestCase):
+                async def test_it(self): note('awaited')
+        """
+        self.module("dfs/room/test/test_new.py", dedent(more))
+        out = self.ends(self.check("units"), 1, "1 passed, 2 failed, 0 skipped")
+        self.assertIn("test_coroutine is a coroutine", out)
+        self.assertEqual(self.notes(), ["awaited"])
+
     def test_words(self) -> None:
         """Words choose tests by a part of their names, or one test of a module.  A word that finds none is refused."""
         self.module(FUNCTIONAL, apple="note('apple')", pear="note('pear')")
@@ -168,6 +189,37 @@ class RunnerTests(TreeCase):
         self.module(FUNCTIONAL, a=hang)
         self.assertIn("ran out of time", self.ends(self.check("functional"), 1, "0 passed, 1 failed, 0 skipped"))
         self.assertEqual(self.notes()[1::2], ["cleaned", "cleaned"])
+        self.assertFalse(is_running(int(self.notes()[0])))
+
+    def test_out_of_time_caught(self) -> None:
+        """A test that runs out of time fails even if it expects an exception there."""
+        hang = """
+            with self.assertRaises(Exception):
+                signal.setitimer(signal.ITIMER_REAL, 0.1)
+                threading.Event().wait(100)
+        """
+        self.module(FUNCTIONAL, a=hang)
+        self.assertIn("ran out of time", self.ends(self.check("functional"), 1, "0 passed, 1 failed, 0 skipped"))
+
+    def test_child_of_a_thread(self) -> None:
+        """What a thread of a test's daemon has started is killed too."""
+        daemon = """\
+            import subprocess, threading
+            def work():
+                print(subprocess.Popen(["sleep", "100"], start_new_session=True).pid, flush=True)
+                threading.Event().wait(100)
+            threading.Thread(target=work).start()
+        """
+        start = f"subprocess.Popen([{sys.executable!r}, '-c', {dedent(daemon)!r}], stdout=subprocess.PIPE)"
+        self.module(FUNCTIONAL, a=f"note(int({start}.stdout.readline()))")
+        self.ends(self.check("functional"), 0, "1 passed, 0 failed, 0 skipped")
+        self.assertFalse(is_running(int(self.notes()[0])))
+
+    def test_process_group(self) -> None:
+        """Where the kernel lists no children, what stayed in the test's process group is still killed."""
+        self.module(FUNCTIONAL, a="note(subprocess.Popen(['sleep', '100']).pid)")
+        done = self.check_after("trials.children_of = lambda pid: []", "functional")
+        self.ends(done, 0, "1 passed, 0 failed, 0 skipped")
         self.assertFalse(is_running(int(self.notes()[0])))
 
     def test_proof_dies(self) -> None:
