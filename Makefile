@@ -31,7 +31,7 @@ help:
 	@echo '                      real programs on a mount; with FSX=PATH and PJDFSTEST=PATH those two programs too'
 	@echo 'make planted          prove that each planted bug turns its test red'
 	@echo 'make soak HOURS=20    so many virtual hours of a simulated cluster under faults, from SEED on'
-	@echo 'make test-long        what takes hours: all graphs, 10,000 crash states, 1,000 seeds twice, blind hunts'
+	@echo 'make test-long        what takes hours: all graphs, 10,000 crash states, 1,000 seeds twice, full disks, blind hunts'
 	@echo 'make chaos            kill, stop, partition and fill up a real cluster for ten minutes'
 	@echo 'make lab              a real cluster on bad links and failing disks (root, cc, iproute2; else skipped)'
 	@echo 'make bench            measure this machine and the system on it'
@@ -53,10 +53,10 @@ demo: setup
 	@DFS_DEAD_AFTER=5 $(RUN) -m dfs.cli.demo
 
 test: setup
-	@$(RUN) tools/check.py --times $(N) $(ONLY)
+	@$(RUN) tools/check.py --times $(N) $(if $(ONLY),-- $(ONLY))
 
 test-rest: setup-extras
-	@$(RUN) tools/check.py --rest --times $(N) $(ONLY)
+	@$(RUN) tools/check.py --rest --times $(N) $(if $(ONLY),-- $(ONLY))
 
 lint: setup
 	@$(RUN) tools/check.py lint

@@ -1,11 +1,12 @@
 """Everything that must hold, counted: `make test` and `make test-rest`.
 
-    python tools/check.py [--rest | --all] [--list] [--times N] [WORD ...]
+    python tools/check.py [--rest | --all] [--list] [--times N] [--] [WORD ...]
 
-A word is a group of tools/groups.py, or a part of the names of tests; with words, only these run.  Each check and each
-test counts as one, and the last line says `N passed, N failed, N skipped`.  A skip that tools/allowed_skips.txt does
-not list is a failure.  A test on real processes that fails runs once more at the end, alone.  If it passes then, it is
-printed as unsteady and counts as passed.  Logs are in .build/.
+A word is a group of tools/groups.py, or a part of the names of tests; with words, only these run.  Words that spell
+a whole name, such as `dfs sim --seed 5`, choose only that.  Each check and each test counts as one, and the last line
+says `N passed, N failed, N skipped`.  A skip that tools/allowed_skips.txt does not list is a failure.  A test on real
+processes that fails runs once more at the end, alone.  If it passes then, it is printed as unsteady and counts as
+passed.  Logs are in .build/.
 """
 
 from __future__ import annotations
@@ -16,7 +17,7 @@ import os
 import sys
 import tempfile
 import time
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -43,17 +44,29 @@ def tally(outcomes: Sequence[Outcome]) -> str:
     return ", ".join(f"{sum(line.outcome == kind for line in outcomes)} {kind}" for kind in kinds)
 
 
+def rejoined(words: Sequence[str], names: Collection[str]) -> list[str]:
+    """The words, with each run of them that spells one of these names as one word.  The longest run counts."""
+    found, start = [], 0
+    while start < len(words):
+        end = next((end for end in range(len(words), start, -1) if " ".join(words[start:end]) in names), start + 1)
+        found.append(" ".join(words[start:end]))
+        start = end
+    return found
+
+
 def named(groups: dict[str, Group], words: Sequence[str]) -> dict[str, list[str]]:
     """The members that these words choose, by group.  Raises LookupError with a word that chooses nothing."""
-    chosen = {name: list(group.members()) for name, group in groups.items() if name in words}
-    parts = [word for word in words if word not in groups]
-    members = {name: list(group.members()) for name, group in groups.items()} if parts else {}
-    for word in parts:
+    has_parts = any(word not in groups for word in words)
+    members = {name: list(group.members()) for name, group in groups.items() if has_parts or name in words}
+    phrases = {member for found in members.values() for member in found if " " in member}
+    words = rejoined(words, phrases)
+    chosen = {name: list(found) for name, found in members.items() if name in words}
+    for word in (word for word in words if word not in groups):
         found = [
             (name, member if word in member else word)  # the latter: a class or a test in a module
             for name in members
             for member in members[name]
-            if word in member or word.startswith(member + ".")
+            if (word == member if word in phrases else word in member or word.startswith(member + "."))
         ]
         if not found:
             raise LookupError(word)
@@ -90,7 +103,8 @@ def split(done: Done) -> list[Done]:
     """In a batch of unit tests, each failed test on real processes becomes a job of its own that can run again."""
     apart = [] if done.job.again else [line for line in failures(done.outcomes) if line.on_processes]
     others = replace(done, outcomes=[line for line in done.outcomes if line not in apart])
-    return [others, *(Done(replace(done.job, again=second_run(line.test)), [line], 0.0, 0.0) for line in apart)]
+    jobs = [replace(done.job, again=second_run(done.job.group, line.test)) for line in apart]
+    return [others, *(Done(job, [line], 0.0, 0.0) for job, line in zip(jobs, apart, strict=True))]
 
 
 def run(jobs: Sequence[Job]) -> list[Done]:

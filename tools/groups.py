@@ -25,8 +25,11 @@ BATCH = 4  # test modules a process: few enough to share between two cores, enou
 HEAVY = ("test", "simulation", "raft")
 """The packages whose tests take longest."""
 UNITS_TIMEOUT = 400.0  # seconds, one module of a batch
-PROCESSES_TIMEOUT = 900.0  # one test on real processes
-COMMAND_TIMEOUT = 600.0
+TIMEOUTS = {
+    "lint": 300.0, "counts": 600.0, "seeds": 600.0,
+    "functional": 400.0, "browser": 900.0, "lab": 900.0, "mount": 900.0,
+}  # fmt: skip
+"""Seconds for one command, or one test on real processes, by group."""
 TYPED = ("dfs", "twisted/plugins", "bench", "tools")
 DOCUMENTS = "dfs.test.test_documents"
 FOCUS = "history", "coding", "health"
@@ -61,14 +64,14 @@ class Group:
     jobs: Callable[[Sequence[str]], list[Job]]
 
 
-def command(name: str, *arguments: str) -> list[Outcome]:
+def command(name: str, timeout: float, *arguments: str) -> list[Outcome]:
     """One program as one counted check."""
     log = BUILD / "checks" / f"{name}.txt"
     began = time.monotonic()
-    status = execute(list(arguments), log, COMMAND_TIMEOUT)
+    status = execute(list(arguments), log, timeout)
     detail = "" if status == 0 else log.read_text(encoding="utf-8", errors="replace")[-6000:]
     if status is None:
-        detail += f"\nit gave no answer within {COMMAND_TIMEOUT:.0f} s"
+        detail += f"\nit gave no answer within {timeout:.0f} s"
     return [Outcome(name, "passed" if status == 0 else "failed", time.monotonic() - began, detail)]
 
 
@@ -77,14 +80,14 @@ def checks(group: str, table: dict[str, Callable[[], list[Outcome]]]) -> Group:
     return Group(table.keys, lambda names: [Job(group, table[name]) for name in names if name in table])
 
 
-def commands(lines: dict[str, list[str]]) -> dict[str, Callable[[], list[Outcome]]]:
-    return {name: partial(command, name, *words) for name, words in lines.items()}
+def commands(group: str, lines: dict[str, list[str]]) -> dict[str, Callable[[], list[Outcome]]]:
+    return {name: partial(command, name, TIMEOUTS[group], *words) for name, words in lines.items()}
 
 
 def planted_bugs_apply() -> list[Outcome]:
     """That no patch has gone stale.  The group `planted` proves that each turns its test red."""
-    plants = planted.read_plants()
-    found = [line for each in plants for line in command(each.name, "git", "apply", "--check", str(each.path))]
+    lines = {each.name: ["git", "apply", "--check", str(each.path)] for each in planted.read_plants()}
+    found = [line for applies in commands("lint", lines).values() for line in applies()]
     return [line for line in found if line.outcome == "failed"] or [Outcome("planted bugs apply", "passed", 0.0, "")]
 
 
@@ -94,7 +97,7 @@ def lint() -> Group:
         "ruff": [str(BIN / "ruff"), "check", "."],
         "import-linter": [str(BIN / "lint-imports"), "--no-cache"],
     }
-    return checks("lint", commands(tools) | {"planted bugs apply": planted_bugs_apply})
+    return checks("lint", commands("lint", tools) | {"planted bugs apply": planted_bugs_apply})
 
 
 def seeds() -> Group:
@@ -102,7 +105,7 @@ def seeds() -> Group:
     runs = [f"sim --seed {seed}" for seed in SEEDS]
     runs += [f"sim --seed {seed} --focus {focus}" for focus in FOCUS for seed in FOCUSED_SEEDS]
     lines = {f"dfs {run}": [sys.executable, "-m", "dfs.cli.main", *run.split()] for run in runs}
-    return checks("seeds", commands(lines))
+    return checks("seeds", commands("seeds", lines))
 
 
 def modules(pattern: str, without: str = "") -> list[str]:
@@ -133,20 +136,20 @@ def unit_jobs(names: Sequence[str], group: str = "units") -> list[Job]:
     ]
 
 
-def run_on_processes(name: str, suffix: str = "") -> list[Outcome]:
+def run_on_processes(name: str, timeout: float, suffix: str = "") -> list[Outcome]:
     """One test, which finds the programs that tools/extras.py installed."""
     os.environ["PATH"] += os.pathsep + str(extras.MINIO / "bin")
-    return run_tests(name + suffix, [name], PROCESSES_TIMEOUT, prepare=unwind_at_timeout)
+    return run_tests(name + suffix, [name], timeout, prepare=unwind_at_timeout)
 
 
-def second_run(name: str) -> Callable[[], list[Outcome]]:
-    return partial(run_on_processes, name, "-again")
+def second_run(group: str, name: str) -> Callable[[], list[Outcome]]:
+    return partial(run_on_processes, name, TIMEOUTS.get(group, UNITS_TIMEOUT), "-again")
 
 
 def process_jobs(group: str, lane: str, names: Sequence[str]) -> list[Job]:
     """A job for each test, since each has a cluster of its own."""
     return [
-        Job(group, partial(run_on_processes, name), lane, again=second_run(name))
+        Job(group, partial(run_on_processes, name, TIMEOUTS[group]), lane, again=second_run(group, name))
         for name in sorted(names, key=lambda name: not name.endswith(LONGEST))
     ]
 
@@ -178,6 +181,7 @@ def all_groups(scratch: Path) -> dict[str, Group]:
         plants, healthy = chosen_plants(names), planted.healthy_tree(scratch)
         return [*planted.without_bugs(plants, healthy), *planted.proofs(plants, healthy)]
 
+    counts = {"bench.counts": [sys.executable, "-m", "bench.counts", "--check"]}
     return {
         "lint": lint(),
         "documents": Group(lambda: [DOCUMENTS], partial(unit_jobs, group="documents")),
@@ -186,7 +190,7 @@ def all_groups(scratch: Path) -> dict[str, Group]:
         "functional": on_processes("functional", "waiting", "dfs/**/test/**/functional/**/test_*.py"),
         "browser": browser(),
         "lab": on_processes("lab", "lab", "bench/**/test_*.py", "mount"),
-        "counts": checks("counts", commands({"bench.counts": [sys.executable, "-m", "bench.counts", "--check"]})),
+        "counts": checks("counts", commands("counts", counts)),
         "planted": Group(lambda: [plant.proof for plant in planted.read_plants()], planted_jobs),
         "seeds": seeds(),
     }

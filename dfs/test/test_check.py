@@ -170,6 +170,27 @@ class RunnerTests(TreeCase):
         self.assertIn("test_coroutine is a coroutine", out)
         self.assertEqual(self.notes(), ["awaited"])
 
+    def test_printed_names(self) -> None:
+        """A name of several words can be given to ONLY as it is printed, and chooses nothing else."""
+        self.plant()
+        self.write("planted/room/wrong-too.patch", PATCH)
+        names = ["planted bugs apply", "planted wrong", "dfs sim --seed 5", "dfs sim --seed 1 --focus health"]
+        for target in ("test", "test-rest"):
+            recipe = run(ROOT, "make", "-n", target, f"ONLY={' '.join(names)}", MAKEFLAGS="").stdout
+            (words,) = (line.split()[2:] for line in recipe.splitlines() if "tools/check.py" in line)
+            listed = self.check("--list", *words).stdout.splitlines()
+            self.assertEqual([line.split(maxsplit=1)[1] for line in listed], names)
+
+    def test_time_limits(self) -> None:
+        """A functional test has 400 seconds, in its second run too, one of the laboratory 900, and the lint 300."""
+        limit = "note(round(signal.getitimer(signal.ITIMER_REAL)[0] / 100))"
+        self.module(FUNCTIONAL, a=f"assert {limit} > 1")
+        self.module("bench/lab/test_new.py", b=limit)
+        self.ends(self.check("functional", "lab"), 0, "2 passed, 0 failed, 0 skipped")
+        self.assertEqual(sorted(self.notes()), ["4", "4", "9"])
+        done = self.check_after("groups.execute = lambda words, log, timeout: print(timeout) or 0", "ruff")
+        self.assertIn("300.0", done.stdout.splitlines())
+
     def test_words(self) -> None:
         """Words choose tests by a part of their names, or one test of a module.  A word that finds none is refused."""
         self.module(FUNCTIONAL, apple="note('apple')", pear="note('pear')")
