@@ -1,6 +1,7 @@
 """Everything that takes too long for `make test`, counted: `make test-long`.
 
-    python tools/long.py [graphs] [exhaustive] [states] [faults] [traces] [hunt] [--states N] [--seeds N]
+    python tools/long.py [graphs] [exhaustive] [states] [faults] [traces] [features] [disks] [hunt]
+                         [--states N] [--seeds N]
 
 Stages run one after the other, each a command of its own that can be repeated by hand; what it printed is in
 .build/long/.  A line a stage tells what was tried and how long it took; the last line says `N passed, N failed`.
@@ -18,9 +19,12 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from trials import BUILD, ROOT, execute
+from groups import run_on_processes
+from trials import BUILD, ROOT, execute, list_tests
 
 TIMEOUT = 6 * 3600.0  # seconds, one command
+FULL_DISKS = "bench.lab.full_disks.AllCombinations"
+FULL_DISKS_TIMEOUT = 1800.0  # one of its tests
 LAST_LINE = re.compile(r"(\d+) passed, (\d+) failed")
 Count = tuple[int, int, str]
 """Passed, failed, and a word on what was tried."""
@@ -98,7 +102,18 @@ def features(options: argparse.Namespace) -> Count:
         seeds = ["--seeds", f"0..{options.seeds - 1}", "--focus", focus]
         status, text = run(f"features-{focus}", "-m", "dfs.cli.main", "sim", *seeds, "--jobs", "2", "--json")
         failed += len(document(text).get("violations", [])) or int(status != 0)
-    return max(2 * options.seeds - failed, 0), failed, f"{options.seeds} seeds each of history and of coding"
+    return max(3 * options.seeds - failed, 0), failed, f"{options.seeds} seeds each of history, coding and health"
+
+
+def disks(options: argparse.Namespace) -> Count:
+    """Clusters of `dfs serve` on small ext4 disks, filled in every way, with each number of disks and each store."""
+    lines = [line for name in list_tests([FULL_DISKS]) for line in run_on_processes(name, FULL_DISKS_TIMEOUT)]
+    text = "".join(f"{line.outcome} {line.test}\n{line.detail}\n" for line in lines)
+    (BUILD / "long" / "disks.txt").write_text(text, encoding="utf-8")
+    passed, failed = (sum(line.outcome == kind for line in lines) for kind in ("passed", "failed"))
+    reasons = sorted({line.detail for line in lines if line.outcome == "skipped"})
+    skips = f", {len(lines) - passed - failed} skipped ({'; '.join(reasons)})" if reasons else ""
+    return passed, failed, f"{len(lines)} clusters with full disks{skips}"
 
 
 def hunt(options: argparse.Namespace) -> Count:
@@ -120,6 +135,7 @@ STAGES: dict[str, Callable[[argparse.Namespace], Count]] = {
     "faults": faults,
     "traces": traces,
     "features": features,
+    "disks": disks,
     "hunt": hunt,
 }
 

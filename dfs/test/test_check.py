@@ -243,6 +243,12 @@ class RunnerTests(TreeCase):
         self.ends(done, 0, "1 passed, 0 failed, 0 skipped")
         self.assertFalse(is_running(int(self.notes()[0])))
 
+    def test_long_disks(self) -> None:
+        """The long run tries all combinations of full disks, counts them, and tells why some were skipped."""
+        more = "Tests.__name__ = Tests.__qualname__ = 'AllCombinations'; AllCombinations = Tests"
+        self.module("bench/lab/full_disks.py", more, a="pass", b="assert False", c="raise SkipTest('no root')")
+        self.assertIn("1 skipped (no root)", self.ends(self.python("tools/long.py", "disks"), 1, "1 passed, 1 failed"))
+
     def test_proof_dies(self) -> None:
         """`make planted` fails if a job dies, though the other jobs have seen their bugs."""
         self.plant()
