@@ -45,6 +45,7 @@ class Twin:
                 if (first := volumes.setdefault(original.disk.volume, host.disk)) is not host.disk:
                     host.disk.share(first)
                 host.disk.volume.device = original.disk.volume.device
+                host.disk.boot = original.disk.boot + 1  # or the mark of a failed sync would hold here too
                 clone(original.disk, host.disk, "/")
                 self.nodes[name] = SimulatedNode(host, node.build)
             else:

@@ -4,9 +4,12 @@ from __future__ import annotations
 
 from attrs import evolve
 
+from dfs.disk.failed_sync import STEM
 from dfs.disk.marks import marks_of
 from dfs.simulation.checks.claims import ClaimCheck, Promise, Unit
 from dfs.simulation.cluster.cluster import ClusterSettings
+from dfs.simulation.cluster.disk_view import write_file
+from dfs.simulation.cluster.twin import LOG
 from dfs.simulation.scenarios.coding import CHUNK, SIX, converted
 from dfs.simulation.scenarios.scenario import Environment, Scenario, check
 
@@ -71,6 +74,15 @@ async def unequal_machines(env: Environment) -> None:
     check((said := await _tried(env, claims, Unit.MACHINES)) == (0, 2, 0), f"Health says {said}")
 
 
+async def fresh_failed_sync(env: Environment) -> None:
+    """Syncs have failed too recently for Health to know, so the copy's members start as after a reboot."""
+    claims = ClaimCheck(env.durability, env.counts)
+    await env.put("a")
+    for node in env.cluster.meta.values():
+        write_file(node.host.disk, f"{LOG}/{STEM}{node.host.disk.boot_id()}", b"")
+    check((said := await _tried(env, claims, Unit.DISKS)) == (2, 2, 1), f"Health says {said}")
+
+
 async def full_disks(env: Environment) -> None:
     """Health does not say that uploads work while the disks are full."""
     claims = ClaimCheck(env.durability, env.counts)
@@ -86,5 +98,6 @@ SCENARIOS = (
     Scenario("S57", "a fragile past", fragile_past, ClusterSettings(keep_deleted=DAY), heals=False),
     Scenario("S57", "members on the disks", members_on_disks, SERVED, heals=False),
     Scenario("S57", "unequal machines", unequal_machines, UNEQUAL, heals=False),
+    Scenario("S57", "a sync has just failed", fresh_failed_sync, heals=False),
     Scenario("S57", "full disks", full_disks, heals=False),
 )

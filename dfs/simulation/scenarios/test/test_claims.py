@@ -22,6 +22,10 @@ class ClaimScenarios(ScenarioCase):
         """The claims follow from where the shards lie, not from the scheme (S57)."""
         self.play("S57", "unequal machines")
 
+    def test_fresh_failed_sync(self):
+        """The mark of a sync that has just failed does not keep the copy from starting (S57)."""
+        self.play("S57", "a sync has just failed")
+
     def test_full_disks(self):
         """No upload is promised to full disks (S57)."""
         self.play("S57", "full disks")
