@@ -25,6 +25,7 @@ from dfs.protocol.values import NodeState
 MAX_COMMANDS = 5
 GROWTH = "#/growth"
 COUNTS_AGAIN = "What it holds counts again as soon as it is back."
+KEEP_OLD_DISK = "Do not erase the old disk: some files may need it."
 WAIT = Advice("Wait: it heals by itself.")
 FIND_UNREADABLE = Advice("See which files are affected.", "Keep all disks that are down.", (("dfs", "fsck"),))
 DROP_UNREADABLE = Advice(
@@ -74,7 +75,7 @@ def mend_disk(disk: Disk, layout: Layout, is_needed: bool, complaint: str = "") 
     :param complaint: why `dfs serve` does not use what is at its mount point now.
     """
     which = disk.hardware and f"The disk is: {disk.hardware}."
-    keep = "Do not erase the old disk: some files may need it." if is_needed else ""
+    keep = KEEP_OLD_DISK if is_needed else ""
     if disk.condition is DiskState.READ_ONLY and not disk.is_lost:
         text = "Look at `dmesg`. Replace the disk only when no file would be lost with it."
         reason = "It can still be read, and what it holds is copied to other disks that have room."
@@ -91,12 +92,20 @@ def mend_disk(disk: Disk, layout: Layout, is_needed: bool, complaint: str = "") 
     return Advice(f"Check or replace the disk of {disk.name}{disk.path and f', {disk.path}'}.", joined(how, keep))
 
 
-def after_replacement(can_read: bool | None) -> Advice:
-    """A new disk is filled from the others, so what only the old one held does not come back by itself."""
+def place_pieces(layout: Layout) -> Advice:
+    return add_disk(layout, f"Add a {layout.noun}.", "Each piece needs one of its own with room.")
+
+
+def after_replacement(layout: Layout, can_read: bool | None, is_stuck: bool) -> Advice:
+    """A new disk is filled from the others, so what only the old one held does not come back by itself.
+
+    :param is_stuck: no disk can take some of the missing pieces.
+    """
     if can_read is False:
         how = "Mount it at another folder, and start `dfs serve` again with that folder as well."
         return Advice("Keep the old disk, and bring it back.", joined("Files that need it cannot heal.", how))
-    return WAIT if can_read else evolve(WAIT, reason="Do not erase the old disk: some files may need it.")
+    todo = place_pieces(layout) if is_stuck else WAIT
+    return todo if can_read else evolve(todo, reason=joined(todo.reason, KEEP_OLD_DISK))
 
 
 def start_machine(host: str, layout: Layout) -> list[Advice]:

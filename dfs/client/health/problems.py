@@ -141,8 +141,10 @@ class _Finder:
         said = joined(disk.reason and f"The system says: {disk.reason}.", complaint)
         todo = (advice.mend_disk(disk, layout, self._can_read is not True, said), *advice.forget([disk], self._facts))
         if is_replaced:
-            filling = " by an empty disk" if self._can_read is False else ", and the new disk is being filled"
-            summary, todo = f"{name} was replaced{filling}.", (advice.after_replacement(self._can_read),)
+            is_stuck = self._facts.healing is not None and self._facts.healing.aside > 0
+            filling = ", but not all that it held finds room" if is_stuck else ", and the new disk is being filled"
+            summary = f"{name} was replaced{' by an empty disk' if self._can_read is False else filling}."
+            todo = (advice.after_replacement(layout, self._can_read, is_stuck),)
         return Problem(Kind.DISK, disk.name, Tone.MISSING, summary, EFFECTS[self._can_read], todo, (disk.name,))
 
     # ---- the files
@@ -163,9 +165,8 @@ class _Finder:
             return
         if healing is not None and (healing.aside or singles) and self._can_read is not False:
             summary = f"Some files lack a copy or a shard, and no {layout.noun} can take it."
-            todo = advice.add_disk(layout, f"Add a {layout.noun}.", "Each piece needs one of its own with room.")
             effect = "Some would not survive another loss." if healing.single else ""
-            yield Problem(Kind.HEALING, "", Tone.MISSING, summary, effect, (todo,))
+            yield Problem(Kind.HEALING, "", Tone.MISSING, summary, effect, (advice.place_pieces(layout),))
         elif coding is not None and coding.exposed_bytes and coding.obstacle:
             summary = f"{format_size(coding.exposed_bytes)} of files are less safe than their folder asks."
             look = Advice("See why they cannot be converted.", commands=(("dfs", "redundancy"),))

@@ -359,6 +359,21 @@ class AdviceTests(SynchronousTestCase):
             said = repr((health.verdict, health.problems, health.advice))
             self.assertNotRegex(said, "heals by itself|starts to heal|Healed in|being filled")
 
+    def test_replacement_is_too_small(self):
+        """Waiting is advised only while all that is missing has a place.  Otherwise a disk is to be added."""
+        for aside, counting, said, todo in (
+            (0, False, "the new disk is being filled", "Wait: it heals by itself."),
+            (2, False, "not all that it held finds room", "Add a disk."),
+            (5, True, "not all that it held finds room", "Add a disk."),
+        ):
+            given = served("dead", hosts="aaaaa", chunks=5, aside=aside, counting=counting)
+            disks = (*given.layout.disks[:4], evolve(given.layout.disks[4], path="/mnt/1"))
+            health = judge(evolve(given, layout=evolve(given.layout, disks=disks)))
+            (problem,) = health.problems
+            self.assertIn(said, health.verdict.headline)
+            self.assertEqual({each.text for each in (*problem.advice, *health.advice)}, {todo})
+            self.assertEqual("Do not erase" in problem.sentence, counting)
+
     def test_words_for_a_dead_disk(self):
         """The advice says whose a new disk must be, and the losses that are survived are further ones."""
         health = judge(served("dead", silent=[0], files=[SHARDS]))
