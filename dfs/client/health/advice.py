@@ -36,9 +36,9 @@ DROP_UNREADABLE = Advice(
 HANDS_OFF = "Never remove anything from the folders `chunks` and `metadata`."
 ERASED = {
     Remedy.EMPTY_TRASH: "the files in the trash",
-    Remedy.END_UPLOADS: "the unfinished uploads",
-    Remedy.DROP_HISTORY: "the snapshots and the past of {folder}",
-    Remedy.DROP_VERSIONS: "the older versions, the snapshots and the past of {folder}",
+    Remedy.END_UPLOADS: "all files in the trash and the unfinished uploads",
+    Remedy.DROP_HISTORY: "the deleted files, the snapshots and the past of {folder}",
+    Remedy.DROP_VERSIONS: "the deleted files, the older versions, the snapshots and the past of {folder}",
 }
 
 

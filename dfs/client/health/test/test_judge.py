@@ -212,6 +212,17 @@ class RoomTests(SynchronousTestCase):
         self.assertEqual(problem.advice[-1].lines(), ["dfs history drop 'my box/' --before now --versions"])
         self.assertIn("for good", problem.advice[-1].text)
 
+    def test_all_that_is_erased(self):
+        """Each erasing command also ends what is in the trash, and its advice says so."""
+        for remedy, said in (
+            (Remedy.EMPTY_TRASH, "the files in the trash"),
+            (Remedy.END_UPLOADS, "all files in the trash and the unfinished uploads"),
+            (Remedy.DROP_HISTORY, "the deleted files, the snapshots"),
+            (Remedy.DROP_VERSIONS, "the deleted files, the older versions, the snapshots"),
+        ):
+            (problem,) = judge(served(*["full"] * 4, space=SpaceUse(remedy=remedy, place="p/"))).problems
+            self.assertIn(said, problem.advice[-1].text)
+
     def test_trash(self):
         """A trash that has ended early is a problem for a day, unless there is room again."""
         for state, hours, kinds in (
