@@ -9,6 +9,7 @@ from __future__ import annotations
 import errno
 import fcntl
 import os
+import shlex
 import shutil
 from collections.abc import Callable, Mapping
 from contextlib import suppress
@@ -109,8 +110,8 @@ def _why_unusable(path: str, names: set[str]) -> str:
     if strangers:
         return f"is not empty ({min(strangers)}): name a new folder in it, such as {os.path.join(path, 'dfs')}"
     if not os.access(path, os.W_OK | os.X_OK):
-        user = name_of(os.geteuid())
-        return f"cannot be written: mount it writable, and run `sudo chown {user} {path}`"
+        user = name_of(os.geteuid()).removeprefix("user ")  # chown takes the bare number of a user without a name
+        return f"cannot be written: mount it writable, and run `{shlex.join(['sudo', 'chown', user, path])}`"
     return ""
 
 

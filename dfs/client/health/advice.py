@@ -83,8 +83,7 @@ def mend_disk(disk: Disk, layout: Layout, is_needed: bool, complaint: str = "") 
     if layout.starter is Starter.SERVE:
         there = f"at {disk.path}" if disk.path else "in its place"
         text = f"Check its cable and mount it again, or mount an empty disk {there}."
-        chown = shlex.join(("sudo", "chown", "dfs", disk.path or "DISK"))
-        how = f"Neither needs a restart. An empty disk must belong to the user of `dfs serve`, as after `{chown}`."
+        how = "Neither needs a restart. If `dfs serve` may not write the empty disk, `dfs status` prints the `chown`."
         return Advice(text, joined(how, keep, which, complaint))
     if disk.condition is DiskState.SOUND:
         return _start_chunk_servers([disk], layout)

@@ -16,7 +16,7 @@ from dfs.cli.connect import KEY_FILE
 from dfs.cli.errors import CommandFailed, UsageError
 from dfs.cli.parse import parse
 from dfs.cli.serve import install, record
-from dfs.cli.serve.disk import SET_ASIDE, Disk
+from dfs.cli.serve.disk import SET_ASIDE, Disk, look
 from dfs.cli.serve.invite import parse_invitation
 from dfs.cli.serve.machine import RELEASE_AFTER, Machine, Wishes
 from dfs.cli.serve.retire import meant
@@ -112,6 +112,13 @@ class MachineTests(SynchronousTestCase):
         self.addCleanup(running.disks[0].release)
         self.assertIn("different clusters", self.assertRaises(CommandFailed, self.start, self.a, self.b).message)
         self.assertEqual(self.assertRaises(CommandFailed, self.start, self.b).exit_code, 4)
+
+    def test_folder_of_another_user(self):
+        """The `chown` works as printed, also for a user without a name and a path with a space."""
+        os.makedirs(path := f"{self.a} 1")
+        self.patch(os, "access", lambda *_: False)
+        self.patch(os, "geteuid", lambda: 54321)
+        self.assertIn(f"`sudo chown 54321 '{path}'`", look(path, self.runtime).problem)
 
     def test_one_file_system(self):
         """A second folder on the same file system is not used, and that is said once."""

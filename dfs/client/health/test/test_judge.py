@@ -386,9 +386,12 @@ class AdviceTests(SynchronousTestCase):
             self.assertEqual("Do not erase" in problem.sentence, counting)
 
     def test_words_for_a_dead_disk(self):
-        """The advice says whose a new disk must be, and the losses that are survived are further ones."""
+        """Only `dfs serve` names the user who must own a new disk.  The losses that are survived are further ones."""
         health = judge(served("dead", silent=[0], files=[SHARDS]))
-        self.assertRegex(health.problems[0].sentence, "at /mnt/1. Neither needs a restart. .*sudo chown dfs /mnt/1")
+        self.assertRegex(health.problems[0].sentence, "at /mnt/1. Neither needs a restart. .*prints the `chown`")
+        self.assertNotIn("sudo chown", health.problems[0].sentence)
+        refused = (Alarm("unused-folder", "a:/mnt/1", "/mnt/1 cannot be written: run `sudo chown anna /mnt/1`"),)
+        self.assertIn("`sudo chown anna /mnt/1`", judge(served("dead", alarms=refused)).problems[0].sentence)
         self.assertIn("survives the loss of one more disk. After one more lost disk,", health.verdict.detail)
 
     def test_machine_without_leader(self):
