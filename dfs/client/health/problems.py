@@ -14,6 +14,7 @@ from dfs.client.health.answer import Advice, Problem, Room, Tone
 from dfs.client.health.facts import Facts
 from dfs.client.health.layout import Disk, Member, Starter, host_of
 from dfs.client.health.room import has_too_few_disks, is_full
+from dfs.client.health.survival import awaited
 from dfs.client.health.words import DAY, count, joined, rounded, sentence_of, without_figures
 from dfs.disk.probe import DiskState
 from dfs.protocol.messages import Alarm
@@ -40,6 +41,7 @@ class _Finder:
         self._facts, self._layout, self._room, self._can_read = facts, facts.layout, room, can_read
         self._alarms = {_identity(alarm): alarm.sentence for alarm in facts.alarms}
         self._silent = [member for member in facts.layout.members if not member.is_up]
+        self._loss = "Some files cannot be read now." if awaited(facts) else EFFECTS[can_read]
 
     def all(self) -> list[Problem]:
         if self._facts.leader is None:
@@ -120,7 +122,7 @@ class _Finder:
         summary = f"The machine {self._layout.machine_name(host)} does not answer."
         todo = (*advice.start_machine(host, self._layout), *advice.forget(disks, self._facts))
         names = tuple(disk.name for disk in disks)
-        return Problem(Kind.MACHINE, host, Tone.MISSING, summary, EFFECTS[self._can_read], todo, names)
+        return Problem(Kind.MACHINE, host, Tone.MISSING, summary, self._loss, todo, names)
 
     def _disk(self, disk: Disk) -> Problem | None:
         layout, members = self._layout, [member for member in self._layout.members if member.disk == disk.name]
@@ -145,7 +147,7 @@ class _Finder:
             filling = ", but not all that it held finds room" if is_stuck else ", and the new disk is being filled"
             summary = f"{name} was replaced{' by an empty disk' if self._can_read is False else filling}."
             todo = (advice.after_replacement(layout, self._can_read, is_stuck),)
-        return Problem(Kind.DISK, disk.name, Tone.MISSING, summary, EFFECTS[self._can_read], todo, (disk.name,))
+        return Problem(Kind.DISK, disk.name, Tone.MISSING, summary, self._loss, todo, (disk.name,))
 
     # ---- the files
 

@@ -14,6 +14,7 @@ from dfs.client.health.facts import Facts
 from dfs.client.health.layout import Disk, Layout, Member, Starter
 from dfs.client.health.words import NUMBERS, joined, listed, spelled
 from dfs.protocol.redundancy import Scheme, drives_survived, machines_survived
+from dfs.protocol.values import NodeState
 
 
 def can_read(facts: Facts) -> bool | None:
@@ -27,6 +28,14 @@ def can_read(facts: Facts) -> bool | None:
         return all(group.sure >= group.scheme.data for group in census.groups) or None
     is_counted = not healing.counting and all(disk.is_counted for disk in disks)
     return is_counted or None
+
+
+def awaited(facts: Facts) -> list[Disk]:
+    """The disks that are silent or in maintenance, if some files cannot be read without them."""
+    groups = facts.census.groups if facts.census else ()
+    if can_read(facts) is False or all(group.sure >= group.scheme.data for group in groups):
+        return []
+    return [disk for disk in facts.layout.in_state(NodeState.SUSPECT, NodeState.MAINTENANCE) if not disk.is_lost]
 
 
 def survival(facts: Facts) -> Survival | None:

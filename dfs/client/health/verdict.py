@@ -8,7 +8,7 @@ from __future__ import annotations
 from dfs.client.health import advice
 from dfs.client.health.answer import Advice, Health, Problem, Survival, Tone, Verdict
 from dfs.client.health.facts import Facts
-from dfs.client.health.survival import further, limits
+from dfs.client.health.survival import awaited, further, limits
 from dfs.client.health.words import count, joined, rounded
 from dfs.disk.probe import DiskState
 from dfs.protocol.messages import ProblemKind as Kind
@@ -28,12 +28,12 @@ def verdict(facts: Facts, health: Health) -> Verdict:
         headline, why = (news.effect, news.summary) if news.effect else (news.summary, "")
         return Verdict(news.tone, headline, joined(why, "Stored files stay on the disks."), news)
     shortage, doubt = _shortage(facts), _doubt(facts)
-    readable = "All files can be read." if health.can_read else ""
+    readable = "All files can be read." if health.can_read else _unreadable_for_now(facts)
     if news is not None and not (shortage and news.tone is Tone.DOUBT):
         headline, effect = _split(news)
         is_whole = not shortage and health.survives is not None and health.can_read
         safety: tuple[str, ...] = _protection(facts, health.survives) if is_whole else ()
-        if news.kind in (Kind.FULL, Kind.TOO_FEW_DISKS):  # a promise of no pause would be out of place
+        if news.kind in (Kind.FULL, Kind.TOO_FEW_DISKS) or awaited(facts):  # no promise that nothing stops
             safety = (readable, *safety[:1])
         progress = "" if health.can_read is False else _progress(facts, news)  # what cannot be read does not heal
         return Verdict(news.tone, headline, joined(effect, shortage, progress, *safety), news)
@@ -91,7 +91,14 @@ def _progress(facts: Facts, news: Problem | None = None) -> str:
     return f"Healed in about {rounded(healing.left_ms / 1000)}: {left}, at {format_size(healing.rate)}/s."
 
 
+def _unreadable_for_now(facts: Facts) -> str:
+    back = facts.layout.sentence(awaited(facts), "is back", "are back")
+    return back and f"Some files cannot be read until {back}"
+
+
 def _countdown(facts: Facts) -> str:
+    if awaited(facts):  # what cannot be read does not heal
+        return ""
     when = "If that lasts," if facts.dead_in_ms is None else f"In about {rounded(facts.dead_in_ms / 1000)}"
     return f"{when} the cluster starts to heal."
 
@@ -154,10 +161,12 @@ def further_advice(facts: Facts, health: Health) -> list[Advice]:
     if healing is None:
         return []
     if healing.chunks:
-        return [advice.WAIT] if health.can_read is not False and not healing.aside else []
+        return [advice.WAIT] if health.can_read is not False and not (healing.aside or awaited(facts)) else []
     if any(problem.kind in NEWS for problem in health.problems):
         return []
     if silent := layout.in_state(NodeState.SUSPECT):
+        if awaited(facts):
+            return [Advice(f"Bring back {layout.phrase(silent)}.", advice.COUNTS_AGAIN)]
         return [advice.announce_maintenance(silent)]
     todo = advice.precautions(facts)
     if census and len(layout.drives) > 1 and any(not group.scheme.parity for group in census.groups):

@@ -90,6 +90,21 @@ class VerdictTests(SynchronousTestCase):
             self.assertIsNone(health.can_read)
             self.assertNotRegex(repr(health.verdict), "No file is lost|files can be read|Every file")
 
+    def test_only_copy_is_silent(self):
+        """Files that need a silent disk are said to wait for it, and no healing is promised."""
+        only = {"files": [(ONE, (0,))], "dead_in_ms": 19_000}
+        for given in (
+            served("suspect", **only),
+            served("suspect", silent=[0], **only),
+            served("suspect", chunks=1, **only),
+            served("suspect", hosts="abbb", silent=[0], **only),
+            served("maintenance", **only),
+        ):
+            health = judge(given)
+            self.assertIn("Some files cannot be read until /mnt/1 on nasa is back.", health.verdict.detail)
+            self.assertNotRegex(repr(health), "starts to heal|heals by itself|being checked|announce")
+        self.assertIn("starts to heal", judge(served("suspect", files=[COPIES])).verdict.detail)
+
     def test_progress(self):
         """The detail says what dfs does, and for how long."""
         for given, words in (
