@@ -12,7 +12,7 @@ from typing import Literal
 from dfs.client.health.answer import Losses, Survival
 from dfs.client.health.facts import Facts
 from dfs.client.health.layout import Disk, Layout, Member, Starter
-from dfs.client.health.words import NUMBERS, joined, listed, spelled
+from dfs.client.health.words import NUMBERS, count, joined, listed, spelled
 from dfs.protocol.redundancy import Scheme, drives_survived, machines_survived
 from dfs.protocol.values import NodeState
 
@@ -117,15 +117,27 @@ def promise(scheme: Scheme, machines: Sequence[int], layout: Layout) -> str:
 
     :param machines: the number of chunk servers in service on each machine.
     """
-    return phrase(Losses(scheme.parity, machines_survived(scheme, machines)), layout.noun)
+    said = phrase(Losses(scheme.parity, machines_survived(scheme, machines)), layout.noun)
+    return f"{said} once {count(scheme.pieces, layout.noun)} work" if _is_unmet(scheme, layout) else said
 
 
-def limits_of_promise(schemes: Iterable[Scheme], layout: Layout) -> str:
+def _in_service(layout: Layout) -> int:
+    return sum(not (disk.is_lost or disk.is_leaving) for disk in layout.disks)
+
+
+def _is_unmet(scheme: Scheme, layout: Layout) -> bool:
+    return bool(scheme.parity and layout.disks) and _in_service(layout) < scheme.pieces
+
+
+def limits_of_promise(schemes: Collection[Scheme], layout: Layout) -> str:
     """Why files may survive less than :func:`promise` says, or ""."""
+    unmet = ""
+    if wanted := [str(scheme) for scheme in dict.fromkeys(schemes) if _is_unmet(scheme, layout)]:
+        unmet = f"{listed(wanted)} cannot be met now, with {count(_in_service(layout), layout.noun)} in service."
     if layout.noun != "disk":
-        return "Some servers share a disk, so the copies or shards on them would be lost together."
+        return joined(unmet, "Some servers share a disk, so the copies or shards on them would be lost together.")
     promised, names = (of_scheme(scheme, layout) for scheme in schemes), of_names(layout)
-    return "" if all(files & names == files for files in promised) else _names_only(layout)
+    return joined(unmet, "" if all(files & names == files for files in promised) else _names_only(layout))
 
 
 def _names_only(layout: Layout) -> str:

@@ -7,7 +7,7 @@ from dfs.client.health import Losses, Survival, Tone
 from dfs.client.health.judge import judge, unreachable
 from dfs.client.health.layout import Starter
 from dfs.client.health.room import fitting
-from dfs.client.health.survival import limits_of_promise, metadata_sentence, of_scheme
+from dfs.client.health.survival import limits_of_promise, metadata_sentence, of_scheme, promise
 from dfs.client.health.test.clusters import CODED, COPIES, ONE, SHARDS, SINGLE, THREE, TWO, facts, served
 from dfs.protocol.messages import Alarm, Coding, SpaceSample
 from dfs.protocol.messages.space import Remedy, SpaceUse
@@ -158,6 +158,14 @@ class SurvivalTests(SynchronousTestCase):
         layout = served(hosts="aaaaaa").layout
         self.assertIn("metadata, which survives the loss of any two disks", limits_of_promise([Scheme(3, 3)], layout))
         self.assertEqual(limits_of_promise([Scheme(4, 2), THREE], layout), "")
+
+    def test_scheme_that_cannot_be_met(self):
+        """With fewer disks than pieces nothing is promised for now.  A short silence does not count."""
+        short, silent = (served(state, state, hosts="aaa").layout for state in ("dead", "suspect"))
+        self.assertEqual(promise(THREE, [1], short), "the loss of any two disks once 3 disks work")
+        self.assertEqual(limits_of_promise([THREE, ONE], short), "3 copies cannot be met now, with 1 disk in service.")
+        self.assertEqual(promise(THREE, [3], silent), "the loss of any two disks")
+        self.assertEqual(limits_of_promise([THREE], silent), "")
 
     def test_shared_drives(self):
         """What a scheme survives counts physical disks, however many servers each has."""
