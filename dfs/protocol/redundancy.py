@@ -21,6 +21,7 @@ import re
 from bisect import bisect_left
 from collections import Counter
 from collections.abc import Collection, Hashable, Sequence
+from itertools import accumulate
 
 from attrs import evolve, frozen
 
@@ -290,10 +291,15 @@ def room(scheme: Scheme, free: Sequence[Sequence[int]]) -> int:
     if (most := crowding(scheme, [len(disks) for disks in free])) is None:
         return 0
     most = max(most, scheme.parity) if scheme.is_coded else scheme.pieces
+    machines = [(disks, [0, *accumulate(disks)]) for disks in map(sorted, free)]
 
     def is_too_much(each: int) -> bool:
         """Whether all pieces of one position cannot take so many bytes."""
-        return sum(min(most * each, sum(min(each, disk) for disk in disks)) for disks in free) < scheme.pieces * each
+        taken = 0
+        for disks, sums in machines:
+            smaller = bisect_left(disks, each)
+            taken += min(most * each, sums[smaller] + each * (len(disks) - smaller))
+        return taken < scheme.pieces * each
 
     best = bisect_left(range(sum(map(sum, free)) // scheme.pieces + 1), True, key=is_too_much) - 1
     return int(PACKING * scheme.data * best)
