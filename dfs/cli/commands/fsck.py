@@ -7,12 +7,13 @@ from __future__ import annotations
 
 import argparse
 import sys
-from collections.abc import Collection
+from collections.abc import Mapping
 from typing import Any
 
 from dfs.cli import flags
 from dfs.cli.command import Command, Parser
-from dfs.cli.commands.status import disk_line
+from dfs.cli.commands.erasing import erasing_lines
+from dfs.cli.commands.status import cluster_flags, disk_line
 from dfs.cli.output import Bar, count, print_json, printable
 from dfs.client.admin.check import Damage, Finding
 from dfs.client.admin.fsck import CORRUPT, Report
@@ -22,19 +23,18 @@ from dfs.client.errors import DFSError
 from dfs.runtime.units import format_size
 
 PARALLEL = 4
-MAX_IDS = 10  # in one command
 
 
 async def fsck(client: Client, options: argparse.Namespace) -> int:
     """One line a finding as it is found, then the sum and the next command."""
 
     bar = Bar("checked", sys.stderr, not options.json)
-    unreadable: dict[int, bool] = {}  # by file id, whether it is deleted or replaced
+    unreadable: dict[int, Finding] = {}  # by file id
 
     def show(finding: Finding) -> None:
         bar.end()
         if finding.damage in (Damage.UNSOUND, Damage.LOST):
-            unreadable[finding.file_id] = finding.is_past
+            unreadable[finding.file_id] = finding
         if options.json:
             print_json(document(finding))
         else:
@@ -57,10 +57,18 @@ async def fsck(client: Client, options: argparse.Namespace) -> int:
     if options.json:
         print_json({"summary": summary(report) | {"disks": disks}})
     else:
-        past = [file_id for file_id, is_past in unreadable.items() if is_past]
-        last = closing(report, options.prefix, options.repair, past, is_all_past=len(past) == len(unreadable))
-        print(*map(disk_line, disks), last, sep="\n")
+        past = {file_id: finding.name for file_id, finding in unreadable.items() if finding.is_past}
+        last = closing(report, options.prefix, options.repair, is_all_past=0 < len(past) == len(unreadable))
+        print(*map(disk_line, disks), last, *await _erasing(client, past, options), sep="\n")
     return report.exit_code
+
+
+async def _erasing(client: Client, names: Mapping[int, str], options: argparse.Namespace) -> list[str]:
+    try:
+        return await erasing_lines(client, names, cluster_flags(options)) if names else []
+    except DFSError as error:
+        print(f"dfs: what keeps the deleted or replaced files is not known: {error}", file=sys.stderr)
+        return []
 
 
 async def _bad_disks(client: Client) -> list[dict[str, Any]]:
@@ -99,13 +107,10 @@ def summary(report: Report) -> dict[str, object]:
     }
 
 
-def closing(
-    report: Report, prefix: str, repaired: bool, past_ids: Collection[int] = (), is_all_past: bool = False
-) -> str:
+def closing(report: Report, prefix: str, repaired: bool, is_all_past: bool = False) -> str:
     """The last lines: what was looked at, what was found, what to do.
 
-    :param past_ids: of the deleted or replaced files that cannot be read.
-    :param is_all_past: all other files can be read.
+    :param is_all_past: only deleted or replaced files cannot be read, which no command finds by name.
     """
     past = f" ({report.past} deleted or replaced)" if report.past else ""
     looked = f"{count(report.files, 'file')}{past}, {count(report.chunks, 'chunk')}, {format_size(report.bytes)}"
@@ -118,18 +123,11 @@ def closing(
         return f"{looked}: all whole"
     counted = ", ".join(f"{report.damages[damage]} {damage.value}" for damage in Damage if report.damages[damage])
     lines = [f"{looked}: {count(report.affected, 'file')} affected ({counted})"]
-    if report.damages[Damage.LOST] or not (past_ids and is_all_past):  # or nothing is left to restore
+    if not is_all_past:
         lines.append(advice(report, prefix, repaired))
-    return "\n".join([*lines, _erasing(past_ids)] if past_ids else lines)
-
-
-def _erasing(ids: Collection[int]) -> str:
-    words = " ".join(f"--id {each}" for each in sorted(ids)[:MAX_IDS])
-    more = "; then check again for the others" if len(ids) > MAX_IDS else ""
-    return (
-        f"next: {count(len(ids), 'deleted or replaced file')} cannot be read; if you can do without, "
-        f"`dfs rm {words}` erases what the trash keeps for good{more}"
-    )
+    elif report.damages[Damage.LOST]:
+        lines.append("next: bring back a server that holds the lost chunks; `dfs status` shows which are dead")
+    return "\n".join(lines)
 
 
 def advice(report: Report, prefix: str, repaired: bool) -> str:
@@ -137,7 +135,7 @@ def advice(report: Report, prefix: str, repaired: bool) -> str:
     damages = report.damages
     if damages[Damage.LOST]:
         return (
-            "next: bring back a server that holds the lost chunks; `dfs stat NAME` lists those servers, and "
+            "next: bring back a server that holds the lost chunks; `dfs stat NAME` lists those of a present file, and "
             "`dfs status` shows which are dead"
         )
     if damages[Damage.UNSOUND]:

@@ -8,6 +8,7 @@ from typing import Any
 from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
+from dfs.cli.commands.erasing import Holders, steps
 from dfs.cli.commands.fsck import advice, closing
 from dfs.client.admin.check import Damage, Finding
 from dfs.client.admin.fsck import Report
@@ -78,10 +79,11 @@ class RecordTests(FsckCase):
         self.metadata.file("b").chunks[0].nodes = []
         report = self.check("b")
         for is_all_past in (True, False):
-            said = closing(report, "", False, [7, 9], is_all_past)
-            self.assertIn("`dfs rm --id 7 --id 9`", said)
+            said = closing(report, "", False, is_all_past)
             self.assertEqual("from a backup" in said, not is_all_past)
-        self.assertNotIn("dfs rm", closing(report, "", False, [], True))
+        trashed = [Holders("b", file_id, has_trash=True) for file_id in (7, 9)]
+        self.assertEqual([each.lines() for each in steps(trashed)], [["dfs rm --id 7 --id 9"]])
+        self.assertEqual(steps([]), [])
 
     def test_suspect_nodes_count(self) -> None:
         """A node that is only suspect, or in maintenance, still holds what it holds."""

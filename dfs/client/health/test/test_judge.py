@@ -372,8 +372,8 @@ class AdviceTests(SynchronousTestCase):
     def test_damaged_file_in_the_trash(self):
         """The cure is named, but not in the first advice, which is all that a notice has."""
         (problem,) = judge(served(chunks=1, lost=1)).problems
-        self.assertRegex(problem.advice[-1].reason, "dfs rm --id ID.* a minute later")
-        self.assertNotIn("dfs rm", problem.sentence)
+        self.assertRegex(problem.advice[-1].reason, "`dfs fsck` prints the commands that erase it.* a minute later")
+        self.assertNotRegex(problem.sentence, "dfs rm|erase")
 
     def test_recovery_with_a_disk_key(self):
         """The command has the flag without which it is refused, whether a disk or a member tells of the key."""

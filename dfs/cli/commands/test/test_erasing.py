@@ -1,0 +1,103 @@
+"""What `dfs fsck` prints for deleted files that cannot be read is run as it is printed, on a simulated cluster."""
+
+from attrs import evolve
+
+from dfs.cli.test import test_history
+from dfs.protocol.messages.folders import Locking
+from dfs.simulation.cluster.cluster import ClusterSettings
+
+
+class ErasingTests(test_history.HistoryCase):
+    settings = ClusterSettings(meta_nodes=1, chunk_servers=4, keep_deleted=3600.0)
+
+    def store(self, name):
+        """A file with one copy, whose server is to be killed."""
+        self.cluster.run(self.fs.upload(b"frail", name, replication=1))
+        self.wait(1)
+        self.frail = [*getattr(self, "frail", ()), *self.document(f"stat --name={name}")]
+
+    def commands(self):
+        """Lose the files, and return the commands that fsck prints."""
+        for name in {each["chunks"][0]["replicas"][0]["node"] for each in self.frail}:
+            self.cluster.chunks[name].kill()
+        self.wait(120)
+        self.said = self.dfs("fsck", 6)
+        self.assertNotIn("dfs stat ", self.said)
+        return [line.strip().removeprefix("dfs ") for line in self.said.splitlines() if line.startswith(" " * 10)]
+
+    def cure(self, *kinds):
+        """These commands are printed, each succeeds, no present file changes, and nothing is lost afterwards."""
+        commands, before = self.commands(), self.contents()
+        self.assertEqual([line.split()[0] for line in commands], list(kinds), self.said)
+        for line in commands:
+            self.dfs(line, stdin=test_history.Terminal("y\n"))
+        self.assertEqual(self.contents(), before)
+        self.assertNotIn("lost", self.cluster.run(self.fs.check("", lambda _: None)).damages)
+        return commands
+
+    def labels(self, folder="p"):
+        return [each.label for each in self.cluster.run(self.fs.history.snapshots(folder))]
+
+    def test_trash(self):
+        """One command erases all that only the trash keeps, also outside of any folder."""
+        for name in ("p/x", "x"):
+            self.store(name)
+            self.dfs(f"rm {name}")
+        self.assertEqual(self.cure("rm"), ["rm " + " ".join(f"--id {each['file_id']}" for each in self.frail)])
+
+    def test_snapshots(self):
+        """Only the snapshots that show the file are deleted."""
+        self.dfs("snapshot create p before")
+        self.store("p/x")
+        for line in ("snapshot create p one", "snapshot create p 'and two'", "rm p/x", "snapshot create p after"):
+            self.dfs(line)
+        self.cure("rm", "snapshot", "snapshot")
+        self.assertEqual(self.labels(), ["before", "after"])
+
+    def test_snapshot_alone(self):
+        """A file that has left the trash gets no `dfs rm`, which would be refused."""
+        self.store("-p/x")
+        for line in ("snapshot create -- -p one", "rm -- -p/x", "trash empty --yes"):
+            self.dfs(line)
+        self.cure("snapshot")
+
+    def test_window(self):
+        """The window is dropped up to that file, and keeps what was deleted later."""
+        self.dfs("history set p --keep 30d")
+        self.store("p/x")
+        for line in ("snapshot create p one", "rm p/x"):
+            self.dfs(line)
+        self.wait(0.1)
+        self.dfs("rm p/a")
+        self.cure("rm", "history")
+        self.dfs("trash restore p/a")
+
+    def test_version(self):
+        """A version passes to the trash and then to a snapshot, and the deleted name stays deleted."""
+        self.dfs("versioning p --enable")
+        self.store("p/x")
+        for line in ("snapshot create p one", "rm p/x"):
+            self.dfs(line)
+        self.cure("versions", "rm", "snapshot")
+
+    def test_lock(self):
+        """No command is printed for what a lock keeps."""
+        self.dfs("versioning p --enable")
+        self.cluster.run(self.fs.versions.set_locking("p/", Locking()))
+        self.store("p/x")
+        self.cluster.run(self.fs.versions.set_lock("p/x", legal_hold=True))
+        self.dfs("rm p/x")
+        self.assertEqual(self.commands(), [])
+        self.assertIn("stays: its version is locked", self.said)
+
+
+class NoTrashTests(test_history.HistoryCase):
+    settings = evolve(ErasingTests.settings, keep_deleted=0.0)
+    store, commands, cure = ErasingTests.store, ErasingTests.commands, ErasingTests.cure
+
+    def test_version(self):
+        """Without a trash the erasure of a version ends the file."""
+        self.dfs("versioning p --enable")
+        self.store("p/x")
+        self.put("p/x", b"new")
+        self.cure("versions")
