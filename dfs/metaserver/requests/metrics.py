@@ -38,6 +38,7 @@ class MetricsRequests:
         self._heard_by: Leader | None = None
         self.counters = RequestCounters(services.runtime.reactor.seconds)
         self._gateways: dict[str, tuple[float, ReportGateway]] = {}
+        self._beside_disks: set[str] = set()  # the gateways whose machine had chunk servers at their last report
         self._traffic = Traffic()
 
     async def metrics(self, _: GetMetrics) -> MetaMetrics:
@@ -60,14 +61,26 @@ class MetricsRequests:
             for each in replaced or silent[: len(known) // MAX_GATEWAYS]:
                 del self._gateways[each.name]
         self._gateways[report.name] = self._services.seconds(), report
+        (self._beside_disks.add if self._has_disks(report.name) else self._beside_disks.discard)(report.name)
         return Done()
+
+    def _has_disks(self, gateway: str) -> bool:
+        """Whether its machine has a chunk server.  A gateway's name has no brackets around an IPv6 address."""
+        roster, host = self._services.roster, gateway.rpartition(":")[0]
+        return any(entry and entry.record.machine.strip("[]") == host for entry in map(roster.entry, roster.numbers()))
+
+    def _is_gone(self, gateway: str, silence: float) -> bool:
+        """A silent gateway leaves with the last chunk server of its machine."""
+        has_left = silence >= GATEWAY_SILENCE and gateway in self._beside_disks and not self._has_disks(gateway)
+        return has_left or silence >= GATEWAY_MEMORY
 
     def gateways(self) -> tuple[GatewayInfo, ...]:
         """Those that reported during this leadership.  It also brings their alarms up to date."""
         now, leader = self._services.seconds(), self._leader()
         if leader is not self._heard_by:
             self._heard_by, self._gateways = leader, {}
-        self._gateways = {name: entry for name, entry in self._gateways.items() if now - entry[0] < GATEWAY_MEMORY}
+        self._gateways = {name: each for name, each in self._gateways.items() if not self._is_gone(name, now - each[0])}
+        self._beside_disks &= self._gateways.keys()
         found = tuple(
             GatewayInfo(name, report.url, now - heard >= GATEWAY_SILENCE, report.local_url)
             for name, (heard, report) in sorted(self._gateways.items())
