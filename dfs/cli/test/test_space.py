@@ -3,11 +3,12 @@
 import shlex
 
 from dfs.cli.test import test_history
-from dfs.client.errors import ClusterFull
+from dfs.client.errors import ClusterFull, FileTooLarge
 from dfs.client.many import Pair
 from dfs.client.versions import Versions
 from dfs.disk.marks import MIB, marks_of
-from dfs.protocol.messages import Remedy
+from dfs.metaserver.requests import space_use
+from dfs.protocol.messages import CheckRoom, Done, Remedy
 from dfs.protocol.messages.folders import Locking
 from dfs.protocol.messages.space import SpaceUse
 from dfs.simulation.cluster.cluster import ClusterSettings
@@ -142,3 +143,21 @@ class SpaceTests(test_history.HistoryCase):
         self.cluster.login = self.run_now(self.fs.users.add("anna", "*:all"))
         error = self.assertRaises(ClusterFull, self.run_now, self.cluster.client().upload(b"z", "q/more"))
         self.assertEqual(error.hint, "ask an admin to run `dfs status`, which says how to free the most")
+
+    def leave(self, room):
+        """Uploads may take so much more of each disk."""
+        for node in self.cluster.chunks.values():
+            node.host.disk.fill(marks_of(node.host.disk.capacity).uploads + room)
+        self.wait(5)
+
+    def test_erasing_that_is_not_enough(self):
+        """A file that is too large is told of an erasing command only if that makes it fit."""
+        self.dfs("versioning p --enable")
+        self.put("p/a", b"x" * 4 * MIB)
+        self.put("p/a", b"y")
+        self.patch(space_use, "_other_files", lambda *_: None)
+        self.leave(fits := 10 * MIB)
+        for excess, is_named in ((2 * MIB, True), (6 * MIB, False)):
+            asking = self.fs._context.ask(CheckRoom("q/large", fits + excess, 3), Done)
+            error = self.assertRaises(FileTooLarge, self.run_now, asking)
+            self.assertEqual(("dfs history drop" in error.hint, "add a disk" in error.hint), (is_named, True))

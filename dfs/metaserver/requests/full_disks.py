@@ -93,6 +93,14 @@ async def _trash_length(leader: Leader) -> int:
     return 0 if head is None else head.waiting_bytes
 
 
+class _Shortfall(FileTooLarge):
+    """:ivar lacking: bytes of the file that would find no room even without the trash."""
+
+    def __init__(self, length: int, fits: int) -> None:
+        super().__init__(f"the file has {format_size(length)}, and the disks take {format_size(fits)} at most")
+        self.lacking = length - fits
+
+
 class SpaceRequests:
     """:param leading: the present leadership; raises NotLeader or Unavailable."""
 
@@ -110,11 +118,16 @@ class SpaceRequests:
         return evolve(use, is_returning=leader.returning.is_expected(now), trash_ended_ms=ended_ms)
 
     async def with_advice(self, error: NoSpace, user: m.User) -> NoSpace:
-        """The error, with what holds the space and the step that frees the most."""
-        use = await self.space(m.GetSpace(), user)
+        """The error, with what holds the space and the step that frees the most.  Nothing is to be erased for a file
+        that would be refused afterwards too."""
+        use, kind = await self.space(m.GetSpace(), user), type(error)
+        if isinstance(error, _Shortfall):
+            kind = FileTooLarge
+            if use.remedy is not Remedy.REMOVE_OTHER_FILES and use.frees - use.trash < error.lacking:
+                use = evolve(use, remedy=Remedy.DELETE_FILES)
         if len(use.advice.encode()) > MAX_HINT:
             use = evolve(use, remedy=Remedy.ASK_ADMIN)
-        return type(error)(f"{error.message} ({use.holders})", use.advice)
+        return kind(f"{error.message} ({use.holders})", use.advice)
 
     async def batch_with_advice(self, granted: m.UploadsGranted, user: m.User, level: int) -> m.UploadsGranted:
         """The same for the files of a batch, in the code that a peer of this feature level knows."""
@@ -142,8 +155,7 @@ class SpaceRequests:
             return m.Done()
         if sum(map(bool, _rooms(leader))) < quorum:
             raise ClusterFull(FULL)
-        size = format_size(request.length)
-        raise FileTooLarge(f"the file has {size}, and the disks take {format_size(fits)} at most")
+        raise _Shortfall(request.length, fits)
 
     async def end_idle_uploads(self, request: m.EndIdleUploads) -> m.UploadsEnded:
         leader, count, length = self._leading(), 0, 0
