@@ -2,16 +2,25 @@
 
 import shlex
 
+from twisted.internet.defer import fail
+
 from dfs.cli.test import test_history
 from dfs.client.errors import ClusterFull, FileTooLarge
 from dfs.client.many import Pair
+from dfs.client.upload import begin
+from dfs.client.upload.sources import FileBody
 from dfs.client.versions import Versions
 from dfs.disk.marks import MIB, marks_of
 from dfs.metaserver.requests import space_use
 from dfs.protocol.messages import CheckRoom, Done, Remedy
 from dfs.protocol.messages.folders import Locking
 from dfs.protocol.messages.space import SpaceUse
+from dfs.runtime.units import format_size
 from dfs.simulation.cluster.cluster import ClusterSettings
+
+
+class Admitted(Exception):
+    """An upload has passed the check for room."""
 
 
 class SpaceTests(test_history.HistoryCase):
@@ -161,3 +170,17 @@ class SpaceTests(test_history.HistoryCase):
             asking = self.fs._context.ask(CheckRoom("q/large", fits + excess, 3), Done)
             error = self.assertRaises(FileTooLarge, self.run_now, asking)
             self.assertEqual(("dfs history drop" in error.hint, "add a disk" in error.hint), (is_named, True))
+
+    def test_written_zeros(self):
+        """They are not held against a file.  One that is too large without them is read only until that is certain."""
+        self.patch(begin, "WORTH_ASKING", MIB)
+        self.patch(begin, "COUNTED_AT_ONCE", MIB)
+        self.leave(fits := 6 * MIB)
+        client = self.cluster.clients[0]
+        ends, read = [], FileBody.read
+        self.patch(FileBody, "read", lambda body, at, length: ends.append(body.start + at) or read(body, at, length))
+        error = self.assertRaises(FileTooLarge, self.run_now, client.upload(b"x" * 2 * fits, "q/dense"))
+        self.assertIn(f"the file has {format_size(2 * fits)}", error.message)
+        self.assertLess(max(ends), fits + 2 * MIB)
+        self.patch(begin, "create", lambda *_: fail(Admitted()))  # a simulated disk has no holes
+        self.assertRaises(Admitted, self.run_now, client.upload(bytes(fits + MIB) + b"x" * MIB, "q/zeros"))

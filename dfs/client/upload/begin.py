@@ -19,9 +19,11 @@ from dfs.client.upload.manifest import Manifest, ManifestFolder, manifest_key
 from dfs.client.upload.send import hash_body
 from dfs.client.upload.sources import BufferedBody, FileBody, PathSource
 from dfs.codec.record import record
+from dfs.disk.sparse import BLOCK, ZEROS
 from dfs.protocol.errors import (
     FileExists,
     FileNotFound,
+    FileTooLarge,
     Forbidden,
     InternalError,
     TooManyParts,
@@ -69,6 +71,7 @@ LARGE_CHUNK_SIZE = 16 << 20  # of files from LARGE_FILE on: fewer syncs and comm
 PARALLEL = 8  # chunks in flight
 SENDERS = 2  # of them are sent at once, while the others wait for the disks of their replicas
 WORTH_ASKING = 64 << 20  # bytes from which on an upload asks first whether it fits
+COUNTED_AT_ONCE = 16 << 20  # bytes that one call on a thread looks through for zeros
 GIVING_UP = 0.5  # seconds that telling metadata of an upload's failure may take
 
 REPLACE = "replace it with --force, or choose another name"
@@ -176,6 +179,33 @@ async def check_room(context: Context, options: UploadOptions, length: int) -> N
             await context.ask(CheckRoom(options.name, length, options.replication), Done)
 
 
+async def check_room_for_file(context: Context, options: UploadOptions, source: PathSource) -> None:
+    """The same for a local file.  Blocks of zeros take no space unless they are encrypted, so a file that is refused is
+    read, until its other blocks alone are too many."""
+    assert source.size is not None
+    try:
+        await check_room(context, options, source.allocated)
+    except FileTooLarge as refusal:
+        servers = (await context.ask(GetStatus(), Status)).chunk_servers
+        if all(server.disk and server.disk.encrypted for server in servers):
+            raise
+        counted = asked = 0
+        try:
+            for start in range(0, source.size, COUNTED_AT_ONCE):
+                part = source.part(start, min(COUNTED_AT_ONCE, source.size - start))
+                counted += await context.runtime.threads.run(_without_zeros, part)
+                if counted - asked >= max(WORTH_ASKING, asked // 16) or (part.start + part.length == source.size):
+                    await check_room(context, options, asked := counted)
+        except FileTooLarge:
+            raise refusal from None  # it tells of the whole file
+
+
+def _without_zeros(body: FileBody) -> int:
+    """How many of its bytes a chunk server stores.  Blocks: runs on a thread."""
+    blocks = (body.read(at, min(BLOCK, body.length - at)) for at in range(0, body.length, BLOCK))
+    return sum(len(block) for block in blocks if not ZEROS.startswith(block))
+
+
 async def abort_upload(context: Context, granted: UploadGranted) -> None:
     """Tell metadata, so that the chunks are collected now and not after a day; the lease's end does it else."""
     with context.session.operation() as operation:
@@ -229,7 +259,7 @@ async def begin(
     cluster = context.caller.cluster.hex()
     key = manifest_key(cluster, options.name, path, source.size, source.modified)
     if not options.resume:
-        await check_room(context, options, source.allocated)
+        await check_room_for_file(context, options, source)
         granted = await create(context, options, source.size)  # first: a refused upload loses no manifest
         await _forget(folder, key)
         return StartedUpload(None, granted, {}, None)
@@ -244,7 +274,7 @@ async def begin(
                     return resumed
             elif former is None or former.replication == options.replication:
                 return resumed
-    await check_room(context, options, source.allocated)
+    await check_room_for_file(context, options, source)
     granted = await create(context, options, source.size)  # first: a refused upload loses nothing of the former
     if former is not None:
         await abort_upload(context, former)
