@@ -101,6 +101,7 @@ class Machine:
         self.host = wishes.address or network.LOOPBACK
         self._runtime, self._tell = runtime, tell
         self._told: dict[str, str] = {}
+        self._retired: set[str] = set()  # the paths whose latest disk was retired
         self._mount_points = mounts.listed_in_fstab() | set(mounts.remembered().values())
 
     # ---- what is known
@@ -143,10 +144,13 @@ class Machine:
             UnusedFolder(_text(seen.path), _text(_unused(seen.path, complaint), MAX_SENTENCE))
             for disk in self.disks
             if (seen := disk.sighting) is not None and disk.saved is None and (complaint := self.complaint(disk))
-            if not (seen.record and seen.record.is_retired)
+            if not (seen.record and seen.record.is_retired) and not self._is_unplugged(disk)
         ]
         host = str(Address(self.host, 0)).rpartition(":")[0]  # as in an address, where IPv6 has brackets
         return ReportDisks(host, tuple(present[:MAX_LABELS]), tuple(absent[:MAX_LABELS]), tuple(unused[:MAX_LABELS]))
+
+    def _is_unplugged(self, disk: Disk) -> bool:
+        return disk.path in self._retired and self.complaint(disk) in (MISSING, UNMOUNTED)
 
     def is_local(self, member: str) -> bool:
         return disk_of(member) in self.notes.disks
@@ -316,6 +320,7 @@ class Machine:
         if record.member and is_alone and network.why_not_free(Address(self.interface, record.member_port)):
             record = evolve(record, member_port=self._member_port())
         disk.use(record)
+        self._retired.discard(disk.path)
         if record.member and record.notes.epoch < self.notes.epoch and record.member not in self.notes.members:
             self.drop_member(disk, keeps_folder=True)  # the cluster went on from a survivor without it
         self.note(disks={**self.notes.disks, record.name: KnownDisk(seen.path, seen.file_system.mount)})
@@ -333,7 +338,9 @@ class Machine:
         """Follow the disks as they fail, leave and return."""
         for disk in self.disks:
             seen = disk.sighting
-            if disk.record is not None and seen is not None and not disk.is_present:
+            if disk.saved is not None and disk.saved.is_retired and not disk.is_busy:
+                self._let_go(disk)
+            elif disk.record is not None and seen is not None and not disk.is_present:
                 is_another = seen.record is not None or (seen.is_empty and self._is_new_disk(seen))
                 has_left = disk.saved is not None and (is_another or disk.away_for > RELEASE_AFTER)
                 cannot_be_had = disk.saved is None and bool(disk.failure) and disk.away_for > RELEASE_AFTER
@@ -341,11 +348,18 @@ class Machine:
                     disk.release()
         self._take_up()
         for disk in self.disks:
-            complaint = self.complaint(disk) if disk.sighting or disk.problem else ""
+            complaint = self.complaint(disk) if (disk.sighting or disk.problem) and not self._is_unplugged(disk) else ""
             if complaint != self._told.get(disk.path, "") and (complaint or disk.is_present):
                 self._told[disk.path] = complaint
                 self._tell(f"{disk.path} {complaint or 'is in use'}")
             disk.tend()
+
+    def _let_go(self, disk: Disk) -> None:
+        """A retired disk can be unmounted then.  The empty mount point that stays is no new disk, and is not missed."""
+        if disk.sighting is not None and disk.is_present:
+            self._mount_points.add(disk.sighting.file_system.mount)
+        self._retired.add(disk.path)
+        disk.release()
 
     def _is_new_disk(self, seen: Sighting) -> bool:
         return seen.file_system.mount == seen.path or (self.wishes.any_folder and seen.inode is not None)

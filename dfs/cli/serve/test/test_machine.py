@@ -155,6 +155,19 @@ class MachineTests(SynchronousTestCase):
         self.run_for(2)
         self.assertEqual((self.names()[self.b], self.told[-1]), ("nas-2", f"{self.b} is in use"))
 
+    def test_retired_disk_is_let_go(self):
+        """When the owner is told to unplug it, no descriptor keeps it mounted."""
+
+        def is_open():
+            return any(os.path.realpath(each) == self.b for each in Path("/proc/self/fd").iterdir())
+
+        machine = self.start(self.a, self.b)
+        self.assertTrue(is_open())
+        machine.retire(machine.disks[1])
+        self.run_for(2)
+        self.assertEqual((is_open(), list(self.names()), machine.report().unused), (False, [self.a], ()))
+        self.assertIn("unplug it", self.told[-1])
+
     def test_member_of_a_disk_that_is_not_seen(self):
         """A member keeps its folder when the notes change while its disk is moved away or cannot be looked at."""
         machine = self.start(self.a, self.b)
