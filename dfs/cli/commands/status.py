@@ -123,6 +123,11 @@ def problem_lines(problem: Problem, cluster: Sequence[str] = ()) -> list[str]:
     return _labelled("PROBLEM", [joined(problem.summary, problem.effect), *todo])
 
 
+def advice_lines(health: Health, cluster: Sequence[str] = ()) -> list[str]:
+    """What is worth doing besides the problems."""
+    return _labelled("advice", [line for each in health.advice for line in _advice_lines(each, cluster)])
+
+
 def _disk_row(disk: Disk, layout: Layout) -> dict[str, str]:
     space = "full" if not disk.free else "nearly full" if disk.is_nearly_full else ""
     is_known = disk.has_reported and not disk.is_lost
@@ -193,7 +198,7 @@ def show(health: Health, document: dict[str, Any], cluster: Sequence[str] = ()) 
     lines += exposure_lines(document)
     if document.get("at_rest"):
         lines.append(f"disks   {AT_REST}")
-    lines += _labelled("advice", [line for each in health.advice for line in _advice_lines(each, cluster)])
+    lines += advice_lines(health, cluster)
     return "\n".join([*lines, "", *_servers(document)])
 
 

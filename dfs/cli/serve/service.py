@@ -204,8 +204,7 @@ class Service:
         urls = [doors.url(machine.host), *([doors.url(machine.host, is_secure=True)] if doors.https else [])]
         if self._is_json:
             disks = {record.name: disk.path for disk, record in machine.in_use()}
-            room, sentence = health.room.fits if health.room else 0, welcome.safety(health, view.scheme)
-            print_json({"urls": urls, "disks": disks, "scheme": str(view.scheme), "room": room, "survives": sentence})
+            print_json(welcome.document(urls, disks, health, view.scheme))
         else:
             cluster = [] if self._is_default else ["--dir", machine.in_use()[0][0].path]
             print("\n".join(welcome.lines(urls, cluster, health, view.scheme)))

@@ -3,13 +3,15 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Sequence
+from collections import Counter
+from collections.abc import Mapping, Sequence
 
-from dfs.cli.commands.status import problem_lines
+from dfs.cli.commands.status import advice_lines, problem_lines
 from dfs.cli.output import printable
 from dfs.client.health import Health
+from dfs.client.health.room import fitting
 from dfs.client.health.words import count, joined, scheme_name
-from dfs.protocol.redundancy import Scheme
+from dfs.protocol.redundancy import Scheme, best_scheme, is_weaker
 from dfs.runtime.units import format_size
 
 
@@ -18,17 +20,41 @@ def safety(health: Health, scheme: Scheme) -> str:
     return joined(f"Files have {scheme_name(scheme)} by default.", health.verdict.headline, health.verdict.detail)
 
 
+def document(urls: Sequence[str], disks: Mapping[str, str], health: Health, scheme: Scheme) -> dict[str, object]:
+    """For ``--json``.
+
+    :param disks: the paths of this machine's disks, by name.
+    """
+    room, survives = health.room.fits if health.room else 0, safety(health, scheme)
+    return {"urls": list(urls), "disks": dict(disks), "scheme": str(scheme), "room": room, "survives": survives}
+
+
 def lines(urls: Sequence[str], cluster: Sequence[str], health: Health, scheme: Scheme) -> list[str]:
     """:param cluster: the flags that name this cluster to the `dfs` command, if any have to."""
-    dfs, working = shlex.join(["dfs", *cluster]), [disk for disk in health.layout.disks if disk.is_working]
-    disks, machines = len({disk.drive for disk in working}), len({disk.host for disk in working})
-    where = count(disks, "disk") + (f" of {machines} machines" if machines > 1 else "")
-    fits = format_size(health.room.fits if health.room else 0)
+    dfs = shlex.join(["dfs", *cluster])
     return [
         f"S3       {'  and  '.join(urls)}",
         f'keys     eval "$({dfs} login --s3)"',
         f"console  {urls[0]}/_console/  (`{dfs} console` signs you in)",
-        f"room     {fits} of files fit on {where}{'' if health.room and health.room.fits else ' with full redundancy'}",
+        f"room     {_room(health, scheme, dfs)}",
         printable(safety(health, scheme)),
         *(line for problem in health.problems for line in problem_lines(problem, cluster)),
+        *advice_lines(health, cluster),
     ]
+
+
+def _room(health: Health, scheme: Scheme, dfs: str) -> str:
+    """What fits, and what would with a cheaper scheme.  None is offered while a disk is missing."""
+    if health.room is None:
+        return "not known yet"
+    fits, working = health.room.fits, [disk for disk in health.layout.disks if disk.is_working]
+    machines = [*Counter(disk.host for disk in working).values()]
+    said = f"{format_size(fits)} of files fit on {count(len({disk.drive for disk in working}), 'disk')}"
+    said += f" of {len(machines)} machines" if len(machines) > 1 else ""
+    if not fits:
+        return f"{said} with full redundancy"
+    best = best_scheme(machines)
+    if best.is_coded and len(working) == len(health.layout.disks) and (more := fitting(best, working)) > fits:
+        less = ", which survives less" if is_weaker(best, scheme, machines) else ""
+        said += f" ({format_size(more)} after `{dfs} redundancy / {best.word}`{less})"
+    return said

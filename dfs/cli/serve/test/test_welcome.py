@@ -1,0 +1,61 @@
+"""What a start prints."""
+
+from attrs import evolve
+from twisted.trial.unittest import SynchronousTestCase
+
+from dfs.cli.serve import welcome
+from dfs.client.health.judge import judge
+from dfs.client.health.test.clusters import CODED, COPIES, ONE, THREE, served
+
+URLS = ["http://a:9000", "https://a:9443"]
+
+
+def lines(given, cluster=()):
+    return welcome.lines(URLS, cluster, judge(given), given.scheme)
+
+
+class WelcomeTests(SynchronousTestCase):
+    def test_one_disk(self):
+        """It says how to get in, what fits, that nothing survives the disk, and that a second one helps."""
+        self.assertEqual(
+            lines(served(hosts="a", scheme=ONE, files=[(ONE, (0,))])),
+            [
+                "S3       http://a:9000  and  https://a:9443",
+                'keys     eval "$(dfs login --s3)"',
+                "console  http://a:9000/_console/  (`dfs console` signs you in)",
+                "room     95 B of files fit on 1 disk",
+                "Files have 1 copy by default. All files are on one disk. If that disk fails, the files are lost.",
+                "advice  Add a second disk. Then your files can survive the loss of one. "
+                "Start `dfs serve` again, with the folder of the new disk as well.",
+            ],
+        )
+
+    def test_saving(self):
+        """A cluster with copies is told what a code would save, and what it would cost."""
+        for hosts, scheme, said in (
+            ("aaa", THREE, "95 B of files fit on 3 disks (190 B after `dfs redundancy / 2+1`, which survives less)"),
+            ("aaaa", THREE, "126 B of files fit on 4 disks (190 B after `dfs redundancy / 2+2`)"),
+            ("aabb", CODED, "190 B of files fit on 4 disks of 2 machines"),
+        ):
+            self.assertEqual(lines(served(hosts=hosts, scheme=scheme, files=[]))[3], f"room     {said}")
+
+    def test_missing_disk(self):
+        """It is a problem that names the mount point, and no cheaper scheme is offered meanwhile."""
+        for hosts, room in (("aaa", "0 B of files fit on 2 disks with full redundancy"), ("aaaa", "on 3 disks")):
+            found = lines(served("dead", hosts=hosts, chunks=1, files=[COPIES]))
+            self.assertTrue(found[3].endswith(room), found[3])
+            self.assertEqual(found[5], "PROBLEM /mnt/1 on nasa is missing. No file is lost.")
+
+    def test_flags(self):
+        """Each command reaches this cluster, where it is not the user's default."""
+        said = "\n".join(line for states in ((), ("dead",)) for line in lines(served(*states), ["--dir", "/my disk"]))
+        for command in ("login --s3", "console", "redundancy / 2+2", "retire nasa-1"):
+            self.assertIn(f"dfs --dir '/my disk' {command}", said)
+
+    def test_document(self):
+        """The fields of --json: ``room`` is a number of bytes, and ``survives`` a text."""
+        health = judge(served(scheme=CODED, files=[]))
+        found = welcome.document(URLS, {"nasa-1": "/mnt/1"}, health, CODED)
+        self.assertRegex(found.pop("survives"), "^Files have the erasure code 2\\+2 .* the loss of any two disks")
+        self.assertEqual(found, {"urls": URLS, "disks": {"nasa-1": "/mnt/1"}, "scheme": "2+2", "room": 190})
+        self.assertEqual(welcome.document(URLS, {}, evolve(health, room=None), CODED)["room"], 0)
