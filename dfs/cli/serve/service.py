@@ -193,8 +193,8 @@ class Service:
         self._ready_at = min(self._ready_at, now)
         try:
             health = await self._steward.health()
-        except DFSError:  # the steward's next round tells of it
-            return None
+        except DFSError as error:
+            return welcome.unknown(error.message) if now - self._ready_at > STUCK_AFTER else None
         is_counted = health.is_complete and health.survives is not None
         return health if is_counted or now - self._ready_at > COUNT_TIMEOUT else None
 

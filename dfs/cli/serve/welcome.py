@@ -8,11 +8,18 @@ from collections.abc import Mapping, Sequence
 
 from dfs.cli.commands.status import advice_lines, problem_lines
 from dfs.cli.output import printable
-from dfs.client.health import Health
+from dfs.client.health import Health, Tone, Verdict
+from dfs.client.health.layout import Layout
 from dfs.client.health.room import fitting
-from dfs.client.health.words import count, joined, scheme_name
+from dfs.client.health.words import count, joined, scheme_name, sentence_of
 from dfs.protocol.redundancy import Scheme, best_scheme, is_weaker
 from dfs.runtime.units import format_size
+
+
+def unknown(why: str) -> Health:
+    """For a cluster that serves, but does not tell its health."""
+    detail = joined(sentence_of(why), "`dfs status` asks again.")
+    return Health(Verdict(Tone.DOUBT, "How safe the files are is not known.", detail), (), Layout())
 
 
 def safety(health: Health, scheme: Scheme) -> str:

@@ -1,9 +1,14 @@
 """What a start prints."""
 
+from types import SimpleNamespace
+
 from attrs import evolve
+from twisted.internet.defer import Deferred, fail
+from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.cli.serve import welcome
+from dfs.cli.serve import service, welcome
+from dfs.client.errors import Unavailable
 from dfs.client.health.judge import judge
 from dfs.client.health.test.clusters import CODED, COPIES, ONE, THREE, served
 
@@ -59,3 +64,15 @@ class WelcomeTests(SynchronousTestCase):
         self.assertRegex(found.pop("survives"), "^Files have the erasure code 2\\+2 .* the loss of any two disks")
         self.assertEqual(found, {"urls": URLS, "disks": {"nasa-1": "/mnt/1"}, "scheme": "2+2", "room": 190})
         self.assertEqual(welcome.document(URLS, {}, evolve(health, room=None), CODED)["room"], 0)
+
+    def test_health_that_is_not_told(self):
+        """The start waits for it only for a while, and then says what it knows."""
+        clock = Clock()
+        self.patch(service.Steward, "health", lambda _: fail(Unavailable("no member answers")))
+        starting = service.Service(None, None, SimpleNamespace(reactor=clock), 30.0, False, print)
+        self.assertIsNone(self.successResultOf(Deferred.fromCoroutine(starting._counted_health())))
+        clock.advance(service.STUCK_AFTER + 1)
+        health = self.successResultOf(Deferred.fromCoroutine(starting._counted_health()))
+        room, safety = welcome.lines(URLS, (), health, THREE)[3:]
+        self.assertEqual(room, "room     not known yet")
+        self.assertIn("is not known. No member answers.", safety)
