@@ -12,6 +12,7 @@ from dfs.client.health import Health, Tone, Verdict
 from dfs.client.health.layout import Layout
 from dfs.client.health.room import fitting
 from dfs.client.health.words import count, joined, scheme_name, sentence_of
+from dfs.protocol.messages import ProblemKind
 from dfs.protocol.redundancy import Scheme, best_scheme, is_weaker
 from dfs.runtime.units import format_size
 
@@ -39,13 +40,15 @@ def document(urls: Sequence[str], disks: Mapping[str, str], health: Health, sche
 def lines(urls: Sequence[str], cluster: Sequence[str], health: Health, scheme: Scheme) -> list[str]:
     """:param cluster: the flags that name this cluster to the `dfs` command, if any have to."""
     dfs = shlex.join(["dfs", *cluster])
+    # What is in the way of a conversion is that of its latest try, which may have come before all disks were there.
+    problems = [problem for problem in health.problems if problem.kind is not ProblemKind.CONVERSION]
     return [
         f"S3       {'  and  '.join(urls)}",
         f'keys     eval "$({dfs} login --s3)"',
         f"console  {urls[0]}/_console/  (`{dfs} console` signs you in)",
         f"room     {_room(health, scheme, dfs)}",
         printable(safety(health, scheme)),
-        *(line for problem in health.problems for line in problem_lines(problem, cluster)),
+        *(line for problem in problems for line in problem_lines(problem, cluster)),
         *advice_lines(health, cluster),
     ]
 

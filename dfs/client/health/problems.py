@@ -165,11 +165,12 @@ class _Finder:
         singles = self._take("", Kind.HEALING)
         if is_explained:
             return
+        is_silent = any(disk.is_down and not disk.is_lost for disk in layout.disks)  # it may be all that is in the way
         if healing is not None and (healing.aside or singles) and self._can_read is not False:
             summary = f"Some files lack a copy or a shard, and no {layout.noun} can take it."
             effect = "Some would not survive another loss." if healing.single else ""
             yield Problem(Kind.HEALING, "", Tone.MISSING, summary, effect, (advice.place_pieces(layout),))
-        elif coding is not None and coding.exposed_bytes and coding.obstacle:
+        elif coding is not None and coding.exposed_bytes and coding.obstacle and not is_silent:
             summary = f"{format_size(coding.exposed_bytes)} of files are less safe than their folder asks."
             look = Advice("See why they cannot be converted.", commands=(("dfs", "redundancy"),))
             yield Problem(Kind.CONVERSION, "", Tone.DOUBT, summary, sentence_of(coding.obstacle), (look,))

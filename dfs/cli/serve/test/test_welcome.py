@@ -11,6 +11,7 @@ from dfs.cli.serve import service, welcome
 from dfs.client.errors import Unavailable
 from dfs.client.health.judge import judge
 from dfs.client.health.test.clusters import CODED, COPIES, ONE, THREE, served
+from dfs.protocol.messages import Coding
 
 URLS = ["http://a:9000", "https://a:9443"]
 
@@ -50,6 +51,13 @@ class WelcomeTests(SynchronousTestCase):
             found = lines(served("dead", hosts=hosts, chunks=1, files=[COPIES]))
             self.assertTrue(found[3].endswith(room), found[3])
             self.assertEqual(found[5], "PROBLEM /mnt/1 on nasa is missing. No file is lost.")
+
+    def test_conversion(self):
+        """Files that wait for one are told of, but not what was in its way while the disks came up."""
+        coding = Coding((4,), 2048, False, "2+2 needs 4 working disks with free space", (), 2048)
+        said = "\n".join(lines(served(files=[COPIES], coding=coding)))
+        self.assertIn("2.0 KiB are less safe than their folder asks", said)
+        self.assertNotRegex(said, "PROBLEM|needs 4")
 
     def test_flags(self):
         """Each command reaches this cluster, where it is not the user's default."""

@@ -125,6 +125,8 @@ class VerdictTests(SynchronousTestCase):
             found = judge(given).verdict
             self.assertEqual("2.0 KiB are less safe than their folder asks" in found.detail, exposed > 0)
             self.assertEqual((found.tone, commands(given)), (tone, ["dfs redundancy"] * bool(obstacle)))
+        for state in ("unheard", "suspect"):
+            self.assertEqual(identities(facts(state, files=[COPIES], coding=given.coding)), [])
 
 
 class SurvivalTests(SynchronousTestCase):
