@@ -6,7 +6,7 @@ A lost node is one whose disks never come back.  Nodes that are dead, or whose d
 from __future__ import annotations
 
 import argparse
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from pathlib import PurePosixPath
 from typing import Any
 
@@ -27,7 +27,7 @@ from dfs.client.health.survival import metadata_after
 from dfs.protocol.messages import ChunkServerInfo, SurveyedNode
 from dfs.protocol.redundancy import DEFAULT_COPIES, Scheme
 from dfs.protocol.values import NodeState
-from dfs.runtime.local_cluster import disk_of, machine_of
+from dfs.runtime.local_cluster import machine_of
 from dfs.runtime.options import REPLICATION
 from dfs.runtime.settings import Settings
 from dfs.runtime.units import format_duration, format_size
@@ -53,7 +53,9 @@ async def whatif(client: Client, options: argparse.Namespace, settings: Settings
     loses, what = _losing(options, layout)
     lost = [server for server in servers if loses(server)]
     known: list[Disk | Member] = [*layout.disks, *layout.members]
-    _check_named(options, {name for each in known for name in _names_of(each, layout)}, lost)
+    words = options.lose or options.drain or ()
+    named = {word for word in words if any(_is_named(each, [word], layout) for each in known)}
+    _check_named(options, named, lost)
     sound = [server for server in servers if not loses(server) and not bad_disks([server])]
     places, failed = sum(server.state in PLACES for server in sound), failed_servers(servers)
     fold = WhatIf(loses, places, drains=bool(options.drain))
@@ -109,14 +111,20 @@ def _uploads(left: int, health: Health, replication: int) -> str:
     return uploads_with(left, health.room.scheme, health.room.quorum)
 
 
-def _names_of(server: Disk | Member, layout: Layout) -> set[str]:
-    """What a question may call a server: its name, its machine, its folder or one above that, or MACHINE:FOLDER."""
-    folder = PurePosixPath(server.path or "/")
-    paths = [str(path) for path in (folder, *folder.parents) if path.name]
-    hosts = {server.host, *layout.machine_names(server.host)}
-    if layout.starter is Starter.SERVE:  # a disk that was moved still answers to its first machine
-        hosts.add(machine_of(disk_of(server.name) or server.name))
-    return {server.name, *hosts, *paths, *(f"{host}:{path}" for host in hosts for path in paths)}
+def _is_named(server: Disk | Member, words: Collection[str], layout: Layout) -> bool:
+    """A question may call a server by its name, its machine, its folder or one above that, or MACHINE:FOLDER."""
+    folder, disk = PurePosixPath(server.path or "/"), server.disk if isinstance(server, Member) else server.name
+    paths = {str(path) for path in (folder, *folder.parents) if path.name}
+
+    def is_on(machine: str) -> bool:
+        is_called = machine in (server.host, *layout.machine_names(server.host))
+        return is_called or (machine == machine_of(disk) and disk in {each.name for each in layout.disks_of(machine)})
+
+    def is_meant(word: str) -> bool:
+        machines = [word, *(word.removesuffix(f":{path}") for path in paths)]
+        return word == server.name or word in paths or any(map(is_on, machines))
+
+    return any(map(is_meant, words))
 
 
 def metadata_loss(options: argparse.Namespace, layout: Layout) -> dict[str, Any]:
@@ -124,7 +132,7 @@ def metadata_loss(options: argparse.Namespace, layout: Layout) -> dict[str, Any]
     asked, (loses, _) = set(options.lose or ()), _losing(options, layout)
     disks = [disk for disk in layout.disks if loses(disk)]
     lost = layout.members_on({disk.host for disk in disks if options.lose_rack}, disks)
-    lost |= {each.name for each in layout.members if asked & _names_of(each, layout)}
+    lost |= {each.name for each in layout.members if _is_named(each, asked, layout)}
     left = sum(each.is_up and each.name not in lost for each in layout.members)
     return {"members": len(layout.members), "lost": sorted(lost), "left": left, "outcome": metadata_after(layout, lost)}
 
@@ -134,7 +142,7 @@ def _losing(
 ) -> tuple[Callable[[SurveyedNode | ChunkServerInfo | Disk], bool], str]:
     """Which nodes the question takes away, and its words."""
     if asked := frozenset(options.lose or options.drain or ()):
-        names = {disk.name for disk in layout.disks if asked & _names_of(disk, layout)}
+        names = {disk.name for disk in layout.disks if _is_named(disk, asked, layout)}
         verb = "drain" if options.drain else "lose"
         return lambda node: node.name in names, f"{verb} {', '.join(sorted(names or asked))}"
     rack = options.lose_rack

@@ -105,7 +105,7 @@ def _flags(parser: Parser) -> None:
         help="run a mirror too; these are the words of `dfs mirror run`, in quotes",
     )  # fmt: skip
     add("--join", metavar="INVITATION", help="join the cluster that printed this with `dfs invite`; - reads stdin")
-    add("--name", type=_name, help="this machine's name in the names of its new disks (default: the host name)")
+    add("--name", type=_name, help="this machine's name, also in those of its new disks (default: the host name)")
     add(
         "--processes",
         metavar="N",

@@ -135,11 +135,11 @@ class Machine:
     def report(self) -> ReportDisks:
         """What the cluster needs to name these disks, and to tell of the folders that are not used."""
         present = [
-            DiskLabel(record.name, *map(_text, (seen.path, seen.file_system.device, *seen.hardware)))
+            DiskLabel(record.name, *map(_text, (seen.path, seen.file_system.device, *seen.hardware, self.name)))
             for disk, record in self.in_use()
             if (seen := disk.sighting) is not None and disk.is_present
         ]
-        absent = [DiskLabel(name, _text(known.path)) for name, known in self.absent().items()]
+        absent = [DiskLabel(name, _text(known.path), machine=self.name) for name, known in self.absent().items()]
         unused = [
             UnusedFolder(_text(seen.path), _text(_unused(seen.path, complaint), MAX_SENTENCE))
             for disk in self.disks

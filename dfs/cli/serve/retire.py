@@ -17,12 +17,12 @@ from dfs.cli.output import count, print_json
 from dfs.cli.serve.record import CHUNKS
 from dfs.client.api import Client
 from dfs.client.concurrency import pause
+from dfs.client.health.layout import Disk, Layout, Starter
 from dfs.protocol.errors import BadRequest
 from dfs.protocol.messages import NodeChange, NodeInfo
 from dfs.protocol.redundancy import DEFAULT_COPIES
 from dfs.protocol.values import NodeState
-from dfs.runtime.address import parse_address
-from dfs.runtime.local_cluster import disk_of, machine_of
+from dfs.runtime.local_cluster import disk_of
 from dfs.runtime.units import format_size
 
 POLL = 0.5
@@ -38,24 +38,41 @@ def _path_of(server: Mapping[str, Any]) -> str:
     return str(server["disk"]["folder"]).removesuffix(f"/{CHUNKS}") if server["disk"] else ""
 
 
+def _disk(server: Mapping[str, Any]) -> Disk:
+    """As far as the names of machines depend on it."""
+    state, machine = NodeState[server.get("state", "alive").upper()], (server.get("label") or {}).get("machine", "")
+    return Disk(server["name"], server["address"], "", ("", ""), state, machine=machine)
+
+
+def _disks_of(machine: str, servers: Collection[Mapping[str, Any]]) -> set[str]:
+    """As `dfs status` and `dfs whatif` have it.  Raises CommandFailed where the name of a machine is only a guess."""
+    layout = Layout(tuple(map(_disk, servers)), (), Starter.SERVE)
+    found = layout.disks_of(f"[{machine}]" if ":" in machine and machine[0] != "[" else machine)
+    for host in {disk.host for disk in found if machine in layout.machine_names(disk.host)}:
+        if len(layout.machine_names(host)) > 1:
+            hint = "give that address for all of them, or the names of the disks"
+            raise CommandFailed(f"{host} has disks of {machine} and of other machines", hint, 2)
+    return {disk.name for disk in found}
+
+
 def meant(word: str, servers: Collection[Mapping[str, Any]]) -> set[str]:
     """The disks that a word names: a disk, a machine, a path, or MACHINE:PATH. Raises CommandFailed.
 
     :param servers: the ``chunk_servers`` of the status document.
     """
-    hosts = {each["name"]: parse_address(each["address"]).host for each in servers}
-    if word in hosts:
+    names = [each["name"] for each in servers]
+    if word in names:
         return {word}
     machine, colon, path = word.rpartition(":/")
     machine, path = (machine, f"/{path}") if colon else ("", word) if "/" in word else (word, "")
-    found = {name for name, host in hosts.items() if machine in (host, machine_of(name)) or (path and not machine)}
+    found = _disks_of(machine, servers) if machine else set(names) if path else set()
     if path:
         paths = {os.path.abspath(path), os.path.realpath(path)}
         found &= {each["name"] for each in servers if _path_of(each) in paths}
         if len(found) > 1:
             raise CommandFailed(f"{word} may be any of {', '.join(sorted(found))}", "give the name of the disk", 2)
     if not found:
-        raise CommandFailed(f"there is no disk or machine {word}", f"the disks are {', '.join(hosts)}", 3)
+        raise CommandFailed(f"there is no disk or machine {word}", f"the disks are {', '.join(names)}", 3)
     return found
 
 

@@ -235,7 +235,9 @@ def _disk(disk: DiskInfo | None) -> dict[str, Any] | None:
 
 
 def _label(label: DiskLabel | None) -> dict[str, str] | None:
-    return None if label is None else {"path": label.path, "model": label.model, "serial": label.serial}
+    if label is None:
+        return None
+    return {"path": label.path, "model": label.model, "serial": label.serial, "machine": label.machine}
 
 
 def bad_disks(servers: Iterable[ChunkServerInfo]) -> list[dict[str, Any]]:

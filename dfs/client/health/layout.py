@@ -50,6 +50,7 @@ class Disk:
     :ivar reason: why its ``condition`` is not sound.
     :ivar has_reported: the leader has heard from it.  A new leader calls every disk alive until its time is up.
     :ivar free: bytes that uploads may still take there.
+    :ivar machine: the name that its `dfs serve` has told for its machine, or "".
     """
 
     name: str
@@ -68,6 +69,7 @@ class Disk:
     used: int = 0
     free: int = 0
     is_nearly_full: bool = False
+    machine: str = ""
 
     @property
     def host(self) -> str:
@@ -186,12 +188,22 @@ class Layout:
     # ---- names
 
     def machine_names(self, host: str) -> set[str]:
-        """What a machine may be called.  `dfs serve` names a disk after its first machine, and disks may be moved.  A
-        name that all disks of another machine have is that machine's."""
+        """What a machine may be called: as its `dfs serve` has told, or else as its disks are.  Those have the name of
+        their first machine, and may have been moved.  A name that all disks of another machine have is that one's."""
         if self.starter is not Starter.SERVE or host not in self.machines:
             return set()
+        if told := [disk for disk in self.machines[host] if disk.machine]:
+            return {min(told, key=lambda disk: disk.is_down).machine}  # a missing disk may have a former name
         own, origins = self._origins[host], self._origins.values()
         return {name for name in own if {name} not in origins} or own
+
+    def disks_of(self, machine: str) -> list[Disk]:
+        """The disks that the address or the name of a machine stands for.  A name that no machine has any more stands
+        for the disks that were named after it."""
+        hosts = {host for host in self.machines if machine in (host, *self.machine_names(host))}
+        if hosts or self.starter is not Starter.SERVE:
+            return [disk for disk in self.disks if disk.host in hosts]
+        return [disk for disk in self.disks if machine_of(disk.name) == machine]
 
     @cached_property
     def _origins(self) -> dict[str, set[str]]:
@@ -283,5 +295,6 @@ def _disk(server: ChunkServerInfo, label: DiskLabel | None, starter: Starter) ->
         chunks=server.chunks,
         used=server.used,
         free=server.free,
+        machine=label.machine if label else "",
         is_nearly_full=server.fullness >= Fullness.NEARLY_FULL,
     )

@@ -67,13 +67,15 @@ class Alarm:
 @record
 class DiskLabel:
     """How an owner finds the disk of the chunk server ``name``.  ``path`` is the folder that `dfs serve` was given.
-    Folders of one machine with the same ``drive`` fail together.  A text is empty where the system does not tell it."""
+    Folders of one machine with the same ``drive`` fail together.  A text is empty where the system does not tell it.
+    ``machine`` is the name of the machine that serves the disk now."""
 
     name: NodeName
     path: Annotated[str, Text(MAX_LABEL)]
     drive: Annotated[str, Text(MAX_LABEL)] = ""
     model: Annotated[str, Text(MAX_LABEL)] = ""
     serial: Annotated[str, Text(MAX_LABEL)] = ""
+    machine: Annotated[str, Text(MAX_LABEL)] = ""
 
 
 def drive_of(label: DiskLabel | None, disk: DiskInfo | None) -> str:

@@ -10,6 +10,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from dfs.cli.commands.whatif import metadata_loss, whatif
 from dfs.cli.errors import CommandFailed
 from dfs.cli.parse import parse
+from dfs.cli.serve.retire import meant
 from dfs.client.health.layout import Disk, Layout, Member, Starter
 
 
@@ -51,6 +52,32 @@ class MovedDisksTests(SynchronousTestCase):
             layout = Layout(disks, members, Starter.SERVE)
             self.assertEqual(layout.disk_name(disks[3]), f"/nas2-1 on {called}")
             self.assertEqual(len(metadata_loss(parse(["whatif", "--lose", "nas2"]), layout)["lost"]), lost)
+
+    def test_same_as_retire(self) -> None:
+        """A machine is called as its `dfs serve` has told, and both commands take all disks that it has now.  A name
+        that no machine has any more stands for the disks that have it."""
+        places = {"nas-1": "nas", "nas-2": "box", "box-1": "box", "old-1": "box"}
+        disks = tuple(Disk(name, f"{at}.lan:1", f"/{name}", (at, name), machine=at) for name, at in places.items())
+        members = tuple(Member(f"{d.name}.m1", d.address, d.drive, d.name, path=d.path) for d in disks)
+        layout = Layout(disks, members, Starter.SERVE)
+        self.assertEqual(layout.disk_name(disks[1]), "/nas-2 on box")
+        labels = [{"path": disk.path, "machine": disk.machine} for disk in disks]
+        servers = [{"name": d.name, "address": d.address, "label": each} for d, each in zip(disks, labels, strict=True)]
+        for word, names in (
+            ("nas", {"nas-1"}),
+            ("box", {"nas-2", "box-1", "old-1"}),
+            ("box.lan", {"nas-2", "box-1", "old-1"}),
+            ("box:/nas-2", {"nas-2"}),
+            ("old", {"old-1"}),
+        ):
+            lost = metadata_loss(parse(["whatif", "--lose", word]), layout)["lost"]
+            self.assertEqual((meant(word, servers), {each.removesuffix(".m1") for each in lost}), (names, names), word)
+
+    def test_name_that_is_a_guess(self) -> None:
+        """Before a machine has told its name, that of some of its disks does not retire the others."""
+        servers = [{"name": name, "address": "[fd00::1]:1", "disk": None} for name in ("nas-1", "box-1")]
+        self.assertRaises(CommandFailed, meant, "nas", servers)
+        self.assertEqual(meant("fd00::1", servers), {"nas-1", "box-1"})
 
 
 class MetadataTests(SynchronousTestCase):

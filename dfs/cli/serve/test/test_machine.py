@@ -144,6 +144,7 @@ class MachineTests(SynchronousTestCase):
         Path(self.b, "disk.json").write_bytes(record.encode(moved))
         machine = self.start(self.b, self.a)
         self.assertEqual((self.names(), "far-2" in machine.notes.disks), ({self.a: "nas-1", self.b: "far-1"}, False))
+        self.assertEqual({label.machine for label in machine.report().present}, {"nas"})
 
     def test_leaves_and_returns(self):
         """A disk that is gone is let go and never made anew; when it returns it is the same disk."""
