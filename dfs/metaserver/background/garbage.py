@@ -40,10 +40,9 @@ async def round(leader: Leader) -> bool:
     untold = {leader.state(number) for number in set(numbers) - reachable} & {NodeState.ALIVE, NodeState.SUSPECT}
     if collector.has_missed() or (NodeState.ALIVE in untold and not leader.inventories.is_behind):
         await _expect_space(leader)
-    if not collector.busy() or not leader.active:
+    collector.keep_records(bool(untold))  # an inventory may show a copy that was made just before a crash
+    if not collector.busy() or not leader.active or untold:
         return False
-    if untold:
-        return False  # an inventory may show a copy that was made just before a crash, and that needs the record
     commands = collector.commands(AT_ONCE, held=leader.copies.files())
     proposals = [Deferred.fromCoroutine(_propose(leader, command)) for command in commands]
     for _, result in await DeferredList(proposals, consumeErrors=True):

@@ -120,6 +120,7 @@ class Collector:
         self._swept = 0.0  # when the last sweep ended
         self._reachable: Collection[int] | None = None  # the last time that orders were given
         self._missed = False  # a node has become reachable since the last sweep began
+        self._has_kept = False  # records that could have gone
 
     def ended(self, file_id: int) -> None:
         """A file ended."""
@@ -243,6 +244,16 @@ class Collector:
                 work.proposed += 1
         return found
 
+    def keep_records(self, keeps: bool) -> None:
+        """While records must stay, deleting goes on without commands.  The sweep that ends them follows soon after."""
+        if not keeps:
+            self._missed, self._has_kept = self._missed or self._has_kept, False
+            return
+        for file_id, work in list(self._work.items()):
+            if work.is_read and not work.to_order and not work.ordered:
+                work.freed, work.is_empty, self._has_kept = [], False, True
+                self._advance(file_id, work)
+
     def collected(self, file_id: int, finished: bool) -> None:
         """A command was answered; ``finished`` False also where it failed: a later sweep does what is left."""
         work = self._work.get(file_id)
@@ -263,7 +274,7 @@ class Collector:
             self._work[file_id] = _Work(first=work.after)
 
     def has_missed(self) -> bool:
-        """Whether a node has become reachable since the last sweep began, so that the next one comes soon."""
+        """Whether the last sweep may have missed something, so that the next one comes soon."""
         return self._missed
 
     def busy(self) -> int:

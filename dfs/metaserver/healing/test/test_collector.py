@@ -94,6 +94,20 @@ class CollectorTests(SynchronousTestCase):
         self.propose()
         self.assertEqual(self.left(), [])
 
+    def test_records_are_kept(self) -> None:
+        """All pages of a file are deleted while its records must stay, and the records go soon after that has ended."""
+        self.patch(collector, "PAGE", 4)
+        self.bench.store_file("a", 3 * collector.PAGE)
+        self.delete("a")
+        self.propose = lambda: self.collector.keep_records(True)
+        deleted = {order.index for order in self.carry_out()}
+        self.assertEqual((len(deleted), self.collector.busy()), (3 * collector.PAGE, 0))
+        self.assertNotEqual(self.left(), [])
+        del self.propose
+        self.collector.keep_records(False)
+        self.carry_out(SOON_SECONDS)
+        self.assertEqual(self.left(), [])
+
     def test_uncommitted_targets_are_ordered_too(self) -> None:
         """An abandoned upload's targets, of every generation that was tried, are told to delete."""
         granted = self.bench.create("a", 2)
