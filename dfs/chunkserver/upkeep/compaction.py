@@ -52,7 +52,7 @@ SPARSE = 2
 """Half of a segment is removed before the rest of it is worth a copy."""
 
 SPARSE_IF_FULL = 16
-"""A sixteenth, on a disk that is short of space: what is removed then must make room."""
+"""A sixteenth, on a disk that is about to end the trash: what is removed then must make room."""
 
 WORTH_FREEING = 1 << 20
 """The segment that is written is closed once so much of it is removed, if that is all or the space is needed."""
@@ -110,6 +110,7 @@ class Compactor:
         self._converted: dict[int, int] = {}  # by segment, the bytes that were gone a round ago
         self._settled: set[int] = set()
         self._removals: int | None = None  # of the store, when a round last found nothing to do on a short disk
+        self._rests_until = 0.0
         self._rounds = Rounds(runtime, interval, self._round, "compaction")
 
     def start(self) -> None:
@@ -122,17 +123,30 @@ class Compactor:
     @property
     def is_freeing(self) -> bool:
         """Whether the disk is short of space, and records were removed since a round last found nothing to do."""
-        return self._store.disk.is_short and self._removals != self._store.packed.removals
+        return self._is_short and self._removals != self._store.packed.removals
+
+    @property
+    def _is_short(self) -> bool:
+        """Later than for the quarantine, because a byte that is freed may now cost fifteen that are written."""
+        disk = self._store.disk
+        marks, space = disk.room.marks, disk.room.space
+        return disk.is_short and space is not None and space.free < marks.trash + 2 * marks.step
+
+    @property
+    def _is_full(self) -> bool:
+        room = self._store.disk.room
+        return room.space is not None and room.space.free < room.marks.uploads + 16 * room.marks.step
 
     def make_room(self) -> None:
-        """The disk is short of space, so what was removed does not wait for the next round."""
-        if self.is_freeing:
+        """The disk is short of space, so what was removed does not wait for the next round.  It takes more than
+        the rounds' part of the time only when uploads are about to be refused."""
+        if self.is_freeing and (self._is_full or self._seconds() >= self._rests_until):
             self._rounds.extra(self._make_room)
 
     async def _make_room(self) -> None:
-        store = self._store
+        store, began = self._store, self._seconds()
         try:
-            while store.disk.is_short and not self._rounds.stopped:
+            while self._is_short and not self._rounds.stopped and self._seconds() < began + self._interval / PART:
                 removals = store.packed.removals
                 if not await self.round():
                     self._removals = removals
@@ -140,6 +154,8 @@ class Compactor:
         except DFSError:
             self._removals = store.packed.removals  # the next regular round tries again
             raise
+        finally:
+            self._rests_until = began + PART * (self._seconds() - began)
 
     async def _round(self) -> None:
         packing, end = self._store.packed, self._seconds() + self._interval / PART
@@ -164,10 +180,10 @@ class Compactor:
         for none.  Raises DFSError."""
         packing, disk = self._store.packed, self._store.disk
         await disk.measure()
-        part = SPARSE_IF_FULL if disk.is_short else SPARSE
+        part = SPARSE_IF_FULL if self._is_short else SPARSE
         room = disk.room.marks.scratch(disk.room.space.writable if disk.room.space else 0)
         current = packing.usage.get(packing.current)
-        if current and current.gone >= WORTH_FREEING and (is_empty(current) or (disk.is_short and is_sparse(current))):
+        if current and current.gone >= WORTH_FREEING and (is_empty(current) or (self._is_short and is_sparse(current))):
             await packing.abandon(packing.current)
         due = [
             number
