@@ -12,19 +12,26 @@ tried for the chunk.  So these shards go with any order after which metadata for
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Callable, Coroutine
+from typing import Any
 
+from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IReactorTime
 
 from dfs.chunkserver.clock import ClusterClock
 from dfs.chunkserver.store.store import ChunkStore
 from dfs.chunkserver.upkeep.quarantine import QuarantineReview
-from dfs.protocol.errors import BadRequest, Forbidden
+from dfs.protocol.errors import BadRequest, Busy, Forbidden
 from dfs.protocol.messages import Job
 from dfs.protocol.messages.removal import RemovalKind, refusal
 from dfs.protocol.redundancy import is_shard
 from dfs.protocol.security.keys import KeyRing
 from dfs.protocol.values import ChunkRef, FileId, Generation, GrantKind, NodeNumber, may_delete
+from dfs.runtime.errors import DeadlineExceeded
+from dfs.runtime.timeout import deadline
+
+PUT_PATIENCE = 2.0
+"""Seconds for which an order to delete waits for a put, while it holds up other jobs.  A later sweep repeats it."""
 
 
 class Remover:
@@ -42,7 +49,7 @@ class Remover:
         clock: ClusterClock,
         number: Callable[[], NodeNumber],
         term: Callable[[], int],
-        wait_for_puts: Callable[[FileId, int], Awaitable[None]],
+        wait_for_puts: Callable[[FileId, int], Coroutine[Any, Any, None]],
     ) -> None:
         self._wait_for_puts = wait_for_puts
         self._reactor, self._store, self._quarantine = reactor, store, quarantine
@@ -55,7 +62,11 @@ class Remover:
         if grant is None or grant.evidence == 0 or grant.generation == 0:
             raise Forbidden("an order to delete needs a grant that names what ended the file, and its last generation")
         self._keys.check(grant, GrantKind.DELETE, job.file_id, job.index, job.generation, self._now_ms())
-        await self._wait_for_puts(job.file_id, job.index)  # or what they store would stay for good
+        puts = Deferred.fromCoroutine(self._wait_for_puts(job.file_id, job.index))  # or their bytes would stay for good
+        try:
+            await deadline(puts, PUT_PATIENCE, self._reactor)
+        except DeadlineExceeded:
+            raise Busy("the chunk is still being written") from None
         number, index = self._store.numbers.as_of, self._store.index
         for held in (*index.generations(job.file_id, job.index), *index.shards(job.file_id, job.index)):
             if may_delete(grant.generation, held.generation):

@@ -222,7 +222,7 @@ class LabelDisks:
     labels: Annotated[tuple[DiskLabel, ...], AtMost(MAX_LABELS)]
 
 
-@record
+@frozen
 class RegisterNode:
     name: Short
     incarnation: Bytes16
