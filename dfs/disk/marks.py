@@ -20,6 +20,9 @@ LOG_SEGMENT = 8 * MIB
 LOG_MARK = 8 * MIB
 """The tables cannot wait for space, and the log can.  So it leaves this much to the entries that it holds already."""
 
+LAST_PART = 4 * MIB
+"""When the members can write only so much more, the leader takes no changes.  Elections and reads still work."""
+
 
 class Fullness(enum.IntEnum):
     """The lowest mark that a disk has passed.  Each value includes those before it."""
@@ -42,7 +45,7 @@ class Marks:
     :ivar uploads: the chunk server takes no more bytes from clients.
     :ivar healing: it takes none from other chunk servers either.
     :ivar member: the rest belongs to the metadata member, for its log and its tables.  The member holds as much again
-        in a reserve file, which it gives back when another program has filled the disk.
+        as its reserve, for the day on which another program fills the disk.
     :ivar log: the Raft log waits.
     :ivar step: the most that a chunk server or a store of tables should need for a moment to give space back.  It is
         the length of a segment of small replicas.
@@ -56,6 +59,21 @@ class Marks:
     member: int
     log: int
     step: int
+
+    @property
+    def log_reserve(self) -> int:
+        """The part of the reserve that lies behind the end of the log."""
+        return LAST_PART + self.step
+
+    @property
+    def tables_reserve(self) -> int:
+        """The part that lies behind the end of the tables."""
+        return LAST_PART + self.step + self.log
+
+    @property
+    def ballast(self) -> int:
+        """The rest, a file that is given back to the file system."""
+        return self.member - self.log_reserve - self.tables_reserve
 
     def fullness(self, free: int) -> Fullness:
         marks = self.warning, self.quarantine, self.uploads, self.healing, self.member // 2

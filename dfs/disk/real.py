@@ -218,16 +218,18 @@ class RealFile:
         """
         with translated(self.path):
             found = os.fstat(self._descriptor)
-            if length <= found.st_size:
+            allocated = found.st_blocks * 512
+            if length <= min(found.st_size, allocated):
                 return
-            if length - found.st_blocks * 512 > free_bytes(self._descriptor):
+            if length - allocated > free_bytes(self._descriptor):
                 raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
             try:
                 reserve(self._descriptor, length)
             except OSError as error:
                 if error.errno in (errno.EOPNOTSUPP, errno.ENOSYS):
                     return
-                os.ftruncate(self._descriptor, found.st_size)  # gives back what was taken beyond the end
+                if allocated <= found.st_size + PAGE:  # or it would lose what it had reserved before
+                    os.ftruncate(self._descriptor, found.st_size)  # gives back what was taken beyond the end
                 raise
 
     def truncate(self, length: int) -> None:

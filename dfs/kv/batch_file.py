@@ -50,6 +50,7 @@ from struct import Struct
 from zlib import crc32
 
 from dfs.disk.interfaces import IDisk, IDiskFile
+from dfs.disk.preallocation import cut_tail, preallocate
 from dfs.kv.errors import StoreCorrupt
 from dfs.kv.interfaces import MAX_BATCH, MAX_KEY, MAX_VALUE
 
@@ -184,6 +185,15 @@ class BatchFile:
         self._file = disk.open(self.path)
         self._synced = 0
         self._marked = 0
+        self._allocated = 0
+
+    @property
+    def reserved(self) -> int:
+        """The bytes that the file holds behind its end."""
+        return max(0, self._allocated - self.end)
+
+    def reserve(self, length: int) -> None:
+        self._allocated = preallocate(self._disk, self._file, self.end + length)
 
     def load(self) -> Iterator[Place]:
         """The changes of all good records in order; at the end the torn tail is cut and the file is durable.
@@ -206,9 +216,11 @@ class BatchFile:
         if self.end < window.size:
             if _is_damage(window, self.end):
                 raise StoreCorrupt(f"{self.path}: offset {self.end}: a durable batch record fails its check")
-            self._file.truncate(self.end)
-        self._file.sync()
+            cut_tail(self._disk, self._file, self.end)
+        else:
+            self._file.sync()
         self._synced = self.end
+        self._allocated = self._disk.stat(self.path).allocated
 
     def read(self, offset: int, length: int) -> bytes:
         """Bytes of a value at a place that :meth:`load` gave."""
@@ -232,7 +244,10 @@ class BatchFile:
         """True where more than half of the file, and enough to matter, is dead, and the disk has room for the rest.
         Without room the file goes on growing, because a rewrite that fails would end the store."""
         is_due = self.end > 2 * self.live + COMPACT_AT
-        return is_due and self._disk.space(self._folder).writable >= self.live + REWRITE_PIECE
+        return is_due and self._disk.space(self._folder).writable >= self._rewritten_length()
+
+    def _rewritten_length(self) -> int:
+        return self.live + REWRITE_PIECE + self.reserved
 
     def rewrite(self, pairs: Iterable[tuple[bytes, bytes]]) -> Iterator[Place]:
         """Write the pairs to a new file, make it durable, put it in the place of this one.
@@ -240,6 +255,7 @@ class BatchFile:
         The caller exhausts the iterator of new places; only then the old file is gone.
         """
         file = self._begin()
+        self._allocated = preallocate(self._disk, file, self._rewritten_length())
         self.end, self._synced = len(HEADER), 0
         piece: list[Change] = []
         length = 0

@@ -15,6 +15,10 @@ with damage in its log, recovery ends there, returns success and prints nothing.
 that are left are a prefix; the applied index is stored in the same transactions, so the Raft
 log is replayed from there.
 
+The store's reserve lies behind the last page of the tables and behind the end of the engine's log.  Log files that the
+engine has not begun yet are made empty, with all of their space allocated.  Its recovery would delete them, so they are
+called ``spare.N`` meanwhile.
+
 ==========  =====  ======================================================================
 record      bytes  layout
 ==========  =====  ======================================================================
@@ -34,7 +38,8 @@ from __future__ import annotations
 import ctypes
 from collections.abc import Generator, Iterator
 from contextlib import closing, contextmanager, suppress
-from errno import EIO
+from errno import EIO, ENOSPC
+from itertools import count as count_from
 from itertools import islice
 from struct import Struct
 from typing import Any
@@ -42,9 +47,10 @@ from typing import Any
 from crc32c import crc32c
 from zope.interface import implementer
 
-from dfs.disk.errors import DiskError, SyncFailed
+from dfs.disk.errors import DiskError, DiskFull, NotFound, SyncFailed
 from dfs.disk.interfaces import IDisk
-from dfs.disk.marks import marks_of
+from dfs.disk.marks import LOG_MARK, marks_of
+from dfs.disk.preallocation import preallocate
 from dfs.kv import binding
 from dfs.kv.errors import StoreCorrupt
 from dfs.kv.guard import Guard, check_batch
@@ -56,7 +62,8 @@ bdb = binding.load()
 
 TABLES = "tables.db"
 PAGE = 4096
-LOG_FILE = 16 << 20
+LOG_FILE = 16 << 20  # shorter on a small disk
+SPARE = "spare."
 LOG_BUFFER = 1 << 20
 CHECKPOINT_EVERY = 32 << 20  # bytes of keys and values; fewer on a small disk, which has no room for so many logs
 LAYOUT = 1
@@ -112,19 +119,25 @@ class BerkeleyStore:
         self._slot = SnapshotSlot()
         self._logged = 0
         self._log_named = 0
+        self.reserved = self._reserved_end = 0  # the latter is counted from the start of the present log file
+        self._reserved_in = 0  # the number of that file
         self._witness = SyncWitness(disk, folder)
         with self._failing():
             disk.make_folders(folder)
-            self._most_logged = marks_of(disk.space(folder).total).step // 2
+            step = marks_of(disk.space(folder).total).step
+            self._most_logged, self._log_length = step // 2, min(LOG_FILE, step)
+            self._hide_empty_logs()
             self._settle()
-            with _recovering(folder):
-                self._environment = _open_environment(folder, cache)
+            with _recovering(disk, folder):
+                self._environment = _open_environment(folder, cache, self._log_length)
             keep(self)
             try:
-                with _recovering(folder):
+                with _recovering(disk, folder):
                     self._db = _open_tables(self._environment)
                 self._count = self._load_count()
                 self._settle()  # what recovery shows is what the caller builds on
+                self._return_empty_logs()
+                self.reserve(0)
             except BaseException:
                 self._abandon()
                 self._witness.close()
@@ -207,7 +220,7 @@ class BerkeleyStore:
         try:
             self._count = self._commit(batch)
             self._logged += length
-            self._name_log()
+            self._follow_log()
             if self._logged >= min(CHECKPOINT_EVERY, self._most_logged):
                 self._checkpoint()
         except (bdb.DBError, DiskError, StoreCorrupt) as error:
@@ -235,11 +248,61 @@ class BerkeleyStore:
         transaction.commit(bdb.DB_TXN_NOSYNC)
         return count
 
-    def _name_log(self) -> None:
-        """Once the engine has begun another log file: make its name durable before pages count on what is in it."""
-        number = self._environment.log_stat()["cur_file"]
-        if number != self._log_named and f"log.{number:010d}" in self._witness.confirm_names():
+    def _follow_log(self) -> None:
+        """Once the engine has begun another log file: make its name durable before pages count on what is in it.
+
+        The tables grow more slowly than the engine's log, so only the log counts against the reserve."""
+        number, offset = self._log_end()
+        if number != self._log_named and _log_name(number) in self._witness.confirm_names():
             self._log_named = number
+        if number == self._reserved_in:
+            self.reserved = max(0, self._reserved_end - offset)
+        else:
+            self.reserve(0)
+
+    def _log_end(self) -> tuple[int, int]:
+        """The number of a file, and an offset in it."""
+        found = self._environment.log_stat()
+        return found["cur_file"], found["cur_offset"]
+
+    def reserve(self, length: int) -> None:
+        self._guard.check()
+        try:
+            used = self._db.stat(flags=bdb.DB_FAST_STAT)["pagecnt"] * PAGE  # with the pages that are only in the cache
+            number, offset = self._log_end()
+        except bdb.DBError as error:
+            raise self._guard.fail(_told(error)) from error
+        in_tables, in_log = self._preallocate(TABLES, used + length) - used, -offset
+        for later in count_from(number):
+            allocated = self._preallocate(_log_name(later), self._log_length if in_log < length and length else 0)
+            if allocated < self._log_length:  # a part of a file is of no use: recovery fills the rest with zeros
+                break
+            in_log += allocated - allocated % self._log_length
+        self.reserved = max(0, min(in_tables, in_log))
+        self._reserved_in, self._reserved_end = number, offset + self.reserved
+
+    def _preallocate(self, name: str, length: int) -> int:
+        """Returns how much is allocated for that file of the engine."""
+        try:
+            file = self._disk.open(f"{self._folder}/{name}", create=length > 0)
+        except (NotFound, DiskFull):
+            return 0
+        with closing(file):
+            return preallocate(self._disk, file, length)
+
+    def _hide_empty_logs(self) -> None:
+        names = self._disk.list_folder(self._folder)
+        spares = (name for name in map(f"{SPARE}{{}}".format, count_from()) if name not in names)
+        for path in (f"{self._folder}/{name}" for name in names if name.startswith("log.")):
+            if not self._disk.stat(path).length:
+                self._disk.rename(path, f"{self._folder}/{next(spares)}")
+
+    def _return_empty_logs(self) -> None:
+        names = self._disk.list_folder(self._folder)
+        later = (name for name in map(_log_name, count_from(self._log_end()[0] + 1)) if name not in names)
+        for name in names:
+            if name.startswith(SPARE):
+                self._disk.rename(f"{self._folder}/{name}", f"{self._folder}/{next(later)}")
 
     def _checkpoint(self) -> None:
         self._witness.watch()
@@ -291,6 +354,10 @@ class BerkeleyStore:
             self._witness.close()
 
 
+def _log_name(number: int) -> str:
+    return f"log.{number:010d}"
+
+
 @contextmanager
 def _syncing(folder: str) -> Iterator[None]:
     """Tell a sync that failed by its own error; the engine's number for a full disk is another."""
@@ -308,18 +375,21 @@ def _told(error: Exception) -> Exception:
 
 
 @contextmanager
-def _recovering(folder: str) -> Iterator[None]:
-    """Say what it means when the engine gives its recovery up."""
+def _recovering(disk: IDisk, folder: str) -> Iterator[None]:
+    """Say what it means when the engine gives its recovery up.  It tells a full disk in the same way as damage, and
+    sound tables must not be set aside for that."""
     try:
         yield
     except bdb.DBRunRecoveryError as error:
+        if disk.space(folder).writable < LOG_MARK:
+            raise DiskFull(folder, "the disk is too full to open the tables", ENOSPC) from error
         raise StoreCorrupt(f"{folder}: {RUINED} ({error})") from error
 
 
-def _open_environment(folder: str, cache: int) -> Any:
+def _open_environment(folder: str, cache: int, log_length: int) -> Any:
     environment = bdb.DBEnv()
     environment.set_cachesize(cache >> 30, cache & ((1 << 30) - 1), 1)
-    environment.set_lg_max(LOG_FILE)
+    environment.set_lg_max(log_length)
     environment.set_lg_bsize(LOG_BUFFER)
     environment.open(folder, _ENVIRONMENT)
     return environment

@@ -46,6 +46,7 @@ class IKeyValueStore(Interface):
     """One contract test runs against every provider (dfs.kv.test.contract)."""
 
     engine = Attribute("'berkeleydb', 'semidbm' or 'memory'.")
+    reserved = Attribute("How many bytes it can still write on a disk without free space.  Any thread may read this.")
 
     def get(key: bytes) -> bytes | None:
         """The value, or None."""
@@ -72,6 +73,9 @@ class IKeyValueStore(Interface):
 
     def length() -> int:
         """About how many bytes of the disk a second copy of the store would take."""
+
+    def reserve(length: int) -> None:
+        """Raise ``reserved`` to ``length``, if the disk has room.  A DiskError from here does not end the store."""
 
     def close() -> None:
         """Sync and release; idempotent."""

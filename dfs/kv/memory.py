@@ -124,6 +124,15 @@ class MemoryStore:
         self._guard.check()
         return 0 if self._file is None else self._file.live
 
+    @property
+    def reserved(self) -> int:
+        return 0 if self._file is None else self._file.reserved
+
+    def reserve(self, length: int) -> None:
+        self._guard.check()
+        if self._file is not None:
+            self._file.reserve(length)
+
     def close(self) -> None:
         if self._guard.is_closed:
             return

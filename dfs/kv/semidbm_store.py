@@ -192,6 +192,14 @@ class SemidbmStore:
         self._guard.check()
         return self._file.live
 
+    @property
+    def reserved(self) -> int:
+        return self._file.reserved
+
+    def reserve(self, length: int) -> None:
+        self._guard.check()
+        self._file.reserve(length)
+
     def close(self) -> None:
         if self._guard.is_closed:
             return

@@ -61,6 +61,7 @@ class Database:
     :param now_ms: the cluster time that each command carries.
     :param addresses: of the members by name, for the hint in NotLeader.
     :ivar check_level: awaited before each proposal; it refuses a command that some member would not understand.
+    :ivar check_space: called before each proposal; it refuses a command for which the members have no space.
     :param failed: told when the tables cannot be read, which ends the server.
     """
 
@@ -79,9 +80,11 @@ class Database:
         self._turn: list[Deferred[None]] = []
         self._waiting = 0
         self.check_level: Callable[[Command], Awaitable[None]] | None = None
+        self.check_space: Callable[[Command], None] = lambda _: None
 
     async def propose(self, command: Command, answer: type[Answer]) -> Answer:
         """Replicate the command and apply it; its answer, which must be of this class.  Raises DFSError."""
+        self.check_space(command)
         if self.check_level is not None:
             await self.check_level(command)
         try:

@@ -119,7 +119,6 @@ class MetaServer(Service):
         self._lock = await lane.run(lock_folder, self._disk, config.folder)
         await lane.run(self.rings.load)
         self._machine = machine = await lane.run(open_machine, config, self._disk)
-        machine.before_write = self._disk_space.before_write
         self._raft = raft = RaftNode(
             config.raft(),
             self._runtime,
@@ -146,7 +145,7 @@ class MetaServer(Service):
                 f"{config.folder}/raft was lost or replaced: it does not belong to the tables beside it"
             )
         await self._own_disk.start(self._disk)
-        self._disk_space.start(lane)
+        self._disk_space.start(lane, machine, raft)
         counted = CountedService(service, service.metrics.counters)
         self._factory = server_factory(self._runtime, identity, counted, self.cluster_time_ms)
         self._factory.secret_of, self._factory.refused = service.guard.secret, service.guard.note_refused

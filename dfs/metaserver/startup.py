@@ -18,7 +18,7 @@ from dfs.disk.interfaces import IDisk, IDiskLock
 from dfs.kv.errors import MarkerLost, StoreCorrupt, StoreError, StoreFailed
 from dfs.metaserver.apply.machine import MetadataMachine
 from dfs.metaserver.apply.table import NotUnderstood
-from dfs.metaserver.cluster import reserve
+from dfs.metaserver.cluster import ballast
 from dfs.metaserver.cluster.store_limit import convert_if_possible
 from dfs.metaserver.config import MetaConfig
 from dfs.raft.errors import RaftError, StorageCorrupt, StorageFailed, WrongCluster
@@ -83,7 +83,7 @@ def lock_folder(disk: IDisk, folder: str) -> IDiskLock:
     disk.make_folders(folder)
     lock = disk.lock(f"{folder}/LOCK")
     try:
-        reserve.before_start(disk, folder)
+        ballast.before_start(disk, folder)
     except DiskError:
         lock.release()
         raise

@@ -31,7 +31,7 @@ class NodeConfig:
     :ivar sync_entries: so many applied entries also cause a sync.
     :ivar piece_length: bytes of one piece of a snapshot, at most 1 MiB.
     :ivar window_pieces: how many pieces may be on their way to one follower.
-    :ivar spare_length: free bytes below which the log waits as on a full disk: the state machine needs them.
+    :ivar spare_length: the log waits as on a full disk when the state machine could write fewer bytes than this.
     :ivar append_length: bytes of entries in one message, at most (one entry always goes).
     :ivar append_window: how many such messages may be on their way to one follower.
     :ivar queued_length: bytes of proposals that may wait for the next turn of the loop.

@@ -122,6 +122,8 @@ class IStateMachine(Interface):
     ``apply`` is deterministic: no clock, no chance, no hash order, no locale.
     """
 
+    reserved = Attribute("How many bytes it can write on a disk without free space.  Any thread may read this.")
+
     def applied() -> SnapshotMark:
         """The last entry in the state (index 0, term 0 when new), read from the store's own records,
         which change in the same transaction as the tables."""

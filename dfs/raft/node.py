@@ -110,6 +110,16 @@ class RaftNode:
         _log.info("{node} starts in term {term} at entry {index}", node=name, term=term, index=index)
         self._running.start()
 
+    @property
+    def reserved(self) -> int:
+        """How many bytes the log can take on a disk without free space."""
+        return 0 if self._storage is None else self._storage.reserved
+
+    async def reserve(self, length: int) -> None:
+        """Raise ``reserved`` to ``length``, if the disk has room.  Raises DiskError."""
+        if self._storage is not None and self._running is not None and self._running.serving:
+            await self._log_lane.run(self._storage.reserve, length)
+
     def stop(self) -> Deferred[None]:
         """A leader first hands over to a member that has caught up, for at most an election time-out.  Then
         end every waiting Deferred, finish what the disk is doing, close."""

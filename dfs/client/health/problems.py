@@ -17,7 +17,7 @@ from dfs.client.health.room import has_too_few_disks, is_full
 from dfs.client.health.survival import awaited
 from dfs.client.health.words import DAY, count, joined, rounded, sentence_of, without_figures
 from dfs.disk.probe import DiskState
-from dfs.protocol.messages import Alarm
+from dfs.protocol.messages import Alarm, Remedy
 from dfs.protocol.messages import ProblemKind as Kind
 from dfs.protocol.values import NodeState
 from dfs.runtime.units import format_size
@@ -190,8 +190,7 @@ class _Finder:
         layout, room, refuses = self._layout, self._room, is_full(self._facts)
         if not (refuses or room.is_nearly_full):
             return
-        for member in layout.members:
-            self._take(member.name, Kind.METADATA_SPACE)
+        short = [member for member in layout.members if self._take(member.name, Kind.METADATA_SPACE)]
         working = [disk for disk in layout.disks if disk.is_working]
         full = [disk for disk in working if disk.is_nearly_full or not disk.free]
         state = "full" if refuses or not any(disk.free for disk in full) else "nearly full"
@@ -203,6 +202,11 @@ class _Finder:
         if not room.fits:
             effect = "Uploads are refused." if refuses else "New files may get fewer copies than they should."
         todo = advice.make_room(self._facts)
+        if short and self._facts.space and self._facts.space.remedy is Remedy.FREE_MEMBER:
+            summary = summary if full else "The disks that hold the metadata are full."
+            effect, todo = "Uploads are refused.", (advice.free_members(short, layout),)
+        if self._take("", Kind.METADATA_READ_ONLY):
+            effect = "Files can be read. Uploads, deletes and all other changes are refused."
         names = tuple(disk.name for disk in full)
         yield Problem(Kind.FULL, "", Tone.MISSING if refuses else Tone.DOUBT, summary, effect, todo, names)
 

@@ -28,6 +28,14 @@ class MarksTests(SynchronousTestCase):
         tables = total // 8 * permille // 1000
         self.assertEqual(marks_of(total, tables).member - marks_of(total).member, 2 * tables)
 
+    @settings(derandomize=True, database=None, deadline=None)
+    @given(TOTALS, st.integers(0, 100 << 30))
+    def test_reserve(self, total, tables):
+        """Its parts are as large as the member's part together, and the ballast alone lets the log go on."""
+        marks = marks_of(total, tables)
+        self.assertEqual(marks.log_reserve + marks.tables_reserve + marks.ballast, marks.member)
+        self.assertGreater(marks.ballast, marks.log)
+
     def test_documented(self):
         """The figures of the manual."""
         small, large = marks_of(512 * MIB), marks_of(20 * 10**12)

@@ -157,6 +157,20 @@ class RealDiskTests(SynchronousTestCase):
         self.assertEqual(file.size(), 100)
         self.assertLess(os.stat(path).st_blocks * 512, 1_000_000)
 
+    def test_failed_allocate_keeps_what_it_had(self) -> None:
+        """Another program was faster.  The space that the file held before stays."""
+        file = self.disk.open(f"{self.root}/a", create=True)
+        self.addCleanup(file.close)
+        file.allocate(1 << 20)
+        before = self.disk.stat(file.path).allocated
+
+        def refuse(descriptor: int, length: int) -> None:
+            raise OSError(errno.ENOSPC, "No space left on device")
+
+        self.patch(real, "reserve", refuse)
+        self.assertRaises(DiskFull, file.allocate, 2 << 20)
+        self.assertEqual(self.disk.stat(file.path).allocated, before)
+
     def test_allocate_where_nothing_can_be_reserved(self) -> None:
         """A file system without reservations is no error while there is room."""
 

@@ -8,8 +8,10 @@ from typing import Any
 
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
+from twisted.trial.unittest import SkipTest
 from zope.interface.verify import verifyObject
 
+from dfs.disk.preallocation import preallocate
 from dfs.disk.real import RealDisk
 from dfs.kv.errors import LimitExceeded, SnapshotOpen, StoreClosed
 from dfs.kv.interfaces import MAX_BATCH, MAX_KEY, MAX_VALUE, Batch, IKeyValueStore, IStoreSnapshot, prefix_end, scan_all
@@ -71,6 +73,25 @@ class StoreContract:
 
     def pairs(self, store: IKeyValueStore) -> list[tuple[bytes, bytes]]:
         return list(scan_all(store, b"", 7))
+
+    def test_reserve(self: Any) -> None:
+        """Writes use the reserve up, and it is still there after a restart.  It changes nothing that is stored."""
+        store, length = self.opened(), 3 << 20
+        store.reserve(length)
+        probe = self.disk.open(f"{self.base}-probe", create=True)
+        self.addCleanup(probe.close)
+        if not preallocate(self.disk, probe, 1):
+            raise SkipTest("this file system cannot allocate space in advance")
+        self.assertGreaterEqual(before := store.reserved, length)
+        for index in range(1, 31):
+            store.apply(numbered(index))
+        self.assertTrue(before - (1 << 20) < store.reserved < before, (before, store.reserved))
+        store.sync()
+        self.assertEqual(self.pairs(self.opened(self.copied())), after(30))
+        store.close()
+        store = self.opened()
+        self.assertGreater(store.reserved, length - (1 << 20))
+        self.assertEqual(self.pairs(store), after(30))
 
     def test_interface(self: Any) -> None:
         """The engine provides the interface, and so does its snapshot."""

@@ -11,6 +11,7 @@ from typing import Any
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.disk.errors import SyncFailed
+from dfs.disk.interfaces import Space
 from dfs.disk.real import RealFile
 from dfs.kv.engines import BERKELEYDB, is_installed, open_engine
 from dfs.kv.errors import StoreCorrupt, StoreError, StoreFailed
@@ -141,6 +142,32 @@ class BerkeleyStoreTests(StoreContract, SynchronousTestCase):
                 self.assertEqual(len(pairs), 400)
         self.assertTrue(seen >= 5, seen)
 
+    def test_recovery_on_a_full_disk(self) -> None:
+        """The engine gives its recovery up as it does for damage.  But the tables are not called damaged for that."""
+        from dfs.kv import berkeley
+
+        def give_up(folder: str, cache: int, log_length: int) -> None:
+            raise berkeley.bdb.DBRunRecoveryError(-30973, "Fatal error, run database recovery")
+
+        self.patch(berkeley, "_open_environment", give_up)
+        self.assertRaises(StoreCorrupt, self.opened)
+        self.patch(self.disk, "space", lambda path: Space(1 << 30, 0))
+        error = self.assertRaises(StoreFailed, self.opened)
+        self.assertNotIsInstance(error, StoreCorrupt)
+        self.assertIn("too full", str(error))
+
+    def test_logs_that_were_made_in_advance(self) -> None:
+        """The engine goes on into the empty log files of the reserve, and recovers from them."""
+        store = self.opened()
+        store.reserve(4 << 20)
+        pairs = {b"%04d" % index: b"v" * 3000 for index in range(600)}
+        for key, value in pairs.items():
+            store.apply(Batch({key: value}))
+        store.sync()
+        lengths = [os.path.getsize(f"{self.base}/{name}") for name in sorted(os.listdir(self.base)) if "log." in name]
+        self.assertEqual((lengths[1] > 0, lengths[-1]), (True, 0))
+        self.assertEqual(dict(self.pairs(self.opened(self.copied()))), pairs)
+
     def test_value_of_another_key(self) -> None:
         """A record whose bytes are whole but belong to another key is seen by our own checksum (R31)."""
         from dfs.kv.berkeley import seal, unseal
@@ -227,9 +254,9 @@ class BerkeleyStoreTests(StoreContract, SynchronousTestCase):
             events.append(os.path.basename(file.path))
             sync(file)
 
-        def opened(folder: str, cache: int) -> Any:
+        def opened(folder: str, *sizes: int) -> Any:
             events.append("recovery")
-            return open_environment(folder, cache)
+            return open_environment(folder, *sizes)
 
         def named(path: str) -> None:
             if path == folder:

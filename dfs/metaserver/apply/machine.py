@@ -15,7 +15,7 @@ Invariants:
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Sequence
+from collections.abc import Sequence
 
 from zope.interface import implementer
 
@@ -58,7 +58,6 @@ class MetadataMachine:
         self._folder = folder
         self._cluster_id = cluster_id
         self._max_sessions = max_sessions
-        self.before_write: Callable[[], None] = lambda: None  # may make room on the disk
         self.checkpoints = Checkpoints()
         self._events: deque[Event] = deque()
         self._overflowed = False
@@ -83,6 +82,11 @@ class MetadataMachine:
         return self._store
 
     @property
+    def reserved(self) -> int:
+        reserved: int = self._store.reserved
+        return reserved
+
+    @property
     def head(self) -> Head:
         """A copy of the counters as of the last apply."""
         return self._head.copied()
@@ -99,7 +103,6 @@ class MetadataMachine:
         return updated(self._head.hash, {key: None}, {key: schema.HEAD.codec.encode(self._head)})
 
     def apply(self, entries: Sequence[Command]) -> list[bytes]:
-        self.before_write()
         answers: list[bytes] = []
         for run in self.checkpoints.runs(entries):
             end = len(answers) + len(run)
@@ -180,8 +183,6 @@ class MetadataMachine:
 
     def sync(self) -> int:
         index = self._head.index
-        if index != self._durable:
-            self.before_write()
         self._store.sync()
         self._durable = index
         return index

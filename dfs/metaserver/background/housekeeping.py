@@ -122,7 +122,17 @@ async def set_clock(leader: Leader) -> bool:
 async def agree_on_level(leader: Leader) -> bool:
     """The rules of the newest level need the wall time from their first entry on."""
     await leader.feature_level.ask()
-    return await set_clock(leader)
+    return not leader.disk_space.is_read_only and await set_clock(leader)
+
+
+async def watch_disk_space(leader: Leader) -> bool:
+    """Cluster time stands still while the metadata is read-only.  So the wall time is told before the next change."""
+    space = leader.disk_space
+    await space.ask()
+    if space.is_read_only and not space.is_exhausted():
+        await set_clock(leader)
+        space.allow_changes()
+    return False
 
 
 async def record_events(leader: Leader) -> bool:

@@ -32,6 +32,7 @@ from dfs.metaserver.background import (
     user_keys,
     warnings,
 )
+from dfs.metaserver.cluster import disk_space
 from dfs.metaserver.cluster.identity import members as pinned_members
 from dfs.metaserver.leader.clock import ClusterClock
 from dfs.metaserver.leader.leader import Leader
@@ -75,7 +76,7 @@ JOBS: dict[str, tuple[float, Round]] = {
     "member identities": (2.0, lambda leader: leader.services.identities.pin(leader.services.database)),
     "feature level": (1.0, housekeeping.agree_on_level),
     "state check": (5.0, lambda leader: leader.state_check.compare()),
-    "disk space": (5.0, lambda leader: leader.disk_space.ask()),
+    "disk space": (disk_space.INTERVAL, housekeeping.watch_disk_space),
 }
 
 
@@ -100,8 +101,8 @@ class Leadership:
         self.leader.active = self.leader.loaded = False
         for job in self.leader.periodic.values():
             job.stop()
-        for kind in (*warnings.FINDERS, ProblemKind.MIRROR):  # the next leader raises its own
-            self.leader.services.alarms.replace(kind, {})
+        for kind in (*warnings.FINDERS, ProblemKind.MIRROR, ProblemKind.METADATA_READ_ONLY):
+            self.leader.services.alarms.replace(kind, {})  # the next leader raises its own
         if self._loading is not None:
             self._loading.cancel()
 

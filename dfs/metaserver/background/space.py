@@ -1,7 +1,8 @@
 """The trash yields when the disks run short: as many deleted files end early as it takes, the oldest first.
 
 It yields last.  Space that is on its way back anyway, from the quarantine or from files that ended, comes first.  And
-one short disk among many roomy ones costs no deleted file, because uploads do not need that disk.
+one short disk among many roomy ones costs no deleted file, because uploads do not need that disk.  Nor does a
+disk that the whole trash could not help.
 """
 
 from __future__ import annotations
@@ -11,8 +12,7 @@ from twisted.logger import Logger
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import PurgeTrash
 from dfs.metaserver.leader.leader import Leader
-from dfs.metaserver.leader.space import margins
-from dfs.metaserver.placement.room import shortfall
+from dfs.metaserver.leader.space import Margins
 from dfs.metaserver.tables import queries, space
 
 _log = Logger()
@@ -29,19 +29,19 @@ async def round(leader: Leader) -> bool:
     returning, now = leader.returning, leader.services.seconds()
     if leader.is_freeing_space():
         returning.expect(now)
-    above_trash, above_uploads = margins(leader.services.roster, leader.views())
-    head = await leader.head.look() if min(above_trash, default=0) < 0 else None
-    if head is None or not head.waiting + head.stand_ins:
+    head, services = await leader.head.look(), leader.services
+    margins, need = Margins(services.roster, leader.views(), head), returning.needed(now)
+    if head is None or not head.waiting + head.stand_ins or not (margins.is_any_short or need.disks):
         returning.trash_waits_since = None
         return False
-    needed = max((await leader.services.database.look(space.scheme_for, "")).written_copies, returning.needed(now))
-    if leader.copies.work().unplaceable:  # healing may need any of the disks
-        needed = len(above_trash)
-    if not (missing := shortfall(above_trash, needed)):
+    copies = (await services.database.look(space.scheme_for, "")).written_copies
+    urgent = max(margins.for_writer(need), margins.for_healing() if leader.copies.lacks_room() else 0)
+    if not (missing := max(urgent, margins.for_uploads(copies, services.config.write_quorum.of(copies)))):
         returning.trash_waits_since = None
         return False
     since = returning.trash_waits_since = returning.trash_waits_since or now
-    if returning.is_expected(now) and now - since < (PATIENCE if shortfall(above_uploads, needed) else SLOW_PATIENCE):
+    patience = PATIENCE if urgent or not margins.has_room(copies) else SLOW_PATIENCE
+    if returning.is_expected(now) and now - since < patience:
         return False
     await _end_early(leader, missing)
     return False

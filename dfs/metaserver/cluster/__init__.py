@@ -7,7 +7,7 @@
     raft_transport.py    Raft's messages between members; peers.py: other requests between them
     feature_level.py     which commands all members understand
     state_check.py       whether all members have the same tables
-    disk_space.py        whether the members have free space; reserve.py: what this one holds for a full disk
+    disk_space.py        whether the members have free space, and this one's reserve; ballast.py: a part of that
     store_limit.py       whether this member's tables outgrow semidbm
     own_disk.py          whether this member's disk works
     disk_alarms.py       what to say about a chunk server's disk

@@ -1,37 +1,48 @@
 """Free space on the disks of the metadata servers (doc/adr/disk-space.md).
 
-Chunk servers leave a part of each disk to the member, and the member holds a reserve besides.  If something takes from
-both, the member is *short* and raises an alarm.  Where a majority is short, new files are refused and all else goes on:
-reads and deletions need little space, and deletions free some.  With still less the Raft log waits, and a leader hands
-leadership over, so one full disk stops nobody.
+Chunk servers leave a part of each disk to the member, and the member holds a reserve besides: behind the end of its
+log, behind the end of its tables, and in its ballast.  If another program takes the member's part:
+
+1. The member is *short* and raises an alarm.  Where a majority is short, new files are refused and all else goes on.
+2. Once it has used most of its reserve too, it is *exhausted*.  Where a majority is, the metadata is read-only.
+3. With still less its log waits, and a leader hands leadership over, so one full disk stops nobody.
 """
 
 from __future__ import annotations
 
-from contextlib import suppress
-
+from twisted.internet.defer import Deferred
 from twisted.logger import Logger
 
 from dfs.disk.errors import DiskError
 from dfs.disk.interfaces import IDisk, Space
-from dfs.disk.marks import MarksOf
-from dfs.metaserver.cluster import reserve
+from dfs.disk.marks import LAST_PART, LOG_SEGMENT, MIB, Marks, MarksOf
+from dfs.kv.errors import StoreError
+from dfs.metaserver.apply import commands
+from dfs.metaserver.apply.machine import MetadataMachine
+from dfs.metaserver.cluster import ballast
 from dfs.metaserver.cluster.alarms import Alarms
 from dfs.metaserver.cluster.members import Members
 from dfs.metaserver.cluster.peers import Peers
 from dfs.metaserver.config import MetaConfig
+from dfs.protocol.errors import Unavailable
 from dfs.protocol.messages import DiskInfo, GetRoom, ProblemKind, RoomFound
+from dfs.raft.node import RaftNode
 from dfs.runtime.interfaces import ILane, Runtime
 from dfs.runtime.ticker import Ticker
 
 _log = Logger()
 
 INTERVAL = 1.0
-LAST_BYTES = 256 << 10  # with fewer, the tables get the reserve even while another program still writes
+CALM_ROUNDS = 5  # while no member is short, the leader asks only every so many intervals
+
+READ_ONLY = "the disks of the metadata members are full and their reserve is used up, so files can only be read"
+
+NEVER_REFUSED = (commands.SetClock, commands.RegisterNode, commands.NodeReturned, commands.PinMember)
+"""What a start may need before files can be read, and what moves a member to a disk with room."""
 
 
 class DiskSpace:
-    """Watches this server's disk, and keeps its reserve.  All that blocks runs on the lane of the tables.
+    """Watches this server's disk, and keeps its reserve.
 
     :ivar tables: the length of the tables, as last measured.
     :ivar is_short: whether a quarter of this member's part is gone, with the reserve counted in.
@@ -42,64 +53,77 @@ class DiskSpace:
         self._disk, self._folder, self._alarms = disk, config.folder, alarms
         self._marks: MarksOf = config.marks
         self._ticker = Ticker(runtime.reactor, INTERVAL, self._tick, "disk space")
-        self._lane: ILane | None = None
-        self._is_looking = False
-        self._writable = 0  # at the last look
-        self._asked = (0, 0)  # the last length that was asked for, and what the reserve held then
+        self._looking: Deferred[None] | None = None
+        self._is_running = False
+        self._space: Space | None = None  # at the last look
+        self._asked = self._held = 0  # the last length that was asked of the ballast, and what it held before that
 
-    def start(self, lane: ILane) -> None:
-        self._lane = lane
+    def start(self, lane: ILane, machine: MetadataMachine, raft: RaftNode) -> None:
+        """:param lane: that of the tables."""
+        self._lane, self._machine, self._raft, self._is_running = lane, machine, raft, True
         self._ticker.start(now=True)
 
     def stop(self) -> None:
         """Idempotent."""
         self._ticker.stop()
-        self._lane = None
+        self._is_running = False
 
-    def before_write(self) -> None:
-        """The tables cannot wait, and a write that fails would end the server.  Blocks."""
-        with suppress(DiskError):  # the write will meet it too
-            if (space := self._disk.space(self._folder)).writable < LAST_BYTES:
-                self._resize(space, space.writable)
+    @property
+    def is_exhausted(self) -> bool:
+        if not self.is_short or self._space is None:
+            return False
+        for_tables = self._machine.reserved - self._marks(self._space.total, self.tables).log
+        return self._space.writable + self._held + min(self._raft.reserved, for_tables) < LAST_PART
 
     def _tick(self, _ticks: int) -> None:
-        if self._lane is not None and not self._is_looking:
-            self._is_looking = True
-            self._lane.run(self._look).addCallback(self._found)  # type: ignore[unused-awaitable]
+        if self._looking is None or self._looking.called:
+            self._looking = Deferred.fromCoroutine(self._look())
 
-    def _look(self) -> bool | None:
-        """Whether the member is short.  None if the disk does not answer, which its probe reports.  Blocks."""
+    async def _look(self) -> None:
         try:
-            space = self._disk.space(self._folder)
-            before, self._writable = self._writable, space.writable
-            own = space.writable + self._resize(space, before)
-        except DiskError as error:
-            _log.debug("the free space is not known: {error}", error=error)
-            return None
-        part = self._marks(space.total, self.tables).member
-        return own < (part if self.is_short else part * 3 // 4)
-
-    def _resize(self, space: Space, before: int) -> int:
-        """Give the reserve the length that it should have now.  Returns the length that it had."""
-        marks, held = self._marks(space.total, self.tables), reserve.held(self._disk, self._folder)
-        length = reserve.wanted(marks, held, space, before)
-        if length != held and (length, held) != self._asked:  # not again where the file system reserves nothing
-            reserve.resize(self._disk, self._folder, length)
-            if space.writable < marks.log:
-                _log.warn("the disk of {folder} is full, so the metadata member uses its reserve", folder=self._folder)
-        self._asked = length, held
-        return held
-
-    def _found(self, is_short: bool | None) -> None:
-        self._is_looking = False
-        if is_short is None or self._lane is None:
+            space, for_log = await self._lane.run(self._keep_reserve)
+            if for_log and self._is_running:
+                await self._raft.reserve(for_log)
+        except (DiskError, StoreError) as error:  # the probe of the disk, or the next change, reports it
+            _log.debug("the reserve could not be kept: {error}", error=error)
             return
-        self.is_short = is_short
-        if is_short:
+        if not self._is_running:
+            return
+        own = space.writable + self._held + self._raft.reserved + self._machine.reserved
+        part = self._marks(space.total, self.tables).member
+        self.is_short = own < (part if self.is_short else part * 3 // 4)
+        if self.is_short:
             sentence = f"{self.node}: the disk of {self._folder} is full, and little is left for metadata"
             self._alarms.set(ProblemKind.METADATA_SPACE, self.node, sentence)
         else:
             self._alarms.clear(ProblemKind.METADATA_SPACE, self.node)
+
+    def _keep_reserve(self) -> tuple[Space, int]:
+        """Returns the space of the disk, and how much the log should reserve now, or 0.  Blocks."""
+        before, space = self._space, self._disk.space(self._folder)
+        self._space, marks = space, self._marks(space.total, self.tables)
+        if for_tables := to_reserve(marks, space, self._machine.reserved, marks.tables_reserve):
+            self._machine.store.reserve(for_tables)
+            space = self._disk.space(self._folder)
+        self._resize_ballast(marks, space, before.writable if before else 0)
+        return space, to_reserve(marks, space, self._raft.reserved, marks.log_reserve)
+
+    def _resize_ballast(self, marks: Marks, space: Space, before: int) -> None:
+        held = ballast.held(self._disk, self._folder)
+        length = ballast.wanted(marks, held, space, before)
+        if length != held and (length, held) != (self._asked, self._held):  # not again where nothing can be allocated
+            ballast.resize(self._disk, self._folder, length)
+            if space.writable < marks.log:
+                _log.warn("the disk of {folder} is full, so the metadata member uses its reserve", folder=self._folder)
+        self._asked, self._held = length, held
+
+
+def to_reserve(marks: Marks, space: Space, reserved: int, wanted: int) -> int:
+    """How much the log or the tables should reserve now; 0 to leave it as it is.  They leave enough free for a new
+    segment of the log, and for the disk not to look overfull.  Of the rest they take a third at a time, so that each
+    gets some: Berkeley DB allocates twice as much as it reserves."""
+    length = min(wanted + MIB, reserved + (space.writable - marks.member // 2 - LOG_SEGMENT) // 3)
+    return length if length - reserved > MIB else 0
 
 
 class ClusterDiskSpace:
@@ -107,18 +131,50 @@ class ClusterDiskSpace:
 
     :ivar short: the members that are short, if the others are no majority.
     :ivar disks: what each of the other members last said about its disk.
+    :ivar is_read_only: it begins by itself, and ends with :meth:`allow_changes`.
     """
 
-    def __init__(self, own: DiskSpace, peers: Peers, members: Members) -> None:
-        self._own, self._peers, self._members = own, peers, members
+    def __init__(self, own: DiskSpace, peers: Peers, members: Members, alarms: Alarms) -> None:
+        self._own, self._peers, self._members, self._alarms = own, peers, members, alarms
         self.short: list[str] = []
         self.disks: dict[str, DiskInfo | None] = {}
+        self.is_read_only = False
+        self._answers: dict[str, RoomFound] = {}
+        self._rounds = 0
 
-    async def ask(self) -> bool:
+    async def ask(self) -> None:
         """Ask the others.  A server that does not answer is not known to be full."""
-        answers = await self._peers.ask_all(GetRoom(), RoomFound)
-        self.disks |= {member: found.disk for member, found in answers.items()}
-        short = [member for member, found in answers.items() if found.is_short]
-        short += [self._own.node] if self._own.is_short else []
-        self.short = sorted(short) if 2 * len(short) >= len(self._members) else []
-        return False
+        self._rounds += 1
+        if self._rounds % CALM_ROUNDS == 1 or self._short():
+            self._answers = await self._peers.ask_all(GetRoom(), RoomFound)
+            self.disks |= {member: found.disk for member, found in self._answers.items()}
+        self.short = self._short() if self._leaves_no_majority(len(self._short())) else []
+        if self.is_exhausted():
+            self._refuse_changes()
+
+    def is_exhausted(self) -> bool:
+        """The answers of the others are up to a second old.  If they are short too, they write as much as this one."""
+        exhausted = sum(found.is_exhausted for found in self._answers.values())
+        return bool(self.short) and (self._own.is_exhausted or self._leaves_no_majority(exhausted))
+
+    def check(self, command: commands.Command) -> None:
+        """Before it is proposed.  Raises Unavailable, and not a final error: an earlier try may have taken effect."""
+        if self.short and self.is_exhausted():
+            self._refuse_changes()
+        if self.is_read_only and not isinstance(command, NEVER_REFUSED):
+            raise Unavailable(READ_ONLY, hint="remove the files of other programs from these disks")
+
+    def allow_changes(self) -> None:
+        self.is_read_only = False
+        self._alarms.clear(ProblemKind.METADATA_READ_ONLY)
+
+    def _refuse_changes(self) -> None:
+        self.is_read_only = True
+        self._alarms.set(ProblemKind.METADATA_READ_ONLY, "", READ_ONLY)
+
+    def _short(self) -> list[str]:
+        others = [member for member, found in self._answers.items() if found.is_short]
+        return sorted(others + [self._own.node] * self._own.is_short)
+
+    def _leaves_no_majority(self, count: int) -> bool:
+        return 2 * count >= len(self._members)

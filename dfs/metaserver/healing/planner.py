@@ -40,7 +40,7 @@ from attrs import frozen
 from dfs.metaserver.healing.backlog import Backlog, BacklogEntry
 from dfs.metaserver.healing.balance import Balance
 from dfs.metaserver.healing.broken_links import BrokenLinks
-from dfs.metaserver.healing.choice import ChunkNeeds, CopyChoice
+from dfs.metaserver.healing.choice import NO_ROOM, ChunkNeeds, CopyChoice
 from dfs.metaserver.healing.debt import Debt, Work, debt_of, live_copies
 from dfs.metaserver.healing.drains import Drains, left_behind
 from dfs.metaserver.healing.idle_nodes import IdleNodes
@@ -429,6 +429,10 @@ class Planner:
         known = (self._backlog.tally, self._pending.tally(self._nodes), self._retries.tally(self._nodes))
         tallies = (*known, *self._unplaceable.tallies(), *self._scans.beyond())
         return debt_of(tallies, len(self._unplaceable), bool(self._open_scans or self._looks))
+
+    def lacks_room(self) -> bool:
+        """Whether some chunk waits for a node with room."""
+        return any(held.reason == NO_ROOM for held in self._unplaceable.held.values())
 
     def work(self) -> Work:
         """How many chunks wait, and for what."""

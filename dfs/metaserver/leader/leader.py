@@ -98,8 +98,8 @@ class Leader:
         self.care = Cached(services.database, eventlog.care)
         database, peers, members = services.database, services.peers, services.members
         self.feature_level = FeatureLevel(services.identities, database, peers, members)
-        database.check_level = self.feature_level.check
-        self.disk_space = ClusterDiskSpace(services.disk_space, peers, members)
+        self.disk_space = ClusterDiskSpace(services.disk_space, peers, members, services.alarms)
+        database.check_level, database.check_space = self.feature_level.check, self.disk_space.check
         self.state_check = StateCheck(config.node, services.machine, database, peers, members, services.alarms)
         self.periodic: dict[str, Periodic] = {}
         self._states: dict[int, NodeState] = {}

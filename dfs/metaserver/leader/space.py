@@ -1,14 +1,16 @@
-"""What a leader remembers of the disks' space: whether some is on its way back, and when the trash last yielded."""
+"""What a leader knows of the disks' space: how much of the trash must yield, and whether space is on its way back."""
 
 from __future__ import annotations
 
 from collections.abc import Iterable
 
-from attrs import define
+from attrs import define, frozen
 
 from dfs.metaserver.cluster.roster import Roster
 from dfs.metaserver.placement.policy import NodeView
-from dfs.protocol.values import NodeState
+from dfs.metaserver.placement.room import shortfall
+from dfs.metaserver.tables.records import Head
+from dfs.protocol.values import CHUNK_SIZE, MAX_CHUNK_SIZE, NodeState
 
 SETTLE = 3.0
 """Seconds from the end of work that frees space until the heartbeats have certainly told of it."""
@@ -17,15 +19,56 @@ ASKING = 10.0
 """Seconds for which the need of a writer that waits is remembered.  It asks again sooner."""
 
 
-def margins(roster: Roster, views: Iterable[NodeView]) -> tuple[list[int], list[int]]:
-    """By how much each disk that works is above the mark of the trash, and above that of uploads."""
-    above_trash, above_uploads = [], []
-    for view in views:
-        entry = roster.entry(view.number)
-        if view.state is NodeState.ALIVE and entry is not None and entry.total:
-            above_trash.append(entry.available - roster.marks(entry).trash)
-            above_uploads.append(roster.room(entry) - 1)
-    return above_trash, above_uploads
+PADDING = 4096
+"""About what a replica takes of its disk beyond its bytes."""
+
+
+@frozen
+class Need:
+    """Room for ``size`` bytes on each of so many disks."""
+
+    disks: int
+    size: int = CHUNK_SIZE
+
+
+class Margins:
+    """How much of the trash should end.  A disk for which even the whole trash would not be enough is left out, so no
+    deleted file ends in vain.  Results are bytes over all disks, with copies."""
+
+    def __init__(self, roster: Roster, views: Iterable[NodeView], head: Head | None) -> None:
+        entries = (roster.entry(view.number) for view in views if view.state is NodeState.ALIVE)
+        self._disks = [(entry.available, roster.marks(entry)) for entry in entries if entry and entry.total]
+        self._trash = 0 if head is None else head.waiting_bytes + PADDING * head.waiting  # on one disk, at most
+
+    @property
+    def is_any_short(self) -> bool:
+        return any(free < marks.trash for free, marks in self._disks)
+
+    def for_writer(self, need: Need) -> int:
+        """For a writer that is refused.  It is 0 if the trash cannot help it."""
+        margins = self._helped(need.size)
+        return shortfall(margins, need.disks) if len(margins) >= need.disks else 0
+
+    def for_uploads(self, copies: int, quorum: int) -> int:
+        """Until as many disks as a new file wants are above the mark of the trash."""
+        margins = self._helped(CHUNK_SIZE)
+        return shortfall(margins, copies) if len(margins) >= min(quorum, copies) else 0
+
+    def for_healing(self) -> int:
+        """Until each disk that takes no more copies is above the mark of the trash."""
+        full = [(free, marks) for free, marks in self._disks if free < marks.healing + MAX_CHUNK_SIZE]
+        return sum(max(0, marks.trash - free) for free, marks in full if free + self._trash > marks.healing)
+
+    def has_room(self, disks: int) -> bool:
+        """Whether so many disks still take uploads."""
+        return sum(free >= marks.uploads + CHUNK_SIZE for free, marks in self._disks) >= disks
+
+    def _helped(self, size: int) -> list[int]:
+        return [
+            free - max(marks.trash, marks.uploads + size)
+            for free, marks in self._disks
+            if free + self._trash >= marks.uploads + size
+        ]
 
 
 @define
@@ -39,7 +82,7 @@ class ReturningSpace:
     trash_ended: float | None = None
     trash_waits_since: float | None = None
     _until: float = 0.0
-    _needed: tuple[int, float] = 0, 0.0
+    _needed: tuple[Need, float] = Need(0), 0.0
 
     def expect(self, now: float) -> None:
         """Something is being deleted, or is about to be."""
@@ -48,11 +91,12 @@ class ReturningSpace:
     def is_expected(self, now: float) -> bool:
         return now < self._until
 
-    def need(self, disks: int, now: float) -> None:
-        """A writer waits for room on so many disks."""
-        if disks >= self.needed(now):
-            self._needed = disks, now + ASKING
+    def need(self, need: Need, now: float) -> None:
+        """A writer waits for that room."""
+        former = self.needed(now)
+        if (need.disks, need.size) >= (former.disks, former.size):
+            self._needed = need, now + ASKING
 
-    def needed(self, now: float) -> int:
-        disks, until = self._needed
-        return disks if now < until else 0
+    def needed(self, now: float) -> Need:
+        need, until = self._needed
+        return need if now < until else Need(0)

@@ -13,15 +13,16 @@ from attrs import evolve
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import EndMultipart, ExpireUpload
 from dfs.metaserver.leader.leader import Leader
-from dfs.metaserver.leader.space import margins
+from dfs.metaserver.leader.space import Margins, Need
 from dfs.metaserver.placement.policy import size_for
-from dfs.metaserver.placement.room import most_that_fits, shortfall
+from dfs.metaserver.placement.room import most_that_fits
 from dfs.metaserver.requests.space_use import SpaceCount, unfinished
 from dfs.metaserver.tables import queries, space
 from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, ClusterFull, DFSError, FileTooLarge, NoSpace, Unavailable
 from dfs.protocol.limits import MAX_HINT
 from dfs.protocol.messages.space import Remedy
+from dfs.protocol.messages.users import GUEST
 from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import MAX_REPLICATION, NodeState
 from dfs.runtime.units import format_size
@@ -38,14 +39,14 @@ async def refusal(leader: Leader, replication: int, length: int) -> DFSError | N
     if sum(room >= size_for(length) for room in rooms) >= quorum:
         is_promised = sum(view.room >= size_for(length) for view in leader.views()) < quorum
         return Unavailable("other uploads were promised the last room", hint="try again") if is_promised else None
-    return await _full(leader, FULL, quorum)
+    return await _full(leader, FULL, Need(quorum, size_for(length)))
 
 
 async def check_members(leader: Leader) -> None:
     """Before a new file, which makes the tables grow.  Raises ClusterFull, Unavailable."""
     if short := leader.disk_space.short:
         sentence = f"the disks of the metadata members {', '.join(short)} are full"
-        raise await _full(leader, sentence, len(_rooms(leader)))
+        raise await _full(leader, sentence, Need(len(_rooms(leader))))
 
 
 async def explained(leader: Leader, replication: int, length: int, granted: m.UploadsGranted) -> m.UploadsGranted:
@@ -67,12 +68,12 @@ def _rooms(leader: Leader) -> list[int]:
     return [roster.room(entry) for entry in entries if entry and entry.total]
 
 
-async def _full(leader: Leader, sentence: str, disks: int) -> DFSError:
-    """:param disks: how many need room.  The trash yields until they have it."""
-    above_trash, _ = margins(leader.services.roster, leader.views())
-    will_yield = shortfall(above_trash, disks) and await _trash_length(leader)
-    if will_yield:
-        leader.returning.need(disks, leader.services.seconds())
+async def _full(leader: Leader, sentence: str, need: Need) -> DFSError:
+    """:param need: the trash yields until it is met, if it can meet it."""
+    if leader.disk_space.is_read_only:  # nothing can be freed
+        return ClusterFull(sentence)
+    if will_yield := Margins(leader.services.roster, leader.views(), await leader.head.look()).for_writer(need):
+        leader.returning.need(need, leader.services.seconds())
     if will_yield or await _is_returning(leader):
         return Unavailable(f"{sentence}, and space is being freed", hint="try again in a moment")
     return ClusterFull(sentence)
@@ -120,11 +121,12 @@ class SpaceRequests:
     async def with_advice(self, error: NoSpace, user: m.User) -> NoSpace:
         """The error, with what holds the space and the step that frees the most.  Nothing is to be erased for a file
         that would be refused afterwards too."""
-        use, kind = await self.space(m.GetSpace(), user), type(error)
-        if isinstance(error, _Shortfall):
-            kind = FileTooLarge
-            if use.remedy is not Remedy.REMOVE_OTHER_FILES and use.frees - use.trash < error.lacking:
-                use = evolve(use, remedy=Remedy.DELETE_FILES)
+        kind = FileTooLarge if isinstance(error, _Shortfall) else type(error)
+        if user.name == GUEST.name and not user.admin:  # anybody may write to a public bucket
+            return kind(FULL, m.SpaceUse(remedy=Remedy.ASK_ADMIN).advice)
+        use = await self.space(m.GetSpace(), user)
+        if isinstance(error, _Shortfall) and use.command and use.frees - use.trash < error.lacking:
+            use = evolve(use, remedy=Remedy.DELETE_FILES)
         if len(use.advice.encode()) > MAX_HINT:
             use = evolve(use, remedy=Remedy.ASK_ADMIN)
         return kind(f"{error.message} ({use.holders})", use.advice)

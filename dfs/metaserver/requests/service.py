@@ -142,7 +142,8 @@ class MetaService:
         return m.Understood(LEVEL)
 
     async def room(self, request: m.GetRoom) -> m.RoomFound:
-        return m.RoomFound(self.services.disk_space.is_short, self.services.own_disk.info)
+        space = self.services.disk_space
+        return m.RoomFound(space.is_short, self.services.own_disk.info, space.is_exhausted)
 
     # ---- IService
 

@@ -11,6 +11,7 @@ from dfs.disk.marks import Fullness
 from dfs.metaserver.apply.uploads import RECOVERED
 from dfs.metaserver.cluster.roster import Roster
 from dfs.metaserver.leader.leader import Leader
+from dfs.metaserver.leader.space import PADDING
 from dfs.metaserver.tables import space
 from dfs.protocol.messages.space import Remedy, SpaceUse
 from dfs.protocol.values import NodeState
@@ -22,8 +23,6 @@ REST = 10
 WORTH = 100
 """A remedy is advised if it frees at least one part in so many of all that is stored."""
 
-PADDING = 4096
-"""About what a replica takes of its disk beyond its bytes."""
 
 
 @frozen
@@ -78,7 +77,10 @@ class SpaceCount:
             if (began := seconds()) >= self._good_until:
                 self._found = await _count(leader)
                 self._good_until = seconds() + REST * (seconds() - began)
-        return _with_other_files(self._found, leader)
+        use = _with_other_files(self._found, leader)
+        if place := _full_member(leader):
+            return evolve(use, remedy=Remedy.FREE_MEMBER, place=place, frees=0, may_be_locked=False)
+        return use
 
 
 async def _count(leader: Leader) -> SpaceUse:
@@ -118,6 +120,19 @@ def _drop(past: space.FolderPast, with_locked: bool = False) -> tuple[int, Remed
     versions = 0 if past.may_lock_versions and not with_locked else usage.version_bytes
     remedy = Remedy.DROP_VERSIONS if versions else Remedy.DROP_HISTORY
     return usage.trashed_bytes + usage.held_bytes + versions, remedy, past.folder
+
+
+def _full_member(leader: Leader) -> str:
+    """The folder of a member for whose sake new files are refused, if deleting in dfs cannot help it: no chunk server
+    shares its disk, or the metadata is read-only.  Otherwise ""."""
+    services, members = leader.services, leader.disk_space
+    shared = {entry.device for entry in map(services.roster.entry, services.roster.numbers()) if entry and entry.disk}
+    disks = {**members.disks, services.config.node: services.own_disk.info}
+    for name in members.short:
+        disk, host = disks.get(name), services.members.get(name, "").rpartition(":")[0]
+        if disk and (members.is_read_only or (host, disk.device) not in shared):
+            return f"{disk.folder} at {host}"
+    return ""
 
 
 def _with_other_files(use: SpaceUse, leader: Leader) -> SpaceUse:

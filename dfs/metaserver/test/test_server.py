@@ -12,7 +12,7 @@ from dfs.disk.errors import Locked
 from dfs.disk.marks import LOG_MARK, LOG_SEGMENT
 from dfs.kv.errors import StoreCorrupt, StoreFailed
 from dfs.kv.interfaces import Batch
-from dfs.metaserver.cluster import reserve
+from dfs.metaserver.cluster import ballast
 from dfs.metaserver.server import MetaServer
 from dfs.metaserver.startup import open_machine
 from dfs.metaserver.test.cluster import KEY, PORT, Cluster, Meta
@@ -264,6 +264,7 @@ class LifeTests(SynchronousTestCase):
         create = m.CreateUpload(cluster.operation(), "b", 1, CHUNK_SIZE, 3, 1)
         refused = self.assertRaises(ClusterFull, cluster.ask, cluster.leader(), create)
         self.assertIn(f"members {', '.join(sorted((leader.name, other.name)))} are full", refused.message)
+        self.assertRegex(refused.hint, "^remove what other programs have stored .* on the disk of /data at [0-9.]+$")
         self.assertEqual(cluster.done(m.DeleteFile(cluster.operation(), "a", None), m.FileInfo), file)
         leader.host.disk.volume.foreign -= LOG_SEGMENT  # a segment of the log that comes and goes changes nothing
         cluster.world.run(16.0)
@@ -275,8 +276,18 @@ class LifeTests(SynchronousTestCase):
 
     def fill(self, meta: Meta) -> None:
         """Another program takes the member's reserve too, and leaves room for what is at hand but for no new files."""
-        reserve.resize(meta.host.disk, "/data", 0)
+        self.take_reserve(meta)
         meta.host.disk.fill(LOG_MARK + 2 * LOG_SEGMENT)
+
+    def take_reserve(self, meta: Meta) -> None:
+        """As if it had been used up."""
+        disk, server = meta.host.disk, meta.server
+        ballast.resize(disk, "/data", 0)
+        for inode in disk.tree.files():
+            charge, inode.reserved = inode.charge, 0
+            disk.changed(inode, charge)
+        server._machine.store.reserve(0)
+        server._raft._storage.reserve(0)
 
     def test_a_disk_that_is_nearly_full(self) -> None:
         """R32: a leader whose disk has room left for its tables alone steps aside, the others go on, and it follows
@@ -284,7 +295,7 @@ class LifeTests(SynchronousTestCase):
         cluster = self.cluster(3)
         leader = cluster.leader()
         disk = leader.host.disk
-        reserve.resize(disk, "/data", 0)
+        self.take_reserve(leader)
         disk.fill(LOG_MARK - 1)
         cluster.store("a")
         other = cluster.leader(others=(leader,))

@@ -50,6 +50,7 @@ class RoomFound:
 
     is_short: bool
     disk: Annotated[DiskInfo | None, Since(5)] = None
+    is_exhausted: Annotated[bool, Since(6)] = False
 
 
 @record

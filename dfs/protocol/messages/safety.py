@@ -34,6 +34,7 @@ class ProblemKind(enum.StrEnum):
     # Raised by metadata servers.
     METADATA_DISK = "metadata-disk"  # the member
     METADATA_SPACE = "metadata-space"  # the member
+    METADATA_READ_ONLY = "metadata-read-only"  # none
     METADATA_FOLDER = "metadata-folder"  # the member
     METADATA_BEHIND = "metadata-behind"  # the member
     METADATA_STORE = "metadata-store"  # the member

@@ -25,6 +25,7 @@ class Remedy(enum.IntEnum):
     DROP_VERSIONS = 4
     REMOVE_OTHER_FILES = 5
     ASK_ADMIN = 6  # the reader may not take the step, and perhaps may not see its folder
+    FREE_MEMBER = 7  # a metadata member lacks space that no deleted file would give it
 
 
 @record
@@ -41,7 +42,8 @@ class SpaceUse:
     :ivar uploads: what unfinished uploads have stored so far.
     :ivar other: about how many bytes other programs have put on disks that are nearly full.
     :ivar remedy: what would free the most, up to ``frees`` bytes.
-    :ivar place: the top folder of the remedy.  For other files it is the data folder on the disk that has the most.
+    :ivar place: the top folder of the remedy.  For other files it is the data folder on the disk that has the most,
+        and for a member its own.
     :ivar is_returning: space is on its way back, so uploads wait for it.
     :ivar trash_ended_ms: how long ago deleted files last ended early for lack of space.  It is None if that has not
         happened under this leader.
@@ -96,6 +98,8 @@ class SpaceUse:
             return f"`{self.command}` frees {self.gain}, or add a disk"
         if self.remedy is Remedy.REMOVE_OTHER_FILES:
             return f"remove what other programs have stored outside dfs on the disk of {self.place}, or add a disk"
+        if self.remedy is Remedy.FREE_MEMBER:
+            return f"remove what other programs have stored outside dfs on the disk of {self.place}"
         if self.remedy is Remedy.ASK_ADMIN:
             return "ask an admin to run `dfs status`, which says how to free the most"
         return "add a disk, or delete files; `dfs du` shows the largest folders"

@@ -5,6 +5,9 @@ follows its cut; nothing is appended before the former batch is durable; the
 base only grows; a segment is removed only after the boundary record that makes
 it unneeded is durable.
 
+The log's reserve is allocated behind its end, in the last segment.  On a disk without room for a new segment the last
+one grows into it, beyond its usual length.
+
 The boundary record (file ``boundary``, two copies, kind 2) tells where the log
 begins, big endian::
 
@@ -20,15 +23,17 @@ from __future__ import annotations
 import struct
 from collections.abc import Sequence
 
+from dfs.disk.errors import DiskFull
 from dfs.disk.interfaces import IDisk
 from dfs.disk.marks import LOG_SEGMENT
+from dfs.disk.preallocation import preallocate, release
 from dfs.raft.core.types import SnapshotMark
 from dfs.raft.errors import StorageCorrupt
 from dfs.raft.messages import Entry
 from dfs.raft.storage.log_format import HEADER_LENGTH, SECTOR, encode_batch, sectors
 from dfs.raft.storage.mirrored_record import MirroredRecord
 from dfs.raft.storage.recovery import Recovered, recover
-from dfs.raft.storage.segment import Segment, corrupt, segment_name
+from dfs.raft.storage.segment import NoSpace, Segment, corrupt, segment_name
 
 BOUNDARY_NAME = "boundary"
 BOUNDARY_KIND = 2
@@ -63,6 +68,7 @@ class Log:
         self.last_index = found.last_index
         self.commit_index = found.commit_index
         self.found = found
+        self._allocated = disk.stat(self._tail().file.path).allocated
 
     @classmethod
     def create(cls, disk: IDisk, folder: str, incarnation: bytes, segment_length: int = SEGMENT_LENGTH) -> None:
@@ -90,7 +96,7 @@ class Log:
         assert cut >= min(self.commit_index, self.last_index), (cut, self.commit_index)
         known = max(self.commit_index, min(commit, cut))
         length = sectors(HEADER_LENGTH + sum(len(entry.encoded) for entry in entries))
-        if self._end > SECTOR and self._end + length > self._segment_length:
+        if self._end > SECTOR and self._end + length > self._segment_length and not self._needs_reserve(length):
             self._rotate(max(self._segment_length, SECTOR + length))
         segment = self._tail()
         seed = segment.header.checksum
@@ -102,6 +108,18 @@ class Log:
         self._next_batch += 1
         self.last_index = cut + len(entries)
         self.commit_index = known
+
+    @property
+    def reserved(self) -> int:
+        """How many bytes can be appended on a disk without free space."""
+        return max(0, self._allocated - self._end)
+
+    def reserve(self, length: int) -> None:
+        """Raise ``reserved`` to ``length``, if the disk has room."""
+        self._allocated = preallocate(self._disk, self._tail().file, self._end + length)
+
+    def _needs_reserve(self, length: int) -> bool:
+        return length <= self.reserved and self._disk.space(self._folder).writable < self._segment_length
 
     def mark_commit(self, commit: int) -> None:
         """Append a commit marker, unless it would tell nothing new."""
@@ -178,13 +196,20 @@ class Log:
         return self._segments[max(self._segments)]
 
     def _rotate(self, length: int) -> None:
-        """Begin a new segment; the former one is durable to its end."""
-        sequence = max(self._segments) + 1
-        segment = Segment.create(
-            self._disk, self._folder, sequence, self._link, self._incarnation, self._next_batch, length
-        )
+        """Begin a new segment; the former one is durable to its end.  The reserve moves to the new one."""
+        reserved, sequence = self.reserved, max(self._segments) + 1
+        try:
+            if self._allocated > max(self._end, self._segment_length):
+                release(self._tail().file, self._end)  # while it is the last, in which a stray byte is a torn tail
+            segment = Segment.create(
+                self._disk, self._folder, sequence, self._link, self._incarnation, self._next_batch, length
+            )
+        except (DiskFull, NoSpace) as error:
+            self.reserve(reserved)
+            raise NoSpace(str(error)) from error
         self._segments[sequence] = segment
         self._end, self._link = SECTOR, segment.header.checksum
+        self.reserve(reserved)
 
     def _begin_at(self, mark: SnapshotMark, first_segment: int, configuration: bytes) -> None:
         self._boundary.write(_BOUNDARY.pack(mark.index, mark.term, first_segment) + configuration)

@@ -33,6 +33,7 @@ from __future__ import annotations
 from attrs import define, field
 
 from dfs.disk.interfaces import IDisk
+from dfs.disk.preallocation import cut_tail
 from dfs.raft.messages import Entry, EntryKind
 from dfs.raft.storage.log_format import (
     HEADER_LENGTH,
@@ -117,7 +118,7 @@ def recover(disk: IDisk, folder: str, first_segment: int, base_index: int) -> Re
             raise corrupt(segment.file.path, 0, "the segment does not follow the one before it")
         log.segments[sequence] = segment
         log.link, log.next_batch, log.end = header.checksum, header.first_batch, SECTOR
-        last_batch = _read_segment(log, segment, is_last=sequence == sequences[-1])
+        last_batch = _read_segment(disk, log, segment, is_last=sequence == sequences[-1])
     tail = log.segments[max(log.segments)].file
     if log.last_index < base_index:
         raise corrupt(tail.path, log.end, f"the log ends at entry {log.last_index}, below its start {base_index}")
@@ -152,7 +153,7 @@ def _open(disk: IDisk, folder: str, sequence: int, is_last: bool, is_only: bool)
     return None
 
 
-def _read_segment(log: Recovered, segment: Segment, is_last: bool) -> tuple[int, bytes] | None:
+def _read_segment(disk: IDisk, log: Recovered, segment: Segment, is_last: bool) -> tuple[int, bytes] | None:
     """Add the segment's batches to ``log`` and cut its torn tail; the last batch as offset and bytes."""
     size = segment.file.size()
     data = memoryview(segment.file.pread(size, 0))
@@ -164,7 +165,7 @@ def _read_segment(log: Recovered, segment: Segment, is_last: bool) -> tuple[int,
             behind = next(batches_behind(data, log.end + 1, segment.header.checksum), None)
             if behind is not None or not is_last:
                 raise corrupt(segment.file.path, log.end, str(error)) from error
-            segment.file.truncate(log.end)
+            cut_tail(disk, segment.file, log.end)
             break
         last = log.end, log.end + batch.length
         log.add(segment.header.sequence, batch, entries)

@@ -56,7 +56,10 @@ class Write:
 
 class LogStorage:
     """What a member keeps on disk.  Every method blocks, and all run on one lane.  Any error but NoSpace is final:
-    the storage refuses every later call."""
+    the storage refuses every later call.
+
+    :ivar machine_reserved: tells how many bytes the state machine can write on a disk without free space.
+    """
 
     def __init__(
         self,
@@ -77,6 +80,7 @@ class LogStorage:
         self._incoming = InstallingFile(disk, folder)
         self._failed: str | None = None
         self.identity = identity
+        self.machine_reserved: Callable[[], int] = lambda: 0
 
     @property
     def hard_state(self) -> HardState:
@@ -109,6 +113,16 @@ class LogStorage:
         """A lower bound of the commit index, at most last_index."""
         return min(max(self._log.commit_index, self._hard.commit), self._log.last_index)
 
+    @property
+    def reserved(self) -> int:
+        """How many bytes the log can take on a disk without free space.  Any thread may read this."""
+        return self._log.reserved
+
+    def reserve(self, length: int) -> None:
+        """Raise ``reserved`` to ``length``, if the disk has room.  A DiskError from here does not end the storage."""
+        if self._failed is None:
+            self._log.reserve(length)
+
     def view(self) -> LogView:
         """What the core needs to begin."""
         tail = self._guarded(self._log.tail)
@@ -134,15 +148,15 @@ class LogStorage:
         if write.reset_to is not None and write.reset_to != self._log.fresh_at():
             self._log.reset(write.reset_to, write.reset_configuration)
             cut = write.reset_to.index
-        if write.entries and self._spare_length:
-            self._spare()
+        if write.entries and (lacking := self._spare_length - self.machine_reserved()) > 0:
+            self._spare(lacking)
         if write.entries or cut < self._log.last_index:
             self._log.append(cut, write.entries, write.commit)
 
-    def _spare(self) -> None:
+    def _spare(self, least: int) -> None:
         """Leave room for what the state machine makes of the log: that cannot wait, and a log can.  Raises NoSpace."""
         try:
-            free, least = self._disk.space(self._folder).writable, self._spare_length
+            free = self._disk.space(self._folder).writable
         except NotFound:
             return  # the folder is gone, which the probe of the disk reports in plain words
         if free < least:
@@ -206,7 +220,7 @@ def open_storage(
 ) -> LogStorage:
     """Open the folder, or found it as ``founder`` if it is new.  Blocks.
 
-    :param spare_length: free bytes below which the log counts the disk as full.
+    :param spare_length: the log counts the disk as full when the state machine could write less than this.
 
     Raises StorageCorrupt, StorageFailed, and Locked where another process has it.
     """

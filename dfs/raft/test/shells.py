@@ -51,6 +51,8 @@ class Store:
 class ListMachine:
     """Remembers every payload in order; answers with how many there are."""
 
+    reserved = 0
+
     def __init__(self, store: Store) -> None:
         self.store = store
 

@@ -56,6 +56,7 @@ class ClusterSettings:
 
     :ivar disks: chunk servers on each machine.
     :ivar shares_disks: each founding member lies on the disk and machine of a chunk server, as under `dfs serve`.
+    :ivar capacity: of each server's disk.
     """
 
     meta_nodes: int = 3
@@ -84,6 +85,7 @@ class ClusterSettings:
     encrypted: bool = False
     disks: int = 1
     shares_disks: bool = False
+    capacity: int = 1 << 40
 
 
 class HostDown(Exception):
@@ -244,6 +246,7 @@ class SimulatedCluster:
 
     def _server(self, name: str, key: bytes) -> SimulatedHost:
         host = self.world.host(name)
+        host.disk.capacity = self.settings.capacity
         host.disk.make_folders("/etc")
         write_key_file(host.disk, KEY_FILE, key)
         return host

@@ -27,8 +27,8 @@ def slow_disk(context: FaultContext, rot_map: RotMap) -> None:
 
 
 def full_disk(context: FaultContext, rot_map: RotMap) -> None:
-    """Another program fills a disk, to its last bytes or to one of its marks (S21).  A metadata server may end because
-    of it."""
+    """Another program fills a disk, to its last bytes or to one of its marks (S21), and may go on to take what becomes
+    free.  A metadata server may end because of it."""
     node = context.any_node()
     disk = node.host.disk
     sharing = [each for each in context.cluster.nodes.values() if each.host.disk.volume is disk.volume]
@@ -36,6 +36,14 @@ def full_disk(context: FaultContext, rot_map: RotMap) -> None:
     marks = marks_of(disk.capacity)
     disk.fill(context.dice.pick([0, 1000, 100_000, marks.log + 1000, marks.uploads + CHUNK_SIZE + 100_000]))
     context.note("full disk", f"{node.name} {disk.free}")
+
+    def take() -> None:
+        if disk.volume.foreign:
+            disk.fill(0)
+            context.cluster.world.clock.callLater(0.05, take)
+
+    if not disk.free:
+        take()
 
     def fits() -> None:
         disk.volume.foreign = 0

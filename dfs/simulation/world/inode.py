@@ -51,7 +51,7 @@ class Inode:
         self.linked = True
         self.content = bytearray()
         self.modified = 0.0
-        self.reserved = 0
+        self.reserved = self._synced_reserved = 0
         self._changes: list[Change] = []
         self._sums: dict[int, bytes] = {}
         self._hidden: dict[int, int] = {}
@@ -100,6 +100,7 @@ class Inode:
 
     def sync(self) -> None:
         """All changes but the lost ones are durable."""
+        self._synced_reserved = self.reserved
         if any(change.fate == "lost" for change in self._changes):
             for change in self._changes:
                 if change.fate == "pending":
@@ -134,7 +135,7 @@ class Inode:
                 _apply(self.content, change)
             elif change.fate == "pending":
                 _apply_some(self.content, change, random)
-        self.reserved = 0
+        self.reserved = min(self.reserved, self._synced_reserved)
 
 
 def _write(content: bytearray, offset: int, new: bytes) -> None:

@@ -114,6 +114,7 @@ class OpenedLog:
         else:
             self._commit = chance.randint(self._commit, self._held.last)
             self._storage.mark_commit(self._commit)
+            self._storage.reserve(64 << 10)
 
     def close(self, mark: Mark) -> None:
         self._storage.close()

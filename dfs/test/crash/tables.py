@@ -25,6 +25,7 @@ COUNTER = b"counter"
 KEYS = 24
 CACHE = 128 << 10
 MOST = 400
+RESERVE = 200 << 10  # more than two log files of Berkeley DB, as `Tables.small` makes them
 
 
 def numbered(index: int) -> Batch:
@@ -85,6 +86,7 @@ class OpenedTables:
         mark(str(self._count))
 
     def _sync(self, mark: Mark) -> None:
+        self._store.reserve(RESERVE)
         self._store.sync()
         self._durable = self._count
         mark(str(self._count))

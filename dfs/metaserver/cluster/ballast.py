@@ -1,8 +1,9 @@
-"""The reserve of a metadata member: a file that only holds space, for the day on which another program fills the disk.
+"""The ballast of a metadata member: the part of its reserve that it gives back to the file system.
 
-The member gives it back as late as it can.  A program that is still writing would take the space at once, so the member
-waits until that program has met the end of the disk.  It gives back one half at first, and the other when it must.
-Whatever space comes back later goes to the reserve before any chunk server may use it.
+On a disk that another program has filled, the ballast makes room for what cannot be allocated in advance: new files,
+and any write on a file system that copies on write.  A program that is still writing would take the space at once, so
+the member waits until that program has met the end of the disk.  It takes the ballast again from space that comes back,
+long before uploads may use that.
 
 Everything here but :func:`wanted` blocks.
 """
@@ -14,8 +15,9 @@ from contextlib import closing, suppress
 from dfs.disk.errors import DiskFull, NotFound
 from dfs.disk.interfaces import IDisk, Space
 from dfs.disk.marks import LOG_MARK, MIB, Marks
+from dfs.disk.preallocation import release
 
-NAME = "reserve"
+NAME = "ballast"
 FORMER_NAME = "raft/reserve"  # of format version 3 and before
 
 FALLING = 256 << 10
@@ -23,21 +25,19 @@ FALLING = 256 << 10
 
 
 def wanted(marks: Marks, held: int, space: Space, before: int) -> int:
-    """How long the reserve should be now.  Pure.
+    """How long the ballast should be now.  Pure.
 
     :param held: its length.
     :param before: the bytes that could be written at the last look.
     """
     if space.writable < marks.log:
-        if before - space.writable >= FALLING:
-            return held
-        return held // 2 if held > marks.member * 3 // 4 else 0
-    length = min(marks.member, held + max(0, space.free - marks.healing))
+        return held if before - space.writable >= FALLING else 0
+    length = min(marks.ballast, held + max(0, space.free - marks.healing))
     return length if length - held >= MIB or held > 2 * length else held
 
 
 def held(disk: IDisk, folder: str) -> int:
-    """The length of the reserve.  It is 0 on a file system that cannot reserve space."""
+    """The length of the ballast.  It is 0 on a file system that cannot reserve space."""
     try:
         return disk.stat(f"{folder}/{NAME}").allocated
     except NotFound:
@@ -45,16 +45,16 @@ def held(disk: IDisk, folder: str) -> int:
 
 
 def resize(disk: IDisk, folder: str, length: int) -> None:
-    """If the disk has no room for it, the reserve stays shorter.  Raises DiskError."""
+    """If the disk has no room for it, the ballast stays shorter.  Raises DiskError."""
     with suppress(DiskFull), closing(disk.open(f"{folder}/{NAME}", create=True)) as file:
         if length < held(disk, folder):
-            file.truncate(0)
+            release(file, 0)
         if length:
             file.allocate(length)
 
 
 def before_start(disk: IDisk, folder: str) -> None:
-    """The tables need space to open, so on a full disk the whole reserve is given back first.  Raises DiskError."""
+    """The tables need space to open, so on a full disk the ballast is given back first.  Raises DiskError."""
     if disk.exists(f"{folder}/{FORMER_NAME}"):
         disk.unlink(f"{folder}/{FORMER_NAME}")
     if held(disk, folder) and disk.space(folder).writable < LOG_MARK:

@@ -1,22 +1,22 @@
-"""When a member gives its reserve back, and when it takes it again."""
+"""When a member gives its ballast back, and when it takes it again."""
 
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.disk.interfaces import Space
 from dfs.disk.marks import MIB, marks_of
-from dfs.metaserver.cluster import reserve
+from dfs.metaserver.cluster import ballast
 from dfs.simulation.world.disk import SimulatedDisk
 
 TOTAL = 512 * MIB
 MARKS = marks_of(TOTAL)
-WHOLE = MARKS.member
+WHOLE = MARKS.ballast
 
 
 def wanted(held, free, before=None, for_root=0):
-    return reserve.wanted(MARKS, held, Space(TOTAL, free, for_root=for_root), free if before is None else before)
+    return ballast.wanted(MARKS, held, Space(TOTAL, free, for_root=for_root), free if before is None else before)
 
 
-class ReserveTests(SynchronousTestCase):
+class BallastTests(SynchronousTestCase):
     def test_kept_while_the_log_has_room(self):
         """Blocks that only root may write count too, for a server that runs as root."""
         self.assertEqual(wanted(WHOLE, MARKS.log), WHOLE)
@@ -26,9 +26,9 @@ class ReserveTests(SynchronousTestCase):
         """That program would take it at once."""
         self.assertEqual(wanted(WHOLE, MIB, before=3 * MIB), WHOLE)
 
-    def test_given_back_in_halves(self):
-        """The second half is left for the case that another program takes the first."""
-        self.assertEqual([wanted(WHOLE, 0), wanted(WHOLE // 2, 0)], [WHOLE // 2, 0])
+    def test_given_back(self):
+        """Once that program has met the end of the disk."""
+        self.assertEqual(wanted(WHOLE, MARKS.log - 1), 0)
 
     def test_taken_before_any_chunk(self):
         """It gets all that returns above the mark of healing, until it is whole."""
@@ -39,9 +39,9 @@ class ReserveTests(SynchronousTestCase):
         disk = SimulatedDisk(TOTAL)
         disk.make_folders("/data/raft")
         disk.open("/data/raft/reserve", create=True).allocate(16 * MIB)
-        reserve.resize(disk, "/data", WHOLE)
-        reserve.before_start(disk, "/data")
+        ballast.resize(disk, "/data", WHOLE)
+        ballast.before_start(disk, "/data")
         self.assertEqual(disk.used, WHOLE)
         disk.fill(0)
-        reserve.before_start(disk, "/data")
+        ballast.before_start(disk, "/data")
         self.assertEqual(disk.free, WHOLE)

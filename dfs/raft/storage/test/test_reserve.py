@@ -1,0 +1,67 @@
+"""The space that the log holds behind its end (R32)."""
+
+import random
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from dfs.raft.storage.segment import NoSpace, segment_name, segment_sequences
+from dfs.raft.storage.storage import Write, open_storage
+from dfs.raft.storage.test.test_storage import FOLDER, FOUNDER, SEGMENT_LENGTH, entry
+from dfs.simulation.world.disk import SimulatedDisk
+
+RESERVE = 8 * SEGMENT_LENGTH
+SPARE = 1000
+BATCH = 512
+
+
+class ReserveTests(SynchronousTestCase):
+    def setUp(self):
+        self.disk = SimulatedDisk(1 << 20)
+        self.open()
+        self.storage.reserve(RESERVE)
+
+    def open(self):
+        self.storage = open_storage(self.disk, FOLDER, FOUNDER, SEGMENT_LENGTH, SPARE)
+        self.storage.machine_reserved = lambda: SPARE
+
+    def append(self, count=1):
+        for _ in range(count):
+            self.storage.write(Write(entries=(entry(self.storage.last_index + 1, 1),)))
+
+    def test_full_disk(self):
+        """The last segment grows until the reserve is used up.  With room again, a new segment begins."""
+        for _ in range(RESERVE // BATCH):
+            self.disk.fill(0)
+            self.append()
+        self.assertEqual((self.storage.reserved, segment_sequences(self.disk, FOLDER)), (0, [1]))
+        self.assertRaises(NoSpace, self.append)
+        self.disk.volume.foreign = 0
+        self.append()
+        self.disk.end_process()
+        self.open()
+        self.assertEqual((self.storage.last_index, segment_sequences(self.disk, FOLDER)), (RESERVE // BATCH + 2, [1, 2]))
+
+    def test_new_segment(self):
+        """The reserve moves to it, and the former segment keeps only its length."""
+        self.append(8)
+        former = self.disk.stat(f"{FOLDER}/{segment_name(1)}")
+        self.assertEqual((former.allocated, self.storage.reserved), (SEGMENT_LENGTH, RESERVE - 8 * BATCH))
+
+    def test_torn_tail(self):
+        """A start cuts it off, and the reserve stays."""
+        self.append()
+        file = self.disk.open(f"{FOLDER}/{segment_name(1)}")
+        file.pwrite([b"torn"], file.size())
+        file.sync()
+        self.disk.crash(random.Random(0))
+        self.disk.fill(0)
+        self.open()
+        self.assertEqual((self.storage.reserved, self.disk.free), (RESERVE - BATCH, 0))
+
+    def test_tables_come_first(self):
+        """The log waits when the state machine could not write what follows from it."""
+        self.storage.machine_reserved = lambda: SPARE - 100
+        self.disk.fill(99)
+        self.assertRaises(NoSpace, self.append)
+        self.disk.fill(100)
+        self.append()
