@@ -28,23 +28,24 @@ def run(*words: str | Path) -> str:
 class LoopDisk:
     """A new file system, mounted at ``path`` until ``cleanup`` ends.  Raises NotPermitted."""
 
-    def __init__(self, folder: Path, name: str, cleanup: ExitStack, size: int = SIZE) -> None:
+    def __init__(self, folder: Path, name: str, cleanup: ExitStack, size: int = SIZE, kind: str = "ext4") -> None:
         self.path, self.image = folder / name, folder / f"{name}.img"
         self.path.mkdir()
         self.image.touch()
         os.truncate(self.image, size)
         try:
-            run("mkfs.ext4", "-q", "-m", "0", self.image)
+            run(f"mkfs.{kind}", "-q", *(("-m", "0") if kind == "ext4" else ()), self.image)
             self.device = run("losetup", "--find", "--show", self.image)
         except (OSError, subprocess.CalledProcessError) as error:
-            raise NotPermitted(f"a loop device needs root, losetup and mkfs.ext4: {error}") from error
+            raise NotPermitted(f"a loop device needs root, losetup and mkfs.{kind}: {error}") from error
         cleanup.callback(run, "losetup", "--detach", self.device)
         self._is_mounted = self._is_frozen = False
+        self._options = "errors=remount-ro" if kind == "ext4" else "defaults"
         self.mount()
         cleanup.callback(self.unmount)
 
     def mount(self) -> None:
-        run("mount", "-o", "errors=remount-ro", self.device, self.path)
+        run("mount", "-o", self._options, self.device, self.path)
         self._is_mounted = True
 
     def unmount(self) -> None:

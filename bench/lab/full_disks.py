@@ -13,6 +13,7 @@ import re
 import shlex
 import shutil
 import subprocess
+import sys
 import time
 from collections.abc import Callable, Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -34,10 +35,29 @@ AT_ONCE = 15.0
 """Seconds within which a write that cannot fit must fail, on a busy machine.  A writer that waits gives up after 30."""
 
 EMPTY_CHUNKS = 4 * MIB
-"""What the chunk server of a disk holds at most once everything is deleted, beside what rebalancing has put into the
-quarantine for a day."""
+"""What the chunk server of a disk holds at most once everything is deleted."""
 EMPTY_TABLES = 2 * LOG_SEGMENT + 32 * MIB
 """The same for a member, beside its reserve."""
+
+RUNAWAY = """
+import os, sys, time
+file, length = os.open(sys.argv[1], os.O_WRONLY | os.O_CREAT), 1 << 20
+while True:
+    try:
+        os.write(file, bytes(length))
+    except OSError:
+        length = 4096
+        time.sleep(0.001)
+"""
+CHANGES = """
+import sys
+from dfs.client import blocking
+from dfs.protocol.values import Properties
+with blocking.connect(patience=2) as fs:
+    for number in range(10_000):
+        fs.set_properties(sys.argv[1], Properties().changed({"note": f"{number:8}" * 1000}))
+        print(end=".", flush=True)
+"""
 
 
 def body(name: str, length: int) -> bytes:
@@ -52,6 +72,7 @@ class FullDisksCase(ServeCase):
     """:ivar stored: the lengths of the objects that must be readable, by key."""
 
     timeout = 1800
+    kind = "ext4"
 
     def setUp(self) -> None:
         super().setUp()  # type: ignore[no-untyped-call, unused-ignore]
@@ -70,7 +91,8 @@ class FullDisksCase(ServeCase):
 
     def plug(self, size: int) -> None:
         try:
-            self.loops.append(LoopDisk(Path(self.folder), f"disk{len(self.loops) + 1}", self.cleanup, size * MIB))
+            name = f"disk{len(self.loops) + 1}"
+            self.loops.append(LoopDisk(Path(self.folder), name, self.cleanup, size * MIB, self.kind))
         except NotPermitted as error:
             raise SkipTest(str(error)) from None
 
@@ -93,8 +115,8 @@ class FullDisksCase(ServeCase):
         self.client = self.s3(f"http://{self.address(1)}:9000")
         self.client.create_bucket(Bucket=BUCKET)
 
-    def story(self, count: int, store: str, ways: Sequence[Callable[[], None]]) -> None:
-        self.build(count, store)
+    def story(self, count: int, store: str, ways: Sequence[Callable[[], None]], sizes: Sequence[int] = SIZES) -> None:
+        self.build(count, store, sizes)
         for way in ways:
             began = time.monotonic()
             for key in ("kept", "first", "second"):
@@ -104,7 +126,11 @@ class FullDisksCase(ServeCase):
             self.check_readable()
             self.clear()
             print(f"\n{count} disks, {store}, {way.__name__}: {time.monotonic() - began:.0f} s", end="", flush=True)
-        self.until(self.is_empty, "empty disks", 120)
+        self.until(lambda: self.is_empty("--exclude=quarantine"), "empty disks", 120)
+        if not self.is_empty():  # what rebalancing has put into the quarantine goes when its day is over
+            self.running.stop()
+            self.boot(DFS_QUARANTINE="1")
+            self.until(self.is_empty, "an empty quarantine", 120)
         for fault in ("Traceback", "has no record of"):
             self.assertNotIn(fault, "".join(served.errors for served in self.served))
 
@@ -149,6 +175,16 @@ class FullDisksCase(ServeCase):
         for key in keys:
             del self.stored[key]
 
+    def change_until_refused(self) -> int:
+        """Change the properties of a file until the metadata is read-only.  Returns how often that worked."""
+        line = [sys.executable, "-c", CHANGES, f"{BUCKET}/kept"]
+        done = subprocess.run(line, env=self.environment, cwd=self.folder, capture_output=True, text=True, check=False)
+        self.assertIn("files can only be read", done.stderr)
+        return len(done.stdout)
+
+    def status_text(self) -> str:
+        return " ".join(self.run_dfs("status", "--dir", self.dir).stdout.decode().split())
+
     def check_readable(self) -> None:
         keys = sorted(self.stored)
         for key in {"kept", *keys[:: 1 + len(keys) // 8]}:
@@ -180,11 +216,11 @@ class FullDisksCase(ServeCase):
         status = self.status()
         return status["leader"] is not None and 0 < status["debt"]["chunks"] == status["healing"]["aside"]
 
-    def is_empty(self) -> bool:
+    def is_empty(self, *flags: str) -> bool:
         for disk in self.loops:
             member, reserve = disk.path / "metadata", marks_of(shutil.disk_usage(disk.path).total, 8 * MIB).member
             is_member_large = member.exists() and taken(member) > reserve + EMPTY_TABLES
-            if is_member_large or taken(disk.path / "chunks", "--exclude=quarantine") > EMPTY_CHUNKS:
+            if is_member_large or taken(disk.path / "chunks", *flags) > EMPTY_CHUNKS:
                 return False
         return True
 
@@ -232,7 +268,7 @@ class FullDisksCase(ServeCase):
         self.goes_on()
         reason = self.fill(key="same")
         self.assertIn("--versions` frees", reason)
-        self.assertIn("--before now --versions", self.run_dfs("status", "--dir", self.dir).stdout.decode())
+        self.assertIn("--before now --versions", self.status_text())
         self.follow(reason)
         self.client.put_bucket_versioning(Bucket=BUCKET, VersioningConfiguration={"Status": "Suspended"})
 
@@ -255,6 +291,27 @@ class FullDisksCase(ServeCase):
             subprocess.run(["dd", "if=/dev/zero", f"of={file}", "bs=64k"], capture_output=True, check=False)
         self.goes_on()
         self.assertIn("other programs have stored", self.fill())
+        for file in files:
+            file.unlink()
+        self.until(lambda: not self.refusal("probe", MIB), "an upload", 15)
+
+    def runaway_program(self) -> None:
+        """Another program takes every free byte of each disk, again and again.  When changes have used the reserve up,
+        reading still works."""
+        files = [disk.path / "runaway" for disk in self.loops]
+        with ExitStack() as running:
+            for file in files:
+                program = subprocess.Popen([sys.executable, "-c", RUNAWAY, file])
+                running.callback(program.wait)
+                running.callback(program.kill)
+            self.until(lambda: all(shutil.disk_usage(file.parent).free < MIB for file in files), "full disks", 60)
+            self.goes_on()
+            self.assertGreater(self.change_until_refused(), 50)
+            self.assertIn("deletes and all other changes are refused", self.status_text())
+            self.check_readable()
+            self.power_off(self.running)
+            self.boot()
+            self.check_readable()
         for file in files:
             file.unlink()
         self.until(lambda: not self.refusal("probe", MIB), "an upload", 15)
@@ -291,7 +348,7 @@ class FullDisksCase(ServeCase):
     def ways(self, count: int) -> list[Callable[[], None]]:
         """One disk has no other scheme, and the loss of one of two disks leaves no majority of the members."""
         ways = [self.conversion] if count > 1 else []  # first, while the tables leave the smallest disk room for it
-        ways += [self.one_put, self.pipe, self.small_objects, self.foreign_file]
+        ways += [self.one_put, self.pipe, self.small_objects, self.foreign_file, self.runaway_program]
         return [*ways, self.versions, *([self.healing] if count > 2 else [])]
 
 

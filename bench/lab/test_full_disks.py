@@ -19,16 +19,25 @@ RELEASE = "edacbd4d"
 
 class FullDiskTests(full_disks.FullDisksCase):
     def test_one_disk(self) -> None:
-        self.story(1, "berkeleydb", [self.small_objects, self.foreign_file, self.new_disk])
+        self.story(1, "berkeleydb", [self.small_objects, self.foreign_file, self.runaway_program, self.new_disk])
 
     def test_two_disks(self) -> None:
         self.story(2, "semidbm", [self.one_put, self.conversion, self.versions])
 
     def test_four_disks(self) -> None:
-        self.story(4, "semidbm", [self.pipe, self.foreign_file, self.new_disk])
+        self.story(4, "semidbm", [self.pipe, self.foreign_file, self.runaway_program, self.new_disk])
 
     def test_six_disks(self) -> None:
         self.story(6, "berkeleydb", [self.healing])
+
+    def test_xfs(self) -> None:
+        self.kind = "xfs"
+        self.story(1, "semidbm", [self.runaway_program], sizes=(400,))
+
+    def test_btrfs(self) -> None:
+        """It copies on write, so the member needs its ballast."""
+        self.kind = "btrfs"
+        self.story(1, "berkeleydb", [self.foreign_file], sizes=(600,))
 
     def test_mount(self) -> None:
         """A program that writes for ever gets ENOSPC from `write`, and deleting works."""

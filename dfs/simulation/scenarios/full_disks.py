@@ -9,13 +9,13 @@ from collections.abc import AsyncIterator
 
 from attrs import evolve
 
-from dfs.client.errors import ClusterFull, FileTooLarge
+from dfs.client.errors import ClusterFull, DFSError, FileTooLarge, Unavailable
 from dfs.disk.marks import LOG_SEGMENT, MIB, marks_of
 from dfs.protocol.messages import RebalanceAction, Remedy
-from dfs.protocol.values import NodeState
+from dfs.protocol.values import MAX_CHUNK_SIZE, MAX_PROPERTIES, NodeState, Properties
 from dfs.simulation.cluster.cluster import DATA, ClusterSettings
 from dfs.simulation.cluster.disk_view import paths
-from dfs.simulation.cluster.inspection import chunk_server_states
+from dfs.simulation.cluster.inspection import chunk_server_states, head_of
 from dfs.simulation.scenarios.scenario import Environment, Scenario, check, outcome, refused
 from dfs.simulation.world.disk import SimulatedDisk
 
@@ -23,8 +23,9 @@ CAPACITY = 512 * MIB
 MARKS = marks_of(CAPACITY)
 DAY = 86_400.0
 SHARED = ClusterSettings(
-    shares_disks=True, chunk_size=MIB, segment_length=LOG_SEGMENT, keep_deleted=7 * DAY, quarantine=DAY
-)
+    shares_disks=True, chunk_size=MIB, segment_length=LOG_SEGMENT, keep_deleted=7 * DAY, quarantine=DAY,
+    capacity=CAPACITY,
+)  # fmt: skip
 
 
 def disks(env: Environment) -> list[SimulatedDisk]:
@@ -32,10 +33,8 @@ def disks(env: Environment) -> list[SimulatedDisk]:
 
 
 async def leave(env: Environment, free: int) -> None:
-    """Make the disks small, and let another program take all but so many bytes of each."""
-    for disk in disks(env):
-        disk.capacity = CAPACITY
-    await env.sleep(2.0)  # the members fit their reserves to that size
+    """Let another program take all but so many bytes of each disk."""
+    await env.sleep(2.0)  # the members take their reserves
     for disk in disks(env):
         disk.fill(free)
     await env.sleep(2.0)
@@ -68,12 +67,33 @@ async def goes_on(env: Environment, *names: str) -> None:
     for name in names:
         await env.check_readable()
         await delete(env, name)
-        for node in env.cluster.nodes.values():
-            if node.up:
-                env.dice.pick([node.kill, node.crash])()
-                node.start()
-        await env.cluster.wait_leader()
+        await restart(env)
     await env.check_readable()
+
+
+async def restart(env: Environment) -> None:
+    for node in env.cluster.nodes.values():
+        if node.up:
+            env.dice.pick([node.kill, node.crash])()
+            node.start()
+    await env.cluster.wait_leader()
+
+
+async def change_until_refused(env: Environment, name: str) -> int:
+    """Change the properties of a file until the metadata is read-only.  Returns how often that worked."""
+    large = Properties().changed({"note": "x" * (MAX_PROPERTIES - 100)})
+    for number in range(4 * MARKS.step // MAX_PROPERTIES):
+        error = await outcome(env.client.files.set_properties(name, evolve(large, modified_ns=number)))
+        if isinstance(error, Exception):
+            check(isinstance(error, Unavailable) and "can only be read" in str(error), f"a change ends with {error!r}")
+            return number
+    raise AssertionError("the reserve was never used up")
+
+
+async def last_applied(env: Environment) -> int:
+    head = head_of((await env.leader()).program)
+    assert head is not None
+    return head.index
 
 
 async def endless_upload(env: Environment) -> None:
@@ -90,6 +110,16 @@ async def endless_upload(env: Environment) -> None:
     await refused(env.client.files.upload(endless(), "dump", chunk_size=MIB), ClusterFull)
     await env.put("after", 2 * MIB)  # it waits for the space of the one that failed
     await goes_on(env, "a", "b")
+
+
+async def stale_leader(env: Environment) -> None:
+    """The disks pass their mark right before an upload.  The leader does not know that yet, and no byte is stored."""
+    await leave_room(env, 12 * MIB)
+    await env.put("a")
+    for disk in disks(env):
+        disk.fill(MARKS.uploads - MIB)
+    await refused(env.put("late", 4 * MIB), ClusterFull)
+    check(min(disk.free for disk in disks(env)) > MARKS.uploads - 2 * MIB, "a chunk server has passed its mark")
 
 
 async def garbage_at_a_restart(env: Environment) -> None:
@@ -150,6 +180,36 @@ async def trash_yields_last(env: Environment) -> None:
     await env.client.files.history.empty_trash()
 
 
+async def trash_stays(env: Environment) -> None:
+    """No deleted file ends for a disk that the whole trash could not help, nor for a chunk that is lost."""
+    await env.put("a", 2 * MIB)
+    await delete(env, "a")
+    before = {(disk, path) for disk in disks(env) for path in paths(disk, DATA)}
+    await env.put("single", MIB, replication=1)
+    ((holder, replica),) = {(disk, path) for disk in disks(env) for path in paths(disk, DATA)} - before
+    await leave(env, MARKS.warning)
+    disks(env)[0].fill(MARKS.healing)
+    holder.flip_bits(replica, MIB // 2)
+    await refused(env.client.download("single"), DFSError)
+    await env.sleep(30.0)
+    for disk in disks(env):
+        disk.fill(MARKS.healing)
+    await env.sleep(30.0)
+    await refused(env.put("more"), ClusterFull)
+    check([each.info.name async for each in env.client.files.trash()] == ["a"], "the trash has ended in vain")
+    await delete(env, "single")
+    await env.client.files.history.empty_trash()
+
+
+async def trash_yields_to_large_chunks(env: Environment) -> None:
+    """The disks are above the mark of the trash, but a writer needs more room than they have."""
+    await env.put("a", 8 * MIB)
+    await delete(env, "a")
+    await leave(env, MARKS.uploads + MAX_CHUNK_SIZE - 4 * MIB)
+    content = env.stored["large"] = env.content(5 * MIB)
+    await env.client.files.upload(env.client.put_local(content), "large", chunk_size=16 * MIB)
+
+
 async def versions_hold_it(env: Environment) -> None:
     """Versions and snapshots never yield.  The refusal names the command that ends them, and then uploads work."""
     files = await env.client.enter()
@@ -189,8 +249,8 @@ async def healing_fills(env: Environment) -> None:
 
 
 async def foreign_program(env: Environment) -> None:
-    """Another program writes until each disk is full to its last byte.  The members give back their reserves only after
-    that, and take them again when there is room."""
+    """Another program writes until each disk is full to its last byte.  The members give back their ballast only after
+    that, and take it again when there is room."""
     for name in "abc":
         await env.put(name)
     await leave_room(env, 12 * MIB)
@@ -200,6 +260,7 @@ async def foreign_program(env: Environment) -> None:
             disk.fill(max(0, disk.free - MIB))
         await env.sleep(0.2)
     await goes_on(env, "a", "b")
+    check(all(disk.free >= MARKS.log for disk in disks(env)), "that program has got the ballast")
     error = await refused(env.put("more"), ClusterFull)
     check("other programs" in error.hint, f"the refusal advises: {error.hint}")
     for disk in disks(env):
@@ -215,12 +276,51 @@ async def foreign_program(env: Environment) -> None:
     check(not any(node.fatal for node in env.cluster.nodes.values()), "a server has stopped")
 
 
+async def runaway_program(env: Environment) -> None:
+    """Another program takes every free byte of each disk, again and again.  Deleting works while the reserve lasts.
+    Reading works after that too, because the leader takes no more changes."""
+    for name in "abcd":
+        await env.put(name)
+    await env.sleep(2.0)
+    is_running, files = True, await env.client.enter()
+
+    def take() -> None:
+        for disk in disks(env):
+            disk.fill(0)
+        if is_running:
+            env.world.clock.callLater(0.05, take)
+
+    take()
+    await goes_on(env, "a", "b")
+    changes = await change_until_refused(env, "c")
+    check(changes * MAX_PROPERTIES > MARKS.step // 4, f"the reserve lasted for only {changes} changes")
+    await refused(env.put("more"), ClusterFull)
+    problem = (await files.monitor.health()).problems[0]
+    check("deletes and all other changes are refused" in problem.effect, f"the owner is told: {problem}")
+    check("other programs" in problem.advice[0].reason, f"the owner is advised: {problem.advice}")
+    for _ in range(2):
+        await change_until_refused(env, "c")  # another leader may have more left
+        applied = await last_applied(env)
+        await env.sleep(60.0)
+        check(await last_applied(env) == applied, "the members go on writing")
+        await env.check_readable()
+        await restart(env)
+    await env.check_readable()
+    is_running = False
+    await env.sleep(0.1)
+    for disk in disks(env):
+        disk.volume.foreign = 0
+    await delete(env, "d")
+    await env.sleep(3.0)
+    await env.put("more")
+    check(not any(node.fatal for node in env.cluster.nodes.values()), "a server has stopped")
+
+
 async def disk_is_added(env: Environment) -> None:
     """New disks end a full cluster within a minute: what rebalancing moves does not wait in the quarantine."""
     await leave_room(env, 30 * MIB)
     await fill(env)
     new = env.cluster.add_chunk_server("chunk-9")
-    new.host.disk.capacity = CAPACITY
     new.start()
     leader = await env.leader()
     await env.until(lambda: chunk_server_states(leader.program).get(new.name) is NodeState.ALIVE, 10.0, "it is known")
@@ -252,13 +352,17 @@ async def surplus_of_deleted_files(env: Environment) -> None:
 FOUR = evolve(SHARED, chunk_servers=4)
 SCENARIOS = (
     Scenario("S21", "an endless upload", endless_upload, SHARED),
+    Scenario("S21", "the leader's view is old", stale_leader, SHARED),
     Scenario("S21", "garbage at a restart", garbage_at_a_restart, SHARED),
     Scenario("S21", "a file that is too large", too_large, SHARED),
     Scenario("S21", "the trash yields", trash_yields, SHARED),
     Scenario("S21", "the trash yields last", trash_yields_last, FOUR),
+    Scenario("S21", "the trash does not end in vain", trash_stays, SHARED),
+    Scenario("S21", "the trash yields to large chunks", trash_yields_to_large_chunks, SHARED),
     Scenario("S21", "versions hold the space", versions_hold_it, SHARED),
     Scenario("S21", "healing fills the disks", healing_fills, FOUR),
     Scenario("S21", "another program fills the disks", foreign_program, SHARED),
+    Scenario("S21", "another program never stops writing", runaway_program, evolve(SHARED, keep_deleted=0.0)),
     Scenario("S21", "a disk is added to full ones", disk_is_added, SHARED),
     Scenario("S21", "the surplus of deleted files", surplus_of_deleted_files, evolve(SHARED, quarantine=20.0)),
 )

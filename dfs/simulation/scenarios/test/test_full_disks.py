@@ -10,6 +10,10 @@ class FullDiskScenarios(ScenarioCase):
         """An upload that is larger than the room is refused, and reading and deleting go on."""
         self.play("S21", "an endless upload")
 
+    def test_stale_leader(self):
+        """A chunk server enforces its mark itself, whatever the leader believes."""
+        self.play("S21", "the leader's view is old")
+
     def test_garbage_at_a_restart(self):
         """A new leader does not call the disks full while it has yet to delete what ended before."""
         self.play("S21", "garbage at a restart")
@@ -26,6 +30,14 @@ class FullDiskScenarios(ScenarioCase):
         """One full disk among roomy ones costs no deleted file, and the oldest files end first."""
         self.play("S21", "the trash yields last")
 
+    def test_trash_stays(self):
+        """It ends only where that can help."""
+        self.play("S21", "the trash does not end in vain")
+
+    def test_large_chunks(self):
+        """The trash yields until the writer that waits has the room that its chunks need."""
+        self.play("S21", "the trash yields to large chunks")
+
     def test_versions(self):
         """Dropping the past frees what the refusal has named."""
         self.play("S21", "versions hold the space", encrypted=True)
@@ -37,6 +49,10 @@ class FullDiskScenarios(ScenarioCase):
     def test_foreign_program(self):
         """The members go on with their reserves (R32)."""
         self.play("S21", "another program fills the disks")
+
+    def test_runaway_program(self):
+        """Reading never ends, although that program takes every byte that becomes free (R32)."""
+        self.play("S21", "another program never stops writing")
 
     def test_disk_is_added(self):
         """A new disk ends a full cluster without a wait for the quarantine."""
