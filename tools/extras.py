@@ -26,6 +26,8 @@ PACKAGES = {
     "linux.uml": "user-mode-linux",
     "losetup": "mount",
     "mkfs.ext4": "e2fsprogs",
+    "mkfs.xfs": "xfsprogs",
+    "mkfs.btrfs": "btrfs-progs",
     "npm": "npm",
     "rsync": "rsync",
     "sqlite3": "sqlite3",

@@ -41,7 +41,10 @@ class LoopDisk:
         cleanup.callback(run, "losetup", "--detach", self.device)
         self._is_mounted = self._is_frozen = False
         self._options = "errors=remount-ro" if kind == "ext4" else "defaults"
-        self.mount()
+        try:
+            self.mount()
+        except subprocess.CalledProcessError as error:
+            raise NotPermitted(f"a loop device needs root and a kernel with {kind}: {error.stderr}") from error
         cleanup.callback(self.unmount)
 
     def mount(self) -> None:

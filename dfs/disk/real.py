@@ -141,7 +141,8 @@ def write_back(descriptor: int, length: int, offset: int) -> None:
 def space_of(found: os.statvfs_result) -> Space:
     has_inodes = found.f_favail > 0 or not found.f_files  # some file systems do not count them
     free = found.f_bavail * found.f_frsize if has_inodes else 0
-    for_root = found.f_bfree * found.f_frsize - free - KEPT_FROM_ROOT if has_inodes and os.geteuid() == 0 else 0
+    is_for_us = found.f_favail > 0 and os.geteuid() == 0  # btrfs counts no inodes, and gives its other blocks to nobody
+    for_root = found.f_bfree * found.f_frsize - free - KEPT_FROM_ROOT if is_for_us else 0
     return Space(found.f_blocks * found.f_frsize, free, has_inodes, max(0, for_root))
 
 

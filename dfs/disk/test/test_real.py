@@ -235,6 +235,15 @@ class RealDiskTests(SynchronousTestCase):
         answer[0] = errno.EIO
         self.assertRaises(SyncFailed, self.disk.sync_folder, self.root)
 
+    def test_blocks_for_root(self) -> None:
+        """On ext4 root may write them.  What btrfs keeps back is its own."""
+        found = {"f_blocks": 1000, "f_frsize": 1 << 20, "f_bavail": 0, "f_bfree": 50}
+        self.patch(os, "geteuid", lambda: 0)
+        for files, writable in ((100, 34 << 20), (0, 0)):
+            counted = SimpleNamespace(**found, f_files=files, f_favail=files)
+            self.patch(os, "statvfs", lambda path, counted=counted: counted)
+            self.assertEqual(self.disk.space(self.root).writable, writable)
+
     def test_no_inodes(self) -> None:
         """A disk that takes no new file has no free space, unless its file system does not count files."""
         found = {"f_blocks": 9, "f_frsize": 10, "f_bavail": 5, "f_bfree": 5}

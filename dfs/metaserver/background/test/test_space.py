@@ -34,15 +34,14 @@ class RoomTests(SynchronousTestCase):
             propose=lambda command, _: succeed(bench.do(command)),
         )
         disk = SimpleNamespace(total=TOTAL, available=MARKS.trash - missing * CHUNK)
-        roster = SimpleNamespace(
-            entry=lambda number: disk, marks=lambda entry: MARKS, room=lambda entry: entry.available - MARKS.uploads
-        )
+        roster = SimpleNamespace(entry=lambda number: disk, marks=lambda entry: MARKS)
+        config = SimpleNamespace(write_quorum=SimpleNamespace(of=lambda copies: 1))
         leader = SimpleNamespace(
             active=True,
             views=lambda: (SimpleNamespace(number=1, state=NodeState.ALIVE),),
-            services=SimpleNamespace(database=database, roster=roster, seconds=lambda: 1.0),
+            services=SimpleNamespace(database=database, roster=roster, seconds=lambda: 1.0, config=config),
             head=SimpleNamespace(look=lambda: database.look(queries.head)),
-            copies=SimpleNamespace(work=lambda: SimpleNamespace(unplaceable=0)),
+            copies=SimpleNamespace(lacks_room=lambda: False),
             returning=ReturningSpace(),
             is_freeing_space=lambda: False,
         )

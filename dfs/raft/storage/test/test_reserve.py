@@ -39,7 +39,8 @@ class ReserveTests(SynchronousTestCase):
         self.append()
         self.disk.end_process()
         self.open()
-        self.assertEqual((self.storage.last_index, segment_sequences(self.disk, FOLDER)), (RESERVE // BATCH + 2, [1, 2]))
+        self.assertEqual(self.storage.last_index, RESERVE // BATCH + 2)
+        self.assertEqual(segment_sequences(self.disk, FOLDER), [1, 2])
 
     def test_new_segment(self):
         """The reserve moves to it, and the former segment keeps only its length."""
