@@ -198,6 +198,7 @@ async def checked_past(env: Environment) -> None:
         await files.upload(env.content(50_000), name)
     await files.history.create_snapshot("snapshot", "audit")
     await files.copy("copy/a", "copy/b")
+    await env.sleep(2.0)  # its recipe is stored after the call has returned
     for name in names:
         await files.delete(name)
     await settled_replicas(env)
