@@ -140,15 +140,18 @@ class ClusterDiskSpace:
         self.disks: dict[str, DiskInfo | None] = {}
         self.is_read_only = False
         self._answers: dict[str, RoomFound] = {}
-        self._rounds = 0
+        self._rounds, self._is_any_short = 0, False
 
     async def ask(self) -> None:
         """Ask the others.  A server that does not answer is not known to be full."""
         self._rounds += 1
-        if self._rounds % CALM_ROUNDS == 1 or self._short():
-            self._answers = await self._peers.ask_all(GetRoom(), RoomFound)
-            self.disks |= {member: found.disk for member, found in self._answers.items()}
-        self.short = self._short() if self._leaves_no_majority(len(self._short())) else []
+        if self._rounds % CALM_ROUNDS != 1 and not (self._is_any_short or self._own.is_short):
+            return
+        self._answers = await self._peers.ask_all(GetRoom(), RoomFound)
+        self.disks |= {member: found.disk for member, found in self._answers.items()}
+        short = [member for member, found in self._answers.items() if found.is_short]
+        short += [self._own.node] if self._own.is_short else []
+        self.short, self._is_any_short = sorted(short) if self._leaves_no_majority(len(short)) else [], bool(short)
         if self.is_exhausted():
             self._refuse_changes()
 
@@ -171,10 +174,6 @@ class ClusterDiskSpace:
     def _refuse_changes(self) -> None:
         self.is_read_only = True
         self._alarms.set(ProblemKind.METADATA_READ_ONLY, "", READ_ONLY)
-
-    def _short(self) -> list[str]:
-        others = [member for member, found in self._answers.items() if found.is_short]
-        return sorted(others + [self._own.node] * self._own.is_short)
 
     def _leaves_no_majority(self, count: int) -> bool:
         return 2 * count >= len(self._members)
