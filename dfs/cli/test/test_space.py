@@ -143,7 +143,7 @@ class SpaceTests(test_history.HistoryCase):
             node.host.disk.capacity = marks_of(64 * MIB).uploads
         self.wait(10)
         error = self.assertRaises(ClusterFull, self.put, "q/more", b"z")
-        self.assertIn("the disks are full (snapshots 1001 B, files ", error.message)
+        self.assertIn("the disks are full (trash 1001 B, files ", error.message)
         self.assertIn("`dfs history drop p/ --before now` frees up to 1001 B", error.hint)
         ended = []
         pairs = [Pair(self.cluster.clients[0].put_local(b"z"), f"q/{number}") for number in range(5)]
