@@ -112,7 +112,7 @@ class FullDisksCase(ServeCase):
             self.plug(size)
         self.boot(**changes)
         self.until(lambda: len(self.seats()) == min(3, count), "all members", 120)
-        self.client = self.s3(f"http://{self.address(1)}:9000")
+        self.client = self.s3(f"http://{self.address(1)}:9000", send_timeout=AT_ONCE)
         self.client.create_bucket(Bucket=BUCKET)
 
     def story(self, count: int, store: str, ways: Sequence[Callable[[], None]], sizes: Sequence[int] = SIZES) -> None:

@@ -15,6 +15,7 @@ from dfs.metaserver.requests import space_use
 from dfs.protocol.messages import CheckRoom, Done, Remedy
 from dfs.protocol.messages.folders import Locking
 from dfs.protocol.messages.space import SpaceUse
+from dfs.protocol.values import CHUNK_SIZE
 from dfs.runtime.units import format_size
 from dfs.simulation.cluster.cluster import ClusterSettings
 
@@ -137,14 +138,20 @@ class SpaceTests(test_history.HistoryCase):
     def test_refusal(self):
         """A tree ends with one message.  A user is not told a step that only an admin may take."""
         self.dfs("history set p --keep 30d")
-        self.put("p/a", b"x" * 1000)
+        self.put("p/a", b"x" * (2 * MIB))
         self.put("p/a", b"y")
         for node in self.cluster.chunks.values():
             node.host.disk.capacity = marks_of(64 * MIB).uploads
         self.wait(10)
         error = self.assertRaises(ClusterFull, self.put, "q/more", b"z")
-        self.assertIn("the disks are full (trash 1001 B, files ", error.message)
-        self.assertIn("`dfs history drop p/ --before now` frees up to 1001 B", error.hint)
+        self.assertIn("the disks are full (trash 2.0 MiB, files ", error.message)
+        self.assertIn("add a disk, or delete files", error.hint)  # no erased byte would be enough
+        for node in self.cluster.chunks.values():
+            node.host.disk.capacity += node.host.disk.used + CHUNK_SIZE - MIB
+        self.wait(20)
+        error = self.assertRaises(ClusterFull, self.put, "q/more", b"z")
+        self.assertIn("the disks are full (snapshots 2.0 MiB, files ", error.message)
+        self.assertIn("`dfs history drop p/ --before now` frees up to 2.0 MiB", error.hint)
         ended = []
         pairs = [Pair(self.cluster.clients[0].put_local(b"z"), f"q/{number}") for number in range(5)]
         self.assertRaises(ClusterFull, self.run_now, self.fs.trees.upload(pairs, ended.append))

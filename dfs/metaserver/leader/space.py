@@ -40,6 +40,9 @@ class Margins:
         self._disks = [(entry.available, roster.marks(entry)) for entry in entries if entry and entry.total]
         self._trash = 0 if head is None else head.waiting_bytes + PADDING * head.waiting  # on one disk, at most
 
+    def __len__(self) -> int:
+        return len(self._disks)
+
     @property
     def is_any_short(self) -> bool:
         return any(free < marks.trash for free, marks in self._disks)
@@ -59,9 +62,13 @@ class Margins:
         full = [(free, marks) for free, marks in self._disks if free < marks.healing + MAX_CHUNK_SIZE]
         return sum(max(0, marks.trash - free) for free, marks in full if free + self._trash > marks.healing)
 
+    def could_help(self, length: int, disks: int) -> bool:
+        """Whether so many disks might take uploads once files of this length have ended."""
+        return sum(free + length >= marks.uploads + CHUNK_SIZE for free, marks in self._disks) >= disks
+
     def has_room(self, disks: int) -> bool:
         """Whether so many disks still take uploads."""
-        return sum(free >= marks.uploads + CHUNK_SIZE for free, marks in self._disks) >= disks
+        return self.could_help(0, disks)
 
     def _helped(self, size: int) -> list[int]:
         return [

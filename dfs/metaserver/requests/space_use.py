@@ -11,9 +11,10 @@ from dfs.disk.marks import Fullness
 from dfs.metaserver.apply.uploads import RECOVERED
 from dfs.metaserver.cluster.roster import Roster
 from dfs.metaserver.leader.leader import Leader
-from dfs.metaserver.leader.space import PADDING
+from dfs.metaserver.leader.space import PADDING, Margins
 from dfs.metaserver.tables import space
 from dfs.protocol.messages.space import Remedy, SpaceUse
+from dfs.protocol.redundancy import DEFAULT_COPIES
 from dfs.protocol.values import NodeState
 from dfs.runtime.locks import Lock
 
@@ -77,7 +78,7 @@ class SpaceCount:
             if (began := seconds()) >= self._good_until:
                 self._found = await _count(leader)
                 self._good_until = seconds() + REST * (seconds() - began)
-        use = _with_other_files(self._found, leader)
+        use = _with_other_files(_if_enough(self._found, leader), leader)
         if place := _full_member(leader):
             return evolve(use, remedy=Remedy.FREE_MEMBER, place=place, frees=0, may_be_locked=False)
         return use
@@ -120,6 +121,15 @@ def _drop(past: space.FolderPast, with_locked: bool = False) -> tuple[int, Remed
     versions = 0 if past.may_lock_versions and not with_locked else usage.version_bytes
     remedy = Remedy.DROP_VERSIONS if versions else Remedy.DROP_HISTORY
     return usage.trashed_bytes + usage.held_bytes + versions, remedy, past.folder
+
+
+def _if_enough(use: SpaceUse, leader: Leader) -> SpaceUse:
+    """Nothing is to be erased if uploads would be refused afterwards too."""
+    margins = Margins(leader.services.roster, leader.views(), None)
+    quorum = min(leader.services.config.write_quorum.of(DEFAULT_COPIES), len(margins))
+    if margins.could_help(use.frees, quorum):
+        return use
+    return evolve(use, remedy=Remedy.DELETE_FILES, place="", frees=0, may_be_locked=False)
 
 
 def _full_member(leader: Leader) -> str:

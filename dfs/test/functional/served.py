@@ -136,7 +136,8 @@ class ServeCase(RealClusterCase):
     def disk_names(self) -> list[str]:
         return [server["name"] for server in self.status()["chunk_servers"]]
 
-    def s3(self, url: str, keys: dict[str, str] | None = None, **options: Any) -> Any:
+    def s3(self, url: str, keys: dict[str, str] | None = None, send_timeout: float = 2, **options: Any) -> Any:
+        """:param send_timeout: botocore uses it for connecting and for each send."""
         import boto3
         from botocore.config import Config
 
@@ -147,7 +148,7 @@ class ServeCase(RealClusterCase):
             aws_access_key_id=keys["access_key_id"],
             aws_secret_access_key=keys["secret_access_key"],
             region_name="us-east-1",
-            config=Config(retries={"max_attempts": 0}, connect_timeout=2, read_timeout=40, proxies={}),
+            config=Config(retries={"max_attempts": 0}, connect_timeout=send_timeout, read_timeout=40, proxies={}),
             **options,
         )
 
