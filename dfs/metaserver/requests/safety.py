@@ -6,6 +6,7 @@ from collections.abc import Callable, Mapping
 
 from dfs.disk.probe import DiskState
 from dfs.metaserver.apply.commands import LabelDisks
+from dfs.metaserver.leader import census
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables import conversions, queries
@@ -22,11 +23,12 @@ class SafetyRequests:
         self._services, self._database, self._leading = services, services.database, leading
 
     async def safety(self, request: m.GetSafety) -> m.Safety:
-        leader = self._leading()
+        leader, asked = self._leading(), self._services.seconds()
         policy = (await self._database.look(conversions.policy_of, "")).policy
         labels = await self._database.look(queries.labels)
-        if await leader.census.begin_if_due(_places(leader, labels), request.recount):
-            await leader.run("census")
+        await _count(leader, labels, request.recount, asked + census.WAIT)
+        if request.recount and leader.census.is_older_than(asked):  # the count that was waited for may be outdated
+            await _count(leader, labels, True, asked + census.WAIT)
         scheme = policy.scheme if policy else None
         quorum = self._services.config.write_quorum.of(scheme.written_copies if scheme else DEFAULT_COPIES)
         return m.Safety(scheme, quorum, leader.census.result(_places(leader, labels)))
@@ -46,6 +48,16 @@ class SafetyRequests:
         if command.labels and leader.feature_level.allows(command):
             await self._database.propose(command, m.Done)
         return m.Done()
+
+
+async def _count(leader: Leader, labels: Mapping[str, m.DiskLabel], recount: bool, until: float) -> None:
+    """Begin a count if one is due.  Wait for its first step, and with ``recount`` for its end if that comes in time."""
+    if await leader.census.begin_if_due(_places(leader, labels), recount):
+        await leader.run("census")
+    if recount:
+        leader.wake("census")
+        await leader.census.wait(until)
+        leader.check()
 
 
 def _places(leader: Leader, labels: Mapping[str, m.DiskLabel]) -> dict[int, Place]:

@@ -132,7 +132,7 @@ class Census:
 @record
 class GetSafety:
     """The leader answers with Safety.  It counts the chunks anew when a disk has changed its state.  After a change of
-    files it does so only if that is quick, or with ``recount``."""
+    files it does so only if that is quick, or with ``recount``, which may delay the answer by 1.5 s."""
 
     recount: bool
 

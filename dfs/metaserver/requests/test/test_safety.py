@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from attrs import evolve
+from twisted.internet.task import deferLater
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.client.health import Losses
@@ -71,10 +72,57 @@ class CensusTests(SafetyCase):
         self.wait(1)
         self.assertEqual(self.counted(), [("2+2", 3, 1, 1, 1 << 20)])
 
+    def slow_pages(self, seconds):
+        """Each file is a step of its own, which takes so long."""
+        self.patch(census, "PAGE", 2)
+        self.patch(taker, "PAGES", 1)
+        database = self.cluster.leader().program._service.services.database
+        look = database.look
+
+        async def slowly(question, *arguments, **options):
+            if question is census.count_page:
+                await deferLater(self.cluster.leader().program._service.services.runtime.reactor, seconds)
+            return await look(question, *arguments, **options)
+
+        self.patch(database, "look", slowly)
+
+    def test_recount_is_waited_for(self):
+        """A count of several steps is in the first answer after each change."""
+        self.slow_pages(0.05)
+        for number in range(12):
+            self.store(f"box/{number}")
+        self.assertEqual(self.counted(), [("3", 3, 2, 12, 12_000)])
+        for singles in (1, 2, 3):
+            self.do(self.fs.upload(b"x", f"box/single-{singles}", replication=1))
+            self.assertEqual(self.counted()[0], ("1", 1, 0, singles, singles))
+
+    def test_long_count_is_waited_for_once(self):
+        """The client gets its answer in time, and the next one does not wait for the same count."""
+        self.slow_pages(0.4)
+        for number in range(12):
+            self.store(f"box/{number}")
+        for most in (1.9, 0.2):
+            began = self.world.clock.now
+            self.assertIsNone(self.counted())
+            self.assertLess(self.world.clock.now - began, most)
+
+    def test_counts_rest(self):
+        """However often clients ask while files change, counting takes a small share of the time."""
+        self.slow_pages(0.1)
+        self.patch(taker, "CREDIT", 10.0)
+        for number in range(10):
+            self.store(f"box/{number}")
+        fresh = 0
+        for number in range(30):
+            self.store(f"box/empty-{number}", 0)
+            fresh += not self.health().counted_ago
+        self.assertIn(fresh, range(5, 15))
+
     def test_large_cluster(self):
         """It is counted in steps, and anew only for a client that asks for that.  Until then the count has an age."""
         self.patch(census, "PAGE", 3)
         self.patch(taker, "PAGES", 1)
+        self.patch(taker, "WAIT", 0.0)
         self.do(self.fs.folders.set_redundancy("coded/", Scheme(2, 2)))
         for number in range(4):
             self.store(f"box/{number}")
