@@ -7,9 +7,10 @@ from collections.abc import Iterable
 from attrs import define, frozen
 
 from dfs.client.health import Problem, ProblemKind, Tone
+from dfs.gateway.notify.evidence import Absent, Evidence
 
 SETTLE = 10.0
-"""Seconds for which a problem must last, or be gone, before that is told.  An election or a restart is shorter."""
+"""Seconds for which a problem or its end must last before that is told.  An election or a restart is shorter."""
 CALM = 3600.0
 """Seconds for which a problem must be milder before it is told again that it got worse."""
 
@@ -34,11 +35,19 @@ def _ended(problem: Problem) -> Notice:
     return Notice("ended", f"Resolved: {problem.summary}", problem.kind.value, problem.subject)
 
 
-def _hides(other: Problem, problem: Problem) -> bool:
-    """Whether Health may leave a problem out because ``other`` explains it.  Then it has not ended."""
-    if problem.kind in (ProblemKind.HEALING, ProblemKind.CONVERSION):
-        return bool(other.disks)
-    return other.kind is ProblemKind.MACHINE and not set(other.disks).isdisjoint(problem.disks)
+@define
+class _Absence:
+    """:ivar since: when the problem was last listed.
+    :ivar ended: since when it is known to have ended.
+    """
+
+    since: float
+    ended: float | None = None
+
+    def is_settled(self, has_ended: bool, now: float) -> bool:
+        """Returns whether the all-clear is due."""
+        self.ended = None if not has_ended else now if self.ended is None else self.ended
+        return self.ended is not None and now - self.ended >= SETTLE
 
 
 @define
@@ -49,14 +58,14 @@ class _Watched:
     """
 
     latest: Problem
-    last_seen: float
+    absence: _Absence
     told: Problem | None = None
     news_since: float | None = None
     worse_is_news: float = 0.0
 
     def see(self, problem: Problem, now: float) -> bool:
         """Returns whether to tell of it now."""
-        self.latest, self.last_seen = problem, now
+        self.latest, self.absence = problem, _Absence(now)
         is_grave = problem.tone is Tone.MISSING
         if self.told is not None and not (is_grave and now >= self.worse_is_news):
             self.news_since = None
@@ -75,11 +84,11 @@ class Problems:
 
     def __init__(self) -> None:
         self._watched: dict[tuple[ProblemKind, str], _Watched] = {}
-        self._inherited: dict[Notice, float] = {}  # with the time until which the problem may have lasted
+        self._inherited: dict[Notice, _Absence] = {}
 
     def inherit(self, all_clears: Iterable[Notice], now: float) -> None:
         """Take over what the gateway owed before its restart."""
-        self._inherited = dict.fromkeys(all_clears, now)
+        self._inherited = {notice: _Absence(now) for notice in all_clears}
 
     def owed(self) -> list[Notice]:
         """The all-clears of all that was told and has not ended."""
@@ -94,36 +103,35 @@ class Problems:
         self._watched = {key: each for key, each in self._watched.items() if each.latest.kind is OUTAGE}
         self._inherited = {notice: seen for notice, seen in self._inherited.items() if notice.kind == OUTAGE}
 
-    def look(self, problems: Iterable[Problem], now: float, is_complete: bool) -> list[Notice]:
-        """:param is_complete: the leader answered.  Otherwise a problem that is not named may well go on."""
+    def look(self, problems: Iterable[Problem], now: float, evidence: Evidence) -> list[Notice]:
+        """The notices that are due.  What began comes before what ended."""
         present = {(problem.kind, problem.subject): problem for problem in problems}
         notices = []
         for key, problem in present.items():
-            if self._watched.setdefault(key, _Watched(problem, now)).see(problem, now):
+            if self._watched.setdefault(key, _Watched(problem, _Absence(now))).see(problem, now):
                 notices.append(_began(problem))
         for key in [key for key in self._watched if key not in present]:
             watched = self._watched[key]
             watched.news_since = None
+            absent = Absent(*key, watched.latest.disks, now - watched.absence.since)
             if watched.told is None:
                 del self._watched[key]
-            elif not is_complete or any(_hides(other, watched.latest) for other in present.values()):
-                watched.last_seen = now
-            elif now - watched.last_seen >= SETTLE:
+            elif watched.absence.is_settled(evidence.has_ended(absent), now):
                 del self._watched[key]
                 notices.append(_ended(watched.told))
-        may_hide = any(each.kind is ProblemKind.MACHINE for each in present.values())
-        return notices + self._end_inherited(now, is_complete and not may_hide)
+        return notices + self._end_inherited(now, evidence)
 
-    def _end_inherited(self, now: float, is_certain: bool) -> list[Notice]:
+    def _end_inherited(self, now: float, evidence: Evidence) -> list[Notice]:
         """A problem that goes on is told again, and then gets its all-clear like any other."""
         watched, ended = {(kind.value, subject): each for (kind, subject), each in self._watched.items()}, []
-        for notice, last_seen in list(self._inherited.items()):
+        for notice, absence in list(self._inherited.items()):
             again = watched.get((notice.kind, notice.subject))
+            absent = Absent(notice.kind, notice.subject, None, now - absence.since)
             if again and again.told:
                 del self._inherited[notice]
-            elif again or not is_certain:
-                self._inherited[notice] = now
-            elif now - last_seen >= SETTLE:
+            elif again:
+                self._inherited[notice] = _Absence(now)
+            elif absence.is_settled(evidence.has_ended(absent), now):
                 del self._inherited[notice]
                 ended.append(notice)
         return ended

@@ -19,6 +19,7 @@ from dfs.client.health.words import sentence_of
 from dfs.gateway.console.call import within
 from dfs.gateway.notify import delivery
 from dfs.gateway.notify.all_clears import AllClearFile
+from dfs.gateway.notify.evidence import Evidence
 from dfs.gateway.notify.notices import OUTAGE, Notice, Problems
 from dfs.gateway.services import Services
 from dfs.protocol import messages as m
@@ -103,10 +104,10 @@ class Notifier:
             self._follow_members(await self._poll_members())
         if not (self._outboxes and (self._tells_outage or self._is_sender or self._problems.owed())):
             return
-        (problems, is_complete), now = await self._look(), self._reactor.seconds()
+        (problems, evidence), now = await self._look(), self._reactor.seconds()
         own = [each for each in problems if (self._tells_outage if each.kind is OUTAGE else self._is_sender)]
-        notices = self._problems.look(own, now, is_complete)
-        is_well = self._is_sender and is_complete and not problems
+        notices = self._problems.look(own, now, evidence)
+        is_well = self._is_sender and evidence.is_well
         for target, outbox in self._outboxes.items():
             if target.is_heartbeat:
                 outbox.waiting = deque([BEAT] if is_well else [])
@@ -161,16 +162,27 @@ class Notifier:
     def _new_outbox(self) -> _Outbox:
         return _Outbox(deque(self._problems.told(), MAX_WAITING))
 
-    async def _look(self) -> tuple[tuple[Problem, ...], bool]:
-        """The problems, and whether those are all."""
+    async def _look(self) -> tuple[tuple[Problem, ...], Evidence]:
+        """The problems, and what tells whether others have ended."""
         try:
             self._health = await within(self._services, LOOK_WAIT, self._ask_health())
         except Unavailable as error:
-            return unreachable(self._health, error.message).problems, False
+            return unreachable(self._health, error.message).problems, Evidence()
         except DFSError as error:  # the cluster answers, but has revoked the login, for example
             summary = f"The gateway {self._name} cannot watch the cluster."
-            return (Problem(ProblemKind.GATEWAY, self._name, Tone.DOUBT, summary, sentence_of(error.message)),), False
-        return self._health.problems, self._health.is_complete
+            problem = Problem(ProblemKind.GATEWAY, self._name, Tone.DOUBT, summary, sentence_of(error.message))
+            return (problem,), Evidence()
+        return self._health.problems, Evidence(self._health, await self._gateways())
+
+    async def _gateways(self) -> set[str]:
+        """Those that run, as far as an all-clear depends on it.  A new leader misses no gateway that it never heard."""
+        if any(each.kind == ProblemKind.GATEWAY and each.subject != self._name for each in self._problems.owed()):
+            with suppress(DFSError):
+                return {self._name, *await within(self._services, WAIT, self._ask_gateways())}
+        return {self._name}
+
+    async def _ask_gateways(self) -> list[str]:
+        return [each.name for each in await (await self._services.client()).monitor.gateways()]
 
     async def _ask_health(self) -> Health:
         return await (await self._services.client()).monitor.health(counts=False)

@@ -6,10 +6,14 @@ from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.client.health import Advice, Problem, ProblemKind, Tone
+from dfs.client.health.judge import judge
+from dfs.client.health.test.clusters import CODED, COPIES, ONE, TWO, facts, served
+from dfs.client.health.words import DAY
 from dfs.gateway.notify import delivery
+from dfs.gateway.notify.evidence import Evidence
 from dfs.gateway.notify.notices import CALM, SETTLE, Notice, Problems
 from dfs.gateway.notify.test.receiver import Receiver
-from dfs.protocol.messages import NotifyTarget
+from dfs.protocol.messages import Alarm, NotifyTarget, SpaceUse
 
 HOSTILE = delivery.document(Notice("began", "<!channel> $(touch x) & `id`", "mirror", "m"), "c1", "nas:9000", 0)
 FAILED = Problem(
@@ -26,10 +30,10 @@ class ProblemTests(SynchronousTestCase):
 
     def lasting(self, *present, seconds=SETTLE + 1, is_complete=True):
         """The notices while these problems last."""
-        notices = []
+        notices, health = [], evolve(judge(facts()), problems=present, is_complete=is_complete)
         for _ in range(int(seconds)):
             self.now += 1
-            notices += self.problems.look(present, self.now, is_complete)
+            notices += self.problems.look(present, self.now, Evidence(health))
         return notices
 
     def events(self, *present, **options):
@@ -71,12 +75,81 @@ class ProblemTests(SynchronousTestCase):
     def test_no_end_behind_a_greater_problem(self):
         """A failed disk gets no all-clear because its whole machine is down now, nor does healing that is stuck."""
         stuck = Problem(ProblemKind.HEALING, "", Tone.MISSING, "Some files lack a copy.")
-        machine = evolve(FAILED, kind=ProblemKind.MACHINE, subject="nas", disks=("nas-1", "nas-2"))
+        failed, off = served("dead", hosts="aabc"), served("dead", "dead", hosts="aabc", silent=[0, 1])
         self.lasting(stuck)
-        self.assertEqual(self.events(FAILED), [("began", "disk", "nas-2")])
-        self.assertEqual(self.events(machine), [("began", "machine", "nas")])
-        self.assertEqual(self.events(FAILED), [("ended", "machine", "nas")])
-        self.assertEqual(self.events(), [("ended", "healing", ""), ("ended", "disk", "nas-2")])
+        self.assertEqual(self.judged(failed), [("began", "disk", "nasa-1")])
+        self.assertEqual(self.judged(off), [("began", "machine", "a")])
+        self.assertEqual(self.judged(failed), [("ended", "machine", "a")])
+        self.assertEqual(self.judged(served(hosts="aabc")), [("ended", "healing", ""), ("ended", "disk", "nasa-1")])
+
+    def judged(self, given, seconds=3 * SETTLE, gateways=()):
+        """The events while the cluster stands so."""
+        health, notices = judge(given), []
+        for _ in range(30):
+            self.now += seconds / 30
+            notices += self.problems.look(health.problems, self.now, Evidence(health, gateways))
+        return [(notice.event, notice.kind, notice.subject) for notice in notices]
+
+    def restart(self):
+        owed, self.problems = self.problems.owed(), Problems()
+        self.problems.inherit(owed, self.now)
+
+    def test_all_clear_needs_knowledge(self):
+        """A problem that is merely not listed has not ended, with or without a restart of the gateway."""
+        single, ended = {"files": [(ONE, (0,))]}, SpaceUse(trash_ended_ms=1)
+        folder, store = Alarm("unused-folder", "a:/new", "odd"), Alarm("metadata-store", "nasa-1.m1", "large")
+        off = served("dead", "dead", hosts="aabc", silent=[0, 1])
+        for kind, before, *unknown in (
+            ("unreadable", served("failed", **single), served("suspect", **single), served("maintenance", **single)),
+            ("disk", served("failed"), served("suspect"), served("unheard"), served("maintenance")),
+            ("no-leader", served(leader=None, healing=None), served("suspect", "suspect"), served(counting=True)),
+            ("full", served("full", hosts="aaa"), served("failed", hosts="aaa"), served("dead", hosts="aaa")),
+            ("full", served("full", scheme=CODED), served("dead", scheme=CODED), served("read-only", scheme=CODED)),
+            ("trash", served("full", space=ended), served("full", space=SpaceUse()), served("full"), served("dead")),
+            ("too-few-disks", served("dead", hosts="aa", scheme=TWO), served("maintenance", hosts="aa", scheme=TWO)),
+            ("healing", served(chunks=5, aside=5), served(chunks=5, aside=4, lost=1), served("dead", chunks=5)),
+            ("unused-folder", served(hosts="aabc", alarms=(folder,)), off),
+            ("metadata-store", served(alarms=(store,)), served(silent=[0])),
+        ):
+            for restarts in (False, True):
+                self.problems = Problems()
+                self.assertIn(("began", kind), [each[:2] for each in self.judged(before)])
+                if restarts:
+                    self.restart()
+                for given in unknown:
+                    self.assertNotIn(("ended", kind), [each[:2] for each in self.judged(given)])
+                self.assertIn(("ended", kind), [each[:2] for each in self.judged(served())])
+
+    def test_room_beside_a_dead_disk(self):
+        """Full disks that have room again get their all-clear, although another disk is dead."""
+        self.judged(served("dead", "full", "full", "full"))
+        self.assertEqual(self.judged(served("dead")), [("ended", "full", "")])
+
+    def test_trash_after_a_day(self):
+        """A trash that has not ended early for a day is whole, also if the leader is younger than that."""
+        self.judged(served("full", space=SpaceUse(trash_ended_ms=1)))
+        self.assertEqual(self.judged(served("full", space=SpaceUse()), 0.9 * DAY), [])
+        self.assertEqual(self.judged(served("full", space=SpaceUse()), 0.2 * DAY), [("ended", "trash", "")])
+
+    def test_gateway_must_report(self):
+        """A new leader has no alarm about a gateway that is gone."""
+        self.judged(served(alarms=(Alarm("gateway", "b:9000", "it is silent"),)))
+        self.assertEqual(self.judged(served()), [])
+        self.assertEqual(self.judged(served(), gateways=["b:9000"]), [("ended", "gateway", "b:9000")])
+
+    def test_bad_news_first(self):
+        """After a recovery the owner hears that uploads are refused before the end of the outage."""
+        self.judged(served(hosts="abc", leader=None, healing=None))
+        self.assertEqual(self.judged(served("alive", "suspect", "suspect", hosts="abc", seats=(0,))), [])
+        first, *_, last = self.judged(served("alive", "dead", "dead", hosts="abc", seats=(0,)))
+        self.assertEqual((first, last), (("began", "too-few-disks", ""), ("ended", "no-leader", "")))
+
+    def test_heartbeat_needs_knowledge(self):
+        """All is not well while a disk is silent, or while it is not known that the files can be read."""
+        self.assertTrue(Evidence(judge(served("maintenance", files=[COPIES]))).is_well)
+        for given in (served("suspect", files=[COPIES]), served("maintenance", files=[(ONE, (0,))]), served("dead")):
+            self.assertFalse(Evidence(judge(given)).is_well)
+        self.assertFalse(Evidence().is_well)
 
 
 class DeliveryTests(SynchronousTestCase):

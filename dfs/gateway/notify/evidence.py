@@ -1,0 +1,118 @@
+"""Whether a problem is known to have ended.  Pure.
+
+That Health no longer lists a problem proves little: a greater one may hide it, a new leader may not know of it, and a
+disk that has failed is no longer full.  So each kind names the facts that an all-clear needs.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+
+from attrs import frozen
+
+from dfs.client.health import Health, ProblemKind
+from dfs.client.health.layout import Disk
+from dfs.client.health.words import DAY
+from dfs.disk.probe import DiskState
+from dfs.protocol.values import NodeState
+
+OF_SPACE = (ProblemKind.FULL, ProblemKind.TOO_FEW_DISKS)
+
+
+@frozen
+class Absent:
+    """A problem that was told, and that Health does not list now.
+
+    :ivar disks: the names of those that it was about.  None after a restart, which forgets them.
+    :ivar seconds: since it was last listed, or since the restart.
+    """
+
+    kind: str
+    subject: str
+    disks: Collection[str] | None
+    seconds: float
+
+
+@frozen
+class Evidence:
+    """:ivar health: None if the cluster did not answer.
+    :ivar gateways: the names of those that are known to run.
+    """
+
+    health: Health | None = None
+    gateways: Collection[str] = ()
+
+    def _complete(self) -> Health | None:
+        health = self.health
+        if health is None or health.can_read is None or health.layout.in_state(NodeState.SUSPECT):
+            return None
+        return health if health.is_complete else None
+
+    @property
+    def is_well(self) -> bool:
+        """Whether a heartbeat may say so."""
+        health = self._complete()
+        return health is not None and not health.problems and health.can_upload is not False
+
+    def has_ended(self, problem: Absent) -> bool:
+        if (health := self._complete()) is None:
+            return False
+        layout = health.layout
+        match problem.kind:
+            case ProblemKind.NO_LEADER | ProblemKind.MIRROR:
+                return True
+            case ProblemKind.UNREADABLE:
+                return health.can_read is True
+            case ProblemKind.TOO_FEW_DISKS:
+                working = sum(disk.is_working for disk in layout.disks)
+                return health.room is not None and working >= min(health.room.quorum, len(layout.disks))
+            case ProblemKind.FULL:
+                return _has_room(health, problem)
+            case ProblemKind.TRASH:
+                return _keeps_trash(health, problem)
+            case ProblemKind.HEALING | ProblemKind.CONVERSION:
+                is_hidden = any(each.disks or each.kind in OF_SPACE for each in health.problems)
+                return not is_hidden and health.healing is not None and not health.healing.chunks
+            case ProblemKind.MACHINE:
+                return _machine_answers(health, problem.subject)
+            case ProblemKind.GATEWAY:
+                return problem.subject in self.gateways
+            case ProblemKind.UNUSED_FOLDER:
+                hosts = [host for host in layout.machines if problem.subject.startswith(f"{host}:")]
+                there = [disk for disk in layout.disks if problem.subject == f"{disk.host}:{disk.path}"]
+                return all(_machine_answers(health, host) for host in hosts) and _any_is_sound(there)
+        return _server_answers(health, problem.subject)
+
+
+def _is_sound(disk: Disk) -> bool:
+    return disk.condition is DiskState.SOUND and not (disk.is_lost or disk.is_in_doubt)
+
+
+def _any_is_sound(disks: Collection[Disk]) -> bool:
+    """True without disks too: they were removed from the cluster."""
+    return not disks or any(map(_is_sound, disks))
+
+
+def _machine_answers(health: Health, host: str) -> bool:
+    has_member = any(member.is_up for member in health.layout.members if member.host == host)
+    return has_member or _any_is_sound(health.layout.machines.get(host, ()))
+
+
+def _server_answers(health: Health, name: str) -> bool:
+    """A server that is away raises no alarm.  True for a name that is no server's."""
+    members = (member for member in health.layout.members if name in (member.name, member.disk))
+    disks = [disk for disk in health.layout.disks if disk.name == name]
+    return _any_is_sound(disks) and all(member.is_up for member in members)
+
+
+def _has_room(health: Health, problem: Absent) -> bool:
+    disks = (disk for disk in health.layout.disks if problem.disks is None or disk.name in problem.disks)
+    return health.can_upload is not False and all(map(_is_sound, disks))
+
+
+def _keeps_trash(health: Health, problem: Absent) -> bool:
+    """The problem lasts for a day after the trash last ended early, and a new leader does not know when that was."""
+    ended_ms = health.space.trash_ended_ms if health.space else None
+    if (problem.seconds if ended_ms is None else ended_ms / 1000) >= DAY:
+        return True
+    return all(_is_sound(disk) and not disk.is_nearly_full for disk in health.layout.disks)
