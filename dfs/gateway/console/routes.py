@@ -10,9 +10,12 @@ from collections.abc import Callable, Coroutine
 from importlib.resources import files as package_files
 from typing import Any
 
+from attrs import evolve
+
 from dfs.client.admin.monitor import Snapshot
 from dfs.client.admin.prometheus import CONTENT_TYPE, exposition
 from dfs.client.errors import DFSError, FileExists, HistoryGone, Unavailable
+from dfs.client.health import Health, ProblemKind
 from dfs.gateway.console import access, archive, details, files, past, settings, trash
 from dfs.gateway.console.call import Call, Document, argument, endpoint, read_json, sentence_of, within
 from dfs.gateway.console.cluster import growth, health, notifications
@@ -27,6 +30,7 @@ from dfs.runtime.errors import SettingError
 PAGES, API, SHARE = "/_console/", "/_console/api/", "/_share/"
 READ_WAIT = 10.0
 SCRAPE_WAIT = 6.0  # Prometheus gives up after 10 s
+NAMING = (ProblemKind.MIRROR, ProblemKind.OTHER)  # the problems whose subject may tell of a folder
 TYPES = {"html": "text/html", "css": "text/css", "js": "text/javascript"}
 HEADERS = {
     "Content-Security-Policy": "default-src 'self'; img-src 'self' data:; base-uri 'none'; form-action 'none';"
@@ -206,4 +210,15 @@ class Console:
         snapshot.buckets = [usage for usage in snapshot.buckets if user.may(Right.LIST, usage.folder)]
         mirrors = snapshot.status.get("mirrors", ())
         snapshot.status["mirrors"] = [each for each in mirrors if user.may(Right.LIST, each["folder"])]
+        if snapshot.health is not None and not user.admin:
+            snapshot.health = _without_names(snapshot.health, {each["name"] for each in snapshot.status["mirrors"]})
         return snapshot
+
+
+def _without_names(found: Health, mirrors: set[str]) -> Health:
+    """Only these mirrors are named; the problems of others still count.  An alarm of another release may name one."""
+    problems = (
+        evolve(each, subject="") if each.kind in NAMING and each.subject not in mirrors else each
+        for each in found.problems
+    )
+    return evolve(found, problems=tuple({(each.kind, each.subject): each for each in problems}.values()))

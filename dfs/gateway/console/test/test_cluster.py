@@ -48,7 +48,13 @@ class SecretsTests(ConsoleCase):
         run(self.fs.notify.add(HOOK))
         self.user("hidden-user")
         self.call("POST redundancy", folder="hidden-folder/", scheme="2", confirmed=True)
-        self.wait(5)
+        for _ in range(30):
+            self.wait(1)
+            if problems := run(self.fs.monitor.health()).problems:
+                break
+        self.assertEqual([(each.kind, each.subject) for each in problems], [("mirror", "hidden-mirror")])
+        scraped = self.ask("GET", "/metrics", headers={"Authorization": f"Bearer {self.cluster.login.line()}"})
+        self.assertIn(b'dfs_problem{kind="mirror",subject="hidden-mirror"} 1', scraped.content)
         login = run(self.fs.users.add("anna", [Rule("box/", Right.ALL | Right.MANAGE)]))
         anna = self.console((login.access_key_id, login.secret_access_key))
         for route in ("GET health", "GET notifications", "GET access", "GET public"):
@@ -57,6 +63,7 @@ class SecretsTests(ConsoleCase):
         common = {"search": "", "deep": "1", "after": "", "when": "now", "moment": self.moment(), "prefix": ""}
         answers = {"metrics": self.ask("GET", "/metrics", headers={"Authorization": f"Bearer {login.line()}"})}
         self.assertEqual(answers["metrics"].status, 200)
+        self.assertIn(b'dfs_problem{kind="mirror",subject=""} 1', answers["metrics"].content)
         for folder in ("", "box/"):
             given = common | {"folder": folder, "name": folder + "own"}
             for route in ("GET health", "GET session", "POST compare", *(each for each in CALLS if "GET" in each)):
