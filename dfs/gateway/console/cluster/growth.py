@@ -20,9 +20,10 @@ from dfs.protocol.messages import SpaceSample, Trends
 from dfs.runtime.units import format_size
 
 HORIZON = 5 * 365 * DAY
+MAKE_ROOM = "Add a disk, or delete files and empty the trash."
 
 
-def forecast(samples: list[SpaceSample], room: Room | None) -> tuple[str, str]:
+def forecast(samples: list[SpaceSample], room: Room | None, can_upload: bool | None = False) -> tuple[str, str]:
     """A headline and its detail.
 
     :param samples: oldest first; the last one is of now.
@@ -30,8 +31,11 @@ def forecast(samples: list[SpaceSample], room: Room | None) -> tuple[str, str]:
     if room is None or room.written.parity < room.scheme.parity:
         return "The room is not known while servers are missing.", "The Safety page says what to do."
     rate, seconds, left = room.growth, room.full_in, f"There is room for about {format_size(room.fits)} of files."
+    if not room.fits and can_upload is not False:
+        detail = f"{'Uploads work, but new' if can_upload else 'New'} files may get fewer copies than they should."
+        return "Too few disks have room for full redundancy.", f"{detail} {MAKE_ROOM}"
     if not room.fits:
-        return "The disks are full.", "Add a disk, or delete files and empty the trash."
+        return "The disks are full.", MAKE_ROOM
     if rate is None:
         return left, f"A forecast follows once the used space has been measured for {LEAST_HOURS} hours."
     period = rounded(HOUR * min(RATE_HOURS, samples[-1].hour - samples[0].hour))
@@ -49,7 +53,7 @@ async def overview(call: Call) -> Document:
     layout, now = health.layout, call.services.runtime.wall_time()
     present = SpaceSample(int(now // HOUR), used_space(layout, health.healing.bytes if health.healing else 0))
     samples = [*(each for each in trends.space if each.hour < present.hour), present]
-    headline, detail = forecast(samples, health.room)
+    headline, detail = forecast(samples, health.room, health.can_upload)
     return {
         "headline": headline,
         "detail": detail,

@@ -62,10 +62,10 @@ class PictureTests(SynchronousTestCase):
         self.assertEqual([disk["path"] for disk in machine["disks"] if disk["has_alarm"]], ["/mnt/2"])
 
     def test_read_only_disk(self):
-        """It reports no free space, so its size is unknown and it is not called full."""
-        given = facts("read-only", hosts="aaaa")
+        """It reports no free space, so its size is unknown and it is not called full.  A full disk keeps its size."""
+        given = facts("read-only", "alive", "alive", "full", hosts="aaaa")
         (machine,) = picture.machines(judge(given))
-        self.assertEqual([disk["total"] for disk in machine["disks"]], [None, 175, 175, 175])
+        self.assertEqual([disk["total"] for disk in machine["disks"]], [None, 175, 175, 75])
 
 
 class GrowthTests(SynchronousTestCase):
@@ -86,6 +86,12 @@ class GrowthTests(SynchronousTestCase):
         ):
             self.assertIn(words, " ".join(forecast(samples, Room(THREE, THREE, fits, 2, growth=growth_rate(samples)))))
         self.assertIn("not known", forecast(growing(24), Room(THREE, TWO, 0, 2))[0])
+
+    def test_one_full_disk(self):
+        """The disks are called full only when uploads are refused."""
+        for full, words in ((1, "^Too few disks have room.* Uploads work"), (2, "^The disks are full")):
+            health = judge(served(*["full"] * full, hosts="aaa"))
+            self.assertRegex(" ".join(forecast([], health.room, health.can_upload)), words)
 
     def test_new_disk(self):
         """The command names all disks of that machine, quoted. A hand-started server gets a free name and port."""
