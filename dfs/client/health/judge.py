@@ -14,18 +14,20 @@ from dfs.client.health.survival import can_read, survival
 from dfs.client.health.verdict import further_advice, verdict
 from dfs.client.health.words import joined, sentence_of
 from dfs.protocol.messages import ProblemKind
+from dfs.protocol.values import NodeState
 
 
 def judge(facts: Facts) -> Health:
     """How safe the files are."""
     space, is_readable, survives = room(facts), can_read(facts), survival(facts)
+    is_counted = facts.healing is not None and not facts.healing.counting and facts.layout.has_all_reports
     health = Health(
         verdict=Verdict(Tone.WELL, ""),
         problems=problems(facts, space, is_readable),
         layout=facts.layout,
         cluster_id=facts.cluster_id,
         is_serving=facts.leader is not None and bool(facts.layout.drives),
-        is_complete=facts.healing is not None and not facts.healing.counting and facts.layout.has_all_reports,
+        is_complete=is_counted and is_readable is not None and not facts.layout.in_state(NodeState.SUSPECT),
         can_read=is_readable,
         can_upload=can_upload(facts),
         survives=survives,

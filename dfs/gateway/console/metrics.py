@@ -24,7 +24,6 @@ from dfs.gateway.http import Exchange
 from dfs.gateway.services import Services
 from dfs.protocol.counters import Durations, RequestCounters
 from dfs.protocol.messages import ReportGateway, SpaceSample
-from dfs.protocol.values import NodeState
 from dfs.runtime.address import Address
 
 INTERVAL = 1.0
@@ -104,6 +103,6 @@ class Reporter:
             return
         self._next_sample = runtime.reactor.seconds() + SPACE_INTERVAL
         health = await monitor.health(counts=False)
-        if health.healing and health.is_complete and not health.layout.in_state(NodeState.SUSPECT):
+        if health.healing and health.is_complete:
             await monitor.record_space(SpaceSample(hour, used_space(health.layout, health.healing.bytes)))
             self._sampled_hour = hour

@@ -14,7 +14,6 @@ from dfs.client.health import Health, ProblemKind
 from dfs.client.health.layout import Disk
 from dfs.client.health.words import DAY
 from dfs.disk.probe import DiskState
-from dfs.protocol.values import NodeState
 
 OF_SPACE = (ProblemKind.FULL, ProblemKind.TOO_FEW_DISKS)
 
@@ -43,10 +42,7 @@ class Evidence:
     gateways: Collection[str] = ()
 
     def _complete(self) -> Health | None:
-        health = self.health
-        if health is None or health.can_read is None or health.layout.in_state(NodeState.SUSPECT):
-            return None
-        return health if health.is_complete else None
+        return self.health if self.health is not None and self.health.is_complete else None
 
     @property
     def is_well(self) -> bool:

@@ -105,6 +105,18 @@ class VerdictTests(SynchronousTestCase):
             self.assertNotRegex(repr(health), "starts to heal|heals by itself|being checked|announce")
         self.assertIn("starts to heal", judge(served("suspect", files=[COPIES])).verdict.detail)
 
+    def test_complete(self):
+        """The answer is not complete while a disk is silent, or while it is open whether the files can be read."""
+        for given, is_complete in (
+            (served(), True),
+            (served("dead", chunks=1, lost=1), True),
+            (served("maintenance", files=[COPIES]), True),
+            (served("maintenance", files=[(ONE, (0,))]), False),
+            (served("suspect", files=[COPIES]), False),
+            (served(counting=True), False),
+        ):
+            self.assertIs(judge(given).is_complete, is_complete)
+
     def test_progress(self):
         """The detail says what dfs does, and for how long."""
         for given, words in (
