@@ -132,11 +132,15 @@ class Member:
 
 @frozen
 class Layout:
-    """The servers of a cluster, by disk and machine."""
+    """The servers of a cluster, by disk and machine.
+
+    :ivar gateway_hosts: the machines whose gateway the leader hears, without the brackets of IPv6.
+    """
 
     disks: tuple[Disk, ...] = ()
     members: tuple[Member, ...] = ()
     starter: Starter = Starter.OPERATOR
+    gateway_hosts: frozenset[str] = frozenset()
 
     @cached_property
     def machines(self) -> dict[str, list[Disk]]:
@@ -171,8 +175,15 @@ class Layout:
     def is_down(self, host: str) -> bool:
         """Whether nothing of this machine answers."""
         disks = self.machines.get(host, ())
-        is_silent = all(disk.is_down and disk.condition is not DiskState.FAILED for disk in disks)
+        is_silent = all(disk.is_down for disk in disks) and not self._tells_of_failure(host)
         return is_silent and not any(member.is_up for member in self.members if member.host == host)
+
+    def _tells_of_failure(self, host: str) -> bool:
+        """Whether the server of a failed disk still runs there.  The leader keeps its last report and calls it silent
+        either way.  But `dfs serve` runs a gateway beside it, and elsewhere sound servers would be heard too."""
+        failed = [disk.condition is DiskState.FAILED for disk in self.machines.get(host, ())]
+        is_heard = host.strip("[]") in self.gateway_hosts or (self.starter is not Starter.SERVE and all(failed))
+        return any(failed) and is_heard
 
     def successor(self, disk: Disk) -> Disk | None:
         """The working disk that has taken the place of a lost one."""
@@ -266,7 +277,8 @@ def layout_of(best: Status, views: Sequence[Status], heard: Iterable[MemberInfo]
         is_voter = view.role != "learner" if view else info is None or info.voter
         is_encrypted = bool(own and own.encrypted)
         members.append(Member(each.name, each.address, drive, disk_of(each.name), is_up, is_voter, path, is_encrypted))
-    return Layout(disks, tuple(members), starter)
+    gateway_hosts = frozenset(host_of(each.name).strip("[]") for each in best.gateways if not each.is_silent)
+    return Layout(disks, tuple(members), starter, gateway_hosts)
 
 
 def _starter(status: Status) -> Starter:

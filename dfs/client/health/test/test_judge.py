@@ -311,6 +311,19 @@ class ProblemTests(SynchronousTestCase):
             self.assertEqual(identities(given), [("machine", "b"), ("gateway", "a:9443")])
         self.assertIn("Check that nasb can be reached", judge(given).problems[0].sentence)
 
+    def test_machine_is_off_for_a_swap(self):
+        """A failed disk shows that its machine runs only while that is heard.  The good disk is not to be replaced."""
+        for state in ("suspect", "dead"):
+            off = served(state, "failed", hosts="aabc", seats=(0, 2, 3), silent=[0])
+            self.assertEqual(identities(off), [("machine", "a")])
+            self.assertNotIn("empty disk", repr(judge(off).problems))
+            self.assertEqual(identities(facts(state, "failed", hosts="aabc", seats=(2, 3))).count(("disk", "a")), 0)
+        alone = served("failed", hosts="abc", silent=[0])
+        self.assertEqual(identities(alone), [("machine", "a")])
+        heard = evolve(alone, layout=evolve(alone.layout, gateway_hosts=frozenset("abc")))
+        self.assertEqual(identities(heard), [("disk", "nasa-1")])
+        self.assertEqual(identities(facts("failed", silent=[0]))[0], ("disk", "a"))
+
     def test_short_silence(self):
         """A disk that is silent for a moment, maintenance and healing under way need nobody."""
         for given in (facts("suspect"), facts("maintenance"), served("unheard"), facts(chunks=5)):
