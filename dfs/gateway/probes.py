@@ -45,5 +45,5 @@ class Probes:
             self._looked = reactor.seconds()
 
     async def _judge(self) -> str:
-        health = await (await self._services.client()).monitor.health(counts=False)
+        health = await self._services.health(counts=False)
         return "unavailable" if not health.is_serving else "degraded" if health.problems else "ok"

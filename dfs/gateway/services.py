@@ -8,6 +8,7 @@ from attrs import frozen
 from twisted.logger import Logger
 
 from dfs.client.api import Client, connect
+from dfs.client.health import Health
 from dfs.client.recipes import close_queues
 from dfs.disk.errors import DiskError
 from dfs.disk.real import RealDisk
@@ -65,6 +66,10 @@ class Services:
     def in_flight(self) -> int:
         """Requests that have begun and not ended."""
         return self.http.in_flight
+
+    async def health(self, counts: bool = True) -> Health:
+        """As it holds for the files that this gateway stores.  Raises DFSError."""
+        return await (await self.client()).monitor.health(counts, self.config.replication)
 
     async def client(self) -> Client:
         """The gateway's own.  It connects at its first use, so the gateway starts while the cluster is away."""

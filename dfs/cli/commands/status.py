@@ -23,6 +23,8 @@ from dfs.client.health.words import joined, rounded
 from dfs.disk.probe import DiskState
 from dfs.protocol.redundancy import Scheme
 from dfs.runtime.interfaces import Runtime
+from dfs.runtime.options import REPLICATION
+from dfs.runtime.settings import Settings
 from dfs.runtime.units import format_duration, format_size
 
 OPEN = "open: whoever reaches the ports may read, write and delete; `dfs protect on` ends that"
@@ -232,7 +234,7 @@ def cluster_flags(options: argparse.Namespace) -> list[str]:
     return [word for flag, value in given.items() if value for word in (flag, value)]
 
 
-async def _status(runtime: Runtime, addresses: list[str], options: argparse.Namespace) -> int:
+async def _status(runtime: Runtime, addresses: list[str], options: argparse.Namespace, settings: Settings) -> int:
     login, cluster = folder_login(options, addresses), cluster_flags(options)
     try:
         seen = await look(runtime, addresses, login)
@@ -240,7 +242,8 @@ async def _status(runtime: Runtime, addresses: list[str], options: argparse.Name
         if options.dir and not options.meta and is_served_disk(options.dir):  # the disk has told the addresses
             raise Unavailable(error.message, START_SERVE) from error
         raise
-    health, document = judge(await gather_facts(runtime, seen, login)), seen.document()
+    facts = await gather_facts(runtime, seen, login, replication=settings.chosen(REPLICATION))
+    health, document = judge(facts), seen.document()
     sentences = [problem.sentence_for(cluster) for problem in health.problems]
     document |= {"problems": sentences} if options.check else await exposure(runtime, document, login)
     if options.json:

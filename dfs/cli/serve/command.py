@@ -29,7 +29,7 @@ from dfs.cli.sigterm import expect_sigterm
 from dfs.runtime.address import Address, parse_address, parse_addresses
 from dfs.runtime.errors import SettingError
 from dfs.runtime.interfaces import Runtime
-from dfs.runtime.options import DEAD_AFTER, DISK_KEY_FILE, LOG_FORMAT, PROTECT, TRASH
+from dfs.runtime.options import DEAD_AFTER, DISK_KEY_FILE, LOG_FORMAT, PROTECT, REPLICATION, TRASH
 from dfs.runtime.owners import check_owner
 from dfs.runtime.settings import Settings
 
@@ -235,7 +235,7 @@ async def _serve(options: argparse.Namespace, settings: Settings, runtime: Runti
     await machine.saved()
     servers = Servers(machine, doors, options.launcher, options.key_file, runtime, tell)
     servers.mirrors = dict(options.mirror)
-    service = Service(machine, servers, runtime, settings[DEAD_AFTER], options.json, tell)
+    service = Service(machine, servers, runtime, settings[DEAD_AFTER], options.json, tell, settings.chosen(REPLICATION))
     try:
         return await service.run(stop_signals(), is_new=not is_there, must_recover=options.recover, first=first)
     except LauncherGone:

@@ -22,6 +22,7 @@ from dfs.client.concurrency import pause
 from dfs.client.errors import DFSError, LocalFileError
 from dfs.client.health import Health
 from dfs.client.logins import Login
+from dfs.protocol.redundancy import Scheme
 from dfs.protocol.security.logins import FIRST_USER_KEY
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.local_cluster import disk_of
@@ -58,7 +59,9 @@ class Service:
         dead_after: float,
         is_json: bool,
         tell: Callable[[str], None],
+        replication: int | None = None,
     ) -> None:
+        self._replication = replication  # which the gateway asks for, whatever the cluster's default is
         self._machine, self._servers, self._runtime, self._is_json, self._tell = (
             machine,
             servers,
@@ -192,7 +195,7 @@ class Service:
         now = self._runtime.reactor.seconds()
         self._ready_at = min(self._ready_at, now)
         try:
-            health = await self._steward.health()
+            health = await self._steward.health(self._replication)
         except DFSError as error:
             return welcome.unknown(error.message) if now - self._ready_at > STUCK_AFTER else None
         is_counted = health.is_complete and health.survives is not None
@@ -201,11 +204,13 @@ class Service:
     def _announce(self, view: View, health: Health) -> None:
         machine, doors = self._machine, self._servers.doors
         self._is_announced = True
+        scheme = Scheme.copies(self._replication) if self._replication else view.scheme
         urls = [doors.url(machine.host), *([doors.url(machine.host, is_secure=True)] if doors.https else [])]
         if self._is_json:
             disks = {record.name: disk.path for disk, record in machine.in_use()}
-            print_json(welcome.document(urls, disks, health, view.scheme))
+            survives = welcome.safety(health, scheme)
+            print_json(welcome.document(urls, disks, health, view.scheme) | {"survives": survives})
         else:
             cluster = [] if self._is_default else ["--dir", machine.in_use()[0][0].path]
-            print("\n".join(welcome.lines(urls, cluster, health, view.scheme)))
+            print("\n".join(welcome.lines(urls, cluster, health, scheme)))
         sys.stdout.flush()

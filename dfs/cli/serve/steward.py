@@ -101,9 +101,9 @@ class Steward:
             self.view = None
             raise
 
-    async def health(self) -> Health:
+    async def health(self, replication: int | None) -> Health:
         """Raises DFSError."""
-        return await (await self._connect()).monitor.health()
+        return await (await self._connect()).monitor.health(replication=replication)
 
     async def _connect(self) -> Client:
         login = self._machine.login

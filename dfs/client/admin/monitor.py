@@ -70,10 +70,12 @@ class Snapshot:
     health: Health | None = None
 
 
-async def gather_facts(runtime: Runtime, look: Look, via: Via, counts: bool = True) -> Facts:
+async def gather_facts(
+    runtime: Runtime, look: Look, via: Via, counts: bool = True, replication: int | None = None
+) -> Facts:
     """Ask the leader what a look does not tell.
 
-    :param counts: see :meth:`Monitor.health`.
+    :param counts, replication: see :meth:`Monitor.health`.
     """
     best, address = best_view(look.views), look.leader_address
 
@@ -88,7 +90,7 @@ async def gather_facts(runtime: Runtime, look: Look, via: Via, counts: bool = Tr
     layout = layout_of(best, look.views, members.members if members else ())
     if look.redundancy is None:  # the leader is new or slow, and each further question might take its whole time
         address = None
-    safety, trends = await optional(GetSafety(counts), Safety), await optional(GetTrends(), Trends)
+    safety, trends = await optional(GetSafety(counts, replication or 0), Safety), await optional(GetTrends(), Trends)
     overview = await optional(GetOverview(), Overview) if layout.in_state(NodeState.SUSPECT) else None
     is_tight = any(disk.is_nearly_full for disk in layout.disks)
     space = await optional(GetSpace(), SpaceUse) if counts or is_tight else None
@@ -111,6 +113,7 @@ async def gather_facts(runtime: Runtime, look: Look, via: Via, counts: bool = Tr
         hour=int(runtime.wall_time() // 3600),
         mirrors=look.mirrors or (),
         notifies_nobody=targets is not None and not targets.deliveries,
+        replication=replication,
     )
 
 
@@ -120,15 +123,17 @@ class Monitor:
     def __init__(self, context: Context, folders: Folders) -> None:
         self._context, self._folders = context, folders
 
-    async def health(self, counts: bool = True) -> Health:
+    async def health(self, counts: bool = True, replication: int | None = None) -> Health:
         """Whether the files can be read and stored, which losses they survive, what is wrong, and what to do.
 
         Raises Unavailable if no metadata server answers.
 
         :param counts: have the chunks of a large cluster counted anew after files have changed.  Pass False if you ask
             all day and need only the problems.
+        :param replication: the copies that your uploads ask for, if they name a number.  What is said of new files
+            and of the room then holds for those.
         """
-        return await self._judge(await self._look(), counts)
+        return await self._judge(await self._look(), counts, replication)
 
     async def status(self) -> dict[str, Any]:
         """The document of ``dfs status --json``."""
@@ -141,8 +146,8 @@ class Monitor:
         await context.log_in()  # a monitor's client is not entered, since the cluster may be away
         return found
 
-    async def _judge(self, found: Look, counts: bool) -> Health:
-        return judge(await gather_facts(self._context.runtime, found, self._context.caller, counts))
+    async def _judge(self, found: Look, counts: bool, replication: int | None) -> Health:
+        return judge(await gather_facts(self._context.runtime, found, self._context.caller, counts, replication))
 
     async def overview(self) -> Overview:
         """How many chunks there are, and who copies to whom."""
@@ -194,10 +199,10 @@ class Monitor:
         """The certificate authority that signs the gateways' certificates, as PEM."""
         return (await self._context.ask(GetAuthority(), Authority)).certificates
 
-    async def snapshot(self) -> Snapshot:
-        """The status, and the counters of every process that answers."""
+    async def snapshot(self, replication: int | None = None) -> Snapshot:
+        """The status, and the counters of every process that answers.  See :meth:`health` for ``replication``."""
         seen = await self._look()
-        found = Snapshot(seen.document(), health=await self._judge(seen, counts=True))
+        found = Snapshot(seen.document(), health=await self._judge(seen, True, replication))
         document = found.status
         questions = [self._member(found, each) for each in document["meta"] if each["role"] != "unreachable"]
         questions += [self._node(found, each) for each in document["chunk_servers"] if each["state"] != "dead"]

@@ -232,7 +232,7 @@ def _better_scheme(facts: Facts) -> list[Advice]:
     """It must not be less safe in any way, and the stored files must have room in it."""
     machines, present = facts.coding.machines if facts.coding else (), facts.scheme
     better = safe_scheme(machines) if machines else present
-    if is_weaker(better, present, machines):
+    if facts.replication or is_weaker(better, present, machines):  # a writer's own number follows no scheme
         return []
     working = [disk for disk in facts.layout.disks if disk.is_working]
     if fitting(better, working) < facts.bytes * (1 - present.overhead / better.overhead):

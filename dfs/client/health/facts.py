@@ -23,6 +23,7 @@ class Facts:
     :ivar dead_in_ms: until the first silent disk counts as dead.
     :ivar samples: of the used space, oldest first.
     :ivar hour: now, in hours since 1970.
+    :ivar replication: the copies that the writer asks for, whatever is set in the cluster.
     """
 
     layout: Layout
@@ -42,6 +43,7 @@ class Facts:
     hour: int = 0
     mirrors: tuple[MirrorStatus, ...] = ()
     notifies_nobody: bool = False
+    replication: int | None = None
 
     @property
     def census(self) -> m.Census | None:
@@ -58,7 +60,7 @@ class Facts:
     @property
     def scheme(self) -> Scheme:
         """What new files get in a folder without a setting of its own."""
-        return self.default or Scheme.copies(DEFAULT_COPIES)
+        return Scheme.copies(self.replication) if self.replication else self.default or Scheme.copies(DEFAULT_COPIES)
 
     @property
     def schemes(self) -> set[Scheme]:

@@ -206,7 +206,7 @@ class Console:
 
     async def _snapshot(self, user: User) -> Snapshot:
         """The gateway's own login takes it, so the folders that this user may not list are removed here."""
-        snapshot = await (await self._services.client()).monitor.snapshot()
+        snapshot = await (await self._services.client()).monitor.snapshot(self._services.config.replication)
         snapshot.buckets = [usage for usage in snapshot.buckets if user.may(Right.LIST, usage.folder)]
         mirrors = snapshot.status.get("mirrors", ())
         snapshot.status["mirrors"] = [each for each in mirrors if user.may(Right.LIST, each["folder"])]

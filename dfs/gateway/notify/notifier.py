@@ -165,7 +165,7 @@ class Notifier:
     async def _look(self) -> tuple[tuple[Problem, ...], Evidence]:
         """The problems, and what tells whether others have ended."""
         try:
-            self._health = await within(self._services, LOOK_WAIT, self._ask_health())
+            self._health = await within(self._services, LOOK_WAIT, self._services.health(counts=False))
         except Unavailable as error:
             return unreachable(self._health, error.message).problems, Evidence()
         except DFSError as error:  # the cluster answers, but has revoked the login, for example
@@ -183,9 +183,6 @@ class Notifier:
 
     async def _ask_gateways(self) -> list[str]:
         return [each.name for each in await (await self._services.client()).monitor.gateways()]
-
-    async def _ask_health(self) -> Health:
-        return await (await self._services.client()).monitor.health(counts=False)
 
     async def _send(self, target: m.NotifyTarget, outbox: _Outbox) -> None:
         """In order, until one fails.  A test is tried once."""

@@ -30,7 +30,8 @@ class SafetyRequests:
         if request.recount and leader.census.is_older_than(asked):  # the count that was waited for may be outdated
             await _count(leader, labels, True, asked + census.WAIT)
         scheme = policy.scheme if policy else None
-        quorum = self._services.config.write_quorum.of(scheme.written_copies if scheme else DEFAULT_COPIES)
+        copies = request.replication or (scheme.written_copies if scheme else DEFAULT_COPIES)
+        quorum = self._services.config.write_quorum.of(copies)
         return m.Safety(scheme, quorum, leader.census.result(_places(leader, labels)))
 
     async def report_disks(self, report: m.ReportDisks) -> m.Done:

@@ -132,15 +132,19 @@ class Census:
 @record
 class GetSafety:
     """The leader answers with Safety.  It counts the chunks anew when a disk has changed its state.  After a change of
-    files it does so only if that is quick, or with ``recount``, which may delay the answer by 1.5 s."""
+    files it does so only if that is quick, or with ``recount``, which may delay the answer by 1.5 s.
+
+    ``replication`` is the number of copies that the client's uploads ask for, or 0 if they follow the default.
+    """
 
     recount: bool
+    replication: U8 = 0
 
 
 @record
 class Safety:
     """:ivar scheme: the cluster's default, None if none is set.
-    :ivar write_quorum: how many disks must take a chunk of a new file that follows the default.
+    :ivar write_quorum: how many disks must take a chunk of a new file of this client.
     :ivar census: None until the chunks are counted with the disks as they are now.
     """
 

@@ -10,6 +10,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.cli.commands import status as command
 from dfs.cli.commands.status import show, stored
+from dfs.cli.connect import settings_of
 from dfs.cli.parse import parse
 from dfs.client.admin.monitor import gather_facts
 from dfs.client.admin.status import START_SERVE, Look, ask, ask_all, look, merge, status
@@ -107,7 +108,8 @@ class StatusTests(SynchronousTestCase):
         os.makedirs(disk := self.mktemp())
         open(os.path.join(disk, DISK_FILE), "w").close()
         for words in ([], ["--dir", disk]):
-            asking = command._status(self.reader.runtime, list(self.cluster.peers.values()), parse(["status", *words]))
+            options, addresses = parse(["status", *words]), list(self.cluster.peers.values())
+            asking = command._status(self.reader.runtime, addresses, options, settings_of(options))
             hint = self.assertRaises(Unavailable, self.do, asking).hint
             self.assertEqual((hint.startswith(START_SERVE), "--meta" in hint), (True, not words))
 

@@ -76,7 +76,7 @@ class WelcomeTests(SynchronousTestCase):
     def test_health_that_is_not_told(self):
         """The start waits for it only for a while, and then says what it knows."""
         clock = Clock()
-        self.patch(service.Steward, "health", lambda _: fail(Unavailable("no member answers")))
+        self.patch(service.Steward, "health", lambda *_: fail(Unavailable("no member answers")))
         starting = service.Service(None, None, SimpleNamespace(reactor=clock), 30.0, False, print)
         self.assertIsNone(self.successResultOf(Deferred.fromCoroutine(starting._counted_health())))
         clock.advance(service.STUCK_AFTER + 1)

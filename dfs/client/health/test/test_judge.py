@@ -277,6 +277,12 @@ class RoomTests(SynchronousTestCase):
         self.assertEqual((judge(given).can_upload, commands(given)), (False, []))
         self.assertIn("Bring a disk back, or add one.", judge(given).problems[0].sentence)
 
+    def test_writer_with_its_own_number(self):
+        """What is said of new files holds for the copies that the writer asks for."""
+        health = judge(served(hosts="aaa", files=[], replication=1))
+        self.assertEqual((health.room.written, health.survives.files), (ONE, Losses(0, 0)))
+        self.assertIn("New files would not survive a lost disk.", health.verdict.detail)
+
     def test_one_server_by_hand(self):
         """A single chunk server without a default scheme is no problem: its writers ask for one copy."""
         given = facts(hosts="a", safety=None)

@@ -47,7 +47,7 @@ def forecast(samples: list[SpaceSample], room: Room | None, can_upload: bool | N
 
 
 async def overview(call: Call) -> Document:
-    health, trends = await (await call.services.client()).monitor.health(), Trends((), ())
+    health, trends = await call.services.health(), Trends((), ())
     with suppress(UnknownRequest):  # the leader is not upgraded yet
         trends = await call.fs.monitor.trends()
     layout, now = health.layout, call.services.runtime.wall_time()

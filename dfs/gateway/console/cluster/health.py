@@ -121,7 +121,7 @@ class SafetyPage:
 
     async def _look(self) -> None:
         fs = await self._services.client()
-        health, overview = await fs.monitor.health(), None
+        health, overview = await self._services.health(), None
         with suppress(UnknownRequest):  # the leader is not upgraded yet
             overview = await fs.monitor.overview() if health.healing else None
         if overview is not None:

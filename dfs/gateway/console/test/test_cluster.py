@@ -3,6 +3,8 @@
 from types import SimpleNamespace
 from urllib.parse import urlencode
 
+from attrs import evolve
+
 from dfs.client.health import layout
 from dfs.gateway.console import metrics
 from dfs.gateway.console.routes import CALLS
@@ -34,6 +36,14 @@ class SamplerTests(ConsoleCase):
         begin_next_hour()
         self.assertEqual(samples_after(10), [(0, False), (1, True)])
         self.cluster.run(reporter.stop())
+
+
+class ReplicationTests(ConsoleCase):
+    def test_copies_of_the_gateway(self):
+        """The console tells what this gateway stores, if it was started with a number of copies."""
+        services = self.gateway.services
+        services.config = evolve(services.config, replication=1)
+        self.assertIn("They get 1 copy,", self.call("GET health")["verdict"]["detail"])
 
 
 class SecretsTests(ConsoleCase):

@@ -50,6 +50,10 @@ class CensusTests(SafetyCase):
         self.assertEqual(self.counted(counts=False), [("1", 1, 0, 1, 10), ("3", 3, 2, 1, 1000)])
         self.assertEqual((self.health().survives.files, self.health().counted_ago), (Losses(0, 0), 0))
 
+    def test_quorum_of_the_writer(self):
+        """A writer of single copies needs one disk."""
+        self.assertEqual([self.health(replication=each).room.quorum for each in (None, 1, 5)], [2, 1, 3])
+
     def test_snapshot(self):
         """A file that only a snapshot holds counts until that ends."""
         self.store("box/single", replication=1)
