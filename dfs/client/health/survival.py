@@ -39,8 +39,8 @@ def awaited(facts: Facts) -> list[Disk]:
 
 
 def survival(facts: Facts) -> Survival | None:
-    """By the census.  What is not stored yet will lie as the scheme asks."""
-    if facts.census is None:
+    """By the census.  What is not stored yet will lie as the scheme asks.  An outdated empty count tells nothing."""
+    if facts.census is None or (facts.census.age_ms and not facts.census.groups):
         return None
     layout, groups = facts.layout, facts.census.groups
     stored = [Losses(group.disks, group.machines) for group in groups]

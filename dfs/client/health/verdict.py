@@ -34,7 +34,7 @@ def verdict(facts: Facts, health: Health) -> Verdict:
         is_whole = not shortage and health.survives is not None and health.can_read
         safety: tuple[str, ...] = _protection(facts, health.survives) if is_whole else ()
         if news.kind in (Kind.FULL, Kind.TOO_FEW_DISKS) or awaited(facts):  # no promise that nothing stops
-            safety = (readable, *safety[:1])
+            safety = (readable, *safety[:1], _age(facts) if safety else "")
         progress = "" if health.can_read is False else _progress(facts, news)  # what cannot be read does not heal
         return Verdict(news.tone, headline, joined(effect, shortage, progress, *safety), news)
     if shortage and facts.healing is not None:
@@ -127,14 +127,15 @@ def _protection(facts: Facts, survives: Survival | None) -> tuple[str, str]:
     """A headline and its detail.  Files may have other schemes than their folders, so only the census counts."""
     layout, census = facts.layout, facts.census
     if survives is None or census is None:
-        return "No file lacks a copy or a shard.", "Which losses the files survive is not counted yet."
-    age = f"This was counted {rounded(census.age_ms / 1000)} ago." if census.age_ms >= 60_000 else ""
+        changed = "Files have changed since the last count." if census else ""
+        return "No file lacks a copy or a shard.", joined(changed, "Which losses the files survive is not counted yet.")
+    age = _age(facts)
     if not census.groups:
         promise = f"New files will survive {further(survives.total, layout)}."
         if not survives.total.disks:
             promise = "New files would not survive a lost disk."
         headline = "Only empty files are stored." if facts.files else "Nothing is stored yet."
-        return headline, joined(promise, limits(survives, layout), age)
+        return headline, joined(promise, limits(survives, layout))
     if len(layout.drives) == 1:
         shared = f"The {layout.drives.total()} chunk servers share it." if layout.drives.total() > 1 else ""
         return "All files are on one disk.", joined(shared, "If that disk fails, the files are lost.")
@@ -143,11 +144,16 @@ def _protection(facts: Facts, survives: Survival | None) -> tuple[str, str]:
         is_crowded = any(group.sure > group.scheme.data for group in exposed)
         why = "Several of their copies or shards lie in folders that share a disk." if is_crowded else ""
         headline = f"{'The' if is_all else f'{size} of'} files would not survive a lost disk."
-        return headline, joined(why, _conversion(facts), age)
+        return headline, joined(age, why, _conversion(facts))
     if not survives.names.disks:
-        return "The names of the files are on one disk.", joined(limits(survives, layout), age)
+        return "The names of the files are on one disk.", joined(age, limits(survives, layout))
     headline = f"Every file survives {further(survives.total, layout)}."
-    return headline, joined(limits(survives, layout), _conversion(facts), age)
+    return headline, joined(age, limits(survives, layout), _conversion(facts))
+
+
+def _age(facts: Facts) -> str:
+    age_ms = facts.census.age_ms if facts.census else 0
+    return f"This was counted {rounded(age_ms / 1000)} ago. Files have changed since." if age_ms else ""
 
 
 def _conversion(facts: Facts) -> str:

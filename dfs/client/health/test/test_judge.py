@@ -26,6 +26,10 @@ def identities(given):
     return [(problem.kind, problem.subject) for problem in judge(given).problems]
 
 
+def outdated(given):
+    return evolve(given, safety=evolve(given.safety, census=evolve(given.census, age_ms=1)))
+
+
 def alarms(*pairs):
     return tuple(Alarm(kind, subject, f"{subject} is unwell") for kind, subject in pairs)
 
@@ -74,6 +78,15 @@ class VerdictTests(SynchronousTestCase):
             (facts(seats=(0,), files=[COPIES]), "The names of the files are on one disk."),
         ):
             self.assertEqual(judge(given).verdict.headline, headline)
+
+    def test_outdated_count(self):
+        """However young it is, the verdict says that files have changed.  It never makes the files empty ones."""
+        for given in (served(files=[COPIES]), served(files=[SINGLE]), served(*["full"] * 4, files=[COPIES])):
+            self.assertNotIn("have changed", judge(given).verdict.detail)
+            self.assertIn("This was counted 5 s ago. Files have changed since.", judge(outdated(given)).verdict.detail)
+        health = judge(outdated(evolve(served(files=[]), files=2100)))
+        self.assertEqual((health.verdict.headline, health.survives), ("No file lacks a copy or a shard.", None))
+        self.assertIn("Files have changed since the last count.", health.verdict.detail)
 
     def test_no_promise_in_doubt(self):
         """Files are called readable only where that is known."""

@@ -132,7 +132,8 @@ class SafetyPage:
         assert health.healing is not None and health.room is not None
         layout, scheme = health.layout, health.room.scheme
         if health.census is not None:
-            lines = picture.drawing(picture.counted_bands(picture.groups_of(health.census)), layout, "Chunks of files")
+            note = "Chunks of files at the last count" if health.counted_ago else "Chunks of files"
+            lines = picture.drawing(picture.counted_bands(picture.groups_of(health.census)), layout, note)
         else:
             bands = picture.estimated_bands(health.healing, layout, overview.chunks, scheme)
             lines = picture.drawing(bands, layout, f"Estimated, as if all chunks had {scheme_name(scheme)}")
