@@ -156,6 +156,10 @@ class _Finder:
             layout = self._layout
             lost = [disk for disk in layout.disks if disk.is_lost]
             effect = f"Too few of their copies or shards are left without {layout.phrase(lost)}." if lost else ""
+            census = self._facts.census
+            groups = census.groups if census and not census.age_ms else ()
+            if size := sum(group.bytes for group in groups if group.left < group.scheme.data):
+                effect = joined(effect, f"That affects {format_size(size)}, counting deleted files and older versions.")
             todo = (advice.FIND_UNREADABLE, advice.DROP_UNREADABLE)
             yield Problem(Kind.UNREADABLE, "", Tone.MISSING, "Some files cannot be read.", effect, todo)
 

@@ -363,6 +363,18 @@ class ProblemTests(SynchronousTestCase):
         (problem,) = judge(evolve(given, layout=evolve(given.layout, disks=disks))).problems
         self.assertRegex(problem.sentence, "^/mnt/1 on nasa has failed. No file is lost. .*WDC WD40, serial X7")
 
+    def test_reason_of_a_failure(self):
+        """What the system says of a disk is in its notice."""
+        for given in (served("failed"), facts("failed")):
+            self.assertIn("The system says: Input/output error.", judge(given).problems[0].sentence)
+        self.assertIn("The system says: Read-only file system.", judge(served("read-only")).problems[0].sentence)
+
+    def test_size_of_a_loss(self):
+        """The owner hears how much cannot be read, where that is counted."""
+        given = served("dead", files=[(ONE, (0,)), (ONE, (0,)), COPIES], chunks=3, lost=2)
+        self.assertIn("That affects 200 B,", judge(given).verdict.detail)
+        self.assertNotIn("That affects", judge(outdated(given)).verdict.detail)
+
     def test_no_leader(self):
         """It is one problem, whether some members answer or none."""
         raised = alarms(("no-leader", "nasa-3.m1"), ("member", "nasa-1.m1"), ("disk", "nasa-1"))
