@@ -11,7 +11,7 @@ from collections.abc import Collection
 from attrs import frozen
 
 from dfs.client.health import Health, ProblemKind
-from dfs.client.health.layout import Disk
+from dfs.client.health.layout import Disk, Starter, host_of
 from dfs.client.health.words import DAY
 from dfs.disk.probe import DiskState
 
@@ -72,7 +72,9 @@ class Evidence:
             case ProblemKind.MACHINE:
                 return _machine_answers(health, problem.subject)
             case ProblemKind.GATEWAY:
-                return problem.subject in self.gateways
+                left = {host.strip("[]") for host in layout.machines}
+                is_retired = layout.starter is Starter.SERVE and host_of(problem.subject).strip("[]") not in left
+                return problem.subject in self.gateways or is_retired
             case ProblemKind.UNUSED_FOLDER:
                 hosts = [host for host in layout.machines if problem.subject.startswith(f"{host}:")]
                 there = [disk for disk in layout.disks if problem.subject == f"{disk.host}:{disk.path}"]

@@ -132,10 +132,11 @@ class ProblemTests(SynchronousTestCase):
         self.assertEqual(self.judged(served("full", space=SpaceUse()), 0.2 * DAY), [("ended", "trash", "")])
 
     def test_gateway_must_report(self):
-        """A new leader has no alarm about a gateway that is gone."""
-        self.judged(served(alarms=(Alarm("gateway", "b:9000", "it is silent"),)))
-        self.assertEqual(self.judged(served()), [])
-        self.assertEqual(self.judged(served(), gateways=["b:9000"]), [("ended", "gateway", "b:9000")])
+        """A new leader has no alarm about a gateway that is gone.  It must report, or its machine be retired."""
+        for hosts, gateways in (("aabb", ["b:9000"]), ("aaaa", [])):
+            self.judged(served(hosts="aabb", alarms=(Alarm("gateway", "b:9000", "it is silent"),)))
+            self.assertEqual(self.judged(served(hosts="aabb")), [])
+            self.assertEqual(self.judged(served(hosts=hosts), gateways=gateways), [("ended", "gateway", "b:9000")])
 
     def test_bad_news_first(self):
         """After a recovery the owner hears that uploads are refused before the end of the outage."""
