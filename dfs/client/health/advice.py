@@ -72,23 +72,25 @@ def make_room(facts: Facts) -> tuple[Advice, ...]:
 
 def mend_disk(disk: Disk, layout: Layout, is_needed: bool, complaint: str = "") -> Advice:
     """:param is_needed: some files may not be readable without it.
-    :param complaint: why `dfs serve` does not use what is at its mount point now.
+    :param complaint: why `dfs serve` does not use what is at its mount point now.  It may name the cure.
     """
     which = disk.hardware and f"The disk is: {disk.hardware}."
-    keep = KEEP_OLD_DISK if is_needed else ""
+    keep, cause = KEEP_OLD_DISK if is_needed else "", disk.reason and f"The system says: {disk.reason}."
     if disk.condition is DiskState.READ_ONLY and not disk.is_lost:
         text = "Look at `dmesg`. Replace the disk only when no file would be lost with it."
         reason = "It can still be read, and what it holds is copied to other disks that have room."
-        return Advice(text, joined(which, complaint, reason), (("dfs", "whatif", "--lose", disk.name),))
+        return Advice(text, joined(which, cause, complaint, reason), (("dfs", "whatif", "--lose", disk.name),))
     if layout.starter is Starter.SERVE:
         there = f"at {disk.path}" if disk.path else "in its place"
-        text = f"Check its cable and mount it again, or mount an empty disk {there}."
+        mount = f"its cable and mount it again, or mount an empty disk {there}."
         how = "Neither needs a restart. If `dfs serve` may not write the empty disk, `dfs status` prints the `chown`."
-        return Advice(text, joined(how, keep, which, complaint))
+        if complaint:
+            return Advice(complaint, joined(f"If the disk is away or broken, check {mount}", how, keep, which, cause))
+        return Advice(f"Check {mount}", joined(how, keep, which, cause))
     if disk.condition is DiskState.SOUND:
         return _start_chunk_servers([disk], layout)
-    how = "Stop its chunk server, mount an empty disk in its place, and start the server again."
-    return Advice(f"Check or replace the disk of {disk.name}{disk.path and f', {disk.path}'}.", joined(how, keep))
+    reason = joined("Stop its chunk server, mount an empty disk in its place, and start the server again.", keep, cause)
+    return Advice(f"Check or replace the disk of {disk.name}{disk.path and f', {disk.path}'}.", reason)
 
 
 def place_pieces(layout: Layout) -> Advice:

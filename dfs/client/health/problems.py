@@ -140,8 +140,8 @@ class _Finder:
         summary = f"{name} {'is missing' if layout.starter is Starter.SERVE else f'at {disk.address} is dead'}."
         if disk.condition is not DiskState.SOUND:
             summary = f"{name} {'has failed' if disk.condition is DiskState.FAILED else 'takes no more writes'}."
-        said = joined(disk.reason and f"The system says: {disk.reason}.", complaint)
-        todo = (advice.mend_disk(disk, layout, self._can_read is not True, said), *advice.forget([disk], self._facts))
+        mend = advice.mend_disk(disk, layout, self._can_read is not True, complaint)
+        todo = (mend, *advice.forget([disk], self._facts))
         if is_replaced:
             is_stuck = self._facts.healing is not None and self._facts.healing.aside > 0
             filling = ", but not all that it held finds room" if is_stuck else ", and the new disk is being filled"

@@ -475,6 +475,13 @@ class AdviceTests(SynchronousTestCase):
         self.assertIn("`sudo chown anna /mnt/1`", judge(served("dead", alarms=refused)).problems[0].sentence)
         self.assertIn("survives the loss of one more disk. After one more lost disk,", health.verdict.detail)
 
+    def test_cure_comes_first(self):
+        """A disk that is mounted but not used is not sent to be replaced before its owner hears what it lacks."""
+        lacking = (Alarm("unused-folder", "a:/mnt/1", "/mnt/1 has no usable key: copy it there"),)
+        (problem,) = judge(served("dead", alarms=lacking)).problems
+        self.assertEqual(problem.advice[0].text, "/mnt/1 has no usable key: copy it there.")
+        self.assertIn("If the disk is away or broken, check its cable", problem.advice[0].reason)
+
     def test_machine_without_leader(self):
         """A machine none of whose members answers is asked back as a whole."""
         for hosts, said in (
