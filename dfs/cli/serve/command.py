@@ -216,9 +216,8 @@ async def _serve(options: argparse.Namespace, settings: Settings, runtime: Runti
         return await install.install(options, machine, given_settings(settings), runtime)
     is_there = await machine.find_disks()
     if options.existing and not is_there and not options.join:
-        tell(f"waiting for a disk of the cluster at {', '.join(options.names)}")
-        while not (is_there := await machine.find_disks()):
-            await machine.tend_once()
+        await machine.wait_for_disks()
+        is_there = True
     for disk, _ in machine.in_use():
         await disk.lane.run(check_owner, disk.path, KEY_FILE)
     if options.recover and await recover.request(machine, runtime):

@@ -94,11 +94,25 @@ def look(path: str, runtime: Runtime, keys: DiskKeys | None = None) -> Sighting:
     except WrongKey as error:
         return Sighting(path, problem=f"cannot be opened: {error}", is_sealed=True)
     except OSError as error:
-        return Sighting(path, problem=f"cannot be read: {error.strerror}")
+        cure = f": {_take_over(path)}" if error.errno == errno.EACCES else ""
+        return Sighting(path, problem=f"cannot be read: {error.strerror}{cure}")
     except (DiskError, DFSError) as error:
-        return Sighting(path, problem=f"has no usable key ({error}): copy {KEY_FILE} there from another disk")
+        cure = f"copy it from another disk with `sudo cp -p OTHER_DISK/{KEY_FILE} {shlex.quote(path)}`"
+        if isinstance(error, DiskError) and error.errno == errno.EACCES:
+            cure = _take_over(path)
+        return Sighting(path, problem=f"has no usable key ({error}): {cure}")
     except ValueError as error:
         return Sighting(path, problem=f"has a {DISK_FILE} that {error}")
+
+
+def _chown(*words: str, path: str) -> str:
+    user = name_of(os.geteuid()).removeprefix("user ")  # chown takes the bare number of a user without a name
+    return shlex.join(["sudo", "chown", *words, user, path])
+
+
+def _take_over(path: str) -> str:
+    """After a reinstall the disks belong to another uid, and a key that root has copied belongs to root."""
+    return f"if it is a disk of dfs that no other user serves, run `{_chown('-R', path=path)}`"
 
 
 def _why_unusable(path: str, names: set[str]) -> str:
@@ -110,8 +124,7 @@ def _why_unusable(path: str, names: set[str]) -> str:
     if strangers:
         return f"is not empty ({min(strangers)}): name a new folder in it, such as {os.path.join(path, 'dfs')}"
     if not os.access(path, os.W_OK | os.X_OK):
-        user = name_of(os.geteuid()).removeprefix("user ")  # chown takes the bare number of a user without a name
-        return f"cannot be written: mount it writable, and run `{shlex.join(['sudo', 'chown', user, path])}`"
+        return f"cannot be written: mount it writable, and run `{_chown(path=path)}`"
     return ""
 
 

@@ -183,6 +183,13 @@ class Machine:
         self._take_up()
         return True
 
+    async def wait_for_disks(self) -> None:
+        """Until one of the folders holds a disk that can be used. Raises CommandFailed."""
+        self._tell(f"waiting for a disk of the cluster at {', '.join(self.wishes.paths)}")
+        while not await self.find_disks():
+            self.tell_complaints()
+            await self.tend_once()
+
     def _check_disk_key(self, found: list[Sighting]) -> None:
         """Raises CommandFailed if disks are sealed and the disk key opens none of them."""
         locked = [disk for disk in self.disks if disk.sighting and disk.sighting.is_sealed and not disk.sighting.key]
@@ -347,12 +354,17 @@ class Machine:
                 if (has_left or cannot_be_had) and not disk.is_busy:
                     disk.release()
         self._take_up()
+        self.tell_complaints()
+        for disk in self.disks:
+            disk.tend()
+
+    def tell_complaints(self) -> None:
+        """Say what is wrong with each folder, whenever that has changed."""
         for disk in self.disks:
             complaint = self.complaint(disk) if (disk.sighting or disk.problem) and not self._is_unplugged(disk) else ""
             if complaint != self._told.get(disk.path, "") and (complaint or disk.is_present):
                 self._told[disk.path] = complaint
                 self._tell(f"{disk.path} {complaint or 'is in use'}")
-            disk.tend()
 
     def _let_go(self, disk: Disk) -> None:
         """A retired disk can be unmounted then.  The empty mount point that stays is no new disk, and is not missed."""

@@ -1,5 +1,7 @@
 """A machine and its disks, on real folders and without servers."""
 
+import builtins
+import errno
 import os
 import shutil
 import sys
@@ -119,6 +121,44 @@ class MachineTests(SynchronousTestCase):
         self.patch(os, "access", lambda *_: False)
         self.patch(os, "geteuid", lambda: 54321)
         self.assertIn(f"`sudo chown 54321 '{path}'`", look(path, self.runtime).problem)
+
+    def refusing(self, name):
+        """Files of this name cannot be opened, as if they were another user's."""
+
+        def guarded(real):
+            def opening(path, *arguments, **options):
+                if str(path).endswith(name):
+                    raise PermissionError(errno.EACCES, "Permission denied")
+                return real(path, *arguments, **options)
+
+            return opening
+
+        self.patch(os, "geteuid", lambda: 54321)
+        return [self.patch(module, "open", guarded(module.open)) for module in (os, builtins)]
+
+    def test_waiting_says_why(self):
+        """While it waits for disks that belong to another user, it names the `chown` of each, once."""
+        self.start(self.a, self.b)
+        self.stop()
+        self.told.clear()
+        patches = self.refusing("disk.json")
+        self.machine = Machine(Wishes((self.a, self.b), "127.0.0.1", "nas"), self.runtime, self.told.append)
+        waiting = Deferred.fromCoroutine(self.machine.wait_for_disks())
+        self.clock.pump([0.5] * 10)
+        for path, line in zip((self.a, self.b), self.told[1:], strict=True):
+            self.assertIn(f"`sudo chown -R 54321 {path}`", line)
+        for patch in patches:
+            patch.restore()
+        self.clock.pump([0.5] * 10)
+        self.successResultOf(waiting)
+
+    def test_cure_for_a_key(self):
+        """A key that is gone is to be copied with its owner, and one that may not be read is to be given back."""
+        self.start(self.a, self.b)
+        os.unlink(f"{self.a}/{KEY_FILE}")
+        self.assertIn(f"`sudo cp -p OTHER_DISK/cluster.key {self.a}`", look(self.a, self.runtime).problem)
+        self.refusing(KEY_FILE)
+        self.assertRegex(look(self.b, self.runtime).problem, r"Permission denied\): if .* `sudo chown -R 54321 ")
 
     def test_one_file_system(self):
         """A second folder on the same file system is not used, and that is said once."""
