@@ -233,8 +233,10 @@ def no_cluster(folder: str, exit_code: int) -> CommandFailed:
     below = os.path.join(folder, local_cluster.DEFAULT_FOLDER)
     if os.path.exists(os.path.join(below, local_cluster.CLUSTER_FILE)):
         hint = f"did you mean --dir {shlex.quote(below)}?"
-    else:
-        hint = f"check --dir, or start one there with `{shlex.join(['dfs', 'cluster', 'up', '--dir', folder])}`"
+    elif folder == os.path.abspath(local_cluster.DEFAULT_FOLDER):
+        hint = "check --dir, or start one there with `dfs cluster up`"
+    else:  # it may be the mount point of a disk, where a start would make a second cluster
+        hint = "check --dir; if it names a disk of `dfs serve`, mount that disk or name another one"
     return CommandFailed(f"there is no cluster in {folder}", hint, exit_code)
 
 

@@ -34,6 +34,7 @@ from dfs.runtime.owners import check_owner
 from dfs.runtime.settings import Settings
 
 TRASH_DEFAULT = "7d"
+NO_INVITATION = "give the line that `dfs invite` prints on a machine of the cluster"
 EXAMPLES = """examples:
   dfs serve ./data
   dfs serve /mnt/disk1 /mnt/disk2 /mnt/disk3 /mnt/disk4
@@ -131,6 +132,8 @@ def _check(options: argparse.Namespace) -> None:
             raise UsageError(f"{path!r} is not a folder", "")
     if options.dir:
         raise UsageError("`dfs serve` takes no --dir", "name the folders plainly")
+    if options.join == "":
+        raise UsageError("--join is empty", NO_INVITATION)
     if options.recover and (options.join or options.install):
         raise UsageError("--recover goes with neither --join nor --install", "")
     if len(dict(options.mirror)) < len(options.mirror):
@@ -155,6 +158,8 @@ def _before(options: argparse.Namespace) -> None:
         raise SettingError("`dfs serve` makes protected clusters only, because S3 needs logins: unset DFS_PROTECT")
     if options.join == "-":
         options.join = sys.stdin.readline().strip()
+        if not options.join:
+            raise CommandFailed("there is no invitation on stdin", NO_INVITATION, 2)
     options.disk_keys = disk_keys(settings[DISK_KEY_FILE])
     if not options.install:
         os.environ.update({TRASH.name: TRASH_DEFAULT, **given_settings(settings)})

@@ -202,7 +202,8 @@ class LayoutTests(ClusterCase):
         self.assertEqual(found("--dir", self.folder, "--meta", "h:1,i:2"), ["h:1", "i:2"])
         error = self.assertRaises(CommandFailed, found, "--dir", self.folder + "x")
         self.assertEqual(error.exit_code, 2)
-        self.assertIn("dfs cluster up", error.hint)
+        self.assertRegex(error.hint, "^check --dir; .* mount that disk")
+        self.assertNotIn("dfs cluster up", error.hint)
 
 
 class ProcessTests(ClusterCase):

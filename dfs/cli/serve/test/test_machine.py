@@ -2,6 +2,7 @@
 
 import builtins
 import errno
+import io
 import os
 import shutil
 import sys
@@ -14,7 +15,7 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
 from dfs.chunkserver.test.fakes import fake_runtime
-from dfs.cli.connect import KEY_FILE
+from dfs.cli.connect import KEY_FILE, no_cluster
 from dfs.cli.errors import CommandFailed, UsageError
 from dfs.cli.parse import parse
 from dfs.cli.serve import install, record
@@ -294,6 +295,19 @@ class CommandTests(SynchronousTestCase):
             self.assertRaises(UsageError, parse, ["serve", *words.split()])
         for line in ("", "invite1:abc", "login1:anna:" + "a" * 96):
             self.assertEqual(self.assertRaises(CommandFailed, parse_invitation, line).exit_code, 2)
+
+    def test_empty_invitation(self):
+        """An empty invitation, as from a variable that is not set, founds no new cluster."""
+        self.assertRaises(UsageError, parse, ["serve", "--join", "", "a"])
+        self.patch(sys, "stdin", io.StringIO("\n"))
+        options = parse(["serve", "--install", "--join", "-", "a"])
+        self.assertEqual(self.assertRaises(CommandFailed, options.chosen.before, options).exit_code, 2)
+
+    def test_dir_that_is_not_mounted(self):
+        """No advice starts a second cluster at the mount point of a disk."""
+        os.makedirs(path := os.path.abspath(self.mktemp()))
+        self.assertRegex(hint := no_cluster(path, 2).hint, "mount that disk")
+        self.assertNotIn("cluster up", hint)
 
     def test_retire_names(self):
         """A word means a disk, a machine or a path; a path that two machines have is refused."""
