@@ -114,7 +114,8 @@ def start_machine(host: str, layout: Layout) -> list[Advice]:
         name = layout.machine_name(host)
         return [Advice(f"Check that {name} can be reached, and that `dfs serve` runs there.", COUNTS_AGAIN)]
     members = [member for member in layout.members if member.host == host]
-    starts = [_start_chunk_servers(layout.machines[host], layout), *([start_members(members, layout)] * bool(members))]
+    starts = [_start_chunk_servers(layout.machines[host], layout)]
+    starts += [start_members(members, layout)] if members else []
     return [Advice(f"Check that {host} runs and can be reached.", COUNTS_AGAIN), *starts]
 
 

@@ -343,6 +343,10 @@ class ProblemTests(SynchronousTestCase):
         self.assertEqual(identities(heard), [("disk", "nasa-1")])
         self.assertEqual(identities(facts("failed", silent=[0]))[0], ("disk", "a"))
 
+    def test_machine_without_a_member(self):
+        """A machine that has only chunk servers is one problem too."""
+        self.assertEqual(identities(facts("dead", "dead", hosts="aabc", seats=(2, 3))), [("machine", "a")])
+
     def test_short_silence(self):
         """A disk that is silent for a moment, maintenance and healing under way need nobody."""
         for given in (facts("suspect"), facts("maintenance"), served("unheard"), facts(chunks=5)):
