@@ -15,7 +15,7 @@ from dfs.cli.output import count, printable
 from dfs.client.api import Client
 from dfs.client.errors import FileNotFound
 from dfs.client.health import Advice
-from dfs.protocol.messages.folders import top_folder
+from dfs.protocol.messages.folders import Versioning, top_folder
 from dfs.protocol.messages.history import Moment, Snapshot
 from dfs.protocol.values import Lock
 
@@ -67,11 +67,14 @@ async def _holders(client: Client, name: str, file_id: int, is_trashed: bool) ->
     if not folder or kept is None or kept.info is None or kept.until is None or kept.until_ms is None:
         return found
     now_ms = (await client.history.moment(folder, partial=True)).wall_ms
-    window_ms = (await client.folders.info(folder)).settings.history.window_ms
+    settings = (await client.folders.info(folder)).settings
+    window_ms = settings.history.window_ms
     snapshots = await _showing(client, name, file_id, kept.until)
     obstacles = [f"the mirror {each.mirror} keeps it until its next round" for each in snapshots if each.mirror]
     locks = {"its version": kept.info.lock} | {f"the snapshot {each.label}": each.lock for each in snapshots}
     obstacles += [f"{what} is locked" for what, lock in locks.items() if _holds(lock, now_ms)]
+    if kept.version_id == 0 and settings.versioning is Versioning.SUSPENDED:  # `null` may be another file by then
+        obstacles.append("versioning is suspended, so this version ends when that name is next stored or deleted")
     if kept.version_id is not None:  # an erased version goes to the trash, if there is one
         found = evolve(found, version_id=kept.version_id, has_trash=bool((await client.monitor.overview()).keep_ms))
     return evolve(

@@ -24,6 +24,11 @@ from dfs.runtime.units import format_size
 
 PARALLEL = 4
 
+SHARED = (
+    "next: shared bytes belong to copies of that file, or to its past under another name; a present file of its name "
+    "may be sound\n      They count until the copies are deleted and the past has ended; see doc/something-is-wrong.md"
+)
+
 
 async def fsck(client: Client, options: argparse.Namespace) -> int:
     """One line a finding as it is found, then the sum and the next command."""
@@ -40,8 +45,8 @@ async def fsck(client: Client, options: argparse.Namespace) -> int:
         else:
             where = "" if finding.index is None else f"  chunk {finding.index}"
             node = f" on {finding.node}" if finding.node else ""
-            past = f" (deleted or replaced, id {finding.file_id})" if finding.is_past else ""
-            name = printable(finding.name) + past
+            past = f" (deleted or replaced, id {finding.file_id}{'; its bytes are shared' * finding.is_shared})"
+            name = printable(finding.name) + past * (finding.is_past or finding.is_shared)
             print(f"{finding.damage.value}: {name}{where}{node}: {printable(finding.sentence)}")
 
     report = await client.check(
@@ -58,8 +63,10 @@ async def fsck(client: Client, options: argparse.Namespace) -> int:
         print_json({"summary": summary(report) | {"disks": disks}})
     else:
         past = {file_id: finding.name for file_id, finding in unreadable.items() if finding.is_past}
-        last = closing(report, options.prefix, options.repair, is_all_past=0 < len(past) == len(unreadable))
-        print(*map(disk_line, disks), last, *await _erasing(client, past, options), sep="\n")
+        shared = [SHARED] * any(finding.is_shared for finding in unreadable.values())
+        is_all_past = bool(unreadable) and all(each.is_past or each.is_shared for each in unreadable.values())
+        last = closing(report, options.prefix, options.repair, is_all_past)
+        print(*map(disk_line, disks), last, *shared, *await _erasing(client, past, options), sep="\n")
     return report.exit_code
 
 
@@ -90,6 +97,7 @@ def document(finding: Finding) -> dict[str, object]:
         "node": finding.node or None,
         "message": finding.sentence,
         "past": finding.is_past,
+        "shared": finding.is_shared,
     }
 
 

@@ -48,7 +48,10 @@ def _disks_of(machine: str, servers: Collection[Mapping[str, Any]]) -> set[str]:
     """As `dfs status` and `dfs whatif` have it.  Raises CommandFailed where the name of a machine is only a guess."""
     layout = Layout(tuple(map(_disk, servers)), (), Starter.SERVE)
     found = layout.disks_of(f"[{machine}]" if ":" in machine and machine[0] != "[" else machine)
-    for host in {disk.host for disk in found if machine in layout.machine_names(disk.host)}:
+    hosts = sorted({disk.host for disk in found if machine in layout.machine_names(disk.host)})
+    if len(hosts) > 1:
+        raise CommandFailed(f"{machine} may be any of {', '.join(hosts)}", "give the address of the machine", 2)
+    for host in hosts:
         if len(layout.machine_names(host)) > 1:
             hint = "give that address for all of them, or the names of the disks"
             raise CommandFailed(f"{host} has disks of {machine} and of other machines", hint, 2)

@@ -52,6 +52,7 @@ class Finding:
     """One thing that is wrong; ``index`` None: with the file as a whole; ``node`` "": with the record.
 
     :ivar is_past: the file was deleted or replaced, and only the trash or the history keeps it.
+    :ivar is_shared: it was deleted or replaced, and a copy, or the past under another name, shares its bytes.
     """
 
     name: str
@@ -61,6 +62,7 @@ class Finding:
     node: str
     sentence: str
     is_past: bool = False
+    is_shared: bool = False
 
 
 class RecordCheck:

@@ -84,7 +84,7 @@ async def check_files(
             if finding.file_id != last_affected:
                 last_affected = finding.file_id
                 report.affected += 1
-            found(evolve(finding, is_past=part.is_past))
+            found(evolve(finding, is_past=part.is_past, is_shared=part.is_shared))
         report.past += part.is_past and part.last
         report.files, report.chunks, report.bytes = record.files, record.chunks, record.bytes
         report.replicas = replicas.replicas

@@ -23,6 +23,7 @@ class Part:
 
     :ivar last: no further part of this file comes.
     :ivar is_past: it was deleted or replaced, and only the trash or the history keeps it.
+    :ivar is_shared: it was deleted or replaced, and a copy, or the past under another name, shares its bytes.
     """
 
     info: FileInfo
@@ -30,6 +31,7 @@ class Part:
     nodes: Mapping[int, SurveyedNode]
     last: bool
     is_past: bool = False
+    is_shared: bool = False
 
     def scheme(self, chunk: SurveyedChunk) -> Scheme:
         return chunk.stripe.scheme if chunk.stripe else Scheme.copies(self.info.replication)
@@ -78,7 +80,7 @@ async def parts(context: Context, prefix: str = "") -> AsyncIterator[Part]:
             if file.info.file_id != current:
                 current, shown = file.info.file_id, file.info.name.startswith(prefix)
             if shown:
-                held = Part(file.info, file.chunks, nodes, last=False, is_past=file.is_past)
+                held = Part(file.info, file.chunks, nodes, last=False, is_past=file.is_past, is_shared=file.is_shared)
         after = page.next
         if not after:
             if held is not None:

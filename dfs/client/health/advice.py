@@ -30,7 +30,7 @@ WAIT = Advice("Wait: it heals by itself.")
 FIND_UNREADABLE = Advice("See which files are affected.", "Keep all disks that are down.", (("dfs", "fsck"),))
 DROP_UNREADABLE = Advice(
     "A damaged file still counts after it was deleted or replaced, while the trash or the history keeps it.",
-    "If you can do without it, `dfs fsck` prints the commands that erase it for good."
+    "If you can do without it, `dfs fsck` says how to erase it for good."
     " This problem ends about a minute later.",
 )
 HANDS_OFF = "Never remove anything from the folders `chunks` and `metadata`."

@@ -221,9 +221,14 @@ class Layout:
         return {host: {machine_of(disk.name) for disk in disks} for host, disks in self.machines.items()}
 
     def machine_name(self, host: str) -> str:
-        """Its address, if its disks leave its name in doubt."""
-        names = self.machine_names(host)
-        return min(names) if len(names) == 1 else host
+        """Its address, if its disks leave its name in doubt, or another machine has that name too."""
+        return self._unique_names.get(host, host)
+
+    @cached_property
+    def _unique_names(self) -> dict[str, str]:
+        names = {host: min(names) for host in self.machines if len(names := self.machine_names(host)) == 1}
+        counts = Counter(names.values())
+        return {host: name for host, name in names.items() if counts[name] == 1}
 
     def disk_name(self, disk: Disk) -> str:
         """Users of `dfs serve` know their disks by mount point and machine, and others by the names that they gave."""

@@ -92,8 +92,8 @@ def _progress(facts: Facts, news: Problem | None = None) -> str:
 
 
 def _unreadable_for_now(facts: Facts) -> str:
-    back = facts.layout.sentence(awaited(facts), "is back", "are back")
-    return back and f"Some files cannot be read until {back}"
+    away = facts.layout.sentence(awaited(facts), "is away", "are away")
+    return away and f"Some files cannot be read while {away}"
 
 
 def _countdown(facts: Facts) -> str:

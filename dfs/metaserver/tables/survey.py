@@ -61,7 +61,7 @@ class _Page:
             self._left -= 1  # an empty file is a row too
         is_nameless = record.state in (FileState.TRASHED, FileState.HELD)
         is_past = is_nameless and schema.REFERENCES.get(self._store, file_id) is None
-        self._files.append(SurveyedFile(info, tuple(chunks), is_past))
+        self._files.append(SurveyedFile(info, tuple(chunks), is_past, is_nameless and not is_past))
         complete = len(chunks) == len(pairs)
         self.at = schema.place(file_id, LAST_INDEX if complete else chunks[-1].index)
         return complete

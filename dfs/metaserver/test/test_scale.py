@@ -94,7 +94,8 @@ class ScaleTests(SynchronousTestCase):
         self.assertEqual(len(costs), 1)
         self.bench.finish(granted.file_id, 1, 4096)
         gets, scans, changed, _ = self.store.taken()
-        self.assertLessEqual((gets, scans), (10, 0))  # among them the feature level and the folder's settings
+        self.assertLessEqual(gets, 10)  # among them the feature level and the folder's settings
+        self.assertEqual(scans, 0)
         self.assertLessEqual(changed, 10)
 
     def test_delete_moves_one_record(self) -> None:

@@ -508,11 +508,13 @@ class SurveyedFile:
 
     :ivar is_past: it was deleted or replaced, and no other file shares its bytes.  The trash, a version, a window or a
         snapshot keeps it.
+    :ivar is_shared: it was deleted or replaced, and a copy, or the past under another name, shares its bytes.
     """
 
     info: FileInfo
     chunks: Annotated[tuple[SurveyedChunk, ...], AtMost(MAX_PAGE)]
     is_past: Annotated[bool, Since(6)] = False
+    is_shared: Annotated[bool, Since(6)] = False
 
 
 @record

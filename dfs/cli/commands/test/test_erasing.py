@@ -80,6 +80,29 @@ class ErasingTests(test_history.HistoryCase):
             self.dfs(line)
         self.cure("versions", "rm", "snapshot")
 
+    def test_null_version(self):
+        """While versioning is suspended, `null` would name the next upload."""
+        self.store("p/x")
+        self.dfs("versioning p --enable")
+        self.put("p/x", b"new")
+        self.dfs("versioning p --suspend")
+        self.assertEqual(self.commands(), [])
+        self.assertIn("stays: versioning is suspended", self.said)
+
+    def test_renamed(self):
+        """Its name now is another file's, which is not called lost.  The steps of the manual end the problem."""
+        self.dfs("history set p --keep 30d")
+        self.store("p/x")
+        self.dfs("mv p/x p/y")
+        self.put("p/y", b"new")
+        self.assertEqual(self.commands(), [])
+        self.assertIn(f"p/y (deleted or replaced, id {self.frail[0]['file_id']}; its bytes are shared)", self.said)
+        self.assertIn("next: shared bytes", self.said)
+        for line in ("trash empty --yes", "history drop p --before now --yes"):
+            self.dfs(line)
+        self.wait(10)
+        self.assertNotIn("lost", self.cluster.run(self.fs.check("", lambda _: None)).damages)
+
     def test_lock(self):
         """No command is printed for what a lock keeps."""
         self.dfs("versioning p --enable")

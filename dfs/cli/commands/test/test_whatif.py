@@ -73,6 +73,14 @@ class MovedDisksTests(SynchronousTestCase):
             lost = metadata_loss(parse(["whatif", "--lose", word]), layout)["lost"]
             self.assertEqual((meant(word, servers), {each.removesuffix(".m1") for each in lost}), (names, names), word)
 
+    def test_name_of_two_machines(self) -> None:
+        """It retires neither, and the status calls both by their addresses."""
+        hosts, label = {"nas-1": "a.lan", "nas-2": "b.lan"}, {"path": "/disk", "machine": "nas"}
+        servers = [{"name": name, "address": f"{host}:1", "label": label} for name, host in hosts.items()]
+        self.assertIn("may be any of a.lan, b.lan", self.assertRaises(CommandFailed, meant, "nas", servers).message)
+        disks = tuple(Disk(name, f"{host}:1", "/disk", (host, name), machine="nas") for name, host in hosts.items())
+        self.assertEqual([*map(Layout(disks, (), Starter.SERVE).machine_name, hosts.values())], ["a.lan", "b.lan"])
+
     def test_name_that_is_a_guess(self) -> None:
         """Before a machine has told its name, that of some of its disks does not retire the others."""
         servers = [{"name": name, "address": "[fd00::1]:1", "disk": None} for name in ("nas-1", "box-1")]

@@ -114,7 +114,7 @@ class VerdictTests(SynchronousTestCase):
             served("maintenance", **only),
         ):
             health = judge(given)
-            self.assertIn("Some files cannot be read until /mnt/1 on nasa is back.", health.verdict.detail)
+            self.assertIn("Some files cannot be read while /mnt/1 on nasa is away.", health.verdict.detail)
             self.assertNotRegex(repr(health), "starts to heal|heals by itself|being checked|announce")
         self.assertIn("starts to heal", judge(served("suspect", files=[COPIES])).verdict.detail)
 
@@ -434,7 +434,7 @@ class AdviceTests(SynchronousTestCase):
     def test_damaged_file_in_the_trash(self):
         """The cure is named, but not in the first advice, which is all that a notice has."""
         (problem,) = judge(served(chunks=1, lost=1)).problems
-        self.assertRegex(problem.advice[-1].reason, "`dfs fsck` prints the commands that erase it.* a minute later")
+        self.assertRegex(problem.advice[-1].reason, "`dfs fsck` says how to erase it.* a minute later")
         self.assertNotRegex(problem.sentence, "dfs rm|erase")
 
     def test_recovery_with_a_disk_key(self):
