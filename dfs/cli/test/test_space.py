@@ -179,15 +179,16 @@ class SpaceTests(test_history.HistoryCase):
             self.assertEqual(("dfs history drop" in error.hint, "add a disk" in error.hint), (is_named, True))
 
     def test_written_zeros(self):
-        """They are not held against a file.  One that is too large without them is read only until that is certain."""
+        """They are not held against a file.  Only samples are read of one that is too large without them."""
         self.patch(begin, "WORTH_ASKING", MIB)
-        self.patch(begin, "COUNTED_AT_ONCE", MIB)
+        self.patch(begin, "SAMPLES", 16)
         self.leave(fits := 6 * MIB)
         client = self.cluster.clients[0]
         ends, read = [], FileBody.read
         self.patch(FileBody, "read", lambda body, at, length: ends.append(body.start + at) or read(body, at, length))
         error = self.assertRaises(FileTooLarge, self.run_now, client.upload(b"x" * 2 * fits, "q/dense"))
         self.assertIn(f"the file has {format_size(2 * fits)}", error.message)
-        self.assertLess(max(ends), fits + 2 * MIB)
+        self.assertEqual(len(ends), 16)
+        self.assertRaises(FileTooLarge, self.run_now, client.upload(bytes(MIB) + b"x" * 2 * fits, "q/mostly"))
         self.patch(begin, "create", lambda *_: fail(Admitted()))  # a simulated disk has no holes
         self.assertRaises(Admitted, self.run_now, client.upload(bytes(fits + MIB) + b"x" * MIB, "q/zeros"))

@@ -71,7 +71,7 @@ LARGE_CHUNK_SIZE = 16 << 20  # of files from LARGE_FILE on: fewer syncs and comm
 PARALLEL = 8  # chunks in flight
 SENDERS = 2  # of them are sent at once, while the others wait for the disks of their replicas
 WORTH_ASKING = 64 << 20  # bytes from which on an upload asks first whether it fits
-COUNTED_AT_ONCE = 16 << 20  # bytes that one call on a thread looks through for zeros
+SAMPLES = 128  # blocks that are read to estimate how much of a file is zeros
 GIVING_UP = 0.5  # seconds that telling metadata of an upload's failure may take
 
 REPLACE = "replace it with --force, or choose another name"
@@ -180,30 +180,28 @@ async def check_room(context: Context, options: UploadOptions, length: int) -> N
 
 
 async def check_room_for_file(context: Context, options: UploadOptions, source: PathSource) -> None:
-    """The same for a local file.  Blocks of zeros take no space unless they are encrypted, so a file that is refused is
-    read, until its other blocks alone are too many."""
+    """The same for a local file.  Blocks of zeros take no space unless they are encrypted.  So a file that is refused
+    is sampled, and asks again with a low estimate of its other blocks."""
     assert source.size is not None
     try:
         await check_room(context, options, source.allocated)
     except FileTooLarge as refusal:
         servers = (await context.ask(GetStatus(), Status)).chunk_servers
-        if all(server.disk and server.disk.encrypted for server in servers):
+        if any(server.disk and server.disk.encrypted for server in servers):
             raise
-        counted = asked = 0
+        stored = await context.runtime.threads.run(_stored_samples, source.part(0, source.size))
+        if stored == SAMPLES:
+            raise
         try:
-            for start in range(0, source.size, COUNTED_AT_ONCE):
-                part = source.part(start, min(COUNTED_AT_ONCE, source.size - start))
-                counted += await context.runtime.threads.run(_without_zeros, part)
-                if counted - asked >= max(WORTH_ASKING, asked // 16) or (part.start + part.length == source.size):
-                    await check_room(context, options, asked := counted)
+            await check_room(context, options, source.size * max(0, stored - SAMPLES // 8) // SAMPLES)
         except FileTooLarge:
             raise refusal from None  # it tells of the whole file
 
 
-def _without_zeros(body: FileBody) -> int:
-    """How many of its bytes a chunk server stores.  Blocks: runs on a thread."""
-    blocks = (body.read(at, min(BLOCK, body.length - at)) for at in range(0, body.length, BLOCK))
-    return sum(len(block) for block in blocks if not ZEROS.startswith(block))
+def _stored_samples(body: FileBody) -> int:
+    """How many of SAMPLES blocks, spread over the file, are not all zeros.  Blocks: runs on a thread."""
+    starts = (body.length * number // SAMPLES // BLOCK * BLOCK for number in range(SAMPLES))
+    return sum(not ZEROS.startswith(body.read(at, min(BLOCK, body.length - at))) for at in starts)
 
 
 async def abort_upload(context: Context, granted: UploadGranted) -> None:
