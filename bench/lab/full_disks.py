@@ -15,9 +15,9 @@ import shutil
 import subprocess
 import sys
 import time
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import ExitStack
+from contextlib import ExitStack, contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -41,7 +41,7 @@ EMPTY_TABLES = 2 * LOG_SEGMENT + 32 * MIB
 
 RUNAWAY = """
 import os, sys, time
-file, length = os.open(sys.argv[1], os.O_WRONLY | os.O_CREAT), 1 << 20
+file, length = os.open(sys.argv[1], os.O_WRONLY | os.O_CREAT | os.O_APPEND), 1 << 20
 while True:
     try:
         os.write(file, bytes(length))
@@ -175,6 +175,17 @@ class FullDisksCase(ServeCase):
         for key in keys:
             del self.stored[key]
 
+    @contextmanager
+    def runaway(self, disks: Sequence[LoopDisk]) -> Iterator[None]:
+        """Meanwhile another program takes every free byte of these disks."""
+        with ExitStack() as running:
+            for disk in disks:
+                program = subprocess.Popen([sys.executable, "-c", RUNAWAY, disk.path / "runaway"])
+                running.callback(program.wait)
+                running.callback(program.kill)
+            self.until(lambda: all(shutil.disk_usage(disk.path).free < MIB for disk in disks), "full disks", 60)
+            yield
+
     def change_until_refused(self) -> int:
         """Change the properties of a file until the metadata is read-only.  Returns how often that worked."""
         line = [sys.executable, "-c", CHANGES, f"{BUCKET}/kept"]
@@ -298,13 +309,7 @@ class FullDisksCase(ServeCase):
     def runaway_program(self) -> None:
         """Another program takes every free byte of each disk, again and again.  When changes have used the reserve up,
         reading still works."""
-        files = [disk.path / "runaway" for disk in self.loops]
-        with ExitStack() as running:
-            for file in files:
-                program = subprocess.Popen([sys.executable, "-c", RUNAWAY, file])
-                running.callback(program.wait)
-                running.callback(program.kill)
-            self.until(lambda: all(shutil.disk_usage(file.parent).free < MIB for file in files), "full disks", 60)
+        with self.runaway(self.loops):
             self.goes_on()
             self.assertGreater(self.change_until_refused(), 50)
             self.assertIn("deletes and all other changes are refused", self.status_text())
@@ -312,8 +317,8 @@ class FullDisksCase(ServeCase):
             self.power_off(self.running)
             self.boot()
             self.check_readable()
-        for file in files:
-            file.unlink()
+        for disk in self.loops:
+            (disk.path / "runaway").unlink()
         self.until(lambda: not self.refusal("probe", MIB), "an upload", 15)
 
     def healing(self) -> None:

@@ -39,6 +39,32 @@ class FullDiskTests(full_disks.FullDisksCase):
         self.kind = "btrfs"
         self.story(1, "berkeleydb", [self.foreign_file], sizes=(600,))
 
+    def test_power_cut(self) -> None:
+        """It tears the end of the tables.  The start does not give their reserve to a runaway program."""
+        self.build(1, "semidbm")
+        self.put("kept", 3 << 20)
+        (disk,) = self.loops
+        self.power_off(self.running)
+        (tables,) = disk.path.glob("metadata/tables/*/data")
+        with tables.open("ab") as file:
+            file.write(b"torn" * 5000)
+        with self.runaway([disk]):
+            self.boot()
+            self.check_readable()
+            self.assertGreater(tables.stat().st_blocks * 512, 8 << 20)
+
+    def test_new_disks_end_read_only(self) -> None:
+        """The members move there, while a runaway program keeps their former disks full."""
+        self.build(3, "semidbm")
+        self.put("kept", 3 << 20)
+        with self.runaway(self.loops[1:]):
+            self.change_until_refused()
+            self.running.stop()
+            self.plug(512)
+            self.plug(512)
+            self.boot()
+            self.until(lambda: not self.refusal("afterwards", 1 << 20), "an upload", 60)
+
     def test_mount(self) -> None:
         """A program that writes for ever gets ENOSPC from `write`, and deleting works."""
         if not (shutil.which(PROGRAM) and os.access("/dev/fuse", os.W_OK)):

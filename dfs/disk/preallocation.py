@@ -10,6 +10,9 @@ from contextlib import suppress
 from dfs.disk.errors import DiskFull
 from dfs.disk.interfaces import IDisk, IDiskFile
 
+LEAST = 16 << 10  # less than this behind the end is only the file system's rounding
+PIECE = 1 << 20
+
 
 def preallocate(disk: IDisk, file: IDiskFile, length: int) -> int:
     """Have the first ``length`` bytes of the file allocated, if the disk has room.  Returns how many it has now."""
@@ -22,17 +25,27 @@ def preallocate(disk: IDisk, file: IDiskFile, length: int) -> int:
 
 
 def cut_tail(disk: IDisk, file: IDiskFile, length: int) -> None:
-    """Truncate the file durably.  That frees the space behind its end, so the file takes it again at once."""
+    """Durably erase what follows the first ``length`` bytes.  Truncating would give the space behind the end away, so a
+    file that holds some keeps its length, and ends in zeros."""
     found = disk.stat(file.path)
-    file.truncate(length)
+    if found.allocated < found.length + LEAST or not _zero(file, length, found.length):
+        file.truncate(length)
     file.sync()
-    if found.allocated > found.length:
-        preallocate(disk, file, found.allocated)
+
+
+def _zero(file: IDiskFile, start: int, end: int) -> bool:
+    """False if a file system that copies on write has no space for that."""
+    try:
+        for offset in range(start, end, PIECE):
+            file.pwrite([bytes(min(PIECE, end - offset))], offset)
+    except DiskFull:
+        return False
+    return True
 
 
 def release(file: IDiskFile, length: int) -> None:
-    """Give back what a file of this length holds behind its end.  After a crash or an error it may end in one more
-    byte, a zero."""
+    """Cut the file to this length, and give back what it holds behind that.  After a crash or an error it may be one
+    byte longer."""
     file.truncate(length + 1)  # btrfs does nothing if the length stays the same
     file.truncate(length)
     file.sync()  # ext4 hands freed blocks out only after that

@@ -39,7 +39,7 @@ says where (R29 makes the same distinction for the log).  A clean close appends 
 batch, and a rewritten file ends with one, so that damage to the last batch is told apart too.  Left: damage to what was
 synced last before a crash looks torn; a shorter prefix is then replayed from the log.
 
-The tail is cut *and the cut synced* before anything is appended; otherwise a power cut
+The tail is erased *and that is synced* before anything is appended; otherwise a power cut
 could leave old records standing in line behind new ones.
 """
 

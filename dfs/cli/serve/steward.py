@@ -21,7 +21,7 @@ from dfs.cli.serve.servers import Servers
 from dfs.client.admin.members import NoSuchMember
 from dfs.client.admin.status import ask
 from dfs.client.api import Client, connect
-from dfs.client.errors import BadRequest, DFSError
+from dfs.client.errors import BadRequest, DFSError, Unavailable
 from dfs.client.health import Health
 from dfs.protocol.errors import UnknownRequest
 from dfs.protocol.messages import GetStatus, Members, NodeChange, NodeInfo, RebalanceAction, Status
@@ -185,8 +185,11 @@ class Steward:
         is_busy |= any(node.state is NodeState.ALIVE and not _has_reported(node) for node in elsewhere)
         with suppress(UnknownRequest):  # the leader is not upgraded yet
             await client.monitor.report_disks(machine.report())
-        await self._forget_disks(client, listed, nodes)
-        scheme = await self._choose_scheme(client, nodes, may_change=not is_adding)
+        try:
+            await self._forget_disks(client, listed, nodes)
+            scheme = await self._choose_scheme(client, nodes, may_change=not is_adding)
+        except Unavailable:  # the metadata may be read-only, which ends when its members have moved to disks with room
+            scheme, is_busy = await self._choose_scheme(client, nodes, may_change=False), True
         if members.leader == members.node and not is_adding:
             is_busy |= await self._move_members(client, nodes, members)
         if self._has_grown and not is_busy:

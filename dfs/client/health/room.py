@@ -60,7 +60,8 @@ def is_full(facts: Facts) -> bool:
     short = sum(alarm.kind == ProblemKind.METADATA_SPACE for alarm in facts.alarms)
     usable = [disk for disk in facts.layout.disks if disk.is_working or disk.is_in_doubt]
     with_room = sum(bool(disk.free) or not disk.has_reported for disk in usable)
-    return with_room < min(facts.write_quorum, len(usable)) or 0 < len(facts.layout.members) <= 2 * short
+    silent = sum(not member.is_up for member in facts.layout.members) if short else 0
+    return with_room < min(facts.write_quorum, len(usable)) or 0 < len(facts.layout.members) <= 2 * (short + silent)
 
 
 def can_upload(facts: Facts) -> bool | None:

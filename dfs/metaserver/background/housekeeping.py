@@ -128,7 +128,7 @@ async def agree_on_level(leader: Leader) -> bool:
 async def watch_disk_space(leader: Leader) -> bool:
     """Cluster time stands still while the metadata is read-only.  So the wall time is told before the next change."""
     space = leader.disk_space
-    await space.ask()
+    space.tend()
     if space.is_read_only and not space.is_exhausted():
         await set_clock(leader)
         space.allow_changes()

@@ -10,7 +10,7 @@ log, behind the end of its tables, and in its ballast.  If another program takes
 
 from __future__ import annotations
 
-from twisted.internet.defer import Deferred
+from twisted.internet.defer import CancelledError, Deferred
 from twisted.logger import Logger
 
 from dfs.disk.errors import DiskError
@@ -24,7 +24,7 @@ from dfs.metaserver.cluster.alarms import Alarms
 from dfs.metaserver.cluster.members import Members
 from dfs.metaserver.cluster.peers import Peers
 from dfs.metaserver.config import MetaConfig
-from dfs.protocol.errors import Unavailable
+from dfs.protocol.errors import DFSError, Unavailable
 from dfs.protocol.messages import DiskInfo, GetRoom, ProblemKind, RoomFound
 from dfs.raft.node import RaftNode
 from dfs.runtime.interfaces import ILane, Runtime
@@ -37,7 +37,9 @@ CALM_ROUNDS = 5  # while no member is short, the leader asks only every so many 
 
 READ_ONLY = "the disks of the metadata members are full and their reserve is used up, so files can only be read"
 
-NEVER_REFUSED = (commands.SetClock, commands.RegisterNode, commands.NodeReturned, commands.PinMember)
+NEVER_REFUSED = (
+    commands.SetClock, commands.RegisterNode, commands.NodeReturned, commands.LabelDisks, commands.PinMember
+)  # fmt: skip
 """What a start may need before files can be read, and what moves a member to a disk with room."""
 
 
@@ -129,7 +131,7 @@ def to_reserve(marks: Marks, space: Space, reserved: int, wanted: int) -> int:
 class ClusterDiskSpace:
     """For one leadership: whether a majority of the metadata servers has space.
 
-    :ivar short: the members that are short, if the others are no majority.
+    :ivar short: the members that are short, if the others that answer are no majority.
     :ivar disks: what each of the other members last said about its disk.
     :ivar is_read_only: it begins by itself, and ends with :meth:`allow_changes`.
     """
@@ -139,31 +141,52 @@ class ClusterDiskSpace:
         self.short: list[str] = []
         self.disks: dict[str, DiskInfo | None] = {}
         self.is_read_only = False
-        self._answers: dict[str, RoomFound] = {}
+        self._answers: dict[str, RoomFound | None] = {}  # None for a member that did not answer
+        self._asking: set[str] = set()
         self._rounds, self._is_any_short = 0, False
 
-    async def ask(self) -> None:
-        """Ask the others.  A server that does not answer is not known to be full."""
+    def tend(self) -> None:
+        """Once in each interval."""
         self._rounds += 1
-        if self._rounds % CALM_ROUNDS != 1 and not (self._is_any_short or self._own.is_short):
-            return
-        self._answers = await self._peers.ask_all(GetRoom(), RoomFound)
-        self.disks |= {member: found.disk for member, found in self._answers.items()}
-        short = [member for member, found in self._answers.items() if found.is_short]
+        if self._rounds % CALM_ROUNDS == 1 or self._is_any_short or self._own.is_short:
+            self._ask_all()
+            self._count()
+            if self.is_exhausted():
+                self._refuse_changes()
+
+    def _ask_all(self) -> None:
+        """Each by itself, so that a dead member does not delay the answers of the others."""
+        for member in sorted(self._members.keys() - self._asking - {self._own.node}):
+            self._asking.add(member)
+            _ = Deferred.fromCoroutine(self._ask(member))
+
+    async def _ask(self, member: str) -> None:
+        try:
+            self._answers[member] = found = await self._peers.ask(member, GetRoom(), RoomFound)
+            self.disks[member] = found.disk
+        except (DFSError, CancelledError):
+            self._answers[member] = None
+        finally:
+            self._asking.discard(member)
+        self._count()
+
+    def _count(self) -> None:
+        self._answers = {member: found for member, found in self._answers.items() if member in self._members}
+        short = [member for member, found in self._answers.items() if found and found.is_short]
         short += [self._own.node] if self._own.is_short else []
         self.short, self._is_any_short = sorted(short) if self._leaves_no_majority(len(short)) else [], bool(short)
-        if self.is_exhausted():
-            self._refuse_changes()
 
     def is_exhausted(self) -> bool:
-        """The answers of the others are up to a second old.  If they are short too, they write as much as this one."""
-        exhausted = sum(found.is_exhausted for found in self._answers.values())
+        """If the others are short too, they write as much as this one."""
+        exhausted = sum(found.is_exhausted for found in self._answers.values() if found)
         return bool(self.short) and (self._own.is_exhausted or self._leaves_no_majority(exhausted))
 
     def check(self, command: commands.Command) -> None:
         """Before it is proposed.  Raises Unavailable, and not a final error: an earlier try may have taken effect."""
         if self.short and self.is_exhausted():
             self._refuse_changes()
+        elif self.short and not self.is_read_only:
+            self._ask_all()  # a second of changes could use up what the others keep for elections
         if self.is_read_only and not isinstance(command, NEVER_REFUSED):
             raise Unavailable(READ_ONLY, hint="remove the files of other programs from these disks")
 
@@ -176,4 +199,6 @@ class ClusterDiskSpace:
         self._alarms.set(ProblemKind.METADATA_READ_ONLY, "", READ_ONLY)
 
     def _leaves_no_majority(self, count: int) -> bool:
-        return 2 * count >= len(self._members)
+        """Whether there are such members, and those that answer are no majority without them."""
+        silent = sum(found is None for found in self._answers.values())
+        return count > 0 and 2 * (count + silent) >= len(self._members)

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
+from typing import NamedTuple
 
 from attrs import define, frozen
 
+from dfs.disk.marks import Marks
 from dfs.metaserver.cluster.roster import Roster
 from dfs.metaserver.placement.policy import NodeView
 from dfs.metaserver.placement.room import shortfall
 from dfs.metaserver.tables.records import Head
+from dfs.protocol.redundancy import DEFAULT_COPIES
 from dfs.protocol.values import CHUNK_SIZE, MAX_CHUNK_SIZE, NodeState
 
 SETTLE = 3.0
@@ -31,21 +34,35 @@ class Need:
     size: int = CHUNK_SIZE
 
 
+class _Disk(NamedTuple):
+    free: int
+    marks: Marks
+    trash: int
+
+
 class Margins:
-    """How much of the trash should end.  A disk for which even the whole trash would not be enough is left out, so no
-    deleted file ends in vain.  Results are bytes over all disks, with copies."""
+    """How much of the trash should end.  Results are bytes over all disks, with copies.
+
+    A disk is left out if its share of the whole trash would not be enough for it.  That share is an estimate: the trash
+    is taken to have three copies, spread by the sizes of the disks.
+    """
 
     def __init__(self, roster: Roster, views: Iterable[NodeView], head: Head | None) -> None:
-        entries = (roster.entry(view.number) for view in views if view.state is NodeState.ALIVE)
-        self._disks = [(entry.available, roster.marks(entry)) for entry in entries if entry and entry.total]
-        self._trash = 0 if head is None else head.waiting_bytes + PADDING * head.waiting  # on one disk, at most
+        alive = (roster.entry(view.number) for view in views if view.state is NodeState.ALIVE)
+        entries = [entry for entry in alive if entry and entry.total]
+        trash = 0 if head is None else head.waiting_bytes + PADDING * head.waiting
+        total = sum(entry.total for entry in entries)
+        self._disks = [
+            _Disk(entry.available, roster.marks(entry), min(trash, trash * DEFAULT_COPIES * entry.total // total))
+            for entry in entries
+        ]
 
     def __len__(self) -> int:
         return len(self._disks)
 
     @property
     def is_any_short(self) -> bool:
-        return any(free < marks.trash for free, marks in self._disks)
+        return any(free < marks.trash for free, marks, _ in self._disks)
 
     def for_writer(self, need: Need) -> int:
         """For a writer that is refused.  It is 0 if the trash cannot help it."""
@@ -59,12 +76,12 @@ class Margins:
 
     def for_healing(self) -> int:
         """Until each disk that takes no more copies is above the mark of the trash."""
-        full = [(free, marks) for free, marks in self._disks if free < marks.healing + MAX_CHUNK_SIZE]
-        return sum(max(0, marks.trash - free) for free, marks in full if free + self._trash > marks.healing)
+        full = (disk for disk in self._disks if disk.free < disk.marks.healing + MAX_CHUNK_SIZE)
+        return sum(max(0, marks.trash - free) for free, marks, trash in full if free + trash > marks.healing)
 
     def could_help(self, length: int, disks: int) -> bool:
         """Whether so many disks might take uploads once files of this length have ended."""
-        return sum(free + length >= marks.uploads + CHUNK_SIZE for free, marks in self._disks) >= disks
+        return sum(free + length >= marks.uploads + CHUNK_SIZE for free, marks, _ in self._disks) >= disks
 
     def has_room(self, disks: int) -> bool:
         """Whether so many disks still take uploads."""
@@ -73,8 +90,8 @@ class Margins:
     def _helped(self, size: int) -> list[int]:
         return [
             free - max(marks.trash, marks.uploads + size)
-            for free, marks in self._disks
-            if free + self._trash >= marks.uploads + size
+            for free, marks, trash in self._disks
+            if free + trash >= marks.uploads + size
         ]
 
 

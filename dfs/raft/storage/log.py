@@ -197,10 +197,10 @@ class Log:
 
     def _rotate(self, length: int) -> None:
         """Begin a new segment; the former one is durable to its end.  The reserve moves to the new one."""
-        reserved, sequence = self.reserved, max(self._segments) + 1
+        former, reserved, sequence = self._tail().file, self.reserved, max(self._segments) + 1
         try:
-            if self._allocated > max(self._end, self._segment_length):
-                release(self._tail().file, self._end)  # while it is the last, in which a stray byte is a torn tail
+            if self._allocated > max(self._end, self._segment_length) or former.size() > self._end:
+                release(former, self._end)  # only the last segment may have anything behind its batches
             segment = Segment.create(
                 self._disk, self._folder, sequence, self._link, self._incarnation, self._next_batch, length
             )

@@ -148,19 +148,19 @@ class LogStorage:
         if write.reset_to is not None and write.reset_to != self._log.fresh_at():
             self._log.reset(write.reset_to, write.reset_configuration)
             cut = write.reset_to.index
-        if write.entries and (lacking := self._spare_length - self.machine_reserved()) > 0:
-            self._spare(lacking)
+        if write.entries and (reserved := self.machine_reserved()) < self._spare_length:
+            self._spare(reserved)
         if write.entries or cut < self._log.last_index:
             self._log.append(cut, write.entries, write.commit)
 
-    def _spare(self, least: int) -> None:
+    def _spare(self, reserved: int) -> None:
         """Leave room for what the state machine makes of the log: that cannot wait, and a log can.  Raises NoSpace."""
         try:
-            free = self._disk.space(self._folder).writable
+            free, least = self._disk.space(self._folder).writable + reserved, self._spare_length
         except NotFound:
             return  # the folder is gone, which the probe of the disk reports in plain words
         if free < least:
-            raise NoSpace(f"{self._folder}: {free >> 20} MiB are free, and {least >> 20} are kept for the tables")
+            raise NoSpace(f"{self._folder}: {free >> 20} MiB are left for the tables, and they need {least >> 20}")
 
     def mark_commit(self, commit: int) -> None:
         """Note that entries up to ``commit``, as they are on disk, are committed: their loss would be seen."""

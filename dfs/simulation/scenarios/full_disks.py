@@ -8,6 +8,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 
 from attrs import evolve
+from twisted.internet.task import LoopingCall
 
 from dfs.client.errors import ClusterFull, DFSError, FileTooLarge, Unavailable
 from dfs.disk.marks import LOG_SEGMENT, MIB, marks_of
@@ -201,6 +202,17 @@ async def trash_stays(env: Environment) -> None:
     await env.client.files.history.empty_trash()
 
 
+async def trash_is_spread(env: Environment) -> None:
+    """The trash is larger than what a disk lacks, but each of many disks has only a part of it."""
+    for number in range(12):
+        await env.put(f"{number}", MIB)
+    await delete(env, *env.stored)
+    await leave(env, MARKS.uploads - 7 * MIB)
+    await refused(env.put("more"), ClusterFull)
+    check(len([each async for each in env.client.files.trash()]) == 12, "the trash has ended in vain")
+    await env.client.files.history.empty_trash()
+
+
 async def trash_yields_to_large_chunks(env: Environment) -> None:
     """The disks are above the mark of the trash, but a writer needs more room than they have."""
     await env.put("a", 8 * MIB)
@@ -276,21 +288,41 @@ async def foreign_program(env: Environment) -> None:
     check(not any(node.fatal for node in env.cluster.nodes.values()), "a server has stopped")
 
 
+def run_away(env: Environment, victims: list[SimulatedDisk]) -> LoopingCall:
+    """A program that takes every free byte of these disks, until it is stopped."""
+
+    def take() -> None:
+        for disk in victims:
+            disk.fill(0)
+
+    running = LoopingCall(take)
+    running.clock = env.world.clock
+    running.start(0.05)  # type: ignore[unused-awaitable]
+    return running
+
+
+async def runaway_beside_a_dead_member(env: Environment) -> None:
+    """The majority needs the one member whose disk is full, so its reserve is kept for elections."""
+    await env.put("a")
+    await env.sleep(2.0)
+    dead, full = await env.followers()
+    dead.crash()
+    running = run_away(env, [full.host.disk])
+    await env.sleep(7.0)  # until the leader has asked: simulated changes would use this small reserve up sooner
+    await change_until_refused(env, "a")
+    await restart(env)
+    await env.check_readable()
+    running.stop()
+    full.host.disk.volume.foreign = 0
+
+
 async def runaway_program(env: Environment) -> None:
     """Another program takes every free byte of each disk, again and again.  Deleting works while the reserve lasts.
     Reading works after that too, because the leader takes no more changes."""
     for name in "abcd":
         await env.put(name)
     await env.sleep(2.0)
-    is_running, files = True, await env.client.enter()
-
-    def take() -> None:
-        for disk in disks(env):
-            disk.fill(0)
-        if is_running:
-            env.world.clock.callLater(0.05, take)
-
-    take()
+    files, running = await env.client.enter(), run_away(env, disks(env))
     await goes_on(env, "a", "b")
     changes = await change_until_refused(env, "c")
     check(changes * MAX_PROPERTIES > MARKS.step // 4, f"the reserve lasted for only {changes} changes")
@@ -306,8 +338,7 @@ async def runaway_program(env: Environment) -> None:
         await env.check_readable()
         await restart(env)
     await env.check_readable()
-    is_running = False
-    await env.sleep(0.1)
+    running.stop()
     for disk in disks(env):
         disk.volume.foreign = 0
     await delete(env, "d")
@@ -349,6 +380,8 @@ async def surplus_of_deleted_files(env: Environment) -> None:
     await env.until(lambda: not aside(), 60.0, "the quarantine is empty")
 
 
+NO_TRASH = evolve(SHARED, keep_deleted=0.0)
+EIGHT = evolve(SHARED, chunk_servers=8)
 FOUR = evolve(SHARED, chunk_servers=4)
 SCENARIOS = (
     Scenario("S21", "an endless upload", endless_upload, SHARED),
@@ -358,11 +391,13 @@ SCENARIOS = (
     Scenario("S21", "the trash yields", trash_yields, SHARED),
     Scenario("S21", "the trash yields last", trash_yields_last, FOUR),
     Scenario("S21", "the trash does not end in vain", trash_stays, SHARED),
+    Scenario("S21", "the trash is spread over many disks", trash_is_spread, EIGHT),
     Scenario("S21", "the trash yields to large chunks", trash_yields_to_large_chunks, SHARED),
     Scenario("S21", "versions hold the space", versions_hold_it, SHARED),
     Scenario("S21", "healing fills the disks", healing_fills, FOUR),
     Scenario("S21", "another program fills the disks", foreign_program, SHARED),
-    Scenario("S21", "another program never stops writing", runaway_program, evolve(SHARED, keep_deleted=0.0)),
+    Scenario("S21", "another program never stops writing", runaway_program, NO_TRASH),
+    Scenario("S21", "it does so beside a dead member", runaway_beside_a_dead_member, NO_TRASH),
     Scenario("S21", "a disk is added to full ones", disk_is_added, SHARED),
     Scenario("S21", "the surplus of deleted files", surplus_of_deleted_files, evolve(SHARED, quarantine=20.0)),
 )

@@ -186,6 +186,7 @@ class States:
         self.dir = disks[0]
         self.boot(disks)
         self.store()
+        self.upload(self.local("large", 8 << 20), "photos/large")  # the trash yields only if that makes room
         self.sign_in()
         self.hook = Receiver(self)
         self.dfs("notify", "add", f"http://{self.hook.address}/hook")
@@ -204,7 +205,7 @@ class States:
         self.agree("full", "The disks are full. Uploads are refused.", ["full"], losses, can_upload=False)
         self.assertNotIn("room for", self.dfs("status"))
         self.told("began", "Uploads are refused")
-        self.dfs("rm", "photos/0")
+        self.dfs("rm", "photos/large")
         self.told("began", "The trash ends early")
         for disk in disks:
             os.remove(os.path.join(disk, "first"))

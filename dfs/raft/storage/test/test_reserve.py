@@ -7,9 +7,9 @@ from twisted.trial.unittest import SynchronousTestCase
 from dfs.raft.storage.segment import NoSpace, segment_name, segment_sequences
 from dfs.raft.storage.storage import Write, open_storage
 from dfs.raft.storage.test.test_storage import FOLDER, FOUNDER, SEGMENT_LENGTH, entry
-from dfs.simulation.world.disk import SimulatedDisk
+from dfs.simulation.world.disk import SimulatedDisk, SimulatedFile
 
-RESERVE = 8 * SEGMENT_LENGTH
+RESERVE = 16 * SEGMENT_LENGTH
 SPARE = 1000
 BATCH = 512
 
@@ -49,15 +49,20 @@ class ReserveTests(SynchronousTestCase):
         self.assertEqual((former.allocated, self.storage.reserved), (SEGMENT_LENGTH, RESERVE - 8 * BATCH))
 
     def test_torn_tail(self):
-        """A start cuts it off, and the reserve stays."""
+        """A start erases it without giving a byte back, not even for a moment.  The next segment begins cleanly."""
         self.append()
         file = self.disk.open(f"{FOLDER}/{segment_name(1)}")
-        file.pwrite([b"torn"], file.size())
+        file.pwrite([b"torn" * SEGMENT_LENGTH], file.size())
         file.sync()
         self.disk.crash(random.Random(0))
-        self.disk.fill(0)
+        truncating = self.patch(SimulatedFile, "truncate", lambda *_: self.fail("the reserve is given back"))
         self.open()
-        self.assertEqual((self.storage.reserved, self.disk.free), (RESERVE - BATCH, 0))
+        self.assertEqual(self.storage.reserved, RESERVE - BATCH)
+        truncating.restore()
+        self.append(8)
+        self.disk.end_process()
+        self.open()
+        self.assertEqual((self.storage.last_index, segment_sequences(self.disk, FOLDER)), (10, [1, 2]))
 
     def test_tables_come_first(self):
         """The log waits when the state machine could not write what follows from it."""

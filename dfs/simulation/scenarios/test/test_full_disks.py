@@ -34,6 +34,10 @@ class FullDiskScenarios(ScenarioCase):
         """It ends only where that can help."""
         self.play("S21", "the trash does not end in vain")
 
+    def test_trash_is_spread(self):
+        """A disk is credited with only its share of the trash."""
+        self.play("S21", "the trash is spread over many disks")
+
     def test_large_chunks(self):
         """The trash yields until the writer that waits has the room that its chunks need."""
         self.play("S21", "the trash yields to large chunks")
@@ -53,6 +57,10 @@ class FullDiskScenarios(ScenarioCase):
     def test_runaway_program(self):
         """Reading never ends, although that program takes every byte that becomes free (R32)."""
         self.play("S21", "another program never stops writing")
+
+    def test_runaway_beside_a_dead_member(self):
+        """A member that does not answer is not counted on (R32)."""
+        self.play("S21", "it does so beside a dead member")
 
     def test_disk_is_added(self):
         """A new disk ends a full cluster without a wait for the quarantine."""
