@@ -258,6 +258,7 @@ class BerkeleyStore:
         if number == self._reserved_in:
             self.reserved = max(0, self._reserved_end - offset)
         else:
+            self.sync()  # or a recovery would end in the full file, and need space for another
             self.reserve(0)
 
     def _log_end(self) -> tuple[int, int]:

@@ -168,6 +168,16 @@ class BerkeleyStoreTests(StoreContract, SynchronousTestCase):
         self.assertEqual((lengths[1] > 0, lengths[-1]), (True, 0))
         self.assertEqual(dict(self.pairs(self.opened(self.copied()))), pairs)
 
+    def test_killed_after_a_log_was_filled(self) -> None:
+        """The next log is begun on the disk at once.  Recovery would otherwise have to make it, on a full disk too."""
+        store = self.opened()
+        store.reserve(2 << 20)
+        for index in range(1000):
+            store.apply(Batch({b"%04d" % index: b"v" * 3000}))
+            if store._log_end()[0] == 2:
+                break
+        self.assertEqual(self.opened(self.copied()).count(), index + 1)
+
     def test_value_of_another_key(self) -> None:
         """A record whose bytes are whole but belong to another key is seen by our own checksum (R31)."""
         from dfs.kv.berkeley import seal, unseal
