@@ -17,7 +17,8 @@ log is replayed from there.
 
 The store's reserve lies behind the last page of the tables and behind the end of the engine's log.  Log files that the
 engine has not begun yet are made empty, with all of their space allocated.  Its recovery would delete them, so they are
-called ``spare.N`` meanwhile.
+called ``spare.N`` meanwhile.  The engine shortens the tables whenever their last page becomes free, which gives their
+reserve away.  The store takes it again at once.
 
 ==========  =====  ======================================================================
 record      bytes  layout
@@ -119,14 +120,16 @@ class BerkeleyStore:
         self._slot = SnapshotSlot()
         self._logged = 0
         self._log_named = 0
-        self.reserved = self._reserved_end = 0  # the latter is counted from the start of the present log file
-        self._reserved_in = 0  # the number of that file
+        self.reserved = self._tables_allocated = 0
+        self._reserved_in = 0  # the number of the log file, from whose start the next two are counted
+        self._log_lasts = self._tables_last = 0
         self._witness = SyncWitness(disk, folder)
         with self._failing():
             disk.make_folders(folder)
             step = marks_of(disk.space(folder).total).step
             self._most_logged, self._log_length = step // 2, min(LOG_FILE, step)
             self._hide_empty_logs()
+            self._tables_allocated = self._preallocate(TABLES, 0)
             self._settle()
             with _recovering(disk, folder):
                 self._environment = _open_environment(folder, cache, self._log_length)
@@ -137,6 +140,7 @@ class BerkeleyStore:
                 self._count = self._load_count()
                 self._settle()  # what recovery shows is what the caller builds on
                 self._return_empty_logs()
+                self._preallocate(TABLES, self._tables_allocated)
                 self.reserve(0)
             except BaseException:
                 self._abandon()
@@ -255,11 +259,17 @@ class BerkeleyStore:
         number, offset = self._log_end()
         if number != self._log_named and _log_name(number) in self._witness.confirm_names():
             self._log_named = number
-        if number == self._reserved_in:
-            self.reserved = max(0, self._reserved_end - offset)
-        else:
+        if number != self._reserved_in:
             self.sync()  # or a recovery would end in the full file, and need space for another
             self.reserve(0)
+        if self._disk.stat(f"{self._folder}/{TABLES}").allocated < self._tables_allocated:
+            self._preallocate(TABLES, self._tables_allocated)
+            self.reserve(0)
+        self._count_reserve(offset)
+
+    def _count_reserve(self, offset: int) -> None:
+        """Tables without any reserve still take the few entries of an election, which change pages in place."""
+        self.reserved = max(0, min(self._log_lasts - offset, LOG_MARK + max(0, self._tables_last - offset)))
 
     def _log_end(self) -> tuple[int, int]:
         """The number of a file, and an offset in it."""
@@ -273,14 +283,15 @@ class BerkeleyStore:
             number, offset = self._log_end()
         except bdb.DBError as error:
             raise self._guard.fail(_told(error)) from error
-        in_tables, in_log = self._preallocate(TABLES, used + length) - used, -offset
+        self._tables_allocated, in_log = self._preallocate(TABLES, used + length), -offset
         for later in count_from(number):
             allocated = self._preallocate(_log_name(later), self._log_length if in_log < length and length else 0)
             if allocated < self._log_length:  # a part of a file is of no use: recovery fills the rest with zeros
                 break
             in_log += allocated - allocated % self._log_length
-        self.reserved = max(0, min(in_tables, in_log))
-        self._reserved_in, self._reserved_end = number, offset + self.reserved
+        self._reserved_in = number
+        self._log_lasts, self._tables_last = offset + in_log, offset + self._tables_allocated - used
+        self._count_reserve(offset)
 
     def _preallocate(self, name: str, length: int) -> int:
         """Returns how much is allocated for that file of the engine."""

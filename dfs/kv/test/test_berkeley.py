@@ -178,6 +178,19 @@ class BerkeleyStoreTests(StoreContract, SynchronousTestCase):
                 break
         self.assertEqual(self.opened(self.copied()).count(), index + 1)
 
+    def test_tables_are_shortened(self) -> None:
+        """The engine does that when their last pages become free.  Their reserve stays."""
+        store = self.opened()
+        store.apply(Batch({b"large": b"v" * 100_000}))
+        store.close()
+        store, path = self.opened(), f"{self.base}/tables.db"
+        store.reserve(2 << 20)
+        before = self.disk.stat(path)
+        store.apply(Batch({b"large": None}))
+        after = self.disk.stat(path)
+        self.assertLess(after.length, before.length)
+        self.assertGreaterEqual(after.allocated, before.allocated)
+
     def test_value_of_another_key(self) -> None:
         """A record whose bytes are whole but belong to another key is seen by our own checksum (R31)."""
         from dfs.kv.berkeley import seal, unseal
