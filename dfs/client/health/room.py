@@ -57,11 +57,13 @@ def has_too_few_disks(facts: Facts) -> bool:
 
 def is_full(facts: Facts) -> bool:
     """Whether uploads are refused for lack of space."""
-    short = sum(alarm.kind == ProblemKind.METADATA_SPACE for alarm in facts.alarms)
+    alarmed = {alarm.subject for alarm in facts.alarms if alarm.kind == ProblemKind.METADATA_SPACE}
+    voters = [member for member in facts.layout.members if member.is_voter]
+    is_any_short = any(member.name in alarmed for member in voters)
+    unable = sum(member.name in alarmed or not member.is_up for member in voters) if is_any_short else 0
     usable = [disk for disk in facts.layout.disks if disk.is_working or disk.is_in_doubt]
     with_room = sum(bool(disk.free) or not disk.has_reported for disk in usable)
-    silent = sum(not member.is_up for member in facts.layout.members) if short else 0
-    return with_room < min(facts.write_quorum, len(usable)) or 0 < len(facts.layout.members) <= 2 * (short + silent)
+    return with_room < min(facts.write_quorum, len(usable)) or 0 < len(voters) <= 2 * unable
 
 
 def can_upload(facts: Facts) -> bool | None:

@@ -71,6 +71,10 @@ class DiskSpace:
         self._is_running = False
 
     @property
+    def voters(self) -> tuple[str, ...]:
+        return self._raft.status().members if self._is_running else ()
+
+    @property
     def is_exhausted(self) -> bool:
         if not self.is_short or self._space is None:
             return False
@@ -143,6 +147,7 @@ class ClusterDiskSpace:
         self.is_read_only = False
         self._answers: dict[str, RoomFound | None] = {}  # None for a member that did not answer
         self._asking: set[str] = set()
+        self._voters: tuple[str, ...] = ()
         self._rounds, self._is_any_short = 0, False
 
     def tend(self) -> None:
@@ -171,7 +176,9 @@ class ClusterDiskSpace:
         self._count()
 
     def _count(self) -> None:
-        self._answers = {member: found for member, found in self._answers.items() if member in self._members}
+        """Only voters count."""
+        self._voters = self._own.voters
+        self._answers = {member: found for member, found in self._answers.items() if member in self._voters}
         short = [member for member, found in self._answers.items() if found and found.is_short]
         short += [self._own.node] if self._own.is_short else []
         self.short, self._is_any_short = sorted(short) if self._leaves_no_majority(len(short)) else [], bool(short)
@@ -201,4 +208,4 @@ class ClusterDiskSpace:
     def _leaves_no_majority(self, count: int) -> bool:
         """Whether there are such members, and those that answer are no majority without them."""
         silent = sum(found is None for found in self._answers.values())
-        return count > 0 and 2 * (count + silent) >= len(self._members)
+        return count > 0 and 2 * (count + silent) >= len(self._voters)

@@ -274,6 +274,14 @@ class LifeTests(SynchronousTestCase):
         self.assertEqual(cluster.status(leader).alarms, ())
         cluster.store("b")
 
+    def test_silent_learner(self) -> None:
+        """A learner that does not answer is no reason to refuse files because of one full disk among three."""
+        cluster = self.cluster(3)
+        cluster.done(m.ChangeMember(m.MemberChange.ADD, "extra", "10.9.9.9:7000"), m.Members)
+        self.fill(next(meta for meta in cluster.metas if meta is not cluster.leader()))
+        cluster.world.run(16.0)
+        cluster.store("a")
+
     def fill(self, meta: Meta) -> None:
         """Another program takes the member's reserve too, and leaves room for what is at hand but for no new files."""
         self.take_reserve(meta)
