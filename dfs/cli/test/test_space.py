@@ -2,6 +2,7 @@
 
 import shlex
 
+from attrs import evolve
 from twisted.internet.defer import fail
 
 from dfs.cli.test import test_history
@@ -177,6 +178,16 @@ class SpaceTests(test_history.HistoryCase):
             asking = self.fs._context.ask(CheckRoom("q/large", fits + excess, 3), Done)
             error = self.assertRaises(FileTooLarge, self.run_now, asking)
             self.assertEqual(("dfs history drop" in error.hint, "add a disk" in error.hint), (is_named, True))
+
+    def test_thin_image(self):
+        """Samples that fall into its holes do not make a file look smaller than it is."""
+        self.patch(begin, "WORTH_ASKING", MIB)
+        self.leave(6 * MIB)
+        path = self.cluster.clients[0].put_local(b"x" * 12 * MIB + bytes(116 * MIB))
+        disk = self.cluster.clients[0].host.disk
+        stat = disk.stat
+        self.patch(disk, "stat", lambda name: evolve(stat(name), allocated=12 * MIB))
+        self.assertRaises(FileTooLarge, self.run_now, self.cluster.clients[0].files.upload(path, "q/image"))
 
     def test_written_zeros(self):
         """They are not held against a file.  Only samples are read of one that is too large without them."""

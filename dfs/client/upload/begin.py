@@ -190,10 +190,11 @@ async def check_room_for_file(context: Context, options: UploadOptions, source: 
         if any(server.disk and server.disk.encrypted for server in servers):
             raise
         stored = await context.runtime.threads.run(_stored_samples, source.part(0, source.size))
-        if stored == SAMPLES:
+        expected = SAMPLES * source.allocated // source.size  # of the samples, those that are not in holes
+        if expected < SAMPLES // 16 or stored > expected * 3 // 4:
             raise
         try:
-            await check_room(context, options, source.size * max(0, stored - SAMPLES // 8) // SAMPLES)
+            await check_room(context, options, source.size * stored // SAMPLES * 3 // 4)
         except FileTooLarge:
             raise refusal from None  # it tells of the whole file
 
