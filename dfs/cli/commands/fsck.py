@@ -24,6 +24,7 @@ from dfs.runtime.units import format_size
 
 PARALLEL = 4
 
+COPIES = "A copy of a file from outside this prefix shares its bytes, and is checked only without --prefix."
 SHARED = (
     "next: shared bytes belong to copies of that file, or to its past under another name; a present file of its name "
     "may be sound\n      They count until the copies are deleted and the past has ended; see doc/something-is-wrong.md"
@@ -64,8 +65,7 @@ async def fsck(client: Client, options: argparse.Namespace) -> int:
     else:
         past = {file_id: finding.name for file_id, finding in unreadable.items() if finding.is_past}
         shared = [SHARED] * any(finding.is_shared for finding in unreadable.values())
-        is_all_past = bool(unreadable) and all(each.is_past or each.is_shared for each in unreadable.values())
-        last = closing(report, options.prefix, options.repair, is_all_past)
+        last = closing(report, options.prefix, options.repair, is_all_past=0 < len(past) == len(unreadable))
         print(*map(disk_line, disks), last, *shared, *await _erasing(client, past, options), sep="\n")
     return report.exit_code
 
@@ -128,7 +128,7 @@ def closing(report: Report, prefix: str, repaired: bool, is_all_past: bool = Fal
         replicas, names = count(report.silent.total(), "replica"), ", ".join(sorted(report.silent))
         return f"{looked}: no damage is known, but {replicas} on {names} cannot be reached now; see `dfs status`"
     if not report.damages:
-        return f"{looked}: all whole"
+        return f"{looked}: all whole" + (f"\n{COPIES}" if prefix else "")
     counted = ", ".join(f"{report.damages[damage]} {damage.value}" for damage in Damage if report.damages[damage])
     lines = [f"{looked}: {count(report.affected, 'file')} affected ({counted})"]
     if not is_all_past:

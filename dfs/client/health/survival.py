@@ -22,9 +22,10 @@ def can_read(facts: Facts) -> bool | None:
     healing, census, disks = facts.healing, facts.census, facts.layout.disks
     if healing is None:
         return None if facts.leader or facts.followed else False
-    if healing.lost or (census and not census.age_ms and any(each.left < each.scheme.data for each in census.groups)):
+    has_lost = census is not None and any(each.left < each.scheme.data for each in census.groups)
+    if healing.lost or (has_lost and census and not census.age_ms):
         return False
-    if census is not None:
+    if census is not None and not has_lost:  # or it is outdated, and the lost file may have been erased since
         return all(group.sure >= group.scheme.data for group in census.groups) or None
     is_counted = not healing.counting and all(disk.is_counted for disk in disks)
     return is_counted or None

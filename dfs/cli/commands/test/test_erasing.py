@@ -16,12 +16,15 @@ class ErasingTests(test_history.HistoryCase):
         self.wait(1)
         self.frail = [*getattr(self, "frail", ()), *self.document(f"stat --name={name}")]
 
-    def commands(self):
-        """Lose the files, and return the commands that fsck prints."""
+    def lose(self):
         for name in {each["chunks"][0]["replicas"][0]["node"] for each in self.frail}:
             self.cluster.chunks[name].kill()
         self.wait(120)
         self.said = self.dfs("fsck", 6)
+
+    def commands(self):
+        """Lose the files, and return the commands that fsck prints."""
+        ErasingTests.lose(self)
         self.assertNotIn("dfs stat ", self.said)
         return [line.strip().removeprefix("dfs ") for line in self.said.splitlines() if line.startswith(" " * 10)]
 
@@ -95,7 +98,7 @@ class ErasingTests(test_history.HistoryCase):
         self.store("p/x")
         self.dfs("mv p/x p/y")
         self.put("p/y", b"new")
-        self.assertEqual(self.commands(), [])
+        self.lose()
         self.assertIn(f"p/y (deleted or replaced, id {self.frail[0]['file_id']}; its bytes are shared)", self.said)
         self.assertIn("next: shared bytes", self.said)
         for line in ("trash empty --yes", "history drop p --before now --yes"):

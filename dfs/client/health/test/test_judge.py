@@ -130,6 +130,13 @@ class VerdictTests(SynchronousTestCase):
         ):
             self.assertIs(judge(given).is_complete, is_complete)
 
+    def test_erased_since_the_count(self):
+        """An outdated census that holds a lost file does not keep the answer open for ever."""
+        given = served(files=[(ONE, ())])
+        self.assertIs(judge(given).can_read, False)
+        health = judge(evolve(given, safety=evolve(given.safety, census=evolve(given.census, age_ms=90_000))))
+        self.assertEqual((health.can_read, health.is_complete), (True, True))
+
     def test_progress(self):
         """The detail says what dfs does, and for how long."""
         for given, words in (
