@@ -11,8 +11,9 @@ import fcntl
 import os
 import shlex
 import shutil
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Collection, Mapping
 from contextlib import suppress
+from itertools import chain, count
 
 from attrs import evolve, field, frozen
 from twisted.internet.defer import Deferred
@@ -140,6 +141,12 @@ def _newest_key(path: str, runtime: Runtime, keys: DiskKeys | None) -> bytes:
     rings = RingStore(runtime, RealDisk(), os.path.join(path, CHUNKS), sealing.read_key(f"{path}/{KEY_FILE}", keys))
     rings.load()
     return rings.keys.ring.encode()
+
+
+def _unused_name(names: Collection[str]) -> str:
+    """For a member's folder that is set aside.  That of an earlier recovery stays."""
+    candidates = chain([SET_ASIDE], (f"{SET_ASIDE}.{number}" for number in count(2)))
+    return next(name for name in candidates if name not in names)
 
 
 def _has_ended(pid: str) -> bool:
@@ -272,8 +279,7 @@ class Disk:
         with suppress(FileNotFoundError):
             os.stat(METADATA, dir_fd=folder)
             if record.sets_member_aside:
-                shutil.rmtree(SET_ASIDE, ignore_errors=True, dir_fd=folder)
-                os.rename(METADATA, SET_ASIDE, src_dir_fd=folder, dst_dir_fd=folder)
+                os.rename(METADATA, _unused_name(os.listdir(folder)), src_dir_fd=folder, dst_dir_fd=folder)
             else:
                 shutil.rmtree(METADATA, dir_fd=folder)
             os.fsync(folder)

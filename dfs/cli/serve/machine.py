@@ -16,7 +16,7 @@ from dfs.cli.connect import KEY_FILE
 from dfs.cli.errors import CommandFailed
 from dfs.cli.serve import mounts, network
 from dfs.cli.serve.admission import MISSING, UNMOUNTED, Surroundings, objection, replaced_by
-from dfs.cli.serve.disk import HANGS_AFTER, IN_USE, Disk, Sighting
+from dfs.cli.serve.disk import HANGS_AFTER, IN_USE, SET_ASIDE, Disk, Sighting
 from dfs.cli.serve.record import DiskRecord, KnownDisk, Notes
 from dfs.client.concurrency import pause
 from dfs.client.logins import ADMIN_FILE, path_of
@@ -86,6 +86,7 @@ def _secrets(key: bytes, meta: tuple[str, ...], keys: DiskKeys | None) -> Mappin
 class Machine:
     """:ivar key: the newest cluster key of any disk.
     :ivar host: the address under which others reach this machine.
+    :ivar recoveries_followed: since the start.  With each, the servers must forget the members that were given up.
     :param tell: gets a sentence when the state of a disk changes.
     """
 
@@ -97,6 +98,7 @@ class Machine:
         ]
         self.key = b""
         self.notes = Notes()
+        self.recoveries_followed = 0
         self.name = wishes.name or host_name()
         self.host = wishes.address or network.LOOPBACK
         self._runtime, self._tell = runtime, tell
@@ -297,8 +299,23 @@ class Machine:
         disk.record = evolve(disk.record, member_number=number, member_port=self._member_port())
 
     def drop_member(self, disk: Disk, keeps_folder: bool = False) -> None:
+        """:param keeps_folder: it may hold changes that the cluster lacks."""
         assert disk.record is not None
+        if keeps_folder:
+            self._tell(
+                f"the metadata on {disk.path} may hold changes that the cluster lacks since a recovery, so it is kept "
+                f"there as {SET_ASIDE}; delete that when you miss nothing"
+            )
         disk.record = evolve(disk.record, member_port=0, sets_member_aside=keeps_folder)
+
+    def follow_recovery(self, epoch: int, members: Mapping[str, str]) -> None:
+        """The cluster went on from a survivor.  Our members of the time before must never run again."""
+        self._tell("the cluster went on from a surviving metadata member; this machine follows it")
+        for disk, record in self.in_use():
+            if record.member and record.member not in members:
+                self.drop_member(disk, keeps_folder=True)
+        self.recoveries_followed += 1
+        self.note(epoch=epoch, members=members, is_founding=False)
 
     def retire(self, disk: Disk) -> None:
         """The cluster has forgotten this disk."""
@@ -320,6 +337,8 @@ class Machine:
     def _use(self, disk: Disk, record: DiskRecord) -> None:
         seen = disk.sighting
         assert seen is not None
+        if record.notes.epoch > self.notes.epoch:  # it was mounted after disks that have missed a recovery
+            self.follow_recovery(record.notes.epoch, record.notes.members)
         taken = {other.port for _, other in self.in_use()}
         if not record.port or record.port in taken or network.why_not_free(Address(self.interface, record.port)):
             record = evolve(record, port=network.free_port(self.interface, network.CHUNK_PORTS, taken))

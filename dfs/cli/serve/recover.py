@@ -161,12 +161,12 @@ async def _go_on(machine: Machine, others: list[Status], runtime: Runtime) -> st
     await _make_only_member(machine, disk)
     lost = ", ".join(disk_of(each) for each in voters if each != name)
     done = f"the cluster goes on from the metadata on {disk.path}, without that on {lost}."
+    done += f" This member last wrote at {datetime.fromtimestamp(written).astimezone():%Y-%m-%d %H:%M:%S %Z}."
     if name in voters and len(voters) <= 2:
-        return f"{done} Nothing is missing: every change had to reach this member."
+        return f"{done} It has every change, unless the cluster has gone on without it by an earlier --recover."
     return (
-        f"{done} This member last wrote at {datetime.fromtimestamp(written).astimezone():%Y-%m-%d %H:%M:%S %Z}. "
-        "Changes from about then on may be missing: uploads, deletions, renames, and changes of users and keys. "
-        "`dfs fsck` names the files whose bytes were on the lost disks only."
+        f"{done} Changes from about then on may be missing: uploads, deletions, renames, and changes of users and "
+        "keys. `dfs fsck` names the files whose bytes were on the lost disks only."
     )
 
 

@@ -145,6 +145,10 @@ class Servers:
         """Chunk servers and the gateway forget members that were given up, and that may still run elsewhere."""
         self._other_starts += 1
 
+    @property
+    def _others_version(self) -> int:
+        return self._other_starts + self._machine.recoveries_followed
+
     def runs(self, plugin: str) -> bool:
         return any(each.wanted.plugin == plugin and not each.has_ended for each in self._running.values())
 
@@ -200,7 +204,8 @@ class Servers:
             yield self._gateway()
             for name, words in self.mirrors.items():
                 arguments = (self._key_file.path, ",".join(machine.addresses), *words)
-                yield Wanted(f"mirror {name}", MIRROR, arguments, (frozenset(machine.addresses), self._other_starts))
+                version = frozenset(machine.addresses), self._others_version
+                yield Wanted(f"mirror {name}", MIRROR, arguments, version)
 
     def _common(self, name: str, folder: str, port: int) -> tuple[str, ...]:
         machine = self._machine
@@ -217,7 +222,7 @@ class Servers:
         arguments = self._common(record.name, os.path.join(disk.path, CHUNKS), record.port)
         is_plain = disk.sighting is not None and disk.sighting.is_plain
         arguments += ("--disk-key-file=",) if is_plain else ()  # the others find the disk key in their environment
-        version = (disk.path, machine.host, record.port, self._other_starts)
+        version = (disk.path, machine.host, record.port, self._others_version)
         return Wanted(record.name, "dfs-chunk", (*arguments, f"--meta={','.join(machine.addresses)}"), version, disk)
 
     def _member(self, disk: Disk, record: DiskRecord) -> Wanted:
@@ -241,4 +246,4 @@ class Servers:
             f"--advertise={machine.host}",
             *doors.flags,
         )
-        return Wanted(GATEWAY, "dfs-s3", arguments, (machine.host, self._other_starts))
+        return Wanted(GATEWAY, "dfs-s3", arguments, (machine.host, self._others_version))

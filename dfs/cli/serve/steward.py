@@ -78,6 +78,8 @@ class Steward:
         self._alive_since: dict[str, float] = {}  # of disks that are absent here
         self._hinted: dict[str, str] = {}
         self._has_seen_members = False
+        self._epoch = 0  # of the leader that this round works with
+        self._own_members: dict[str, int] = {}  # of this machine, each with the epoch in which it was known to belong
         self._has_grown = False
 
     async def round(self) -> None:
@@ -128,18 +130,13 @@ class Steward:
                 self._hinted[member] = host_of(address)
 
     def _follow_epoch(self, status: dict[str, Any]) -> bool:
-        """If the cluster went on from a survivor, our members of the time before must never run again.
+        """Follow a recovery that was made elsewhere.
 
-        Returns whether the status is of such an older time, and so says nothing."""
+        Returns whether the status is of the time before a recovery, and so says nothing."""
         machine, epoch = self._machine, epoch_of(status["term"])
         if epoch > machine.notes.epoch:
-            members = {member["name"]: member["address"] for member in status["meta"]}
-            for disk, record in machine.in_use():
-                if record.member and record.member not in members:
-                    machine.drop_member(disk, keeps_folder=True)
-            machine.note(epoch=epoch, members=members)
-            self._servers.restart_others()
-            self._tell("the cluster went on from a surviving metadata member; this machine follows it")
+            machine.follow_recovery(epoch, {member["name"]: member["address"] for member in status["meta"]})
+        self._epoch = epoch
         if epoch < machine.notes.epoch:
             status["leader"] = None
         return epoch < machine.notes.epoch
@@ -265,6 +262,10 @@ class Steward:
         step = plan.next_step(places, seats, self._dead_after)
         names = {member.name for member in members.members}
         for disk, record in machine.in_use():
+            if self._epoch != machine.notes.epoch:  # a disk with a later history has appeared during this round
+                return True
+            if record.member in names:
+                self._own_members[record.member] = self._epoch
             if record.member in self._servers.dismissed:
                 self._delete_member(disk, record.member)
             elif step == plan.Add(record.name):
@@ -285,6 +286,7 @@ class Steward:
         if not record.member:
             if disk.saved is not None and not disk.saved.member:  # or the new one would get the former one's folder
                 self._machine.add_member(disk)
+                self._own_members[disk.record.member] = self._epoch
         elif disk.saved is not None and disk.saved.member == record.member:
             try:
                 await client.membership.let_in(record.member, str(Address(self._machine.host, record.member_port)))
@@ -297,15 +299,18 @@ class Steward:
         """Its folder is deleted only after the cluster has confirmed that it is no member."""
         with suppress(NoSuchMember):
             await client.membership.remove(name)
-        self._servers.dismissed.add(name)
-        self._delete_member(disk, name)
+        if self._epoch == self._machine.notes.epoch:
+            self._servers.dismissed.add(name)
+            self._delete_member(disk, name)
 
     def _delete_member(self, disk: Disk, name: str) -> None:
-        """It closes its tables first."""
+        """It closes its tables first.  After a recovery there may be other histories, so the folder of a member that is
+        not known to be of this one is kept."""
         if self._servers.has_ended(name):
             self._servers.dismissed.discard(name)
+            is_ours = self._own_members.pop(name, 0) == self._machine.notes.epoch
             if disk.record is not None and disk.record.member == name:
-                self._machine.drop_member(disk)
+                self._machine.drop_member(disk, keeps_folder=not is_ours)
 
 
 def _has_reported(node: NodeInfo) -> bool:

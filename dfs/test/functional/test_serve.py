@@ -185,6 +185,24 @@ class MoreTests(TrafficCase):
         self.assertTrue(Path(one, "metadata.before-recovery").is_dir())
         self.assertEqual(self.dfs("cat", "notes/b"), "later")
 
+    def test_two_recoveries(self):
+        """Each of two disks was once the survivor.  When both are back, one history is served and the other is kept."""
+        disks = self.disks("one", "two")
+        self.serve(1, disks).stop()
+        for survivor, lost in (disks, disks[::-1]):
+            os.rename(lost, f"{lost}-lost")
+            served = self.serve(1, [survivor], "--recover")
+            self.assertIn("last wrote at", served.errors)
+            self.dir = survivor
+            self.dfs("put", "--replication", "1", "-", f"only-on-{Path(survivor).name}", data=b"text")
+            served.stop()
+            os.rename(f"{lost}-lost", lost)
+        served = self.serve(1, disks)
+        (aside,) = self.until(lambda: list(Path(self.folder).glob("**/metadata.before-recovery")), "the other history")
+        name = f"only-on-{aside.parent.name}".encode()
+        self.assertTrue(any(name in log.read_bytes() for log in aside.glob("raft/log-*")))
+        self.assertIn(f"the metadata on {aside.parent} may hold changes", served.errors)
+
     def test_lost_machine_returns(self):
         """A machine that had the majority and was given up follows the survivor when it returns after all."""
         first = self.serve(1, self.disks("a1", "a2"))

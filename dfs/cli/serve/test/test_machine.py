@@ -187,6 +187,27 @@ class MachineTests(SynchronousTestCase):
         self.assertEqual((self.names(), "far-2" in machine.notes.disks), ({self.a: "nas-1", self.b: "far-1"}, False))
         self.assertEqual({label.machine for label in machine.report().present}, {"nas"})
 
+    def test_survivor_is_mounted_last(self):
+        """Its later history wins.  The old member is set aside, beside one that an earlier recovery has left."""
+        machine = self.start(self.a, self.b)
+        machine.add_member(machine.disks[1])
+        self.run_for(1)
+        self.stop()
+        survivor = record.decode(Path(self.b, "disk.json").read_bytes())
+        members = {survivor.member: f"127.0.0.1:{survivor.member_port}"}
+        survivor = evolve(survivor, notes=evolve(survivor.notes, epoch=1, members=members))
+        Path(self.b, "disk.json").write_bytes(record.encode(survivor))
+        for folder in (Path(self.a, "metadata/old"), Path(self.a, SET_ASIDE, "older"), Path(self.b, "metadata/new")):
+            folder.mkdir(parents=True)
+        os.rename(self.b, self.c)
+        machine = self.start(self.a, self.b)
+        os.rename(self.c, self.b)
+        self.run_for(2)
+        self.assertEqual((machine.notes.epoch, machine.notes.members, machine.recoveries_followed), (1, members, 1))
+        self.assertEqual([disk.saved.member for disk in machine.disks], ["", survivor.member])
+        kept = [os.listdir(Path(self.a, name)) for name in (SET_ASIDE, f"{SET_ASIDE}.2")]
+        self.assertEqual((kept, os.listdir(Path(self.b, "metadata"))), ([["older"], ["old"]], ["new"]))
+
     def test_leaves_and_returns(self):
         """A disk that is gone is let go and never made anew; when it returns it is the same disk."""
         self.start(self.a, self.b)
