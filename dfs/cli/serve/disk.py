@@ -28,6 +28,7 @@ from dfs.client.logins import ADMIN_FILE
 from dfs.disk.errors import DiskError
 from dfs.disk.keys import DiskKeys, WrongKey
 from dfs.disk.real import RealDisk
+from dfs.metaserver.cluster import ballast
 from dfs.protocol.errors import DFSError
 from dfs.protocol.security import sealing
 from dfs.protocol.security.ring_store import RingStore
@@ -279,6 +280,8 @@ class Disk:
         with suppress(FileNotFoundError):
             os.stat(METADATA, dir_fd=folder)
             if record.sets_member_aside:
+                with suppress(FileNotFoundError):
+                    os.unlink(f"{METADATA}/{ballast.NAME}", dir_fd=folder)
                 os.rename(METADATA, _unused_name(os.listdir(folder)), src_dir_fd=folder, dst_dir_fd=folder)
             else:
                 shutil.rmtree(METADATA, dir_fd=folder)

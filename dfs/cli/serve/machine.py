@@ -303,8 +303,8 @@ class Machine:
         assert disk.record is not None
         if keeps_folder:
             self._tell(
-                f"the metadata on {disk.path} may hold changes that the cluster lacks since a recovery, so it is kept "
-                f"there as {SET_ASIDE}; delete that when you miss nothing"
+                f"the metadata on {disk.path} is not known to belong to the history since the last recovery, so it is "
+                f"kept there as {SET_ASIDE}, with a number if that name is taken"
             )
         disk.record = evolve(disk.record, member_port=0, sets_member_aside=keeps_folder)
 
@@ -320,8 +320,8 @@ class Machine:
     def retire(self, disk: Disk) -> None:
         """The cluster has forgotten this disk."""
         assert disk.record is not None
-        if disk.record.member:
-            self.drop_member(disk)
+        if disk.record.member:  # after a recovery it may be the only member of another history
+            self.drop_member(disk, keeps_folder=self.notes.epoch > 0)
         disk.record = evolve(disk.record, is_retired=True)
         self.forget(disk.record.name)
 
@@ -337,8 +337,8 @@ class Machine:
     def _use(self, disk: Disk, record: DiskRecord) -> None:
         seen = disk.sighting
         assert seen is not None
-        if record.notes.epoch > self.notes.epoch:  # it was mounted after disks that have missed a recovery
-            self.follow_recovery(record.notes.epoch, record.notes.members)
+        if record.notes.epoch > self.notes.epoch and record.member in record.notes.members:
+            self.follow_recovery(record.notes.epoch, record.notes.members)  # the disks in use have missed it
         taken = {other.port for _, other in self.in_use()}
         if not record.port or record.port in taken or network.why_not_free(Address(self.interface, record.port)):
             record = evolve(record, port=network.free_port(self.interface, network.CHUNK_PORTS, taken))

@@ -208,6 +208,29 @@ class MachineTests(SynchronousTestCase):
         kept = [os.listdir(Path(self.a, name)) for name in (SET_ASIDE, f"{SET_ASIDE}.2")]
         self.assertEqual((kept, os.listdir(Path(self.b, "metadata"))), ([["older"], ["old"]], ["new"]))
 
+    def test_later_epoch_without_a_member(self):
+        """Such a disk has no metadata to offer, so the member that runs is not set aside for it."""
+        self.start(self.a, self.b)
+        self.stop()
+        late = record.decode(Path(self.b, "disk.json").read_bytes())
+        late = evolve(late, notes=evolve(late.notes, epoch=1, members={"nas-3.m2": "127.0.0.1:7003"}))
+        Path(self.b, "disk.json").write_bytes(record.encode(late))
+        os.rename(self.b, self.c)
+        machine = self.start(self.a, self.b)
+        os.rename(self.c, self.b)
+        self.run_for(2)
+        self.assertEqual([disk.saved.member for disk in machine.disks], ["nas-1.m1", ""])
+
+    def test_retired_after_a_recovery(self):
+        """The disk's member may be all that is left of another history, so it is kept, without its ballast."""
+        machine = self.start(self.a, self.b)
+        machine.note(epoch=1)
+        Path(self.a, "metadata/raft").mkdir(parents=True)
+        Path(self.a, "metadata/ballast").touch()
+        machine.retire(machine.disks[0])
+        self.run_for(1)
+        self.assertEqual(os.listdir(Path(self.a, SET_ASIDE)), ["raft"])
+
     def test_leaves_and_returns(self):
         """A disk that is gone is let go and never made anew; when it returns it is the same disk."""
         self.start(self.a, self.b)
