@@ -38,6 +38,12 @@ class _Disk(NamedTuple):
     free: int
     marks: Marks
     trash: int
+    share: float  # of the size of all disks
+
+
+def _on_disk(length: int, overhead: float, share: float) -> int:
+    """About how much of files of this length lies on a disk that is this share of all."""
+    return round(length * min(1.0, overhead * share))
 
 
 class Margins:
@@ -53,8 +59,9 @@ class Margins:
         trash = 0 if head is None else head.waiting_bytes + PADDING * head.waiting
         total = sum(entry.total for entry in entries)
         self._disks = [
-            _Disk(entry.available, roster.marks(entry), min(trash, trash * DEFAULT_COPIES * entry.total // total))
+            _Disk(entry.available, roster.marks(entry), _on_disk(trash, DEFAULT_COPIES, share), share)
             for entry in entries
+            if (share := entry.total / total)
         ]
 
     def __len__(self) -> int:
@@ -62,7 +69,7 @@ class Margins:
 
     @property
     def is_any_short(self) -> bool:
-        return any(free < marks.trash for free, marks, _ in self._disks)
+        return any(free < marks.trash for free, marks, *_ in self._disks)
 
     def for_writer(self, need: Need) -> int:
         """For a writer that is refused.  It is 0 if the trash cannot help it."""
@@ -77,20 +84,24 @@ class Margins:
     def for_healing(self) -> int:
         """Until each disk that takes no more copies is above the mark of the trash."""
         full = (disk for disk in self._disks if disk.free < disk.marks.healing + MAX_CHUNK_SIZE)
-        return sum(max(0, marks.trash - free) for free, marks, trash in full if free + trash > marks.healing)
+        return sum(max(0, marks.trash - free) for free, marks, trash, _ in full if free + trash > marks.healing)
 
-    def could_help(self, length: int, disks: int) -> bool:
-        """Whether so many disks might take uploads once files of this length have ended."""
-        return sum(free + length >= marks.uploads + CHUNK_SIZE for free, marks, _ in self._disks) >= disks
+    def could_help(self, length: int, overhead: float, disks: int) -> bool:
+        """Whether so many disks would take uploads once files of this length have ended.
+
+        :param overhead: bytes on the disks for each byte of a file.
+        """
+        rooms = (free + _on_disk(length, overhead, share) - marks.uploads for free, marks, _, share in self._disks)
+        return sum(room >= CHUNK_SIZE for room in rooms) >= disks
 
     def has_room(self, disks: int) -> bool:
         """Whether so many disks still take uploads."""
-        return self.could_help(0, disks)
+        return self.could_help(0, 0.0, disks)
 
     def _helped(self, size: int) -> list[int]:
         return [
             free - max(marks.trash, marks.uploads + size)
-            for free, marks, trash in self._disks
+            for free, marks, trash, _ in self._disks
             if free + trash >= marks.uploads + size
         ]
 
