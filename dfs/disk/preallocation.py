@@ -12,6 +12,7 @@ from dfs.disk.interfaces import IDisk, IDiskFile
 
 LEAST = 16 << 10  # less than this behind the end is only the file system's rounding
 PIECE = 1 << 20
+TRIES = 4
 
 
 def preallocate(disk: IDisk, file: IDiskFile, length: int) -> int:
@@ -22,6 +23,16 @@ def preallocate(disk: IDisk, file: IDiskFile, length: int) -> int:
     with suppress(DiskFull):
         file.allocate(length)
     return disk.stat(file.path).allocated
+
+
+def take_back(disk: IDisk, file: IDiskFile, length: int) -> None:
+    """After the file was truncated: allocate as much of its former ``length`` as another program has left."""
+    file.sync()  # ext4 hands freed blocks out only after that
+    for _ in range(TRIES):
+        allocated = disk.stat(file.path).allocated
+        wanted = min(length, allocated + disk.space(file.path).writable * 7 // 8)
+        if wanted < allocated + LEAST or preallocate(disk, file, wanted) >= length:
+            return
 
 
 def cut_tail(disk: IDisk, file: IDiskFile, length: int) -> None:

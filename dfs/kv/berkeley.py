@@ -51,7 +51,7 @@ from zope.interface import implementer
 from dfs.disk.errors import DiskError, DiskFull, NotFound, SyncFailed
 from dfs.disk.interfaces import IDisk
 from dfs.disk.marks import LOG_MARK, marks_of
-from dfs.disk.preallocation import preallocate
+from dfs.disk.preallocation import preallocate, take_back
 from dfs.kv import binding
 from dfs.kv.errors import StoreCorrupt
 from dfs.kv.guard import Guard, check_batch
@@ -140,7 +140,7 @@ class BerkeleyStore:
                 self._count = self._load_count()
                 self._settle()  # what recovery shows is what the caller builds on
                 self._return_empty_logs()
-                self._preallocate(TABLES, self._tables_allocated)
+                self._take_reserve_back()
                 self.reserve(0)
             except BaseException:
                 self._abandon()
@@ -262,10 +262,21 @@ class BerkeleyStore:
         if number != self._reserved_in:
             self.sync()  # or a recovery would end in the full file, and need space for another
             self.reserve(0)
-        if self._disk.stat(f"{self._folder}/{TABLES}").allocated < self._tables_allocated:
-            self._preallocate(TABLES, self._tables_allocated)
+        if self._take_reserve_back():
             self.reserve(0)
         self._count_reserve(offset)
+
+    def _take_reserve_back(self) -> bool:
+        """Returns whether the engine had shortened the tables."""
+        path = f"{self._folder}/{TABLES}"
+        if self._disk.stat(path).allocated >= self._tables_allocated:
+            return False
+        self._witness.watch()
+        with _syncing(self._folder):
+            self._environment.log_flush()  # the shorter tables may become durable only after the log that says why
+        with closing(self._disk.open(path)) as file:
+            take_back(self._disk, file, self._tables_allocated)
+        return True
 
     def _count_reserve(self, offset: int) -> None:
         """Tables without any reserve still take the few entries of an election, which change pages in place."""
