@@ -303,8 +303,8 @@ class Machine:
         assert disk.record is not None
         if keeps_folder:
             self._tell(
-                f"the metadata on {disk.path} is not known to belong to the history since the last recovery, so it is "
-                f"kept there as {SET_ASIDE}, with a number if that name is taken"
+                f"the metadata on {disk.path} is no longer used. The cluster was once recovered and may lack some of "
+                f"it, so it is kept there as {SET_ASIDE}, with a number if that name is taken"
             )
         disk.record = evolve(disk.record, member_port=0, sets_member_aside=keeps_folder)
 
@@ -339,6 +339,12 @@ class Machine:
         assert seen is not None
         if record.notes.epoch > self.notes.epoch and record.member in record.notes.members:
             self.follow_recovery(record.notes.epoch, record.notes.members)  # the disks in use have missed it
+        elif record.notes.epoch > self.notes.epoch:
+            later = ", ".join(sorted(map(disk_of, record.notes.members)))
+            self._tell(
+                f"{disk.path} knows of a recovery that the other disks have missed, so they serve an old state: mount "
+                f"{later}, and store nothing until then"
+            )
         taken = {other.port for _, other in self.in_use()}
         if not record.port or record.port in taken or network.why_not_free(Address(self.interface, record.port)):
             record = evolve(record, port=network.free_port(self.interface, network.CHUNK_PORTS, taken))
@@ -347,7 +353,7 @@ class Machine:
             record = evolve(record, member_port=self._member_port())
         disk.use(record)
         self._retired.discard(disk.path)
-        if record.member and record.notes.epoch < self.notes.epoch and record.member not in self.notes.members:
+        if record.member and record.notes.epoch != self.notes.epoch and record.member not in self.notes.members:
             self.drop_member(disk, keeps_folder=True)  # the cluster went on from a survivor without it
         self.note(disks={**self.notes.disks, record.name: KnownDisk(seen.path, seen.file_system.mount)})
         self.note(members=self.with_local_addresses(self.notes.members))

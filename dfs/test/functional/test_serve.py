@@ -201,7 +201,7 @@ class MoreTests(TrafficCase):
         (aside,) = self.until(lambda: list(Path(self.folder).glob("**/metadata.before-recovery")), "the other history")
         name = f"only-on-{aside.parent.name}".encode()
         self.assertTrue(any(name in log.read_bytes() for log in aside.glob("raft/log-*")))
-        self.assertIn(f"the metadata on {aside.parent} is not known to belong", served.errors)
+        self.assertIn(f"the metadata on {aside.parent} is no longer used", served.errors)
 
     def test_lost_machine_returns(self):
         """A machine that had the majority and was given up follows the survivor when it returns after all."""

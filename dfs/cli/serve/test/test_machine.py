@@ -220,6 +220,7 @@ class MachineTests(SynchronousTestCase):
         os.rename(self.c, self.b)
         self.run_for(2)
         self.assertEqual([disk.saved.member for disk in machine.disks], ["nas-1.m1", ""])
+        self.assertIn("they serve an old state: mount nas-3,", "".join(self.told))
 
     def test_retired_after_a_recovery(self):
         """The disk's member may be all that is left of another history, so it is kept, without its ballast."""
