@@ -38,12 +38,7 @@ class _Disk(NamedTuple):
     free: int
     marks: Marks
     trash: int
-    share: float  # of the size of all disks
-
-
-def _on_disk(length: int, overhead: float, share: float) -> int:
-    """About how much of files of this length lies on a disk that is this share of all."""
-    return round(length * min(1.0, overhead * share))
+    used: int
 
 
 class Margins:
@@ -57,11 +52,10 @@ class Margins:
         alive = (roster.entry(view.number) for view in views if view.state is NodeState.ALIVE)
         entries = [entry for entry in alive if entry and entry.total]
         trash = 0 if head is None else head.waiting_bytes + PADDING * head.waiting
-        total = sum(entry.total for entry in entries)
+        total, copies = sum(entry.total for entry in entries), DEFAULT_COPIES * trash
         self._disks = [
-            _Disk(entry.available, roster.marks(entry), _on_disk(trash, DEFAULT_COPIES, share), share)
-            for entry in entries
-            if (share := entry.total / total)
+            _Disk(each.available, roster.marks(each), min(trash, copies * each.total // total), each.used)
+            for each in entries
         ]
 
     def __len__(self) -> int:
@@ -86,17 +80,16 @@ class Margins:
         full = (disk for disk in self._disks if disk.free < disk.marks.healing + MAX_CHUNK_SIZE)
         return sum(max(0, marks.trash - free) for free, marks, trash, _ in full if free + trash > marks.healing)
 
-    def could_help(self, length: int, overhead: float, disks: int) -> bool:
-        """Whether so many disks would take uploads once files of this length have ended.
-
-        :param overhead: bytes on the disks for each byte of a file.
-        """
-        rooms = (free + _on_disk(length, overhead, share) - marks.uploads for free, marks, _, share in self._disks)
+    def could_help(self, length: int, stored: int, disks: int) -> bool:
+        """Whether so many disks would take uploads once ``length`` of the ``stored`` bytes have ended.  Each disk is
+        taken to get back the same part of what it holds."""
+        part = length / max(1, stored)
+        rooms = (free + min(length, used * part) - marks.uploads for free, marks, _, used in self._disks)
         return sum(room >= CHUNK_SIZE for room in rooms) >= disks
 
     def has_room(self, disks: int) -> bool:
         """Whether so many disks still take uploads."""
-        return self.could_help(0, 0.0, disks)
+        return self.could_help(0, 0, disks)
 
     def _helped(self, size: int) -> list[int]:
         return [

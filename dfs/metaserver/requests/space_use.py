@@ -123,18 +123,15 @@ def _drop(past: space.FolderPast, with_locked: bool = False) -> tuple[int, Remed
     return usage.trashed_bytes + usage.held_bytes + versions, remedy, past.folder
 
 
-def _overhead(use: SpaceUse, leader: Leader) -> float:
-    """Bytes on the disks, with copies and parity, for each byte that is stored."""
-    roster, stored = leader.services.roster, use.files + use.trash + use.versions + use.snapshots + use.uploads
-    held = sum(entry.used for number in roster.numbers() if (entry := roster.entry(number)))
-    return max(1.0, held / max(1, stored))
+def _stored(use: SpaceUse) -> int:
+    return use.files + use.trash + use.versions + use.snapshots + use.uploads
 
 
 def _if_enough(use: SpaceUse, leader: Leader) -> SpaceUse:
     """Nothing is to be erased if uploads would be refused afterwards too."""
     margins = Margins(leader.services.roster, leader.views(), None)
     quorum = min(leader.services.config.write_quorum.of(DEFAULT_COPIES), len(margins))
-    if margins.could_help(use.frees, _overhead(use, leader), quorum):
+    if margins.could_help(use.frees, _stored(use), quorum):
         return use
     return evolve(use, remedy=Remedy.DELETE_FILES, place="", frees=0, may_be_locked=False)
 
@@ -158,7 +155,8 @@ def _with_other_files(use: SpaceUse, leader: Leader) -> SpaceUse:
     if not other:
         return use
     use = evolve(use, other=other.total())
-    if use.other <= use.frees * _overhead(use, leader):
+    held = sum(entry.used for number in roster.numbers() if (entry := roster.entry(number)))
+    if use.other <= use.frees * max(1, held / max(1, _stored(use))):  # ``frees`` does not count copies and parity
         return use
     ((place, _),) = other.most_common(1)
     return evolve(use, remedy=Remedy.REMOVE_OTHER_FILES, place=place, frees=use.other, may_be_locked=False)

@@ -8,7 +8,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from dfs.disk.marks import marks_of
 from dfs.metaserver.apply import commands
 from dfs.metaserver.background import space
-from dfs.metaserver.leader.space import ReturningSpace
+from dfs.metaserver.leader.space import Margins, ReturningSpace
 from dfs.metaserver.tables import queries
 from dfs.metaserver.test.bench import CHUNK, Bench
 from dfs.protocol.messages import DeleteFile
@@ -33,7 +33,7 @@ class RoomTests(SynchronousTestCase):
             look=lambda query, *arguments: succeed(query(store, *arguments)),
             propose=lambda command, _: succeed(bench.do(command)),
         )
-        disk = SimpleNamespace(total=TOTAL, available=MARKS.trash - missing * CHUNK)
+        disk = SimpleNamespace(total=TOTAL, used=5 * CHUNK, available=MARKS.trash - missing * CHUNK)
         roster = SimpleNamespace(entry=lambda number: disk, marks=lambda entry: MARKS)
         config = SimpleNamespace(write_quorum=SimpleNamespace(of=lambda copies: 1))
         leader = SimpleNamespace(
@@ -47,6 +47,14 @@ class RoomTests(SynchronousTestCase):
         )
         self.successResultOf(Deferred.fromCoroutine(space.round(leader)))
         return "".join(each.info.name for each in queries.deleted_files(store, b"", 100).files)
+
+    def test_unequal_disks(self):
+        """With two copies a small disk holds as much as a large one, and gets as much back."""
+        disks = [SimpleNamespace(total=total, used=400 << 20, available=0) for total in (512 << 20, TOTAL)]
+        disks[1].available = TOTAL // 2
+        roster = SimpleNamespace(entry=disks.__getitem__, marks=lambda entry: marks_of(entry.total))
+        margins = Margins(roster, [SimpleNamespace(number=each, state=NodeState.ALIVE) for each in (0, 1)], None)
+        self.assertEqual([margins.could_help(length << 20, 400 << 20, 2) for length in (50, 100)], [False, True])
 
     def test_no_more_than_is_missing(self):
         """A full disk takes the oldest deleted files along, in three copies each, and leaves the others."""
