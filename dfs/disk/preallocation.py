@@ -27,8 +27,8 @@ def preallocate(disk: IDisk, file: IDiskFile, length: int) -> int:
 
 def take_back(disk: IDisk, file: IDiskFile, length: int) -> None:
     """After the file was truncated: allocate as much of its former ``length`` as another program has left."""
-    file.sync()  # ext4 hands freed blocks out only after that
     for _ in range(TRIES):
+        file.sync()  # ext4 hands freed blocks out only after that
         allocated = disk.stat(file.path).allocated
         wanted = min(length, allocated + disk.space(file.path).writable * 7 // 8)
         if wanted < allocated + LEAST or preallocate(disk, file, wanted) >= length:

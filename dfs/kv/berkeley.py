@@ -271,11 +271,13 @@ class BerkeleyStore:
         path = f"{self._folder}/{TABLES}"
         if self._disk.stat(path).allocated >= self._tables_allocated:
             return False
-        self._witness.watch()
-        with _syncing(self._folder):
-            self._environment.log_flush()  # the shorter tables may become durable only after the log that says why
-        with closing(self._disk.open(path)) as file:
-            take_back(self._disk, file, self._tables_allocated)
+        if self._preallocate(TABLES, self._tables_allocated) < self._tables_allocated:
+            self._witness.watch()
+            with _syncing(self._folder):
+                self._environment.log_flush()  # the shorter tables may become durable only after the log that says why
+            with closing(self._disk.open(path)) as file:
+                take_back(self._disk, file, self._tables_allocated)
+            self._witness.confirm()  # last, because another program may be taking the space meanwhile
         return True
 
     def _count_reserve(self, offset: int) -> None:

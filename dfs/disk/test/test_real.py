@@ -20,6 +20,7 @@ from twisted.trial.unittest import SkipTest, SynchronousTestCase
 from dfs.disk import real
 from dfs.disk.errors import DiskError, DiskFull, Locked, NotFound, ReadOnly, SyncFailed
 from dfs.disk.interfaces import Space
+from dfs.disk.preallocation import take_back
 from dfs.disk.real import ERRORS, RealDisk, RealFile, offset_function
 from dfs.disk.test.contract import DiskContract
 
@@ -170,6 +171,14 @@ class RealDiskTests(SynchronousTestCase):
         self.patch(real, "reserve", refuse)
         self.assertRaises(DiskFull, file.allocate, 2 << 20)
         self.assertEqual(self.disk.stat(file.path).allocated, before)
+
+    def test_take_back(self) -> None:
+        """A file takes most of what is left, although that is less than it had."""
+        file = self.disk.open(f"{self.root}/a", create=True)
+        self.addCleanup(file.close)
+        self.patch(self.disk, "space", lambda path: Space(1 << 30, (1 << 20) - self.disk.stat(path).allocated))
+        take_back(self.disk, file, 4 << 20)
+        self.assertTrue(900_000 < self.disk.stat(file.path).allocated <= 1 << 20)
 
     def test_allocate_where_nothing_can_be_reserved(self) -> None:
         """A file system without reservations is no error while there is room."""

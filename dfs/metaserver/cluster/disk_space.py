@@ -76,10 +76,12 @@ class DiskSpace:
 
     @property
     def is_exhausted(self) -> bool:
+        """Free space counts only where none can be allocated in advance, because another program may take it."""
         if not self.is_short or self._space is None:
             return False
-        for_tables = self._machine.reserved - self._marks(self._space.total, self.tables).log
-        return self._space.writable + self._held + min(self._raft.reserved, for_tables) < LAST_PART
+        for_log, for_tables = self._raft.reserved, self._machine.reserved
+        free = self._space.writable + self._held if for_log + for_tables < MIB else 0
+        return free + min(for_log, for_tables - self._marks(self._space.total, self.tables).log) < LAST_PART
 
     def _tick(self, _ticks: int) -> None:
         if self._looking is None or self._looking.called:
@@ -116,7 +118,7 @@ class DiskSpace:
 
     def _resize_ballast(self, marks: Marks, space: Space, before: int) -> None:
         held = ballast.held(self._disk, self._folder)
-        length = ballast.wanted(marks, held, space, before)
+        length = 0 if self.is_exhausted else ballast.wanted(marks, held, space, before)
         if length != held and (length, held) != (self._asked, self._held):  # not again where nothing can be allocated
             ballast.resize(self._disk, self._folder, length)
             if space.writable < marks.log:
@@ -126,9 +128,10 @@ class DiskSpace:
 
 def to_reserve(marks: Marks, space: Space, reserved: int, wanted: int) -> int:
     """How much the log or the tables should reserve now; 0 to leave it as it is.  They leave enough free for a new
-    segment of the log, and for the disk not to look overfull.  Of the rest they take a third at a time, so that each
-    gets some: Berkeley DB allocates twice as much as it reserves."""
-    length = min(wanted + MIB, reserved + (space.writable - marks.member // 2 - LOG_SEGMENT) // 3)
+    segment of the log, and for the disk not to look overfull, unless they are running out.  Of the rest they take a
+    third at a time, so that each gets some: Berkeley DB allocates twice as much as it reserves."""
+    left = 0 if reserved < wanted - marks.step // 2 else marks.member // 2 + LOG_SEGMENT
+    length = min(wanted + MIB, reserved + (space.writable - left) // 3)
     return length if length - reserved > MIB else 0
 
 

@@ -39,6 +39,9 @@ LOCK_NAME = "lock"
 FOUNDING_TERM = 1
 """The term of entry 1 on every founder."""
 
+SLIGHT = 24
+"""Entries with no more bytes than this, such as those of a new leader, cost the state machine next to nothing."""
+
 _Result = TypeVar("_Result")
 
 
@@ -149,14 +152,15 @@ class LogStorage:
             self._log.reset(write.reset_to, write.reset_configuration)
             cut = write.reset_to.index
         if write.entries and (reserved := self.machine_reserved()) < self._spare_length:
-            self._spare(reserved)
+            is_slight = all(len(entry.payload) <= SLIGHT for entry in write.entries)
+            self._spare(reserved, self._spare_length // 8 if is_slight else self._spare_length)
         if write.entries or cut < self._log.last_index:
             self._log.append(cut, write.entries, write.commit)
 
-    def _spare(self, reserved: int) -> None:
+    def _spare(self, reserved: int, least: int) -> None:
         """Leave room for what the state machine makes of the log: that cannot wait, and a log can.  Raises NoSpace."""
         try:
-            free, least = self._disk.space(self._folder).writable + reserved, self._spare_length
+            free = self._disk.space(self._folder).writable + reserved
         except NotFound:
             return  # the folder is gone, which the probe of the disk reports in plain words
         if free < least:

@@ -301,6 +301,25 @@ def run_away(env: Environment, victims: list[SimulatedDisk]) -> LoopingCall:
     return running
 
 
+async def slow_runaway(env: Environment) -> None:
+    """Another program takes the last free bytes only after many changes.  These have left some reserve."""
+    await env.put("a")
+    await leave(env, MARKS.log + 2 * MIB)
+    await env.sleep(7.0)
+    large = Properties().changed({"note": "x" * (MAX_PROPERTIES - 100)})
+    for number in range(3 * MARKS.step // MAX_PROPERTIES):
+        changing = env.client.files.set_properties("a", evolve(large, modified_ns=number))
+        if isinstance(await outcome(changing), Unavailable):
+            break
+        await env.sleep(0.01)
+    running = run_away(env, disks(env))
+    await restart(env)
+    await env.check_readable()
+    running.stop()
+    for disk in disks(env):
+        disk.volume.foreign = 0
+
+
 async def runaway_beside_a_dead_member(env: Environment) -> None:
     """The majority needs the one member whose disk is full, so its reserve is kept for elections."""
     await env.put("a")
@@ -397,6 +416,7 @@ SCENARIOS = (
     Scenario("S21", "healing fills the disks", healing_fills, FOUR),
     Scenario("S21", "another program fills the disks", foreign_program, SHARED),
     Scenario("S21", "another program never stops writing", runaway_program, NO_TRASH),
+    Scenario("S21", "it takes the last bytes late", slow_runaway, NO_TRASH),
     Scenario("S21", "it does so beside a dead member", runaway_beside_a_dead_member, NO_TRASH),
     Scenario("S21", "a disk is added to full ones", disk_is_added, SHARED),
     Scenario("S21", "the surplus of deleted files", surplus_of_deleted_files, evolve(SHARED, quarantine=20.0)),

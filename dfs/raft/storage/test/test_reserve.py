@@ -71,5 +71,6 @@ class ReserveTests(SynchronousTestCase):
         self.storage.machine_reserved = lambda: SPARE - 100
         self.disk.fill(99)
         self.assertRaises(NoSpace, self.append)
+        self.storage.write(Write(entries=(entry(2, 1, b""),)))  # that of a new leader does not wait
         self.disk.fill(100)
         self.append()

@@ -58,6 +58,10 @@ class FullDiskScenarios(ScenarioCase):
         """Reading never ends, although that program takes every byte that becomes free (R32)."""
         self.play("S21", "another program never stops writing")
 
+    def test_slow_runaway(self):
+        """Free space is no reason to use the reserve up (R32)."""
+        self.play("S21", "it takes the last bytes late")
+
     def test_runaway_beside_a_dead_member(self):
         """A member that does not answer is not counted on (R32)."""
         self.play("S21", "it does so beside a dead member")
