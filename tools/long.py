@@ -109,6 +109,7 @@ def disks(options: argparse.Namespace) -> Count:
     """Clusters of `dfs serve` on small ext4 disks, filled in every way, with each number of disks and each store."""
     lines = [line for name in list_tests([FULL_DISKS]) for line in run_on_processes(name, FULL_DISKS_TIMEOUT)]
     text = "".join(f"{line.outcome} {line.test}\n{line.detail}\n" for line in lines)
+    (BUILD / "long").mkdir(parents=True, exist_ok=True)
     (BUILD / "long" / "disks.txt").write_text(text, encoding="utf-8")
     passed, failed = (sum(line.outcome == kind for line in lines) for kind in ("passed", "failed"))
     reasons = sorted({line.detail for line in lines if line.outcome == "skipped"})

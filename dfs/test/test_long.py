@@ -18,8 +18,11 @@ class StageTests(SynchronousTestCase):
         """A stage fails where its program ended with an error or in no time, though all that it printed is well."""
         self.patch(sys, "path", [str(ROOT / "tools"), *sys.path])
         long = importlib.import_module("long")
+        self.patch(long, "list_tests", lambda names: ["a test"])  # the real ones take half an hour
         for name, stage in long.STAGES.items():
             for status in (0, 1, None):
+                line = Namespace(outcome="passed" if status == 0 else "failed", test="a test", detail="")
+                self.patch(long, "run_on_processes", lambda *_, line=line: [line])
                 self.patch(long, "run", lambda *_, status=status, **__: (status, WELL))
                 failed = stage(Namespace(states=1, seeds=1))[1]
                 self.assertEqual(failed > 0, status != 0, f"{name}, status {status}")

@@ -33,7 +33,7 @@ class ConnectTests(SynchronousTestCase):
         folder = self.mktemp()
         os.makedirs(folder)
         os.chdir(folder)
-        self.patch(os, "environ", {})
+        self.patch(os, "environ", {"XDG_CONFIG_HOME": os.getcwd()})  # not the logins of whoever runs the tests
 
     def write_cluster(self, text: str) -> None:
         os.makedirs(DEFAULT_FOLDER)
