@@ -15,7 +15,7 @@ from twisted.logger import Logger
 
 from dfs.disk.errors import DiskError
 from dfs.disk.interfaces import IDisk, Space
-from dfs.disk.marks import LAST_PART, LOG_SEGMENT, MIB, Marks, MarksOf
+from dfs.disk.marks import LAST_PART, LOG_MARK, LOG_SEGMENT, MIB, Marks, MarksOf
 from dfs.kv.errors import StoreError
 from dfs.metaserver.apply import commands
 from dfs.metaserver.apply.machine import MetadataMachine
@@ -99,7 +99,8 @@ class DiskSpace:
             return
         own = space.writable + self._held + self._raft.reserved + self._machine.reserved
         part = self._marks(space.total, self.tables).member
-        self.is_short = own < (part if self.is_short else part * 3 // 4)
+        is_bare = space.writable + self._held < LOG_MARK + LOG_SEGMENT  # a small disk, whose reserve lasts only seconds
+        self.is_short = is_bare or own < (part if self.is_short else part * 3 // 4)
         if self.is_short:
             sentence = f"{self.node}: the disk of {self._folder} is full, and little is left for metadata"
             self._alarms.set(ProblemKind.METADATA_SPACE, self.node, sentence)
