@@ -280,6 +280,7 @@ class SettingsTests(FamilyCase):
         self.press("Make public")
         self.press("Done")
         self.sees("table", "photos/public")
+        self.page.wait_for_selector("dialog", state="detached")  # or the key goes to the dialog
         self.page.keyboard.press("Escape")
         self.look("partly-public")
 
