@@ -191,7 +191,7 @@ class FullDisksCase(ServeCase):
 
     def change_until_refused(self) -> int:
         """Change the properties of a file until the metadata is read-only.  Returns how often that worked."""
-        line = [sys.executable, "-c", CHANGES, f"{BUCKET}/changing"]
+        line = [sys.executable, "-c", CHANGES, f"{BUCKET}/kept"]
         done = subprocess.run(line, env=self.environment, cwd=self.folder, capture_output=True, text=True, check=False)
         self.assertIn("files can only be read", done.stderr)
         return len(done.stdout)
@@ -312,7 +312,6 @@ class FullDisksCase(ServeCase):
     def runaway_program(self) -> None:
         """Another program takes every free byte of each disk, again and again.  When changes have used the reserve up,
         reading still works."""
-        self.put("changing", 0)  # empty, because the past of a file's properties can keep its bytes
         with self.runaway(self.loops):
             self.goes_on()
             self.assertGreater(self.change_until_refused(), 50)

@@ -57,7 +57,6 @@ class FullDiskTests(full_disks.FullDisksCase):
         """The members move there, while a runaway program keeps their former disks full."""
         self.build(3, "semidbm")
         self.put("kept", 3 << 20)
-        self.put("changing", 0)
         with self.runaway(self.loops[1:]):
             self.change_until_refused()
             self.running.stop()

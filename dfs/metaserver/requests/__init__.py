@@ -9,6 +9,7 @@
     files.py            readers: find, list, open
     folders.py          folders: remove, rename, usage, quota, expiry
     history.py          the past: moments, snapshots, versions, locks, the feed
+    purging.py          a file leaves the trash early, with its stand-ins
     mirrors.py          copies of folders in other places
     policies.py         the redundancy of folders
     multipart.py        multipart uploads; recipes of composed files

@@ -8,6 +8,7 @@ from attrs import evolve
 
 from dfs.metaserver.apply.commands import SetClock
 from dfs.metaserver.leader.leader import Leader
+from dfs.metaserver.requests import purging
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables import history
 from dfs.metaserver.tables.visible import within
@@ -65,6 +66,11 @@ class HistoryRequests:
         self._leading()
         return await self._database.propose(request, m.Version)
 
-    async def change_file(self, request: m.SetLock | m.PurgeFile) -> m.FileInfo:
+    async def lock(self, request: m.SetLock) -> m.FileInfo:
         self._leading()
         return await self._database.propose(request, m.FileInfo)
+
+    async def purge(self, request: m.PurgeFile) -> m.FileInfo:
+        self._leading()
+        async with purging.with_stand_ins(self._database, [request.file_id]):
+            return await self._database.propose(request, m.FileInfo)

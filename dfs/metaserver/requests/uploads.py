@@ -24,7 +24,7 @@ from dfs.metaserver.apply.uploads import check_new, check_shape
 from dfs.metaserver.leader.allocation import Nodes, Reservation
 from dfs.metaserver.leader.grants import note_for
 from dfs.metaserver.leader.leader import Leader
-from dfs.metaserver.requests import full_disks
+from dfs.metaserver.requests import full_disks, purging
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables import multipart, queries
 from dfs.metaserver.tables.records import UploadRecord
@@ -176,7 +176,8 @@ class UploadRequests:
 
     async def delete(self, request: m.DeleteFile) -> FileInfo:
         leader = self._leading()
-        file = await self._database.propose(request, FileInfo)
+        async with purging.with_stand_ins(self._database, [request.file_id]):
+            file = await self._database.propose(request, FileInfo)
         leader.leases.ended(file.file_id)
         return file
 
@@ -293,7 +294,8 @@ class UploadRequests:
 
     async def delete_batch(self, request: m.DeleteFiles) -> FilesDeleted:
         leader = self._leading()
-        deleted = await self._database.propose(request, FilesDeleted)
+        async with purging.with_stand_ins(self._database, [each.file_id for each in request.files]):
+            deleted = await self._database.propose(request, FilesDeleted)
         for outcome in deleted.outcomes:
             if outcome.info is not None:
                 leader.leases.ended(outcome.info.file_id)

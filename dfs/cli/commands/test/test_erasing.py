@@ -3,8 +3,12 @@
 from attrs import evolve
 
 from dfs.cli.test import test_history
+from dfs.metaserver.apply.past import MAX_CHAIN
+from dfs.metaserver.requests import purging
 from dfs.protocol.messages.folders import Locking
+from dfs.protocol.values import Properties
 from dfs.simulation.cluster.cluster import ClusterSettings
+from dfs.simulation.cluster.inspection import head_of
 
 
 class ErasingTests(test_history.HistoryCase):
@@ -105,6 +109,35 @@ class ErasingTests(test_history.HistoryCase):
             self.dfs(line)
         self.wait(10)
         self.assertNotIn("lost", self.cluster.run(self.fs.check("", lambda _: None)).damages)
+
+    def change(self, count):
+        self.store("p/x")
+        for number in range(count):
+            self.cluster.run(self.fs.set_properties("p/x", Properties(modified_ns=1 + number)))
+
+    def check_ends_all(self, line):
+        """The file has more stand-ins than two log entries end."""
+        self.change(MAX_CHAIN + purging.STEP + 10)
+        self.dfs("rm p/x")
+        self.lose()
+        self.dfs(line.format(self.frail[0]["file_id"]))
+        self.wait(10)
+        self.assertEqual(head_of(self.cluster.leader().program).stand_ins, 0)
+        self.assertNotIn("lost", self.cluster.run(self.fs.check("", lambda _: None)).damages)
+
+    def test_many_changes(self):
+        """To empty the trash ends the bytes of a file, however often its properties were changed."""
+        self.check_ends_all("trash empty --yes")
+
+    def test_many_changes_by_id(self):
+        """So does `dfs rm --id`."""
+        self.check_ends_all("rm --id {}")
+
+    def test_first_delete_keeps_the_past(self):
+        """The id of a present file only moves it to the trash, and its stand-ins stay."""
+        self.change(MAX_CHAIN + 10)
+        self.dfs(f"rm --id {self.frail[0]['file_id']}")
+        self.assertEqual(head_of(self.cluster.leader().program).stand_ins, MAX_CHAIN + 10)
 
     def test_lock(self):
         """No command is printed for what a lock keeps."""
