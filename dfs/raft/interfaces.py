@@ -124,6 +124,9 @@ class IStateMachine(Interface):
 
     reserved = Attribute("How many bytes it can write on a disk without free space.  Any thread may read this.")
 
+    def is_slight(payload: bytes) -> bool:
+        """Whether a start may need this command, and it writes next to nothing.  Any thread may call this."""
+
     def applied() -> SnapshotMark:
         """The last entry in the state (index 0, term 0 when new), read from the store's own records,
         which change in the same transaction as the tables."""

@@ -89,6 +89,7 @@ async def open_member(
         config.segment_length,
         config.spare_length,
     )
+    storage.is_slight = machine.is_slight
     storage.machine_reserved = lambda: machine.reserved
     try:
         check_identity(storage.identity, config.node, config.cluster_id)

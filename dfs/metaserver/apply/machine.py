@@ -26,7 +26,7 @@ from dfs.metaserver.apply.answers import encode_answer
 from dfs.metaserver.apply.checkpoints import Checkpoints
 from dfs.metaserver.apply.names import check_fence
 from dfs.metaserver.apply.sessions import MAX_SESSIONS, Sessions
-from dfs.metaserver.apply.table import RULES, decode_command
+from dfs.metaserver.apply.table import RULES, SLIGHT, decode_command
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.accounts import read_accounts
 from dfs.metaserver.tables.overlay import Overlay
@@ -85,6 +85,9 @@ class MetadataMachine:
     def reserved(self) -> int:
         reserved: int = self._store.reserved
         return reserved
+
+    def is_slight(self, payload: bytes) -> bool:
+        return payload[0] in SLIGHT
 
     @property
     def head(self) -> Head:

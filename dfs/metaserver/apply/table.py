@@ -185,6 +185,12 @@ CODECS: dict[int, Codec[Any]] = {code: Codec(row.command, 1, FORMS) for code, ro
 _CODE_OF = {row.command: code for code, row in COMMANDS.items()}
 RULES = {row.command: row.rule for row in COMMANDS.values()}
 
+NEVER_REFUSED = (c.SetClock, c.RegisterNode, c.NodeReturned, c.LabelDisks, c.PinMember)
+"""What a start may need before files can be read, and what moves a member to a disk with room."""
+
+SLIGHT = frozenset(_CODE_OF[command] for command in (*NEVER_REFUSED, c.AdvanceTime, c.NodeDied))
+"""The codes of these, and of the small commands that a new leader proposes before it knows that the disks are full."""
+
 
 class NotUnderstood(Exception):
     """A newer leader wrote this entry.  To skip it would be to diverge: the node stops and is upgraded (S39)."""

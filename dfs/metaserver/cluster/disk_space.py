@@ -19,6 +19,7 @@ from dfs.disk.marks import LAST_PART, LOG_MARK, LOG_SEGMENT, MIB, Marks, MarksOf
 from dfs.kv.errors import StoreError
 from dfs.metaserver.apply import commands
 from dfs.metaserver.apply.machine import MetadataMachine
+from dfs.metaserver.apply.table import NEVER_REFUSED
 from dfs.metaserver.cluster import ballast
 from dfs.metaserver.cluster.alarms import Alarms
 from dfs.metaserver.cluster.members import Members
@@ -36,11 +37,6 @@ INTERVAL = 1.0
 CALM_ROUNDS = 5  # while no member is short, the leader asks only every so many intervals
 
 READ_ONLY = "the disks of the metadata members are full and their reserve is used up, so files can only be read"
-
-NEVER_REFUSED = (
-    commands.SetClock, commands.RegisterNode, commands.NodeReturned, commands.LabelDisks, commands.PinMember
-)  # fmt: skip
-"""What a start may need before files can be read, and what moves a member to a disk with room."""
 
 
 class DiskSpace:

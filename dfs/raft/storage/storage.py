@@ -39,9 +39,6 @@ LOCK_NAME = "lock"
 FOUNDING_TERM = 1
 """The term of entry 1 on every founder."""
 
-SLIGHT = 24
-"""Entries with no more bytes than this, such as those of a new leader, cost the state machine next to nothing."""
-
 _Result = TypeVar("_Result")
 
 
@@ -62,6 +59,7 @@ class LogStorage:
     the storage refuses every later call.
 
     :ivar machine_reserved: tells how many bytes the state machine can write on a disk without free space.
+    :ivar is_slight: tells whether a command may use the last of those bytes.
     """
 
     def __init__(
@@ -84,6 +82,7 @@ class LogStorage:
         self._failed: str | None = None
         self.identity = identity
         self.machine_reserved: Callable[[], int] = lambda: 0
+        self.is_slight: Callable[[bytes], bool] = lambda payload: False
 
     @property
     def hard_state(self) -> HardState:
@@ -152,7 +151,7 @@ class LogStorage:
             self._log.reset(write.reset_to, write.reset_configuration)
             cut = write.reset_to.index
         if write.entries and (reserved := self.machine_reserved()) < self._spare_length:
-            is_slight = all(len(entry.payload) <= SLIGHT for entry in write.entries)
+            is_slight = all(self.is_slight(each.payload) for each in write.entries if each.kind is EntryKind.COMMAND)
             self._spare(reserved, self._spare_length // 8 if is_slight else self._spare_length)
         if write.entries or cut < self._log.last_index:
             self._log.append(cut, write.entries, write.commit)

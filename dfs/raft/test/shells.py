@@ -56,6 +56,9 @@ class ListMachine:
     def __init__(self, store: Store) -> None:
         self.store = store
 
+    def is_slight(self, payload: bytes) -> bool:
+        return False
+
     def applied(self) -> SnapshotMark:
         return self.store.now[0]
 

@@ -4,6 +4,8 @@ import random
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from dfs.raft.codec import encode_entry
+from dfs.raft.messages import EntryKind
 from dfs.raft.storage.segment import NoSpace, segment_name, segment_sequences
 from dfs.raft.storage.storage import Write, open_storage
 from dfs.raft.storage.test.test_storage import FOLDER, FOUNDER, SEGMENT_LENGTH, entry
@@ -71,6 +73,9 @@ class ReserveTests(SynchronousTestCase):
         self.storage.machine_reserved = lambda: SPARE - 100
         self.disk.fill(99)
         self.assertRaises(NoSpace, self.append)
-        self.storage.write(Write(entries=(entry(2, 1, b""),)))  # that of a new leader does not wait
+        self.storage.write(Write(entries=(encode_entry(2, 1, EntryKind.NOOP, b"", 0),)))  # a new leader does not wait
+        self.storage.is_slight = b"clock".__eq__
+        self.assertRaises(NoSpace, self.storage.write, Write(entries=(entry(3, 1, b"short"),)))
+        self.storage.write(Write(entries=(entry(3, 1, b"clock"),)))
         self.disk.fill(100)
         self.append()
