@@ -82,8 +82,8 @@ class Margins:
 
     def could_help(self, length: int, stored: int, disks: int) -> bool:
         """Whether so many disks would take uploads once ``length`` of the ``stored`` bytes have ended.  Each disk is
-        taken to get back the same part of what it holds."""
-        part = length / max(1, stored)
+        taken to get back the same part of what it holds.  Holes count as stored, and take no space."""
+        part = length / max(1, min(stored, sum(disk.used for disk in self._disks)))
         rooms = (free + min(length, used * part) - marks.uploads for free, marks, _, used in self._disks)
         return sum(room >= CHUNK_SIZE for room in rooms) >= disks
 

@@ -25,7 +25,6 @@ WORTH = 100
 """A remedy is advised if it frees at least one part in so many of all that is stored."""
 
 
-
 @frozen
 class Unfinished:
     """An upload, with the epoch of its writer; or a multipart upload, which has none."""

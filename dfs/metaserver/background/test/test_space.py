@@ -55,6 +55,7 @@ class RoomTests(SynchronousTestCase):
         roster = SimpleNamespace(entry=disks.__getitem__, marks=lambda entry: marks_of(entry.total))
         margins = Margins(roster, [SimpleNamespace(number=each, state=NodeState.ALIVE) for each in (0, 1)], None)
         self.assertEqual([margins.could_help(length << 20, 400 << 20, 2) for length in (50, 100)], [False, True])
+        self.assertTrue(margins.could_help(200 << 20, 1 << 40, 2), "a sparse file hides what the disks get back")
 
     def test_no_more_than_is_missing(self):
         """A full disk takes the oldest deleted files along, in three copies each, and leaves the others."""
