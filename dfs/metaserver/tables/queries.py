@@ -373,7 +373,7 @@ def _chunk_info(
     states: States,
     known: dict[int, Replica],
 ) -> ChunkInfo:
-    replicas = tuple([_replica(store, number, states, known) for number in record.nodes])
+    replicas = tuple([known.get(number) or _replica(store, number, states, known) for number in record.nodes])
     identity = chunk_id(cluster_id, FileId(file_id), index)
     stripe = None
     if record.scheme is not None:
