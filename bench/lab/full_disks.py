@@ -41,13 +41,12 @@ EMPTY_TABLES = 2 * LOG_SEGMENT + 32 * MIB
 
 RUNAWAY = """
 import os, sys, time
-file, length, pause = os.open(sys.argv[1], os.O_WRONLY | os.O_CREAT | os.O_APPEND), 1 << 20, 0
+file, length = os.open(sys.argv[1], os.O_WRONLY | os.O_CREAT | os.O_APPEND), 1 << 20
 while True:
     try:
         os.write(file, bytes(length))
-        time.sleep(pause)
     except OSError:
-        length, pause = 4096, float(sys.argv[2])
+        length = 4096
         time.sleep(0.001)
 """
 CHANGES = """
@@ -178,12 +177,10 @@ class FullDisksCase(ServeCase):
 
     @contextmanager
     def runaway(self, disks: Sequence[LoopDisk]) -> Iterator[None]:
-        """Meanwhile another program takes every free byte of these disks, as fast as it can.  Beside Berkeley DB it
-        writes 8 MB a second once they are full, because that store has to race it for a part of its reserve."""
-        pause = "0.0005" if self.environment["DFS_STORE"] == "berkeleydb" else "0"
+        """Meanwhile another program takes every free byte of these disks, as fast as it can."""
         with ExitStack() as running:
             for disk in disks:
-                program = subprocess.Popen([sys.executable, "-c", RUNAWAY, disk.path / "runaway", pause])
+                program = subprocess.Popen([sys.executable, "-c", RUNAWAY, disk.path / "runaway"])
                 running.callback(program.wait)
                 running.callback(program.kill)
             self.until(lambda: all(shutil.disk_usage(disk.path).free < MIB for disk in disks), "full disks", 60)
