@@ -15,6 +15,7 @@ from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
 from typing import Any, TypeVar
 
 from twisted.internet.defer import Deferred, DeferredList
+from twisted.logger import Logger
 from twisted.python.failure import Failure
 from zope.interface import implementer
 
@@ -40,6 +41,8 @@ from dfs.protocol.messages import (
 from dfs.protocol.redundancy import ShardLabel, data_of, is_shard, piece_length, piece_name, position_of
 from dfs.protocol.values import ChunkRef, Description, NodeNumber
 from dfs.runtime.interfaces import Runtime
+
+_log = Logger()
 
 T = TypeVar("T")
 
@@ -67,6 +70,7 @@ class Recoding:
         try:
             await (self._write(job.recode) if job.recode.outputs else self._prove(job.recode.sources))
         except DFSError as error:
+            _log.warn("job {job} failed: {error}", job=job.job, error=error)
             code, message = error.code, error.message
         told = Recoded(tuple(self._written), tuple(self._failed))
         return JobResult(job.job, job.kind, job.file_id, job.index, job.generation, self._node, 0, code, message, told)
