@@ -35,6 +35,7 @@ _log = Logger()
 
 INTERVAL = 1.0
 CALM_ROUNDS = 5  # while no member is short, the leader asks only every so many intervals
+LEAST_SPARE = 8 * MIB  # more than a member writes between two looks
 
 READ_ONLY = "the disks of the metadata members are full and their reserve is used up, so files can only be read"
 
@@ -124,11 +125,16 @@ class DiskSpace:
 
 
 def to_reserve(marks: Marks, space: Space, reserved: int, wanted: int) -> int:
-    """How much the log or the tables should reserve now; 0 to leave it as it is.  They leave enough free for a new
-    segment of the log, and for the disk not to look overfull, unless they are running out.  Of the rest they take a
-    third at a time, so that each gets some: Berkeley DB allocates twice as much as it reserves."""
-    left = 0 if reserved < wanted - marks.step // 2 else marks.member // 2 + LOG_SEGMENT
-    length = min(wanted + MIB, reserved + (space.writable - left) // 3)
+    """How much the log or the tables should reserve now; 0 to leave it as it is.
+
+    They leave enough free for a new segment of the log, and for the disk not to look overfull.  Only for the least
+    reserve, without which the member would soon be exhausted, they take any free space.  They take a third at a time,
+    so that each gets some: Berkeley DB allocates twice as much as it reserves."""
+    least = wanted - marks.step + min(marks.step // 2, LEAST_SPARE)
+    length = max(
+        min(wanted + MIB, reserved + (space.writable - marks.member // 2 - LOG_SEGMENT) // 3),
+        min(least + MIB, reserved + space.writable // 3),
+    )
     return length if length - reserved > MIB else 0
 
 

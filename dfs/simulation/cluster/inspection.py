@@ -86,6 +86,11 @@ def leads(server: MetaServer) -> bool:
     return core is not None and core.role is Role.LEADER and leader_of(server) is not None
 
 
+def log_reserve(server: MetaServer) -> int:
+    """How many bytes its log can take on a disk without free space."""
+    return 0 if server._raft is None else server._raft.reserved
+
+
 def raft_term(server: MetaServer) -> int:
     """Its Raft term."""
     core = core_of(server)

@@ -16,7 +16,7 @@ from dfs.protocol.messages import RebalanceAction, Remedy
 from dfs.protocol.values import MAX_CHUNK_SIZE, MAX_PROPERTIES, NodeState, Properties
 from dfs.simulation.cluster.cluster import DATA, ClusterSettings
 from dfs.simulation.cluster.disk_view import paths
-from dfs.simulation.cluster.inspection import chunk_server_states, head_of
+from dfs.simulation.cluster.inspection import chunk_server_states, head_of, log_reserve
 from dfs.simulation.scenarios.scenario import Environment, Scenario, check, outcome, refused
 from dfs.simulation.world.disk import SimulatedDisk
 
@@ -311,6 +311,8 @@ async def slow_runaway(env: Environment) -> None:
         changing = env.client.files.set_properties("a", evolve(large, modified_ns=number))
         if isinstance(await outcome(changing), Unavailable):
             break
+        _, of_majority, _ = sorted(log_reserve(node.program) for node in env.cluster.meta.values())
+        check(of_majority > MIB, "changes have used the reserve that is for elections")
         await env.sleep(0.01)
     running = run_away(env, disks(env))
     await restart(env)
