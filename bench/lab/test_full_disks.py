@@ -39,6 +39,31 @@ class FullDiskTests(full_disks.FullDisksCase):
         self.kind = "btrfs"
         self.story(1, "berkeleydb", [self.foreign_file], sizes=(600,))
 
+    def test_btrfs_without_copies_on_write(self) -> None:
+        """With `chattr +C`, the reserve holds against a runaway program as on ext4."""
+        self.kind = "btrfs"
+        self.plug(600)
+        subprocess.run(["chattr", "+C", self.loops[0].path], check=True)
+        self.story(1, "semidbm", [self.runaway_program], sizes=())
+
+    def test_btrfs_cannot_be_written(self) -> None:
+        """Otherwise a runaway program leaves the member nothing to start with.  The owner is told to make room, not to
+        recover, and then the service goes on by itself."""
+        self.kind = "btrfs"
+        self.build(1, "semidbm", sizes=(600,))
+        self.put("kept", 3 << 20)
+        self.power_off(self.running)
+        (disk,) = self.loops
+        (disk.path / "metadata/ballast").unlink()  # as after the first start that failed
+        with self.runaway([disk]):
+            served = self.start(["--address", self.address(1), str(disk.path)], ["env"])
+            self.until(lambda: "nothing is served" in served.errors, "a complaint", 60)
+        self.assertIn("Remove what other programs have stored there", served.errors)
+        self.assertNotIn("--recover", served.errors)
+        (disk.path / "runaway").unlink()
+        self.until(lambda: "room" in served.out, "the start", 90)
+        self.check_readable()
+
     def test_power_cut(self) -> None:
         """It tears the end of the tables.  The start does not give their reserve to a runaway program."""
         self.build(1, "semidbm")

@@ -141,11 +141,11 @@ class RaftNode:
                 _log.warn("the disk is full: no commit marker at the end of the log")
         try:
             await self._apply_lane.run(self._machine.close)
-        except Exception:  # after a failure of the store its closing may fail too: all else is released
+        except Exception as error:  # after a failure of the store its closing may fail too
             await self._release()  # not in a finally: a coroutine that is dropped, its process killed, awaits nothing
             if was_serving:
                 raise
-            _log.failure("the state machine could not be closed")
+            _log.warn("the state machine could not be closed: {error}", error=error)
         else:
             await self._release()
 

@@ -27,7 +27,8 @@ from dfs.cli.serve.record import CHUNKS, METADATA, DiskRecord
 from dfs.client.logins import ADMIN_FILE
 from dfs.disk.errors import DiskError
 from dfs.disk.keys import DiskKeys, WrongKey
-from dfs.disk.real import RealDisk
+from dfs.disk.marks import LOG_MARK
+from dfs.disk.real import RealDisk, space_of
 from dfs.metaserver.cluster import ballast
 from dfs.protocol.errors import DFSError
 from dfs.protocol.security import sealing
@@ -53,6 +54,7 @@ class Sighting:
     :ivar is_sealed: its cluster key is sealed with a disk key. Without a ``key`` that is not the one that was given.
     :ivar is_plain: its chunk server's folder was formatted without encryption.
     :ivar is_unwritable: it has nothing in it, and this user may not write it.
+    :ivar is_full: too little is free for a member to start.
     """
 
     path: str
@@ -65,6 +67,7 @@ class Sighting:
     is_sealed: bool = False
     is_plain: bool = False
     is_unwritable: bool = False
+    is_full: bool = False
     hardware: Hardware = Hardware()
 
     @property
@@ -90,7 +93,7 @@ def look(path: str, runtime: Runtime, keys: DiskKeys | None = None) -> Sighting:
         seen = Sighting(path, file_system, inode, record, wants_recovery=RECOVER_FILE in names)
         if record.is_retired:
             return seen
-        seen = evolve(seen, hardware=hardware_of(file_system.device))
+        seen = evolve(seen, hardware=hardware_of(file_system.device), is_full=_is_full(path))
         is_sealed = bool(sealing.sealed_content(f"{path}/{KEY_FILE}"))
         return evolve(seen, key=_newest_key(path, runtime, keys), is_sealed=is_sealed, is_plain=_is_plain(path))
     except WrongKey as error:
@@ -128,6 +131,10 @@ def _why_unusable(path: str, names: set[str]) -> str:
     if not os.access(path, os.W_OK | os.X_OK):
         return f"cannot be written: mount it writable, and run `{_chown(path=path)}`"
     return ""
+
+
+def _is_full(path: str) -> bool:
+    return space_of(os.statvfs(path)).writable < LOG_MARK
 
 
 def _is_plain(path: str) -> bool:

@@ -166,6 +166,12 @@ class Service:
     def _no_leader(self) -> str:
         machine, status = self._machine, self._steward.status
         answering = {each["name"] for each in status["meta"] if each["role"] != "unreachable"} if status else set()
+        silent = [disk for disk, record in machine.in_use() if record.member and record.member not in answering]
+        if full := [disk.path for disk in silent if disk.sighting and disk.sighting.is_full]:
+            return (
+                f"nothing is served, because the metadata cannot be written on a full disk: {', '.join(full)}. "
+                "Remove what other programs have stored there, and the service goes on by itself"
+            )
         missing = [
             f"{known.path} here"
             if (known := machine.notes.disks.get(disk_of(name)))
