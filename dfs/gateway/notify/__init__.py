@@ -4,7 +4,7 @@
 
     notices     which problems began or ended, from one look at the cluster's Health to the next (pure)
     evidence    whether a problem that is no longer listed is known to have ended (pure)
-    all_clears  those that are owed, in a file that outlasts a restart
+    all_clears  those that are owed, in a file that outlasts a restart and in messages for the next sender
     delivery    one notice to one webhook or command, or one heartbeat
     notifier    the loop: who sends, what waits for which target, tests
 

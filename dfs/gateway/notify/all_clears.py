@@ -1,21 +1,40 @@
-"""The all-clears that a gateway owes, kept in a file.  A repair often includes a restart, as when a disk is swapped."""
+"""The all-clears that are owed, in a file and in messages.
+
+A repair often includes a restart, as when a disk is swapped, and meanwhile another gateway may become the sender.
+"""
 
 from __future__ import annotations
 
 import hashlib
 import json
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from contextlib import closing
 
 from twisted.logger import Logger
 
 from dfs.disk.errors import DiskError, NotFound
 from dfs.disk.interfaces import IDisk
-from dfs.gateway.notify.notices import Notice
+from dfs.gateway.notify.notices import OUTAGE, Notice
+from dfs.protocol.limits import MAX_SENTENCE
+from dfs.protocol.messages.notify import MAX_OWED, AllClear
 from dfs.protocol.security.keys import replace_file
 from dfs.runtime.interfaces import IThreads
 
 _log = Logger()
+
+
+def to_share(owed: Iterable[Notice]) -> tuple[AllClear, ...]:
+    """Those that pass to the next sender.  The end of an outage is told by the gateway that told of it."""
+    shared = (AllClear(each.kind, _cut(each.subject), _cut(each.message)) for each in owed if each.kind != OUTAGE)
+    return tuple(shared)[:MAX_OWED]
+
+
+def from_shared(owed: Iterable[AllClear]) -> list[Notice]:
+    return [Notice("ended", each.message, each.kind, each.subject) for each in owed]
+
+
+def _cut(text: str) -> str:
+    return text.encode(errors="replace")[:MAX_SENTENCE].decode(errors="ignore")
 
 
 class AllClearFile:

@@ -87,8 +87,8 @@ class Problems:
         self._inherited: dict[Notice, _Absence] = {}
 
     def inherit(self, all_clears: Iterable[Notice], now: float) -> None:
-        """Take over what the gateway owed before its restart."""
-        self._inherited = {notice: _Absence(now) for notice in all_clears}
+        """Take over what the gateway owed before its restart, or what the former sender owed."""
+        self._inherited |= {notice: _Absence(now) for notice in all_clears}
 
     def owed(self) -> list[Notice]:
         """The all-clears of all that was told and has not ended."""

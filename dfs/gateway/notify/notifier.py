@@ -6,19 +6,19 @@ from collections import deque
 from collections.abc import Callable
 from contextlib import suppress
 
-from attrs import Factory, define
+from attrs import Factory, define, evolve
 from twisted.internet.defer import CancelledError, Deferred
 from twisted.logger import Logger
 
 from dfs.client.admin.notify import label
 from dfs.client.concurrency import pause
-from dfs.client.errors import DFSError, Unavailable
+from dfs.client.errors import BadRequest, DFSError, Unavailable
 from dfs.client.health import Health, Problem, ProblemKind, Tone
 from dfs.client.health.judge import unreachable
 from dfs.client.health.words import sentence_of
 from dfs.gateway.console.call import within
 from dfs.gateway.notify import delivery
-from dfs.gateway.notify.all_clears import AllClearFile
+from dfs.gateway.notify.all_clears import AllClearFile, from_shared, to_share
 from dfs.gateway.notify.evidence import Evidence
 from dfs.gateway.notify.notices import OUTAGE, Notice, Problems
 from dfs.gateway.services import Services
@@ -54,6 +54,8 @@ class Notifier:
     An outage may take the sender with it, so then the remaining members name a gateway that tells of the outage alone.
     That gateway also tells of its end.
 
+    The others keep a copy of the all-clears that the sender owes.  They send from it only if they become the sender.
+
     :param deliver: blocks; see :func:`dfs.gateway.notify.delivery.deliver`.
     """
 
@@ -70,6 +72,7 @@ class Notifier:
         self._health: Health | None = None
         self._outboxes: dict[m.NotifyTarget, _Outbox] = {}
         self._problems = Problems()
+        self._owed_by_sender: list[Notice] = []  # empty while this gateway is the sender
         self._test = 0
         self._running: Deferred[None] | None = None
 
@@ -90,7 +93,7 @@ class Notifier:
             while self._running is not None:
                 try:
                     await self._round()
-                    await self._all_clears.save(self._problems.owed())
+                    await self._all_clears.save(self._owed())
                 except CancelledError:
                     raise
                 except Exception:  # noqa: BLE001 - one bad round must not end all notifications
@@ -117,13 +120,20 @@ class Notifier:
                 sending = Deferred.fromCoroutine(self._send(target, outbox))
                 _ = sending.addErrback(lambda failure: _log.failure("a notice was not sent", failure))
 
+    def _owed(self) -> list[Notice]:
+        return [*self._problems.owed(), *self._owed_by_sender]
+
     def _poll(self, has_been_sending: bool) -> m.PollNotifications:
         deliveries = tuple(m.Delivery(target, outbox.failure) for target, outbox in self._outboxes.items())
         tested = 0 if any(outbox.wants_test for outbox in self._outboxes.values()) else self._test
-        return m.PollNotifications(self._name, tested, deliveries if has_been_sending else ())
+        return m.PollNotifications(self._name, tested, deliveries if has_been_sending else (), to_share(self._owed()))
 
     async def _poll_leader(self) -> m.Notifications:
-        return await (await self._services.client()).monitor.poll_notifications(self._poll(self._is_sender))
+        monitor, poll = (await self._services.client()).monitor, self._poll(self._is_sender)
+        try:
+            return await monitor.poll_notifications(poll)
+        except BadRequest:  # a leader of an older release takes no all-clears
+            return await monitor.poll_notifications(evolve(poll, owed=()))
 
     async def _poll_members(self) -> list[m.Notifications]:
         poll = self._poll(self._is_sender or bool(self._problems.told()))
@@ -136,6 +146,9 @@ class Notifier:
     def _follow_leader(self, answer: m.Notifications) -> None:
         self._has_heard_leader = True
         self._is_sender = self._tells_outage = answer.sender == self._name
+        if self._is_sender:
+            self._problems.inherit(self._owed_by_sender, self._reactor.seconds())
+        self._owed_by_sender = [] if self._is_sender else from_shared(answer.owed)
         self._set_targets(answer)
         if not self._is_sender:
             self._problems.keep_only_outage()

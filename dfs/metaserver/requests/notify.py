@@ -1,4 +1,5 @@
 """The leader's part in notifications: it keeps the targets, chooses the gateway that sends, and passes on tests.
+It also passes the all-clears that the sender owes to the other gateways.
 
 While there is no leader, any member names the targets and chooses the gateway that tells of the outage.
 """
@@ -91,4 +92,4 @@ class NotifyRequests:
         stored = await self._services.database.look(schema.NOTIFY_TARGETS.get) or NotifyRecord()
         targets = [each for each in stored.targets if peer.level >= HEARTBEAT_LEVEL or not each.is_heartbeat]
         deliveries = tuple(m.Delivery(each, self._sender.failure(each)) for each in targets)
-        return m.Notifications(deliveries, self._sender_name(), self._test, self._tested)
+        return m.Notifications(deliveries, self._sender_name(), self._test, self._tested, self._sender.poll.owed)

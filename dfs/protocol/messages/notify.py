@@ -6,11 +6,13 @@ from typing import Annotated
 
 from dfs.codec.fields import U64, AtMost, Since, Text
 from dfs.codec.record import record
+from dfs.protocol.limits import Sentence
 from dfs.protocol.messages.files import Operation
 from dfs.protocol.values import NodeName
 
 MAX_TARGETS = 8
 MAX_TARGET_LENGTH = 2048
+MAX_OWED = 128
 
 
 @record
@@ -38,6 +40,15 @@ class Delivery:
 
 
 @record
+class AllClear:
+    """What is to be sent when a problem that was told has ended."""
+
+    kind: NodeName
+    subject: Sentence
+    message: Sentence
+
+
+@record
 class ChangeNotifyTarget:
     """Add a target, or remove it."""
 
@@ -59,11 +70,13 @@ class PollNotifications:
 
     :ivar tested: the number of the last test that it has finished.
     :ivar deliveries: empty unless it has been the sender so far.
+    :ivar owed: what it would owe as the sender.
     """
 
     gateway: NodeName
     tested: U64
     deliveries: Annotated[tuple[Delivery, ...], AtMost(MAX_TARGETS)]
+    owed: Annotated[tuple[AllClear, ...], AtMost(MAX_OWED), Since(6)] = ()
 
 
 @record
@@ -77,9 +90,11 @@ class PollWithoutLeader:
 class Notifications:
     """:ivar sender: the gateway that sends; None if no gateway runs.
     :ivar test: the number of the last test that was asked for.  It is finished when ``tested`` is the same.
+    :ivar owed: what the sender owed at its last poll, for the gateway that may take over.
     """
 
     deliveries: Annotated[tuple[Delivery, ...], AtMost(MAX_TARGETS)]
     sender: NodeName | None
     test: U64
     tested: U64
+    owed: Annotated[tuple[AllClear, ...], AtMost(MAX_OWED), Since(6)] = ()

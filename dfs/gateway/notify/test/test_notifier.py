@@ -3,6 +3,7 @@
 from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
+from dfs.client.admin.monitor import Monitor
 from dfs.client.errors import BadRequest
 from dfs.gateway.notify.all_clears import AllClearFile
 from dfs.gateway.notify.notifier import Notifier
@@ -83,6 +84,52 @@ class SenderTests(NotifierCase):
                 self.cluster.start()
             self.boot("a")
             self.assertEqual(self.told(), [("a", event, "disk") for event in expected])
+
+    def test_repair_without_the_sender(self):
+        """The gateway that takes over sends the all-clear, also under a new leader.  The former sender does not."""
+        self.crash("chunk-1")
+        self.assertEqual(self.told(), [("a", "began", "disk")])
+        self.crash("a", "c")
+        self.cluster.run(self.cluster.clients[0].files.membership.transfer())
+        self.cluster.start()
+        self.assertEqual(self.told(), [("b", "ended", "disk")])
+        self.boot("a")
+        self.assertEqual(self.told(), [])
+        self.crash("b")
+        self.assertEqual((self.told(), self.sender()), ([], "a"))
+
+    def test_repair_with_all_switched_off(self):
+        """Whichever gateway starts first sends the all-clear."""
+        self.crash("chunk-1")
+        self.assertEqual(self.told(), [("a", "began", "disk")])
+        self.crash("a", "b", "c", *self.meta)
+        self.cluster.start()
+        self.boot("c")
+        self.assertEqual(self.told(), [("c", "ended", "disk")])
+
+    def test_takeover_during_a_problem(self):
+        """The new sender tells the problem again, and gives no all-clear before its end."""
+        self.crash("chunk-1")
+        self.assertEqual(self.told(), [("a", "began", "disk")])
+        self.crash("a", "c")
+        self.assertEqual(self.told(), [("b", "began", "disk")])
+        self.cluster.start()
+        self.assertEqual(self.told(), [("b", "ended", "disk")])
+
+    def test_older_leader(self):
+        """A leader that refuses a poll with all-clears is asked without them, so the sender still sees its targets."""
+        poll = Monitor.poll_notifications
+
+        async def refusing(monitor, request):
+            if request.owed:
+                raise BadRequest("too many bytes")
+            return await poll(monitor, request)
+
+        self.patch(Monitor, "poll_notifications", refusing)
+        self.crash("chunk-1")
+        self.assertEqual(self.told(), [("a", "began", "disk")])
+        self.cluster.run(self.notify.add(HOOK + "second"))
+        self.assertEqual(self.told(), [("a", "began", "disk")])
 
     def test_filling_disks(self):
         """The owner hears of filling disks while uploads still work, again when they stop, and gets one all-clear."""
