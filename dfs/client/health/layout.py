@@ -50,6 +50,7 @@ class Disk:
     :ivar reason: why its ``condition`` is not sound.
     :ivar has_reported: the leader has heard from it.  A new leader calls every disk alive until its time is up.
     :ivar free: bytes that uploads may still take there.
+    :ivar size: of its file system, with what other programs store there; 0 if it is not known.
     :ivar machine: the name that its `dfs serve` has told for its machine, or "".
     """
 
@@ -70,6 +71,7 @@ class Disk:
     free: int = 0
     is_nearly_full: bool = False
     machine: str = ""
+    size: int = 0
 
     @property
     def host(self) -> str:
@@ -312,6 +314,7 @@ def _disk(server: ChunkServerInfo, label: DiskLabel | None, starter: Starter) ->
         chunks=server.chunks,
         used=server.used,
         free=server.free,
+        size=server.total,
         machine=label.machine if label else "",
         is_nearly_full=server.fullness >= Fullness.NEARLY_FULL,
     )

@@ -150,7 +150,15 @@ def _disk(disk: Disk, layout: Layout, unhealed: float, problem: ProblemKind | No
         "has_alarm": problem is not None and not disk.is_down,
         "used": round(disk.used * unhealed) if disk.state is NodeState.DEAD else disk.used,
         "total": None if disk.condition in CONDITIONS or not disk.has_reported else disk.used + disk.free,
+        "tight": _tight(disk),
     }
+
+
+def _tight(disk: Disk) -> dict[str, float] | None:
+    """A disk that other programs have filled would look empty if only the share of dfs were drawn."""
+    if not (disk.is_nearly_full and disk.is_working and disk.size):
+        return None
+    return {"free": disk.free, "taken": 1 - disk.free / disk.size}
 
 
 def mirrors(health: Health) -> list[dict[str, Any]]:

@@ -32,11 +32,13 @@ function machine({ host, name, rack, is_down, disks }, largest, selection) {
 }
 
 /** A disk whose size is not known is drawn as large as the largest. */
-function disk({ name, title, path, hardware, state, look, trouble, has_alarm, used, total }, largest, selection) {
-  const stored = total === null ? `${size(used)} stored` : `${size(used)} of ${size(total)}`;
+function disk(facts, largest, selection) {
+  const { name, title, path, hardware, state, look, trouble, has_alarm, used, total, tight } = facts;
+  const stored = total === null || tight ? `${size(used)} stored` : `${size(used)} of ${size(total)}`;
   const amount = state === "dead" ? used > 0 && `${size(used)} to heal` : stored, drawn = total ?? largest;
   const height = `${100 * Math.max(LEAST_HEIGHT, drawn / largest)}%`;
-  const filled = used ? `max(3px, ${Math.min(100, (100 * used) / drawn)}%)` : 0;
+  const share = tight?.taken ?? (used && used / drawn);
+  const filled = share ? `max(3px, ${Math.min(100, 100 * share)}%)` : 0;
   const choice = { name, isSelected: selection.has(name), toggle: () => selection.toggle([name]) };
   return selectable(`disk.${look}.${has_alarm ? "alarmed" : ""}`, selection, choice, [
     h("span.stand", {}, h("span.box", { style: { height } }, h("i", { style: { height: filled } }))),
@@ -45,6 +47,7 @@ function disk({ name, title, path, hardware, state, look, trouble, has_alarm, us
     hardware && h("small", {}, tail(hardware)),
     trouble && h(look === "lost" || has_alarm ? "b.trouble.error" : "b.trouble", {}, trouble),
     amount && h("small", {}, amount),
+    tight && h("small", {}, `${size(tight.free)} left`),
   ]);
 }
 

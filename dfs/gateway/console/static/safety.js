@@ -32,10 +32,11 @@ function page({ verdict, picture, mirrors, events = [], stale }, whatIf) {
       h("ul.alarms", { "aria-label": "Problems", hidden: !verdict.problems.length }, verdict.problems.map(problem))),
     section("What to do", verdict.advice, h("ul.advice", {}, verdict.advice.map(advice))),
     h("div.stack.picture", {}, picture && [
+      stale && h("h2", {}, `As it was on ${date(picture.at)}`),
       lines(whatIf.answer?.lines ?? picture.lines),
       machines(picture.machines, whatIf),
       h("div.stack", { "aria-live": "polite" }, whatIf.panel()),
-      h("p.soft", {}, stale ? `As it was on ${date(picture.at)}.` : prose(picture.metadata)),
+      !stale && h("p.soft", {}, prose(picture.metadata)),
     ]),
     h("div.aside", {},
       section("Mirrors", mirrors, h("ul.advice.mirrors", {}, mirrors.map(mirror))),

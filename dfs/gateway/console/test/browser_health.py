@@ -19,4 +19,10 @@ class HealthPageTests(States, BrowserCase):
         expect(self.page.locator("h1")).to_have_text(health["headline"])
         for problem in health["problems"]:
             self.sees(".advice >> nth=0", problem["advice"][0]["text"].replace("`", ""))
+        if state == "nearly full":  # of other programs' files
+            box = self.page.locator(".disk .box").first
+            self.sees(".disk", "MiB left")
+            self.assertGreater(box.locator("i").bounding_box()["height"], 0.85 * box.bounding_box()["height"])
+        if state == "no leader":  # before the lines say "can be read"
+            self.sees(".picture > :first-child", "As it was on")
         self.look(state.replace(" ", "-"))
