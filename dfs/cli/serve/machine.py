@@ -22,7 +22,7 @@ from dfs.client.concurrency import pause
 from dfs.client.logins import ADMIN_FILE, path_of
 from dfs.disk.keys import WARNING, DiskKeys
 from dfs.protocol.limits import MAX_SENTENCE
-from dfs.protocol.messages.safety import MAX_LABEL, MAX_LABELS, DiskLabel, ReportDisks, UnusedFolder
+from dfs.protocol.messages.safety import MAX_LABEL, MAX_LABELS, DiskLabel, ReportDisks, UnusedFolder, nothing_mounted
 from dfs.protocol.security import sealing
 from dfs.protocol.security.keys import key_file_text, new_cluster_key
 from dfs.protocol.security.logins import Login, admin_login
@@ -73,7 +73,7 @@ def _text(text: str, most: int = MAX_LABEL) -> str:
 
 def _unused(path: str, complaint: str) -> str:
     """A running cluster is not told of --any-folder, which would fill the system's disk in the place of a lost one."""
-    return f"nothing is mounted at {path}" if complaint in (MISSING, UNMOUNTED) else f"{path} {complaint}"
+    return nothing_mounted(path) if complaint in (MISSING, UNMOUNTED) else f"{path} {complaint}"
 
 
 @lru_cache(1)

@@ -16,8 +16,9 @@ from dfs.client.health.answer import Advice
 from dfs.client.health.facts import Facts
 from dfs.client.health.layout import Disk, Layout, Member, Starter
 from dfs.client.health.room import fitting
-from dfs.client.health.words import count, joined, listed
+from dfs.client.health.words import count, joined, listed, sentence_of
 from dfs.disk.probe import DiskState
+from dfs.protocol.messages.safety import nothing_mounted
 from dfs.protocol.messages.space import Remedy
 from dfs.protocol.redundancy import is_weaker, machines_survived, safe_scheme
 from dfs.protocol.values import NodeState
@@ -84,9 +85,9 @@ def mend_disk(disk: Disk, layout: Layout, is_needed: bool, complaint: str = "") 
         there = f"at {disk.path}" if disk.path else "in its place"
         mount = f"its cable and mount it again, or mount an empty disk {there}."
         how = "Neither needs a restart. If `dfs serve` may not write the empty disk, `dfs status` prints the `chown`."
-        if complaint:
+        if complaint and complaint != sentence_of(nothing_mounted(disk.path)):
             return Advice(complaint, joined(f"If the disk is away or broken, check {mount}", how, keep, which, cause))
-        return Advice(f"Check {mount}", joined(how, keep, which, cause))
+        return Advice(f"Check {mount}", joined(complaint, how, keep, which, cause))
     if disk.condition is DiskState.SOUND:
         return _start_chunk_servers([disk], layout)
     reason = joined("Stop its chunk server, mount an empty disk in its place, and start the server again.", keep, cause)

@@ -14,7 +14,7 @@ from dfs.client.health.answer import Advice, Problem, Room, Tone
 from dfs.client.health.facts import Facts
 from dfs.client.health.layout import Disk, Member, Starter, host_of
 from dfs.client.health.room import has_too_few_disks, is_full
-from dfs.client.health.survival import awaited
+from dfs.client.health.survival import awaited, lost_files
 from dfs.client.health.words import DAY, count, joined, rounded, sentence_of, without_figures
 from dfs.disk.probe import DiskState
 from dfs.protocol.messages import Alarm, Remedy
@@ -23,7 +23,6 @@ from dfs.protocol.values import NodeState
 from dfs.runtime.units import format_size
 
 OF_A_MEMBER = (Kind.MEMBER, Kind.METADATA_DISK, Kind.METADATA_BEHIND)
-EFFECTS = {True: "No file is lost.", False: "Some files cannot be read.", None: "The files are being checked."}
 NOT_SERVED = "No file can be read or stored."
 LOOKS = {
     Kind.MIRROR: Advice("See how the mirrors stand.", commands=(("dfs", "mirror", "list"),)),
@@ -36,12 +35,24 @@ def problems(facts: Facts, room: Room, can_read: bool | None) -> tuple[Problem, 
     return tuple(_Finder(facts, room, can_read).all())
 
 
+def _loss(facts: Facts, can_read: bool | None) -> str:
+    """What is lost, in one sentence."""
+    if awaited(facts):
+        return "Some files cannot be read now."
+    if can_read is not False:
+        return "No file is lost." if can_read else "The files are being checked."
+    if (lost := lost_files(facts)) is None:
+        return "Some files cannot be read."
+    files = count(lost.present, "file") if lost.present else count(lost.past, "deleted or replaced file")
+    return f"{files} cannot be read."
+
+
 class _Finder:
     def __init__(self, facts: Facts, room: Room, can_read: bool | None) -> None:
         self._facts, self._layout, self._room, self._can_read = facts, facts.layout, room, can_read
         self._alarms = {_identity(alarm): alarm.sentence for alarm in facts.alarms}
         self._silent = [member for member in facts.layout.members if not member.is_up]
-        self._loss = "Some files cannot be read now." if awaited(facts) else EFFECTS[can_read]
+        self._loss = _loss(facts, can_read)
 
     def all(self) -> list[Problem]:
         if self._facts.leader is None:
@@ -160,8 +171,10 @@ class _Finder:
             groups = census.groups if census and not census.age_ms else ()
             if size := sum(group.bytes for group in groups if group.left < group.scheme.data):
                 effect = joined(effect, f"That affects {format_size(size)}, counting deleted files and older versions.")
+            if (files := lost_files(self._facts)) and not files.present:
+                effect = joined("No present file is affected.", effect)
             todo = (advice.FIND_UNREADABLE, advice.DROP_UNREADABLE)
-            yield Problem(Kind.UNREADABLE, "", Tone.MISSING, "Some files cannot be read.", effect, todo)
+            yield Problem(Kind.UNREADABLE, "", Tone.MISSING, self._loss, effect, todo)
 
     def _stuck(self, is_explained: bool) -> Iterator[Problem]:
         """:param is_explained: another problem is the reason, and ends this one with it."""

@@ -13,6 +13,7 @@ from dfs.client.health.answer import Losses, Survival
 from dfs.client.health.facts import Facts
 from dfs.client.health.layout import Disk, Layout, Member, Starter
 from dfs.client.health.words import NUMBERS, count, joined, listed, spelled
+from dfs.protocol.messages import LostFiles
 from dfs.protocol.redundancy import Scheme, drives_survived, machines_survived
 from dfs.protocol.values import NodeState
 
@@ -29,6 +30,15 @@ def can_read(facts: Facts) -> bool | None:
         return all(group.sure >= group.scheme.data for group in census.groups) or None
     is_counted = not healing.counting and all(disk.is_counted for disk in disks)
     return is_counted or None
+
+
+def lost_files(facts: Facts) -> LostFiles | None:
+    """The files that cannot be read, if their number is known: the count is fresh, and no others wait for a disk."""
+    census = facts.census
+    if census is None or census.age_ms or census.lost is None or census.lost.shared:
+        return None
+    is_sure = not any(group.sure < group.scheme.data <= group.left for group in census.groups)
+    return census.lost if is_sure and (census.lost.present or census.lost.past) else None
 
 
 def awaited(facts: Facts) -> list[Disk]:
@@ -149,6 +159,8 @@ def _names_only(layout: Layout) -> str:
 def metadata_sentence(layout: Layout) -> str:
     """What keeps the names of the files, and which loss would stop it."""
     members, running = len(layout.members), [member.name for member in layout.members if member.is_up]
+    if members == 1 and len(layout.drives) <= 1:
+        return "File names are on one metadata server."
     if members == 1:
         return "File names are on one metadata server. If its disk is lost, `dfs rebuild` finds the files again."
     line = f"File names are on {members} metadata servers"

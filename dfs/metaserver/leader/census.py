@@ -83,9 +83,8 @@ class CensusTaker:
         if count is None:
             return False
         for _ in range(PAGES):
-            tally, count.after = await self._services.database.look(count_page, count.after, count.places)
-            count.tally.chunks.update(tally.chunks)
-            count.tally.bytes.update(tally.bytes)
+            page, count.after = await self._services.database.look(count_page, count.after, count.places)
+            count.tally.add(page)
             if count is not self._running:
                 break
             if count.after is None:
@@ -105,4 +104,4 @@ class CensusTaker:
         groups = [ChunkGroup(*each, chunks, count.tally.bytes[each]) for each, chunks in count.tally.chunks.items()]
         groups.sort(key=lambda group: (group.left >= group.scheme.data, group.disks, group.machines, group.sure))
         age_ms = 0 if count.changes == self._changes else max(1, int(1000 * (self._services.seconds() - count.began)))
-        return Census(tuple(groups[:MAX_GROUPS]), age_ms)
+        return Census(tuple(groups[:MAX_GROUPS]), age_ms, count.tally.lost_files())

@@ -5,17 +5,22 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Hashable, Iterable, Mapping, Sequence
 from functools import cache
-from typing import NamedTuple
+from typing import Literal, NamedTuple
 
 from attrs import define, field, frozen
 
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.tables import queries, schema
+from dfs.metaserver.tables.records import FileRecord, FileState
 from dfs.protocol.limits import MAX_CHUNK_SERVERS
+from dfs.protocol.messages import LostFiles
 from dfs.protocol.redundancy import Scheme, is_shard, losses_survived
 
 PAGE = 200  # rows that are read at a time; meanwhile no command is applied
 LAST_INDEX = 0xFFFFFFFF
+
+Loss = Literal["present", "past", "shared"]
+"""See dfs.protocol.messages.LostFiles."""
 
 
 @frozen
@@ -38,9 +43,31 @@ class Margin(NamedTuple):
 
 
 @define
-class Tally:
+class Page:
+    """:ivar lost: by id, the files with a chunk that cannot be read."""
+
     chunks: Counter[Margin] = field(factory=Counter)
     bytes: Counter[Margin] = field(factory=Counter)
+    lost: dict[int, Loss] = field(factory=dict)
+
+
+@define
+class Tally:
+    """The sum of the pages so far."""
+
+    chunks: Counter[Margin] = field(factory=Counter)
+    bytes: Counter[Margin] = field(factory=Counter)
+    _lost: Counter[Loss] = field(factory=Counter)
+    _last_lost: int = -1  # the chunks of this file may go on in the next page
+
+    def add(self, page: Page) -> None:
+        self.chunks.update(page.chunks)
+        self.bytes.update(page.bytes)
+        self._lost.update(loss for file_id, loss in page.lost.items() if file_id != self._last_lost)
+        self._last_lost = max(page.lost, default=self._last_lost)
+
+    def lost_files(self) -> LostFiles | None:
+        return LostFiles(self._lost["present"], self._lost["past"], self._lost["shared"]) if self._lost else None
 
 
 def margin(scheme: Scheme, holders: Iterable[Sequence[int]], places: Mapping[int, Place]) -> Margin:
@@ -56,18 +83,18 @@ def margin(scheme: Scheme, holders: Iterable[Sequence[int]], places: Mapping[int
     )
 
 
-def count_page(store: IKeyValueStore, after: bytes, places: Mapping[int, Place]) -> tuple[Tally, bytes | None]:
+def count_page(store: IKeyValueStore, after: bytes, places: Mapping[int, Place]) -> tuple[Page, bytes | None]:
     """The chunks behind a place, and where the next page begins; None after the last one.
 
     Chunks of uploads in progress and of files that have ended are left out.
     """
-    tally, left = Tally(), PAGE
+    page, left = Page(), PAGE
     pairs = schema.CHUNKS.scan(store, PAGE, after=after)
     known_id, file = -1, None
     margin_of = cache(lambda scheme, holders: margin(scheme, holders, places))  # a few disks have few combinations
     for key, raw in pairs:
         if left <= 0:
-            return tally, after
+            return page, after
         file_id, index = schema.place_of(key)
         if file_id != known_id:
             known_id, file, left = file_id, schema.FILES.get(store, file_id), left - 1
@@ -82,9 +109,17 @@ def count_page(store: IKeyValueStore, after: bytes, places: Mapping[int, Place])
             holders = [shard.nodes for shard in queries.shards(store, file_id, index, chunk.scheme)]
             left -= len(holders)
         found = margin_of(chunk.scheme or Scheme.copies(file.replication), tuple(sorted(holders)))
-        tally.chunks[found] += 1
-        tally.bytes[found] += chunk.length
-    return tally, after if len(pairs) == PAGE else None
+        page.chunks[found] += 1
+        page.bytes[found] += chunk.length
+        if found.left < found.scheme.data and file_id not in page.lost:
+            page.lost[file_id] = _loss(store, file_id, file)
+    return page, after if len(pairs) == PAGE else None
+
+
+def _loss(store: IKeyValueStore, file_id: int, file: FileRecord) -> Loss:
+    if file.state is FileState.CONTENT or schema.REFERENCES.get(store, file_id) is not None:
+        return "shared"
+    return "present" if file.state is FileState.LIVE else "past"
 
 
 def changes(store: IKeyValueStore) -> Hashable:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import enum
 from typing import Annotated
 
-from dfs.codec.fields import U8, U64, AtMost, Text
+from dfs.codec.fields import U8, U64, AtMost, Since, Text
 from dfs.codec.record import record
 from dfs.protocol.limits import Sentence
 from dfs.protocol.messages.health import DiskInfo
@@ -92,6 +92,11 @@ class UnusedFolder:
     sentence: Sentence
 
 
+def nothing_mounted(path: str) -> str:
+    """The sentence of an UnusedFolder that is absent or an empty mount point.  Other sentences may name a cure."""
+    return f"nothing is mounted at {path}"
+
+
 @record
 class ReportDisks:
     """`dfs serve` tells the leader of its machine's disks, every few seconds.  The labels are stored, so a disk keeps
@@ -121,12 +126,26 @@ class ChunkGroup:
 
 
 @record
+class LostFiles:
+    """How many files have a chunk that cannot be read.
+
+    :ivar past: deleted or replaced ones, which only the trash or the history keeps.
+    :ivar shared: those whose bytes other files show too, as copies do.  How many files these affect is not counted.
+    """
+
+    present: U64 = 0
+    past: U64 = 0
+    shared: U64 = 0
+
+
+@record
 class Census:
     """The chunks of all files, also of those that only the trash, a version or a snapshot holds, the weakest first.
     ``age_ms`` is 0 if no file or replica has changed since they were counted."""
 
     groups: Annotated[tuple[ChunkGroup, ...], AtMost(MAX_GROUPS)]
     age_ms: U64
+    lost: Annotated[LostFiles | None, Since(6)] = None
 
 
 @record

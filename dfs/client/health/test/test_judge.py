@@ -9,7 +9,7 @@ from dfs.client.health.layout import Starter
 from dfs.client.health.room import fitting
 from dfs.client.health.survival import limits_of_promise, metadata_sentence, of_scheme, promise
 from dfs.client.health.test.clusters import CODED, COPIES, ONE, SHARDS, SINGLE, THREE, TWO, facts, served
-from dfs.protocol.messages import Alarm, Coding, SpaceSample
+from dfs.protocol.messages import Alarm, Coding, LostFiles, SpaceSample
 from dfs.protocol.messages.space import Remedy, SpaceUse
 from dfs.protocol.redundancy import PACKING, Scheme
 
@@ -219,6 +219,11 @@ class SurvivalTests(SynchronousTestCase):
         ):
             self.assertTrue(metadata_sentence(facts(hosts=hosts).layout).endswith(ending), hosts)
 
+    def test_no_rebuild_from_a_lost_disk(self):
+        """A rebuild is promised only where another disk would be left."""
+        self.assertNotIn("rebuild", metadata_sentence(served(hosts="a", seats=(0,)).layout))
+        self.assertIn("rebuild", metadata_sentence(served(hosts="aa", seats=(0,)).layout))
+
 
 class RoomTests(SynchronousTestCase):
     def test_fitting(self):
@@ -386,6 +391,22 @@ class ProblemTests(SynchronousTestCase):
         self.assertIn("That affects 200 B,", judge(given).verdict.detail)
         self.assertNotIn("That affects", judge(outdated(given)).verdict.detail)
 
+    def test_loss_of_deleted_files(self):
+        """Present files are called unaffected only by a fresh count, and not while they depend on a silent disk."""
+
+        def counted(*states):
+            given = served(*states, files=[(ONE, (0,)), (ONE, (1,))], chunks=1, lost=1)
+            return evolve(given, safety=evolve(given.safety, census=evolve(given.census, lost=LostFiles(past=1))))
+
+        for given, said in (
+            (counted("dead"), "1 deleted or replaced file cannot be read."),
+            (outdated(counted("dead")), "Some files cannot be read."),
+            (counted("dead", "suspect"), "Some files cannot be read."),
+        ):
+            loss, disk = judge(given).problems
+            self.assertEqual((loss.summary, disk.effect), (said, said))
+            self.assertEqual("No present file" in loss.effect, "deleted" in said)
+
     def test_no_leader(self):
         """It is one problem, whether some members answer or none."""
         raised = alarms(("no-leader", "nasa-3.m1"), ("member", "nasa-1.m1"), ("disk", "nasa-1"))
@@ -492,6 +513,13 @@ class AdviceTests(SynchronousTestCase):
         (problem,) = judge(served("dead", alarms=lacking)).problems
         self.assertEqual(problem.advice[0].text, "/mnt/1 has no usable key: copy it there.")
         self.assertIn("If the disk is away or broken, check its cable", problem.advice[0].reason)
+
+    def test_empty_mount_point(self):
+        """The advice begins with the same step before and after `dfs serve` has reported that nothing is mounted."""
+        empty = (Alarm("unused-folder", "a:/mnt/1", "nothing is mounted at /mnt/1"),)
+        before, after = (judge(served("dead", alarms=each)).problems[0].advice[0] for each in ((), empty))
+        self.assertEqual(after.text, before.text)
+        self.assertIn("Nothing is mounted at /mnt/1.", after.reason)
 
     def test_machine_without_leader(self):
         """A machine none of whose members answers is asked back as a whole."""

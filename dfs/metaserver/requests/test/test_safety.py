@@ -16,9 +16,11 @@ from dfs.simulation.world.host import World
 
 
 class SafetyCase(SynchronousTestCase):
+    settings = ClusterSettings(chunk_servers=4)
+
     def setUp(self):
         self.world = World(1)
-        self.cluster = SimulatedCluster(self.world, ClusterSettings(chunk_servers=4))
+        self.cluster = SimulatedCluster(self.world, self.settings)
         self.cluster.start()
         self.do = self.cluster.run
         self.do(self.cluster.wait_ready())
@@ -143,6 +145,39 @@ class CensusTests(SafetyCase):
         self.assertIn("This was counted 3 min ago.", self.health().verdict.detail)
         self.wait(5)
         self.assertEqual(self.counted(), [("1", 1, 0, 1, 1000), *whole])
+
+
+class LossTests(SafetyCase):
+    settings = ClusterSettings(chunk_servers=4, keep_deleted=3600.0)
+
+    def lose(self, *names):
+        """Store files of three chunks with one copy, and end all chunk servers."""
+        for name in names:
+            self.store(name, 3 << 16, replication=1, chunk_size=1 << 16)
+        for node in self.cluster.chunks.values():
+            node.host.crash()
+        self.wait(90)
+
+    def test_lost_files(self):
+        """Files that cannot be read are counted once each, and present ones apart from deleted ones."""
+        self.patch(census, "PAGE", 2)
+        self.lose("box/a", "box/b")
+        self.assertEqual(self.health().verdict.headline, "2 files cannot be read.")
+        self.do(self.fs.delete("box/a"))
+        self.assertEqual(self.health().verdict.headline, "1 file cannot be read.")
+        self.do(self.fs.delete("box/b"))
+        health = self.health()
+        self.assertEqual(health.verdict.headline, "2 deleted or replaced files cannot be read.")
+        self.assertIs(health.can_read, False)
+        self.assertIn("No present file is affected.", health.verdict.detail)
+
+    def test_lost_bytes_of_a_copy(self):
+        """A loss is not called one of deleted files while a present copy shares their bytes."""
+        self.lose("box/a")
+        self.do(self.fs.copy("box/a", "box/copy"))
+        self.assertEqual(self.health().verdict.headline, "Some files cannot be read.")
+        self.do(self.fs.delete("box/a"))
+        self.assertEqual(self.health().verdict.headline, "Some files cannot be read.")
 
 
 class LabelTests(SafetyCase):
