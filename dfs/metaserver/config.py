@@ -10,7 +10,7 @@ from attrs import field, frozen
 from dfs.disk.interfaces import IDisk
 from dfs.disk.marks import MarksOf, marks_of
 from dfs.kv.folder import StoreFolder
-from dfs.metaserver.tables.snapshot import IStoreFolder
+from dfs.metaserver.tables.raft_snapshot import IStoreFolder
 from dfs.protocol.interfaces import SPOKEN
 from dfs.protocol.values import cluster_id_of
 from dfs.raft.config import NodeConfig

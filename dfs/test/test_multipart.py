@@ -8,7 +8,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.client import Properties, Source, multipart
 from dfs.kv.interfaces import prefix_end
-from dfs.metaserver.apply import extents
+from dfs.metaserver.apply.files import extents
 from dfs.metaserver.tables.multipart import next_recipe
 from dfs.protocol.errors import BadRequest, FileExists, FileNotFound, PreconditionFailed, UploadGone
 from dfs.protocol.messages import Done, ExpiryRule, OpenRange, PartRange

@@ -1,7 +1,7 @@
 """The commands that end a deleted or replaced file for good, for `dfs fsck`.
 
-Such a file passes from holder to holder: a version, the trash, a window, snapshots (dfs.metaserver.apply.past).  It
-counts as damaged until the last one has let go, so each of them gets its command, in that order.
+Such a file passes from holder to holder: a version, the trash, a window, snapshots (dfs.metaserver.apply.files.past).
+It counts as damaged until the last one has let go, so each of them gets its command, in that order.
 """
 
 from __future__ import annotations

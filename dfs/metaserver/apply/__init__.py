@@ -11,16 +11,9 @@
 
 The rules, by what they are about; each gets a Transaction and a command, and returns an answer or refuses::
 
-    uploads commit batches ranges multipart   how a file is written
-    files rename trash folders                copies and properties; renames; deletes and restores; removal and expiry
-    names past extents                        the one place where names change; files without a name; shared bytes
-    snapshots versions locks feed             the past of a folder
-    mirrors                                   how far a copy in another place is
-    quota settings                            what holds for a top folder
-    following                                 whose redundancy moved and shared bytes have
-    chunks shards stripes trims garbage       replicas, and the shards of coded chunks
-    nodes users events clock history rebuild  the cluster
-    notify space                              who is told of problems; how much space was used when
+    files/        files, their names and their past
+    chunks/       replicas and shards
+    cluster/      chunk servers, users, time
 
 The sentence of a refusal is remembered in the tables.  Other words would give other members another state hash, so a
 sentence that was released stays as it is.

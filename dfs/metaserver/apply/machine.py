@@ -24,15 +24,15 @@ from dfs.kv.errors import StoreCorrupt
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.apply.answers import encode_answer
 from dfs.metaserver.apply.checkpoints import Checkpoints
-from dfs.metaserver.apply.names import check_fence
+from dfs.metaserver.apply.files.names import check_fence
 from dfs.metaserver.apply.sessions import MAX_SESSIONS, Sessions
 from dfs.metaserver.apply.table import RULES, SLIGHT, decode_command
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.accounts import read_accounts
 from dfs.metaserver.tables.overlay import Overlay
+from dfs.metaserver.tables.raft_snapshot import IStoreFolder, Sink, Source
 from dfs.metaserver.tables.recent import Recent
 from dfs.metaserver.tables.records import Head
-from dfs.metaserver.tables.snapshot import IStoreFolder, Sink, Source
 from dfs.metaserver.tables.state_hash import updated
 from dfs.metaserver.tables.transaction import MAX_EVENTS, Event, Transaction
 from dfs.protocol.errors import Advice, BadRequest, DFSError

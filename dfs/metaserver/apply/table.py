@@ -22,39 +22,27 @@ from typing import Annotated, Any, NamedTuple
 
 from dfs.codec.compile import Codec, Malformed, UnknownVersion
 from dfs.codec.fields import U32, Absent, AtMost, Forms, level_of
-from dfs.metaserver.apply import (
-    batches,
-    chunks,
-    clock,
+from dfs.metaserver.apply import commands as c
+from dfs.metaserver.apply.answers import Changed
+from dfs.metaserver.apply.chunks import batches, chunks, garbage, shards, stripes, trims
+from dfs.metaserver.apply.cluster import clock, events, founding, nodes, notify, rebuild, space, users
+from dfs.metaserver.apply.files import (
     commit,
-    events,
     extents,
     files,
     folders,
     following,
-    garbage,
-    history,
     locks,
     mirrors,
     multipart,
-    nodes,
-    notify,
     quota,
     ranges,
-    rebuild,
     rename,
     settings,
-    shards,
     snapshots,
-    space,
-    stripes,
     trash,
-    trims,
     uploads,
-    users,
 )
-from dfs.metaserver.apply import commands as c
-from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol import messages as m
 from dfs.protocol.values import MAX_REPLICATION
@@ -88,7 +76,7 @@ COMMANDS: dict[int, Row] = {
     16: Row(c.AdvanceTime, 2, lambda state, command: Changed(0)),
     17: Row(c.CollectGarbage, 2, garbage.collect),
     18: Row(c.RaiseIncarnation, 2, nodes.raise_incarnation),
-    19: Row(c.BeginHistory, 2, history.begin),
+    19: Row(c.BeginHistory, 2, founding.begin),
     20: Row(m.RenameFile, 2, rename.rename_file),
     30: Row(c.DrainNode, 2, nodes.drain),
     31: Row(c.UndrainNode, 2, nodes.undrain),

@@ -6,7 +6,7 @@
     table_changes.py       the leader follows its own tables
     failure_detector.py    silent chunk servers are recorded as dead
     repair.py              chunks that lack replicas are copied; so are those of drains and of rebalancing
-    coding.py              stored chunks are converted to the scheme of their folder
+    conversion.py          stored chunks are converted to the scheme of their folder
     trims.py               surplus and outdated replicas are removed
     garbage.py             what deleted files left behind is removed
     space.py               the trash yields when the disks run short

@@ -8,7 +8,6 @@ from typing import Any
 from twisted.internet.task import deferLater
 
 from dfs.kv.interfaces import IKeyValueStore
-from dfs.metaserver.apply import snapshots
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import (
     ContinueRename,
@@ -19,6 +18,7 @@ from dfs.metaserver.apply.commands import (
     OldVersion,
     TendHistory,
 )
+from dfs.metaserver.apply.files import snapshots
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.tables import folders, history, multipart, queries, schema
 from dfs.metaserver.tables.records import ExpiryRecord

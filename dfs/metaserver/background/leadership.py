@@ -15,10 +15,10 @@ from twisted.internet.defer import CancelledError, Deferred
 from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
-from dfs.metaserver.apply import history
 from dfs.metaserver.apply.answers import Changed
+from dfs.metaserver.apply.cluster import founding
 from dfs.metaserver.background import (
-    coding,
+    conversion,
     failure_detector,
     folders,
     garbage,
@@ -56,7 +56,7 @@ JOBS: dict[str, tuple[float, Round]] = {
     "repair": (0.2, repair.round),
     "garbage": (0.5, garbage.round),
     "trims": (0.5, trims.round),
-    "coding": (0.2, coding.round),
+    "coding": (0.2, conversion.round),
     "node admin": (0.5, node_admin.round),
     "warnings": (2.0, warnings.round),
     "census": (0.2, lambda leader: leader.census.step()),
@@ -127,8 +127,8 @@ class Leadership:
         await database.look(lambda _: services.machine.take_events())  # what they say is in the tables, read next
         head = await database.look(queries.head)
         leader.clock = ClusterClock(head.time_ms if head is not None else 0, services.seconds())
-        if not await database.look(history.is_begun):
-            await database.propose(history.draw(services.runtime.entropy, services.config.protect), Changed)
+        if not await database.look(founding.is_begun):
+            await database.propose(founding.draw(services.runtime.entropy, services.config.protect), Changed)
         services.identities.read(await database.look(pinned_members))
         await housekeeping.set_clock(leader)
         await table_changes.load(leader)

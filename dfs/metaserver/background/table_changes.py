@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from dfs.kv.interfaces import IKeyValueStore
-from dfs.metaserver.apply.uploads import RECOVERED
+from dfs.metaserver.apply.files.uploads import RECOVERED
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.tables import queries
 from dfs.metaserver.tables.records import NodeAdminRecord, NodeRecord, Standing

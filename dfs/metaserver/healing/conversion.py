@@ -1,6 +1,6 @@
-"""The decisions in the conversion of one chunk to another scheme.  Pure; dfs.metaserver.background.coding acts on them.
+"""The decisions in the conversion of one chunk to another scheme.  Pure; background/conversion.py acts on them.
 
-The rules that make a conversion safe are checked again when its commands are applied (dfs.metaserver.apply.shards).
+The rules that make a conversion safe are checked again when its commands are applied (apply/chunks/shards.py).
 """
 
 from __future__ import annotations

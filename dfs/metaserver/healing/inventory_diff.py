@@ -13,9 +13,9 @@ from __future__ import annotations
 from attrs import frozen
 
 from dfs.kv.interfaces import IKeyValueStore
-from dfs.metaserver.apply.chunks import unrecorded_shard
+from dfs.metaserver.apply.chunks.chunks import unrecorded_shard
 from dfs.metaserver.apply.commands import Lost
-from dfs.metaserver.apply.ranges import Unused, unused
+from dfs.metaserver.apply.files.ranges import Unused, unused
 from dfs.metaserver.healing.stale import is_stale
 from dfs.metaserver.tables import queries, schema
 from dfs.metaserver.tables.transaction import Transaction

@@ -24,8 +24,8 @@ from collections.abc import Callable, Collection, Mapping
 from attrs import define, field, frozen
 
 from dfs.kv.interfaces import IKeyValueStore
+from dfs.metaserver.apply.chunks.trims import KEEP_MS
 from dfs.metaserver.apply.commands import MAX_MOVES, Retirement, Trimmed
-from dfs.metaserver.apply.trims import KEEP_MS
 from dfs.metaserver.placement.policy import NodeView
 from dfs.metaserver.placement.replication import has_too_many, staying, surplus
 from dfs.metaserver.tables import queries

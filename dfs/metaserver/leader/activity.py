@@ -10,7 +10,7 @@ from collections.abc import Mapping
 from attrs import frozen
 
 from dfs.kv.interfaces import IKeyValueStore
-from dfs.metaserver.apply import events as eventlog
+from dfs.metaserver.apply.cluster import events as eventlog
 from dfs.metaserver.apply.commands import NoteEvent
 from dfs.metaserver.database import Database
 from dfs.metaserver.healing.debt import Meter

@@ -10,7 +10,7 @@ from collections.abc import Iterable
 
 from twisted.logger import Logger
 
-from dfs.metaserver.apply import events as eventlog
+from dfs.metaserver.apply.cluster import events as eventlog
 from dfs.metaserver.cluster.disk_space import ClusterDiskSpace
 from dfs.metaserver.cluster.feature_level import FeatureLevel
 from dfs.metaserver.cluster.roster import Opinions

@@ -1,7 +1,7 @@
 """The ids that this leader reserved, and the small files that it granted them to (doc/adr/reserved-ids.md).  Pure.
 
-Safety rests on the tables alone (dfs.metaserver.apply.ranges).  An upload that is forgotten here cannot be committed,
-and its writer begins again.  Times are cluster time in ms.
+Safety rests on the tables alone (dfs.metaserver.apply.files.ranges).  An upload that is forgotten here cannot be
+committed, and its writer begins again.  Times are cluster time in ms.
 """
 
 from __future__ import annotations

@@ -20,8 +20,8 @@ from collections.abc import Callable
 from attrs import evolve, frozen
 
 from dfs.kv.interfaces import IKeyValueStore
-from dfs.metaserver.apply import history
 from dfs.metaserver.apply.answers import Changed, NodeRegistered
+from dfs.metaserver.apply.cluster import founding
 from dfs.metaserver.apply.commands import NodeReturned, RegisterNode
 from dfs.metaserver.leader.jobs import needs_shards
 from dfs.metaserver.leader.leader import Leader
@@ -160,7 +160,7 @@ class ChunkServerRequests:
     async def protection(self, request: GetProtection) -> Protection:
         """Any member answers, once it has caught up."""
         head = await self._services.database.read(queries.head)
-        if head is None or not await self._services.database.look(history.is_begun):  # so long it looks open
+        if head is None or not await self._services.database.look(founding.is_begun):  # so long it looks open
             raise NotReady("the cluster is still being created")
         return self._protection(head.time_ms)
 

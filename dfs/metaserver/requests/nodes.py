@@ -8,8 +8,8 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from dfs.metaserver.apply import commands
-from dfs.metaserver.apply import events as eventlog
 from dfs.metaserver.apply.answers import Changed
+from dfs.metaserver.apply.cluster import events as eventlog
 from dfs.metaserver.cluster.roster import ChunkServerEntry
 from dfs.metaserver.healing.debt import allowed, redundancy
 from dfs.metaserver.healing.drains import Left

@@ -12,7 +12,7 @@ from contextlib import asynccontextmanager
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import PurgeTrash
-from dfs.metaserver.apply.past import MAX_CHAIN
+from dfs.metaserver.apply.files.past import MAX_CHAIN
 from dfs.metaserver.database import Database
 from dfs.metaserver.tables.records import FileState
 from dfs.metaserver.tables.schema import FILES

@@ -8,7 +8,7 @@ from collections.abc import AsyncIterator
 from attrs import evolve, frozen
 
 from dfs.disk.marks import Fullness
-from dfs.metaserver.apply.uploads import RECOVERED
+from dfs.metaserver.apply.files.uploads import RECOVERED
 from dfs.metaserver.cluster.roster import Roster
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.leader.space import PADDING, Margins

@@ -17,10 +17,10 @@ from attrs import evolve
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.apply import commands
 from dfs.metaserver.apply.answers import RangeReserved
-from dfs.metaserver.apply.batches import NO_MAC
+from dfs.metaserver.apply.chunks.batches import NO_MAC
+from dfs.metaserver.apply.chunks.stripes import check_commit, policy_for_writer
 from dfs.metaserver.apply.commands import filled
-from dfs.metaserver.apply.stripes import check_commit, policy_for_writer
-from dfs.metaserver.apply.uploads import check_new, check_shape
+from dfs.metaserver.apply.files.uploads import check_new, check_shape
 from dfs.metaserver.leader.allocation import Nodes, Reservation
 from dfs.metaserver.leader.grants import note_for
 from dfs.metaserver.leader.leader import Leader

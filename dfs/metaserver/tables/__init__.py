@@ -21,6 +21,6 @@
     overlay       changes of one run of entries over what the store holds
     recent        records that were lately written or read, for lookups on the reactor
     transaction   typed reading and writing for the rules of dfs.metaserver.apply
-    snapshot      the whole as a stream, and its replacement
+    raft_snapshot the whole as a stream, and its replacement
     state_hash    a hash of all records that is updated with each change
 """

@@ -50,7 +50,7 @@ _STATES = {0: FileState.LIVE, HELD: FileState.HELD, KEPT: FileState.CONTENT}
 
 
 class Holder(enum.IntEnum):
-    """What keeps a file that has lost its name; see dfs.metaserver.apply.past."""
+    """What keeps a file that has lost its name; see dfs.metaserver.apply.files.past."""
 
     TRASH = 0
     VERSION = 1
@@ -130,7 +130,7 @@ class FileRecord:
 @frozen
 class FolderRecord:
     """The settings of a top folder.  Its quota lies beside its usage, and its rules of expiry beside their progress;
-    dfs.metaserver.apply.settings moves and ends all three together.
+    dfs.metaserver.apply.files.settings moves and ends all three together.
 
     :ivar is_closing: its marker was removed, so the folder ends with its last name.
     :ivar snapshots: their stamps, ascending.  ``dropped`` are those of former ones whose files wait to be judged.

@@ -16,7 +16,7 @@ from dfs.codec.compile import Codec, Malformed, UnknownVersion
 from dfs.codec.declare import declared
 from dfs.codec.test.values import values
 from dfs.metaserver.apply import answers, commands, table
-from dfs.metaserver.tables import schema, snapshot
+from dfs.metaserver.tables import raft_snapshot, schema
 from dfs.metaserver.test.bench import Bench
 from dfs.protocol.errors import FileNotFound, InternalError
 from dfs.protocol.test.samples import sample
@@ -28,7 +28,7 @@ GOLDEN = Path(__file__).parent / "golden" / "stored.hex"
 
 def codecs() -> Iterator[tuple[str, Codec[Any]]]:
     """Each with the name that it has in the golden file."""
-    for codec in (*(each.codec for each in schema.TABLES.values()), snapshot.stream_head_codec):
+    for codec in (*(each.codec for each in schema.TABLES.values()), raft_snapshot.stream_head_codec):
         if isinstance(codec, Codec):
             yield f"record {codec.cls.__name__}", codec
     for code, codec in table.CODECS.items():

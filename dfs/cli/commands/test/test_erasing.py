@@ -3,7 +3,7 @@
 from attrs import evolve
 
 from dfs.cli.test import test_history
-from dfs.metaserver.apply.past import MAX_CHAIN
+from dfs.metaserver.apply.files.past import MAX_CHAIN
 from dfs.metaserver.requests import purging
 from dfs.protocol.messages.folders import Locking
 from dfs.protocol.values import Properties

@@ -21,7 +21,7 @@ from dfs.cli.sync.cluster import ToCluster
 from dfs.client.api import ClientOptions, connect
 from dfs.client.context import Context
 from dfs.client.errors import BadRequest, Fenced, QuotaExceeded
-from dfs.metaserver.apply import feed
+from dfs.metaserver.apply.files import feed
 from dfs.protocol.messages import ExpiryRule
 from dfs.protocol.values import ETAG, TAG, Properties
 from dfs.runtime.options import SHARED

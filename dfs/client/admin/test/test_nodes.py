@@ -10,7 +10,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from dfs.client.admin import nodes as operating
 from dfs.client.admin.nodes import Operator
 from dfs.metaserver.apply import commands
-from dfs.metaserver.apply import events as eventlog
+from dfs.metaserver.apply.cluster import events as eventlog
 from dfs.metaserver.test.bench import Bench
 from dfs.protocol.messages import EventKind, EventPage, ListEvents
 

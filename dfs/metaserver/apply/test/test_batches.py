@@ -10,7 +10,8 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.kv.interfaces import Batch, prefix_end, scan_all
 from dfs.kv.memory import MemoryStore
-from dfs.metaserver.apply import batches, commands
+from dfs.metaserver.apply import commands
+from dfs.metaserver.apply.chunks import batches
 from dfs.metaserver.requests.files import open_files
 from dfs.metaserver.tables import queries, schema
 from dfs.metaserver.tables.transaction import UploadBegan, UploadCommitted

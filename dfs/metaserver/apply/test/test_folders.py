@@ -8,8 +8,9 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.kv import guard
 from dfs.metaserver.apply import commands as c
-from dfs.metaserver.apply import machine, quota
-from dfs.metaserver.apply import rename as rules
+from dfs.metaserver.apply import machine
+from dfs.metaserver.apply.files import quota
+from dfs.metaserver.apply.files import rename as rules
 from dfs.metaserver.tables import folders, queries
 from dfs.metaserver.tables.records import KeyRecord
 from dfs.metaserver.test.bench import CHUNK, Bench

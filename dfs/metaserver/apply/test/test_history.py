@@ -5,7 +5,7 @@ from __future__ import annotations
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.metaserver.apply import commands
-from dfs.metaserver.apply import history as founding
+from dfs.metaserver.apply.cluster import founding as founding
 from dfs.metaserver.test.bench import Bench
 from dfs.metaserver.test.cluster import Cluster
 from dfs.protocol import messages as m

@@ -5,8 +5,8 @@ from __future__ import annotations
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.metaserver.apply import commands
-from dfs.metaserver.apply import events as eventlog
 from dfs.metaserver.apply.answers import NodeRegistered
+from dfs.metaserver.apply.cluster import events as eventlog
 from dfs.metaserver.apply.machine import MAX_STEP_MS
 from dfs.metaserver.tables import queries
 from dfs.metaserver.tables.records import Standing

@@ -4,7 +4,8 @@ import contextlib
 from random import Random
 
 from dfs.metaserver.apply import commands as c
-from dfs.metaserver.apply import feed, snapshots, table
+from dfs.metaserver.apply import table
+from dfs.metaserver.apply.files import feed, snapshots
 from dfs.metaserver.apply.test.test_folders import DAY, FolderCase
 from dfs.metaserver.tables import folders, history, queries, schema
 from dfs.metaserver.tables.transaction import Transaction

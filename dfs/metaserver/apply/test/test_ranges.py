@@ -3,7 +3,8 @@
 from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.metaserver.apply import commands, ranges
+from dfs.metaserver.apply import commands
+from dfs.metaserver.apply.files import ranges
 from dfs.metaserver.leader.reserved_ids import MAX_PENDING, ReservedIds
 from dfs.metaserver.tables import queries
 from dfs.metaserver.tables.records import RANGE_IDS

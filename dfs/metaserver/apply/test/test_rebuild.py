@@ -11,7 +11,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.kv.memory import MemoryStore
 from dfs.metaserver.apply import commands
-from dfs.metaserver.apply.uploads import LEAP
+from dfs.metaserver.apply.files.uploads import LEAP
 from dfs.metaserver.healing import inventory_diff as inventories
 from dfs.metaserver.leader.inventories import QUIET
 from dfs.metaserver.tables import queries

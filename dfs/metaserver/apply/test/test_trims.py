@@ -8,8 +8,8 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.metaserver.apply import commands
 from dfs.metaserver.apply.answers import Retired
+from dfs.metaserver.apply.chunks.trims import KEEP_MS
 from dfs.metaserver.apply.machine import MAX_STEP_MS
-from dfs.metaserver.apply.trims import KEEP_MS
 from dfs.metaserver.tables import queries
 from dfs.metaserver.test.bench import Bench
 from dfs.protocol.messages import ChunkCommit, DurableReplica

@@ -6,7 +6,7 @@ from twisted.internet.defer import CancelledError, Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.kv.interfaces import IKeyValueStore
-from dfs.metaserver.apply import history
+from dfs.metaserver.apply.cluster import founding
 from dfs.metaserver.test.cluster import Cluster
 from dfs.protocol.errors import Busy
 from dfs.protocol.messages import ChangeNode, ListNodes, NodeAnswer, NodeChange, NodePage
@@ -56,14 +56,14 @@ class LoadingTests(SynchronousTestCase):
     def test_a_failed_load_is_tried_again(self) -> None:
         """S12: a failure while a new leader loads delays it and never leaves a leadership that serves nothing."""
         failures: list[Exception] = [Busy("a queue is full"), ZeroDivisionError()]
-        is_begun = history.is_begun
+        is_begun = founding.is_begun
 
         def flaky(store: IKeyValueStore) -> bool:
             if failures:
                 raise failures.pop()
             return is_begun(store)
 
-        self.patch(history, "is_begun", flaky)
+        self.patch(founding, "is_begun", flaky)
         cluster = Cluster()
         self.addCleanup(cluster.stop)
         cluster.start(3)

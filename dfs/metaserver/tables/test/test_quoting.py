@@ -7,8 +7,9 @@ import unicodedata
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.metaserver.apply import files, nodes, uploads
-from dfs.metaserver.apply import rebuild as rebuilding
+from dfs.metaserver.apply.cluster import nodes
+from dfs.metaserver.apply.cluster import rebuild as rebuilding
+from dfs.metaserver.apply.files import files, uploads
 from dfs.metaserver.tables.quoting import quoted
 
 LATER = "\N{HANGUL SYLLABLE GA}\U0001fae8"  # the second came with Unicode 15: Python 3.11 does not know it

@@ -7,7 +7,7 @@ from typing import Any
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.chunkserver.store.store import ChunkStore
-from dfs.metaserver.apply import extents, files
+from dfs.metaserver.apply.files import extents, files
 from dfs.metaserver.requests.uploads import UploadRequests
 from dfs.protocol.errors import Forbidden
 from dfs.protocol.values import ChunkRef

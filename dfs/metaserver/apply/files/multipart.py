@@ -9,10 +9,10 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from dfs.metaserver.apply import extents, files, locks, past
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import BeginMultipart, CompleteMultipart, CopyPart, EndMultipart
-from dfs.metaserver.apply.uploads import check_shape, new_id, open_multipart
+from dfs.metaserver.apply.files import extents, files, locks, past
+from dfs.metaserver.apply.files.uploads import check_shape, new_id, open_multipart
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.multipart import describe, describe_part, known
 from dfs.metaserver.tables.records import Assembly, MultipartRecord, PartRecord

@@ -1,6 +1,6 @@
 """The rules of windows, snapshots and their schedules: what an admin decides about a folder's past.
 
-A snapshot is one row, whatever the folder holds.  It takes effect when a file is judged (dfs.metaserver.apply.past).
+A snapshot is one row, whatever the folder holds.  It takes effect when a file is judged (see past.py).
 When a window moves on or a snapshot is dropped, the leader has the files that they held judged again, STEP an entry.
 """
 
@@ -10,10 +10,10 @@ from contextlib import suppress
 
 from attrs import evolve
 
-from dfs.metaserver.apply import feed, locks, past, settings
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import TendHistory
-from dfs.metaserver.apply.folders import check_top_folder
+from dfs.metaserver.apply.files import feed, locks, past, settings
+from dfs.metaserver.apply.files.folders import check_top_folder
 from dfs.metaserver.tables.folders import STEP
 from dfs.metaserver.tables.history import floor_of, present_stamp, wall_time
 from dfs.metaserver.tables.quoting import quoted

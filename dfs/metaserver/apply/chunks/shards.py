@@ -19,11 +19,11 @@ from collections import Counter
 
 from attrs import evolve
 
-from dfs.metaserver.apply import settings
 from dfs.metaserver.apply.answers import Changed
-from dfs.metaserver.apply.chunks import blank_shard, tried_with, wanted
+from dfs.metaserver.apply.chunks.chunks import blank_shard, tried_with, wanted
+from dfs.metaserver.apply.chunks.trims import stays, take_off
 from dfs.metaserver.apply.commands import AdoptScheme, BeginPieces, PlacedPiece, SetCopies, SwitchScheme
-from dfs.metaserver.apply.trims import stays, take_off
+from dfs.metaserver.apply.files import settings
 from dfs.metaserver.tables.records import ChunkRecord
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.messages import Done, SetPolicy

@@ -9,8 +9,8 @@ import re
 
 from attrs import evolve
 
-from dfs.metaserver.apply import quota, snapshots
-from dfs.metaserver.apply.folders import check_top_folder
+from dfs.metaserver.apply.files import quota, snapshots
+from dfs.metaserver.apply.files.folders import check_top_folder
 from dfs.metaserver.tables.quoting import quoted
 from dfs.metaserver.tables.records import NEVER
 from dfs.metaserver.tables.schema import MIRRORS

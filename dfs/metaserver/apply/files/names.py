@@ -2,14 +2,14 @@
 
 A name is unique, and changes whole, by one entry, or not at all.  Each change has a stamp, so a file had its name from
 ``since`` until ``until``, and the spans of one name never overlap.  An id has one name for one span: when it goes on
-under another name or with other properties, a stand-in takes its place in the past (dfs.metaserver.apply.past).
+under another name or with other properties, a stand-in takes its place in the past (dfs.metaserver.apply.files.past).
 """
 
 from __future__ import annotations
 
 from attrs import evolve
 
-from dfs.metaserver.apply import feed, following, locks, past, quota, settings, versions
+from dfs.metaserver.apply.files import feed, following, locks, past, quota, settings, versions
 from dfs.metaserver.tables.records import KEPT, FileRecord, FileState, History, Holder, NumberRecord
 from dfs.metaserver.tables.schema import NAMES
 from dfs.metaserver.tables.transaction import MOST_MS, Transaction

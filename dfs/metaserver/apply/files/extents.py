@@ -13,7 +13,7 @@ from attrs import evolve, frozen
 
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import EndExtents
-from dfs.metaserver.apply.uploads import RECOVERED, mark_garbage, named_file, new_id, open_multipart
+from dfs.metaserver.apply.files.uploads import RECOVERED, mark_garbage, named_file, new_id, open_multipart
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.history import version_file
 from dfs.metaserver.tables.quoting import quoted

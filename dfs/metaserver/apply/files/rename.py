@@ -8,10 +8,10 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from dfs.metaserver.apply import names, quota, settings
 from dfs.metaserver.apply.commands import ContinueRename
-from dfs.metaserver.apply.folders import check_folder, has_content
-from dfs.metaserver.apply.uploads import named_file
+from dfs.metaserver.apply.files import names, quota, settings
+from dfs.metaserver.apply.files.folders import check_folder, has_content
+from dfs.metaserver.apply.files.uploads import named_file
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.folders import MAX_RENAMES, STEP
 from dfs.metaserver.tables.queries import describe

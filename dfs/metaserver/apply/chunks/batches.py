@@ -15,11 +15,13 @@ from collections.abc import Callable, Container
 from functools import partial
 from typing import TypeVar
 
-from dfs.metaserver.apply import chunks, commands, files, names, quota, ranges, trash, uploads
+from dfs.metaserver.apply import commands
 from dfs.metaserver.apply.answers import LEASE_MS
+from dfs.metaserver.apply.chunks import chunks
 from dfs.metaserver.apply.commands import CommitFiles, CreateFiles, CreateUploads, FinishUploads, ReservedUpload, filled
-from dfs.metaserver.apply.commit import commit as commit_file
-from dfs.metaserver.apply.uploads import NO_HASH
+from dfs.metaserver.apply.files import files, names, quota, ranges, trash, uploads
+from dfs.metaserver.apply.files.commit import commit as commit_file
+from dfs.metaserver.apply.files.uploads import NO_HASH
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.records import ChunkRecord, ReplicaRecord, Standing
 from dfs.metaserver.tables.transaction import Transaction, UploadCommitted
@@ -126,7 +128,7 @@ def _alone(state: Transaction, rule: Callable[[], Done]) -> tuple[Done | None, R
 
 
 def _targets(state: Transaction, command: CreateUploads) -> tuple[Target, ...]:
-    """Where the chunks go: the nodes that :func:`dfs.metaserver.apply.uploads.create` took."""
+    """Where the chunks go: the nodes that :func:`dfs.metaserver.apply.files.uploads.create` took."""
     targets = []
     for node in dict.fromkeys(command.nodes):
         record = state.node(node)

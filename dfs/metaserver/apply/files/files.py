@@ -6,9 +6,9 @@ from typing import NamedTuple, Protocol
 
 from attrs import evolve
 
-from dfs.metaserver.apply import extents, locks, names, past
 from dfs.metaserver.apply.commands import ComposeFile
-from dfs.metaserver.apply.uploads import check_version, named_file, new_id
+from dfs.metaserver.apply.files import extents, locks, names, past
+from dfs.metaserver.apply.files.uploads import check_version, named_file, new_id
 from dfs.metaserver.tables.history import version_file
 from dfs.metaserver.tables.queries import describe
 from dfs.metaserver.tables.quoting import quoted

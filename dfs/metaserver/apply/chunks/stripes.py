@@ -16,9 +16,9 @@ from collections import Counter
 
 from attrs import evolve
 
-from dfs.metaserver.apply import chunks
+from dfs.metaserver.apply.chunks import chunks
+from dfs.metaserver.apply.chunks.trims import stays
 from dfs.metaserver.apply.commands import CreateUpload
-from dfs.metaserver.apply.trims import stays
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.records import ChunkRecord, UploadRecord
 from dfs.metaserver.tables.transaction import Transaction

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import FollowFolder
-from dfs.metaserver.apply.extents import MAX_ROWS
+from dfs.metaserver.apply.files.extents import MAX_ROWS
 from dfs.metaserver.tables.policies import Policies, contents
 from dfs.metaserver.tables.records import FileRecord, FollowedRecord
 from dfs.metaserver.tables.schema import FOLLOWED

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from dfs.metaserver.apply import commands, settings
+from dfs.metaserver.apply import commands
+from dfs.metaserver.apply.files import settings
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.quoting import quoted
 from dfs.metaserver.tables.records import MAX_REVOKED, AccountRecord, KeyRecord

@@ -1,7 +1,7 @@
 """Stored files follow the policy of their folder: they are coded, recoded, or get another number of copies.
 
 A walk over all files finds the chunks that differ, and new and moved files are looked at soon.  Each chunk
-then goes through these steps, of which any may be the last (dfs.metaserver.apply.shards):
+then goes through these steps, of which any may be the last (dfs.metaserver.apply.chunks.shards):
 
 1. The targets of the new pieces are recorded.
 2. A node that holds a piece writes the new ones (a RECODE job), and they are recorded.

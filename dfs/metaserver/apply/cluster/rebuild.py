@@ -16,10 +16,10 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from dfs.metaserver.apply import commit, extents, files, names
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import CommitFile, SkipIds, filled
-from dfs.metaserver.apply.uploads import LEAP, RECOVERED, check_shape
+from dfs.metaserver.apply.files import commit, extents, files, names
+from dfs.metaserver.apply.files.uploads import LEAP, RECOVERED, check_shape
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.quoting import quoted
 from dfs.metaserver.tables.records import ChunkRecord, FileRecord, FileState, RebuildRecord, UploadRecord

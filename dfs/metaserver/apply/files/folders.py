@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from contextlib import suppress
 
-from dfs.metaserver.apply import names, quota, settings, versions
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import ExpireFiles, ExpireVersions, SetExpiry
-from dfs.metaserver.apply.uploads import named_file
+from dfs.metaserver.apply.files import names, quota, settings, versions
+from dfs.metaserver.apply.files.uploads import named_file
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.folders import expiry_time, is_expired
 from dfs.metaserver.tables.quoting import quoted

@@ -12,7 +12,10 @@ from __future__ import annotations
 from attrs import evolve
 
 from dfs.metaserver.apply.answers import Changed, MemberPinned, NodeRegistered
-from dfs.metaserver.apply.chunks import wanted
+from dfs.metaserver.apply.chunks.chunks import wanted
+from dfs.metaserver.apply.chunks.garbage import free
+from dfs.metaserver.apply.chunks.trims import stays
+from dfs.metaserver.apply.cluster.events import note
 from dfs.metaserver.apply.commands import (
     BeginMaintenance,
     DrainNode,
@@ -30,9 +33,6 @@ from dfs.metaserver.apply.commands import (
     SetBalancing,
     UndrainNode,
 )
-from dfs.metaserver.apply.events import note
-from dfs.metaserver.apply.garbage import free
-from dfs.metaserver.apply.trims import stays
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.quoting import quoted
 from dfs.metaserver.tables.records import Balancing, DesiredState, MemberRecord, NodeRecord, NumberRecord, Standing

@@ -16,9 +16,9 @@ from bisect import bisect_left
 
 from attrs import evolve
 
-from dfs.metaserver.apply import extents, quota
 from dfs.metaserver.apply.commands import EndExtents
-from dfs.metaserver.apply.uploads import new_id
+from dfs.metaserver.apply.files import extents, quota
+from dfs.metaserver.apply.files.uploads import new_id
 from dfs.metaserver.tables.records import (
     HELD,
     NEVER,

@@ -10,7 +10,7 @@ from __future__ import annotations
 from attrs import evolve
 
 from dfs.metaserver.apply.answers import Changed, Retired
-from dfs.metaserver.apply.chunks import tried_with, wanted
+from dfs.metaserver.apply.chunks.chunks import tried_with, wanted
 from dfs.metaserver.apply.commands import Retirement, RetireReplicas, TrimmedReplicas
 from dfs.metaserver.placement.replication import Stand, retirement_refusal
 from dfs.metaserver.tables.records import ChunkRecord, DesiredState, RetiredRecord, Standing

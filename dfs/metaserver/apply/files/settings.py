@@ -13,7 +13,7 @@ from typing import Any
 
 from attrs import evolve, fields
 
-from dfs.metaserver.apply import past, quota
+from dfs.metaserver.apply.files import past, quota
 from dfs.metaserver.tables.folders import folder_properties
 from dfs.metaserver.tables.quoting import quoted
 from dfs.metaserver.tables.records import RemovalRecord

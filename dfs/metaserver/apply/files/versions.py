@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from dfs.metaserver.apply import past
+from dfs.metaserver.apply.files import past
 from dfs.metaserver.tables.history import describe_version, find_version
 from dfs.metaserver.tables.records import NEVER, FileRecord, VersionRecord
 from dfs.metaserver.tables.schema import NULL_VERSIONS, VERSIONS

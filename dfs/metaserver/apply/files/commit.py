@@ -7,10 +7,10 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from dfs.metaserver.apply import extents, names
 from dfs.metaserver.apply.commands import CommitFile
-from dfs.metaserver.apply.files import Stored, changed_bytes, new_file, take_name, with_copies_of
-from dfs.metaserver.apply.uploads import check_version, named_file, writer
+from dfs.metaserver.apply.files import extents, names
+from dfs.metaserver.apply.files.files import Stored, changed_bytes, new_file, take_name, with_copies_of
+from dfs.metaserver.apply.files.uploads import check_version, named_file, writer
 from dfs.metaserver.tables.queries import describe
 from dfs.metaserver.tables.quoting import quoted
 from dfs.metaserver.tables.records import KEPT, FileRecord, FileState, PartRecord, UploadRecord

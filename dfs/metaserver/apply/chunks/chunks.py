@@ -9,10 +9,10 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from dfs.metaserver.apply import ranges
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import RemoveReplicas
-from dfs.metaserver.apply.uploads import LEAP, NO_HASH, mark_garbage
+from dfs.metaserver.apply.files import ranges
+from dfs.metaserver.apply.files.uploads import LEAP, NO_HASH, mark_garbage
 from dfs.metaserver.tables.records import MAX_NODES_OF_A_CHUNK, ChunkRecord, ReplicaRecord, UploadRecord
 from dfs.metaserver.tables.transaction import ShortChunk, SparePiece, Transaction
 from dfs.protocol.messages import AddReplicas, ChunkCommit, CommitChunks, CommitOutcome, CommitOutcomes, DurableReplica

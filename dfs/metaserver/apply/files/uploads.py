@@ -10,7 +10,6 @@ from collections.abc import Sequence
 
 from attrs import evolve
 
-from dfs.metaserver.apply import locks, quota
 from dfs.metaserver.apply.answers import LEASE_MS, Changed
 from dfs.metaserver.apply.commands import (
     AllocateChunks,
@@ -23,6 +22,7 @@ from dfs.metaserver.apply.commands import (
     Striped,
     filled,
 )
+from dfs.metaserver.apply.files import locks, quota
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.multipart import known
 from dfs.metaserver.tables.quoting import quoted

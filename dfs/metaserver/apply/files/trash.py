@@ -4,10 +4,10 @@ from __future__ import annotations
 
 from attrs import evolve
 
-from dfs.metaserver.apply import names, past, versions
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import PurgeTrash, SetTrashTime, filled
-from dfs.metaserver.apply.uploads import RECOVERED, check_version, end_upload, named_file
+from dfs.metaserver.apply.files import names, past, versions
+from dfs.metaserver.apply.files.uploads import RECOVERED, check_version, end_upload, named_file
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.queries import describe
 from dfs.metaserver.tables.quoting import quoted

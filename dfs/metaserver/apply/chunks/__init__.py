@@ -1,0 +1,8 @@
+"""The rules about where the bytes are.
+
+::
+
+    chunks trims garbage   replicas, their removal, and those of files that have ended
+    shards stripes         the pieces of coded chunks
+    batches                small files, each recorded with its replicas at once
+"""

@@ -1,0 +1,9 @@
+"""The rules about the cluster itself.
+
+::
+
+    nodes users        chunk servers; users and their keys
+    events clock       what happened, and cluster time
+    founding rebuild   where file ids begin; metadata that is made anew from the chunk servers
+    notify space       who is told of problems; how much space was used when
+"""

@@ -1,0 +1,12 @@
+"""The rules about files, their names and their past.  Every change of a name asks what the past must keep.
+
+::
+
+    uploads commit ranges multipart   how a file is written
+    files rename trash folders        copies and properties; renames; deletes and restores; removal and expiry
+    names past extents                the one place where names change; files without a name; shared bytes
+    snapshots versions locks feed     the past of a folder
+    mirrors                           how far a copy in another place is
+    quota settings                    what holds for a top folder
+    following                         whose redundancy moved and shared bytes have
+"""
