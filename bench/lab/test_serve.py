@@ -19,8 +19,8 @@ from twisted.trial.unittest import SkipTest
 from bench.chaos.places import NotPermitted
 from bench.lab.disks import LoopDisk
 from bench.lab.network import Network, address
-from dfs.cli.serve.launcher import STOP_LIMIT
 from dfs.gateway.notify.test.receiver import Receiver
+from dfs.serve.launching import STOP_LIMIT
 from dfs.test.functional.served import ServeCase, Served, Traffic
 
 CLIENT = 5

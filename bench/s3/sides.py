@@ -18,8 +18,8 @@ from random import Random
 from typing import Any
 
 from bench.peers.processes import Peer, free_ports, wait
-from dfs.cli.serve.members import VOTERS
 from dfs.gateway.s3.auth.signature import REGION, moment_of, presign
+from dfs.serve.members import VOTERS
 
 MAIN = "import sys; from dfs.cli.entry import main; sys.exit(main())"
 BUCKET = "bench"

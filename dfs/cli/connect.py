@@ -23,7 +23,6 @@ if TYPE_CHECKING:
     from dfs.disk.keys import DiskKeys
     from dfs.runtime.interfaces import Runtime
 
-KEY_FILE = "cluster.key"
 LOCK_FILE = "starting.lock"
 
 
@@ -90,7 +89,7 @@ def _sealed_disk_login(folder: str, addresses: list[str]) -> Login | None:
 
     if logins.saved_for(addresses) is not None or not os.environ.get(DISK_KEY_FILE.name):
         return None
-    return key_login(os.path.join(folder, KEY_FILE))
+    return key_login(os.path.join(folder, local_cluster.KEY_FILE))
 
 
 def disk_keys(path: str) -> DiskKeys | None:
@@ -123,7 +122,8 @@ def cluster_key(options: argparse.Namespace) -> tuple[str, bytes]:
     """The path and the content of --key-file, DFS_KEY_FILE or the local cluster's.  Raises CommandFailed, Forbidden."""
     from dfs.disk.errors import DiskError
 
-    path = options.key_file or os.environ.get("DFS_KEY_FILE") or os.path.join(cluster_folder(options), KEY_FILE)
+    named = options.key_file or os.environ.get("DFS_KEY_FILE")
+    path = named or os.path.join(cluster_folder(options), local_cluster.KEY_FILE)
     try:
         return os.path.realpath(path), _read_key(path)
     except DiskError as error:
@@ -219,7 +219,7 @@ def disk_addresses(folder: str) -> list[str]:
     path = os.path.join(folder, logins.ADMIN_FILE)
     if (admin := logins.read(path)) is not None:
         return list(admin.meta)
-    if not os.path.exists(os.path.join(folder, KEY_FILE)):
+    if not os.path.exists(os.path.join(folder, local_cluster.KEY_FILE)):
         raise CommandFailed(f"{folder} is no longer part of a cluster", "name another disk", 2)
     with suppress(OSError, ValueError, KeyError), open(os.path.join(folder, local_cluster.DISK_FILE), "rb") as file:
         return list(json.load(file)["notes"]["members"].values())  # an encrypted disk has no login

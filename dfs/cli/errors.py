@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from dfs.runtime.errors import CommandFailed as CommandFailed
+
 
 class UsageError(Exception):
     """What was asked cannot be meant; exit code 2."""
@@ -9,13 +11,3 @@ class UsageError(Exception):
     def __init__(self, message: str, hint: str = "see dfs --help") -> None:
         super().__init__(message)
         self.hint = hint
-
-
-class CommandFailed(Exception):
-    """A command's own failure: a sentence, a hint, an exit code."""
-
-    def __init__(self, message: str, hint: str = "", exit_code: int = 1) -> None:
-        super().__init__(message)
-        self.message = message
-        self.hint = hint
-        self.exit_code = exit_code

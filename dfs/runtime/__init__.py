@@ -12,5 +12,6 @@
     local_cluster.py   the cluster that `dfs cluster up` has started
     settings.py        settings from flags, environment and a file; options.py: the settings; units.py: sizes and times
     daemon.py          options, start and end of a daemon's process; logging.py: its log; owners.py: who owns its files
+    supervisor.py      starts a server again when it ends
     memory.py          how the C library treats freed memory
 """

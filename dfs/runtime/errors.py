@@ -31,3 +31,13 @@ class NameNotFound(Exception):
         super().__init__(f"the name {host} cannot be looked up: {reason}")
         self.host = host
         self.reason = reason
+
+
+class CommandFailed(Exception):
+    """A command's own failure: a sentence, a hint, an exit code."""
+
+    def __init__(self, message: str, hint: str = "", exit_code: int = 1) -> None:
+        super().__init__(message)
+        self.message = message
+        self.hint = hint
+        self.exit_code = exit_code

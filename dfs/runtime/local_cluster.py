@@ -16,6 +16,7 @@ DEFAULT_FOLDER = "dfs-cluster"
 
 CLUSTER_FILE = "cluster.toml"
 
+KEY_FILE = "cluster.key"
 DISK_FILE = "disk.json"
 """In each disk of `dfs serve`."""
 

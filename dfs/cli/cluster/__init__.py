@@ -5,7 +5,6 @@
 - :mod:`~dfs.cli.cluster.processes`: starting, finding, signalling one node's process;
 - :mod:`~dfs.cli.cluster.lifecycle`: up, down, status, logs, kill, restart;
 - :mod:`~dfs.cli.cluster.foreground`: run;
-- :mod:`~dfs.cli.cluster.supervisor`: keeps servers running, for that and for `dfs serve`;
 - :mod:`~dfs.cli.cluster.join`: started metadata servers become voters;
 - :mod:`~dfs.cli.cluster.change`: add, remove;
 - :mod:`~dfs.cli.cluster.key`: `dfs key`, for this or any other cluster.

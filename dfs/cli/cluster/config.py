@@ -29,10 +29,10 @@ from random import Random
 
 from attrs import frozen
 
-from dfs.cli.connect import KEY_FILE, no_cluster, read_cluster_file
+from dfs.cli.connect import no_cluster, read_cluster_file
 from dfs.cli.errors import CommandFailed
 from dfs.client import logins
-from dfs.runtime.local_cluster import CLUSTER_FILE, check_own, gateway_url, is_free
+from dfs.runtime.local_cluster import CLUSTER_FILE, KEY_FILE, check_own, gateway_url, is_free
 
 KEPT_ENVIRONMENT = "DFS_"
 FIRST_PORT = 20_000

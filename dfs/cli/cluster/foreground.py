@@ -12,12 +12,12 @@ from attrs import evolve, frozen
 from dfs.cli.cluster import config as layouts
 from dfs.cli.cluster.lifecycle import STOP_TIMEOUT, Say, alone, down, start_all, start_nodes
 from dfs.cli.cluster.processes import last_words, running_pid, stop
-from dfs.cli.cluster.supervisor import Ending, Supervisor, stop_signals
 from dfs.cli.connect import cluster_folder, is_starting, key_login
 from dfs.cli.errors import CommandFailed
 from dfs.cli.first_key import FirstKey, from_environment
 from dfs.client.concurrency import pause
 from dfs.runtime.interfaces import Runtime
+from dfs.runtime.supervisor import Ending, Supervisor, stop_signals
 
 INTERVAL = 1.0  # seconds between two looks at the processes
 

@@ -18,7 +18,7 @@ from dfs.cli.cluster.config import Layout, Node
 from dfs.cli.cluster.join import let_in_the_rest
 from dfs.cli.cluster.processes import died, kill, running_pid, start, started, stop, wait_for_killed
 from dfs.cli.commands import status as cluster_status
-from dfs.cli.connect import KEY_FILE, LOCK_FILE, cluster_folder, is_served_disk, key_login, no_cluster, save_admin
+from dfs.cli.connect import LOCK_FILE, cluster_folder, is_served_disk, key_login, no_cluster, save_admin
 from dfs.cli.errors import CommandFailed
 from dfs.cli.output import count, print_json, table
 from dfs.client import logins
@@ -36,6 +36,7 @@ from dfs.protocol.security.keys import new_cluster_key, read_key_file, write_key
 from dfs.protocol.values import Purpose, Role, cluster_id_of
 from dfs.runtime.errors import SettingError
 from dfs.runtime.interfaces import Runtime
+from dfs.runtime.local_cluster import KEY_FILE
 from dfs.runtime.owners import check_owner, open_key
 
 START_TIMEOUT = 30.0

@@ -21,11 +21,10 @@ from collections.abc import Iterable
 from dfs.cli.cluster.config import Layout, Node
 from dfs.cli.errors import CommandFailed
 from dfs.runtime.local_cluster import is_free
+from dfs.runtime.supervisor import REMOVED
 
 LOG_TAIL = 64 << 10
 PIDFD_SEND_SIGNAL, PIDFD_OPEN = 424, 434  # numbers of Linux system calls
-REMOVED = ("it was removed from the cluster", "belongs to a node that was removed")
-"""In the last words of a metadata server after `dfs meta remove`, and of a chunk server after `dfs node remove`."""
 KILL_TIMEOUT = 10.0
 """Seconds that a killed process gets to end."""
 TWISTD = "from twisted.scripts.twistd import run; run()"

@@ -12,11 +12,10 @@ from collections.abc import Callable, Collection, Iterator
 from itertools import islice
 from urllib.parse import quote, unquote
 
-from dfs.cli.connect import KEY_FILE
 from dfs.client.download.download import is_partial
 from dfs.client.folders import under
 from dfs.codec.record import record
-from dfs.runtime.local_cluster import CLUSTER_FILE
+from dfs.runtime.local_cluster import CLUSTER_FILE, KEY_FILE
 
 UNREADABLE = "check its permissions, then run the same command again with --skip-same"
 

@@ -13,25 +13,29 @@ from contextlib import suppress
 from functools import partial
 from ipaddress import ip_address
 
-from dfs.cli.cluster.supervisor import stop_signals
 from dfs.cli.command import Command, Parser
-from dfs.cli.connect import KEY_FILE, disk_keys, given_settings, settings_of
+from dfs.cli.connect import disk_keys, given_settings, settings_of
 from dfs.cli.errors import CommandFailed, UsageError
 from dfs.cli.first_key import from_environment
 from dfs.cli.parse import parse
-from dfs.cli.serve import install, invite, network, recover
+from dfs.cli.serve import install, invite
+from dfs.cli.serve.announcer import Announcer
 from dfs.cli.serve.host import Log
+from dfs.cli.serve.key_file import KeyFile
 from dfs.cli.serve.launcher import Launcher, LauncherGone, default_processes
-from dfs.cli.serve.machine import MAX_NAME, Machine, Wishes
-from dfs.cli.serve.servers import Doors, KeyFile, Servers
-from dfs.cli.serve.service import Service
 from dfs.cli.sigterm import expect_sigterm
 from dfs.runtime.address import Address, parse_address, parse_addresses
 from dfs.runtime.errors import SettingError
 from dfs.runtime.interfaces import Runtime
+from dfs.runtime.local_cluster import KEY_FILE
 from dfs.runtime.options import DEAD_AFTER, DISK_KEY_FILE, LOG_FORMAT, PROTECT, REPLICATION, TRASH
 from dfs.runtime.owners import check_owner
 from dfs.runtime.settings import Settings
+from dfs.runtime.supervisor import stop_signals
+from dfs.serve import network, recover
+from dfs.serve.machine import MAX_NAME, Machine, ServeOptions
+from dfs.serve.servers import GatewayAddresses, Servers
+from dfs.serve.service import Service
 
 TRASH_DEFAULT = "7d"
 NO_INVITATION = "give the line that `dfs invite` prints on a machine of the cluster"
@@ -176,7 +180,7 @@ def _tell(is_json: bool, sentence: str) -> None:
         print(line, file=sys.stderr, flush=True)
 
 
-def doors_of(options: argparse.Namespace, interface: str, tell: Callable[[str], None]) -> Doors:
+def doors_of(options: argparse.Namespace, interface: str, tell: Callable[[str], None]) -> GatewayAddresses:
     """Raises CommandFailed if a port that is needed is in use."""
 
     def place(text: str, host: str) -> Address:
@@ -192,7 +196,7 @@ def doors_of(options: argparse.Namespace, interface: str, tell: Callable[[str], 
         tell(f"HTTPS is not served at {https}: {reason}; choose another port with --https PORT")
         https = None
     flags = {"cert": options.cert, "cert-key": options.cert_key, "external-url": options.external_url}
-    return Doors(http, https, tuple(f"--{flag}={value}" for flag, value in flags.items() if value))
+    return GatewayAddresses(http, https, tuple(f"--{flag}={value}" for flag, value in flags.items() if value))
 
 
 async def serve(options: argparse.Namespace, settings: Settings, runtime: Runtime) -> int:
@@ -212,8 +216,8 @@ async def _serve(options: argparse.Namespace, settings: Settings, runtime: Runti
         raise CommandFailed(f"--address {options.address}: {reason}", "name an address of this machine", 2)
     hints = tuple(map(str, parse_addresses(options.meta or "")))
     address, name = options.address or "", options.name or ""
-    wishes = Wishes(tuple(options.names), address, name, options.any_folder, hints, options.disk_keys)
-    machine = Machine(wishes, runtime, tell)
+    given = ServeOptions(tuple(options.names), address, name, options.any_folder, hints, options.disk_keys)
+    machine = Machine(given, runtime, tell)
     first = from_environment(os.environ)
     if options.install:
         if first:
@@ -225,7 +229,8 @@ async def _serve(options: argparse.Namespace, settings: Settings, runtime: Runti
         is_there = True
     for disk, _ in machine.in_use():
         await disk.lane.run(check_owner, disk.path, KEY_FILE)
-    if options.recover and await recover.request(machine, runtime):
+    if options.recover and (answer := await recover.request(machine, runtime)):
+        tell(answer)
         return 0
     for note in machine.encryption_notes():
         tell(note)
@@ -239,9 +244,10 @@ async def _serve(options: argparse.Namespace, settings: Settings, runtime: Runti
     await machine.saved()
     servers = Servers(machine, doors, options.launcher, options.key_file, runtime, tell)
     servers.mirrors = dict(options.mirror)
-    service = Service(machine, servers, runtime, settings[DEAD_AFTER], options.json, tell, settings.chosen(REPLICATION))
+    service = Service(machine, servers, runtime, settings[DEAD_AFTER], tell)
+    announcer = Announcer(machine, servers, runtime, tell, first, options.json, settings.chosen(REPLICATION))
     try:
-        return await service.run(stop_signals(), is_new=not is_there, must_recover=options.recover, first=first)
+        return await service.run(stop_signals(), not is_there, options.recover, announcer)
     except LauncherGone:
         raise CommandFailed("`dfs serve` was killed, so its servers have ended", "start it again") from None
 

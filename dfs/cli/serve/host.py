@@ -34,20 +34,17 @@ from dfs.runtime.logging import format_json
 from dfs.runtime.reactors import Loop, SharedReactor
 from dfs.runtime.real import serving_runtime
 from dfs.runtime.threads import PoolThreads, owner_of
+from dfs.serve.launching import MIRROR, STOP_TIMEOUT
 
 _log = Logger()
 
 PLUGINS = {"dfs-meta": "dfs.metaserver.tap", "dfs-chunk": "dfs.chunkserver.tap", "dfs-s3": "dfs.gateway.tap"}
-MIRROR = "dfs-mirror"
 RARE_PLUGINS = {MIRROR: "dfs.cli.mirror.served"}
 """They are imported only by a host that runs one."""
 
 MAX_DATAGRAM = 64 << 10
 MAX_WORDS = 2000
 REPEAT_AFTER = 60.0
-STOP_TIMEOUT = 15.0
-"""Seconds that a server gets to stop in order."""
-
 LAST_WAIT = 1.0
 """Seconds that a host without `dfs serve` waits for the threads of its servers."""
 
@@ -88,14 +85,14 @@ class Log:
             os.write(2, line.encode(errors="backslashreplace"))
 
 
-class Guest:
+class HostedServer:
     """One start of a server. All methods but :meth:`release` run in the turn of its reactor.
 
     :param on_stopped: called when it has stopped in order, or has taken too long for that.
     :ivar words: why it stops.
     """
 
-    def __init__(self, loop: Loop, order: dict[str, Any], on_stopped: Callable[[Guest], None]) -> None:
+    def __init__(self, loop: Loop, order: dict[str, Any], on_stopped: Callable[[HostedServer], None]) -> None:
         self.number: int = order["start"]
         self.name: str = order["name"]
         self.words, self.has_failed = "", False
@@ -166,8 +163,8 @@ class Host:
         self._loop = Loop()
         self._reactor: Any = SharedReactor(self._loop)
         self._orders, self._log = orders, log
-        self._guests: dict[int, Guest] = {}
-        self._releases: dict[Guest, threading.Thread] = {}
+        self._guests: dict[int, HostedServer] = {}
+        self._releases: dict[HostedServer, threading.Thread] = {}
 
     def run(self) -> NoReturn:
         settle()
@@ -199,7 +196,7 @@ class Host:
             self._leave()
         order = json.loads(datagram)
         if "start" in order:
-            guest = self._guests[order["start"]] = Guest(self._loop, order, self._stopped)
+            guest = self._guests[order["start"]] = HostedServer(self._loop, order, self._stopped)
             guest.reactor.callFromThread(lambda: Deferred.fromCoroutine(guest.start()))
         elif (number := order["stop"]) in self._guests:
             self._report(server=number, is_stopping=True)
@@ -219,10 +216,10 @@ class Host:
         for guest in self._guests.values():
             guest.reactor.callFromThread(guest.stop, "its process got SIGTERM")
 
-    def _stopped(self, guest: Guest) -> None:
+    def _stopped(self, guest: HostedServer) -> None:
         self._reactor.callFromThread(self._evict, guest)
 
-    def _evict(self, guest: Guest) -> None:
+    def _evict(self, guest: HostedServer) -> None:
         if guest in self._releases or guest.number not in self._guests:
             return
         self._loop.remove(guest.reactor)  # first: whoever loses a connection may still ask for a thread
@@ -230,11 +227,11 @@ class Host:
         self._releases[guest] = thread = threading.Thread(target=self._release, args=(guest,), daemon=True)
         thread.start()
 
-    def _release(self, guest: Guest) -> None:
+    def _release(self, guest: HostedServer) -> None:
         guest.release()
         self._reactor.callFromThread(self._forget, guest)
 
-    def _forget(self, guest: Guest) -> None:
+    def _forget(self, guest: HostedServer) -> None:
         del self._guests[guest.number], self._releases[guest]
         self._report(server=guest.number, words=guest.words, has_failed=guest.has_failed)
         self._reactor.callLater(1.0, gc.collect)  # frees its memory, and closes connections that it had paused

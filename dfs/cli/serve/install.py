@@ -16,15 +16,14 @@ import sys
 from collections.abc import Iterable, Mapping, Sequence
 
 from dfs.cli.commands.install import environment_lines, quoted
-from dfs.cli.connect import KEY_FILE
 from dfs.cli.errors import CommandFailed
 from dfs.cli.output import print_json
 from dfs.cli.serve import invite
-from dfs.cli.serve.machine import Machine
-from dfs.cli.serve.service import log_in
+from dfs.cli.serve.announcer import log_in
 from dfs.client.logins import ADMIN_FILE
 from dfs.runtime.interfaces import Runtime
-from dfs.runtime.local_cluster import DISK_FILE
+from dfs.runtime.local_cluster import DISK_FILE, KEY_FILE
+from dfs.serve.machine import Machine
 
 UNIT_FILE = "/etc/systemd/system/dfs.service"
 USER = "dfs"
@@ -76,7 +75,7 @@ async def install(options: argparse.Namespace, machine: Machine, settings: Mappi
     is_there = await machine.find_disks()
     user = await runtime.threads.run(_choose_user, [disk.path for disk, _ in machine.in_use()])
     await runtime.threads.run(_check_access, user, options.names)
-    keys = machine.wishes.disk_keys
+    keys = machine.options.disk_keys
     if keys is not None and not await runtime.threads.run(_may, user, ["test", "-r", keys.path]):
         hint = f"run `chown {user.pw_name} {shlex.quote(keys.path)}`, and keep it in a folder that this user may enter"
         raise CommandFailed(f"the user {user.pw_name} cannot read the disk key", hint)

@@ -9,9 +9,6 @@ from contextlib import suppress
 from dfs.cli.command import Command
 from dfs.cli.errors import CommandFailed
 from dfs.cli.output import print_json
-from dfs.cli.serve import network
-from dfs.cli.serve.machine import Machine
-from dfs.cli.serve.record import Notes
 from dfs.client.admin.invitations import (
     LIFETIME,
     LOGIN_PREFIX,
@@ -28,6 +25,9 @@ from dfs.runtime.address import parse_address
 from dfs.runtime.errors import SettingError
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.local_cluster import disk_of
+from dfs.serve import network
+from dfs.serve.machine import Machine
+from dfs.serve.record import Notes
 
 PATIENCE = 10.0
 
@@ -73,7 +73,7 @@ async def join(machine: Machine, line: str, runtime: Runtime) -> None:
             raise CommandFailed(f"{machine.in_use()[0][0].path} belongs to another cluster", hint, 2)
         return
     disk = machine.first_disk()
-    machine.host = machine.wishes.address or network.own_address(login.meta)
+    machine.host = machine.options.address or network.own_address(login.meta)
     try:
         async with connect(login.meta, runtime=runtime, patience=PATIENCE, login=login) as client:
             members = await client.membership.members()

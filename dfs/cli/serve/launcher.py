@@ -27,15 +27,13 @@ from typing import Any, NoReturn
 
 from attrs import define, field
 
-from dfs.cli.serve.host import LAST_WAIT, MAX_DATAGRAM, MIRROR, PLUGINS, Host, Log
-from dfs.cli.serve.members import VOTERS
+from dfs.cli.serve.host import LAST_WAIT, MAX_DATAGRAM, PLUGINS, Host, Log
+from dfs.serve.launching import MIRROR, STOP_LIMIT, Start
+from dfs.serve.members import VOTERS
 
 SHARED_MODULES = (*PLUGINS.values(), "Crypto.Hash.SHA256", "Crypto.Protocol.KDF", "dfs.kv.semidbm_store")
 PR_SET_PDEATHSIG, PR_SET_NAME = 1, 15
 STOP_SIGNALS = (signal.SIGINT, signal.SIGTERM)
-
-STOP_LIMIT = 50.0
-"""Seconds after SIGTERM or Ctrl-C by which `dfs serve` has ended, whatever hangs. Its systemd unit waits 60."""
 
 
 class LauncherGone(Exception):
@@ -64,21 +62,6 @@ def hosts_for(plugin: str, processes: int, disks: int) -> list[str]:
     for_members = max(1, processes - 1 - disks)
     kind, count = ("metadata", for_members) if plugin == "dfs-meta" else ("disks", processes - 1 - for_members)
     return [f"{kind}-{number}" for number in range(1, count + 1)]
-
-
-@define
-class Start:
-    """One start of a server. ``words`` is the reason for its end.
-
-    :ivar is_stopping: its host has received the order to stop it.
-    """
-
-    number: int
-    name: str
-    host: str
-    is_stopping: bool = False
-    has_ended: bool = False
-    words: str = ""
 
 
 @define

@@ -14,7 +14,6 @@ from typing import Any
 from dfs.cli.command import Command, Parser
 from dfs.cli.errors import CommandFailed, UsageError
 from dfs.cli.output import count, print_json
-from dfs.cli.serve.record import CHUNKS
 from dfs.client.api import Client
 from dfs.client.concurrency import pause
 from dfs.client.health.layout import Disk, Layout, Starter
@@ -24,6 +23,7 @@ from dfs.protocol.redundancy import DEFAULT_COPIES
 from dfs.protocol.values import NodeState
 from dfs.runtime.local_cluster import disk_of
 from dfs.runtime.units import format_size
+from dfs.serve.record import CHUNKS
 
 POLL = 0.5
 TELL_EVERY = 10.0

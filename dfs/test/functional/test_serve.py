@@ -15,7 +15,7 @@ from pathlib import Path
 
 import dfs.cli.serve.command  # noqa: F401 - so that the forks need not import it
 from dfs.cli.cluster.config import free_ports
-from dfs.cli.serve.record import CHUNKS, METADATA
+from dfs.serve.record import CHUNKS, METADATA
 from dfs.test.functional.cluster import end
 from dfs.test.functional.served import ServeCase, Served, Traffic, is_running
 from dfs.test.pieces import ROOT

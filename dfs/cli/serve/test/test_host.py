@@ -6,7 +6,7 @@ import socket
 from twisted.internet.protocol import Factory, Protocol
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.cli.serve.host import Guest, Host, Log
+from dfs.cli.serve.host import Host, HostedServer, Log
 
 
 class EvictionTests(SynchronousTestCase):
@@ -18,7 +18,7 @@ class EvictionTests(SynchronousTestCase):
         for each in (orders, far_orders, near, far, host._loop.poller):
             self.addCleanup(each.close)
         self.addCleanup(os.close, host._loop._waker)
-        guest = host._guests[1] = Guest(host._loop, {"start": 1, "name": "m-1.m1"}, host._stopped)
+        guest = host._guests[1] = HostedServer(host._loop, {"start": 1, "name": "m-1.m1"}, host._stopped)
         events = []
 
         class Tidy(Protocol):

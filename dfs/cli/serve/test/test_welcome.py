@@ -7,11 +7,13 @@ from twisted.internet.defer import Deferred, fail
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.cli.serve import service, welcome
+from dfs.cli.serve import welcome
+from dfs.cli.serve.announcer import Announcer
 from dfs.client.errors import Unavailable
 from dfs.client.health.judge import judge
 from dfs.client.health.test.clusters import CODED, COPIES, ONE, THREE, served
 from dfs.protocol.messages import Coding
+from dfs.serve import service
 
 URLS = ["http://a:9000", "https://a:9443"]
 
@@ -76,11 +78,11 @@ class WelcomeTests(SynchronousTestCase):
     def test_health_that_is_not_told(self):
         """The start waits for it only for a while, and then says what it knows."""
         clock = Clock()
-        self.patch(service.Steward, "health", lambda *_: fail(Unavailable("no member answers")))
-        starting = service.Service(None, None, SimpleNamespace(reactor=clock), 30.0, False, print)
-        self.assertIsNone(self.successResultOf(Deferred.fromCoroutine(starting._counted_health())))
+        steward = SimpleNamespace(health=lambda _: fail(Unavailable("no member answers")))
+        starting = Announcer(None, None, SimpleNamespace(reactor=clock), print, None, False, None)
+        self.assertIsNone(self.successResultOf(Deferred.fromCoroutine(starting._counted_health(steward))))
         clock.advance(service.STUCK_AFTER + 1)
-        health = self.successResultOf(Deferred.fromCoroutine(starting._counted_health()))
+        health = self.successResultOf(Deferred.fromCoroutine(starting._counted_health(steward)))
         room, safety = welcome.lines(URLS, (), health, THREE)[3:]
         self.assertEqual(room, "room     not known yet")
         self.assertIn("is not known. No member answers.", safety)

@@ -4,7 +4,7 @@ from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.cli.serve.mounts import hardware_of
+from dfs.serve.mounts import hardware_of
 
 
 class HardwareTests(SynchronousTestCase):

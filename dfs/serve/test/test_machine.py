@@ -15,15 +15,17 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
 from dfs.chunkserver.test.fakes import fake_runtime
-from dfs.cli.connect import KEY_FILE, no_cluster
+from dfs.cli.connect import no_cluster
 from dfs.cli.errors import CommandFailed, UsageError
 from dfs.cli.parse import parse
-from dfs.cli.serve import install, record
-from dfs.cli.serve.disk import SET_ASIDE, Disk, look
+from dfs.cli.serve import install
 from dfs.cli.serve.invite import parse_invitation
-from dfs.cli.serve.machine import RELEASE_AFTER, Machine, Wishes
 from dfs.cli.serve.retire import meant
 from dfs.disk.keys import DiskKeys
+from dfs.runtime.local_cluster import KEY_FILE
+from dfs.serve import record
+from dfs.serve.disk import SET_ASIDE, Disk, look
+from dfs.serve.machine import RELEASE_AFTER, Machine, ServeOptions
 
 FIRST_FORMAT = b"""{"version": 1, "cluster": "00ff", "name": "nas-2", "port": 7102, "member_number": 3,
 "member_port": 7002, "is_retired": false, "notes": {"epoch": 0, "revision": 9, "is_founding": false,
@@ -63,7 +65,8 @@ class MachineTests(SynchronousTestCase):
 
     def start(self, *paths, address="127.0.0.1", any_folder=True):
         """As the command and the steward do it."""
-        self.machine = machine = Machine(Wishes(paths, address, "nas", any_folder), self.runtime, self.told.append)
+        options = ServeOptions(paths, address, "nas", any_folder)
+        self.machine = machine = Machine(options, self.runtime, self.told.append)
         if not self.wait(machine.find_disks()):
             machine.found()
         self.wait(machine.saved())
@@ -87,8 +90,8 @@ class MachineTests(SynchronousTestCase):
 
     def test_login_on_an_encrypted_disk(self):
         """With a disk key the start warns if admin's login is saved on the same file system as a disk."""
-        wishes = Wishes((self.a,), "127.0.0.1", "nas", disk_keys=DiskKeys("disk.key", (bytes(32),)))
-        machine = Machine(wishes, self.runtime, self.told.append)
+        options = ServeOptions((self.a,), "127.0.0.1", "nas", disk_keys=DiskKeys("disk.key", (bytes(32),)))
+        machine = Machine(options, self.runtime, self.told.append)
         self.assertIn(f"gets admin's login in {self.folder}/dfs/logins", machine.encryption_notes()[-1])
         os.environ["XDG_CONFIG_HOME"] = "/proc/elsewhere"
         self.assertNotIn("admin's login", machine.encryption_notes()[-1])
@@ -143,7 +146,7 @@ class MachineTests(SynchronousTestCase):
         self.stop()
         self.told.clear()
         patches = self.refusing("disk.json")
-        self.machine = Machine(Wishes((self.a, self.b), "127.0.0.1", "nas"), self.runtime, self.told.append)
+        self.machine = Machine(ServeOptions((self.a, self.b), "127.0.0.1", "nas"), self.runtime, self.told.append)
         waiting = Deferred.fromCoroutine(self.machine.wait_for_disks())
         self.clock.pump([0.5] * 10)
         for path, line in zip((self.a, self.b), self.told[1:], strict=True):

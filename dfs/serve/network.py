@@ -7,8 +7,8 @@ import socket
 from collections.abc import Container, Iterable
 from contextlib import suppress
 
-from dfs.cli.errors import CommandFailed
 from dfs.runtime.address import Address, parse_address
+from dfs.runtime.errors import CommandFailed
 
 MEMBER_PORTS = range(7001, 7100)
 CHUNK_PORTS = range(7101, 7400)

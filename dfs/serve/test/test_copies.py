@@ -2,8 +2,8 @@
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.cli.serve.copies import next_scheme
 from dfs.protocol.redundancy import Scheme, policy_for
+from dfs.serve.copies import next_scheme
 
 
 def after(scheme, before, now, automatic=True, is_whole=True, is_empty=False):

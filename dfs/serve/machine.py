@@ -12,12 +12,6 @@ from typing import Any
 
 from attrs import evolve, frozen
 
-from dfs.cli.connect import KEY_FILE
-from dfs.cli.errors import CommandFailed
-from dfs.cli.serve import mounts, network
-from dfs.cli.serve.admission import MISSING, UNMOUNTED, Surroundings, objection, replaced_by
-from dfs.cli.serve.disk import HANGS_AFTER, IN_USE, SET_ASIDE, Disk, Sighting
-from dfs.cli.serve.record import DiskRecord, KnownDisk, Notes
 from dfs.client.concurrency import pause
 from dfs.client.logins import ADMIN_FILE, path_of
 from dfs.disk.keys import WARNING, DiskKeys
@@ -28,9 +22,14 @@ from dfs.protocol.security.keys import key_file_text, new_cluster_key
 from dfs.protocol.security.logins import Login, admin_login
 from dfs.protocol.security.ring import Ring
 from dfs.runtime.address import Address, parse_address
+from dfs.runtime.errors import CommandFailed
 from dfs.runtime.interfaces import Runtime
-from dfs.runtime.local_cluster import disk_of, machine_of
+from dfs.runtime.local_cluster import KEY_FILE, disk_of, machine_of
 from dfs.runtime.owners import key_on_disk, open_key, share_a_disk
+from dfs.serve import mounts, network
+from dfs.serve.admission import MISSING, UNMOUNTED, Surroundings, objection, replaced_by
+from dfs.serve.disk import HANGS_AFTER, IN_USE, SET_ASIDE, Disk, FolderContents
+from dfs.serve.record import DiskRecord, KnownDisk, Notes
 
 POLL = 0.02
 SLOW_START = 3.0
@@ -46,7 +45,7 @@ MAX_NAME = 16
 
 
 @frozen
-class Wishes:
+class ServeOptions:
     """What the command line says. An empty ``address`` or ``name`` is found out.
 
     :ivar hints: addresses of members on other machines, for when those have moved.
@@ -90,17 +89,17 @@ class Machine:
     :param tell: gets a sentence when the state of a disk changes.
     """
 
-    def __init__(self, wishes: Wishes, runtime: Runtime, tell: Callable[[str], None]) -> None:
-        self.wishes = wishes
-        keys = wishes.disk_keys
+    def __init__(self, options: ServeOptions, runtime: Runtime, tell: Callable[[str], None]) -> None:
+        self.options = options
+        keys = options.disk_keys
         self.disks = [
-            Disk(path, runtime, lambda: _secrets(self.key, self.addresses, keys), keys) for path in wishes.paths
+            Disk(path, runtime, lambda: _secrets(self.key, self.addresses, keys), keys) for path in options.paths
         ]
         self.key = b""
         self.notes = Notes()
         self.recoveries_followed = 0
-        self.name = wishes.name or host_name()
-        self.host = wishes.address or network.LOOPBACK
+        self.name = options.name or host_name()
+        self.host = options.address or network.LOOPBACK
         self._runtime, self._tell = runtime, tell
         self._told: dict[str, str] = {}
         self._retired: set[str] = set()  # the paths whose latest disk was retired
@@ -111,7 +110,7 @@ class Machine:
     @property
     def interface(self) -> str:
         """Where the servers listen."""
-        return self.wishes.address or ("::" if ":" in self.host else network.EVERYWHERE)
+        return self.options.address or ("::" if ":" in self.host else network.EVERYWHERE)
 
     @property
     def cluster(self) -> str:
@@ -120,7 +119,7 @@ class Machine:
     @property
     def addresses(self) -> tuple[str, ...]:
         """Of the cluster's metadata members."""
-        return tuple(dict.fromkeys((*self.notes.members.values(), *self.wishes.hints)))
+        return tuple(dict.fromkeys((*self.notes.members.values(), *self.options.hints)))
 
     @property
     def login(self) -> Login:
@@ -139,13 +138,13 @@ class Machine:
         present = [
             DiskLabel(record.name, *map(_text, (seen.path, seen.file_system.device, *seen.hardware, self.name)))
             for disk, record in self.in_use()
-            if (seen := disk.sighting) is not None and disk.is_present
+            if (seen := disk.contents) is not None and disk.is_present
         ]
         absent = [DiskLabel(name, _text(known.path), machine=self.name) for name, known in self.absent().items()]
         unused = [
             UnusedFolder(_text(seen.path), _text(_unused(seen.path, complaint), MAX_SENTENCE))
             for disk in self.disks
-            if (seen := disk.sighting) is not None and disk.saved is None and (complaint := self.complaint(disk))
+            if (seen := disk.contents) is not None and disk.saved is None and (complaint := self.complaint(disk))
             if not (seen.record and seen.record.is_retired) and not self._is_unplugged(disk)
         ]
         host = str(Address(self.host, 0)).rpartition(":")[0]  # as in an address, where IPv6 has brackets
@@ -162,11 +161,11 @@ class Machine:
     async def find_disks(self) -> bool:
         """Take up the disks among the folders. Returns whether there is any. Raises CommandFailed."""
         seconds, begun = self._runtime.reactor.seconds, self._runtime.reactor.seconds()
-        while any(disk.sighting is None for disk in self.disks) and seconds() - begun <= HANGS_AFTER + 1:
-            if seconds() - begun > SLOW_START and self._sightings():
+        while any(disk.contents is None for disk in self.disks) and seconds() - begun <= HANGS_AFTER + 1:
+            if seconds() - begun > SLOW_START and self._with_keys():
                 break
             await self.tend_once()
-        found = self._sightings()
+        found = self._with_keys()
         self._check_disk_key(found)
         if not found:
             return False
@@ -180,35 +179,35 @@ class Machine:
         origin = max(origins, key=lambda name: (name == self.name, origins[name]))
         own = [record.notes for record in records if machine_of(record.name) == origin]  # not of a disk that moved here
         self.notes = max(own, key=lambda notes: (notes.epoch, notes.revision))
-        self.name = self.wishes.name or origin
+        self.name = self.options.name or origin
         self.find_address()
         self._take_up()
         return True
 
     async def wait_for_disks(self) -> None:
         """Until one of the folders holds a disk that can be used. Raises CommandFailed."""
-        self._tell(f"waiting for a disk of the cluster at {', '.join(self.wishes.paths)}")
+        self._tell(f"waiting for a disk of the cluster at {', '.join(self.options.paths)}")
         while not await self.find_disks():
             self.tell_complaints()
             await self.tend_once()
 
-    def _check_disk_key(self, found: list[Sighting]) -> None:
+    def _check_disk_key(self, found: list[FolderContents]) -> None:
         """Raises CommandFailed if disks are sealed and the disk key opens none of them."""
-        locked = [disk for disk in self.disks if disk.sighting and disk.sighting.is_sealed and not disk.sighting.key]
+        locked = [disk for disk in self.disks if disk.contents and disk.contents.is_sealed and not disk.contents.key]
         if locked and not any(seen.is_sealed for seen in found):
             raise CommandFailed(f"{locked[0].path} {locked[0].problem}", "nothing was changed", 2)
 
     def encryption_notes(self) -> list[str]:
         """What a start with a disk key has to say. Ask before the disks are written."""
-        keys, found = self.wishes.disk_keys, self._sightings()
+        keys, found = self.options.disk_keys, self._with_keys()
         if keys is None:
             return []
         notes = [] if any(seen.is_sealed for seen in found) else [WARNING.format(path=keys.path)]
-        notes += [key_on_disk(keys.path, path) for path in self.wishes.paths]
+        notes += [key_on_disk(keys.path, path) for path in self.options.paths]
         saved = os.path.dirname(path_of(b""))
         notes += [
             f"whoever takes the disk of {path} gets admin's login in {saved}: set XDG_CONFIG_HOME to another disk"
-            for path in self.wishes.paths
+            for path in self.options.paths
             if share_a_disk(saved, path)
         ]
         notes += [
@@ -218,8 +217,8 @@ class Machine:
         ]
         return [note for note in (*notes, open_key(keys.path, "the disk key")) if note]
 
-    def _sightings(self) -> list[Sighting]:
-        return [disk.sighting for disk in self.disks if disk.sighting and disk.sighting.key]
+    def _with_keys(self) -> list[FolderContents]:
+        return [disk.contents for disk in self.disks if disk.contents and disk.contents.key]
 
     async def tend_once(self) -> None:
         for disk in self.disks:
@@ -278,15 +277,15 @@ class Machine:
 
     def find_address(self) -> None:
         others = [address for name, address in self.notes.members.items() if not self.is_local(name)]
-        self.host = self.wishes.address or network.own_address([*self.wishes.hints, *others])
+        self.host = self.options.address or network.own_address([*self.options.hints, *others])
 
     def adopt(self, disk: Disk, names: Collection[str]) -> None:
         """Make an empty folder a disk. ``names`` are those of the cluster's disks."""
-        assert disk.sighting is not None
+        assert disk.contents is not None
         numbers = [name.rpartition("-")[2] for name in (*names, *self.notes.disks) if machine_of(name) == self.name]
         name = f"{self.name}-{1 + max((int(each) for each in numbers if each.isdecimal()), default=0)}"
-        named = [each.sighting.path for each in self.disks if each.sighting]
-        if former := replaced_by(disk.sighting.path, self.absent(), named):
+        named = [each.contents.path for each in self.disks if each.contents]
+        if former := replaced_by(disk.contents.path, self.absent(), named):
             self.note(disks={**self.notes.disks, former: evolve(self.notes.disks[former], is_replaced=True)})
             self._tell(f"{disk.path} is a new disk, {name}, in the place of {former}")
         elif self.notes.disks:
@@ -335,7 +334,7 @@ class Machine:
         return network.free_port(self.interface, network.MEMBER_PORTS, taken)
 
     def _use(self, disk: Disk, record: DiskRecord) -> None:
-        seen = disk.sighting
+        seen = disk.contents
         assert seen is not None
         if record.notes.epoch > self.notes.epoch and record.member in record.notes.members:
             self.follow_recovery(record.notes.epoch, record.notes.members)  # the disks in use have missed it
@@ -369,7 +368,7 @@ class Machine:
     def tend(self) -> None:
         """Follow the disks as they fail, leave and return."""
         for disk in self.disks:
-            seen = disk.sighting
+            seen = disk.contents
             if disk.saved is not None and disk.saved.is_retired and not disk.is_busy:
                 self._let_go(disk)
             elif disk.record is not None and seen is not None and not disk.is_present:
@@ -386,24 +385,24 @@ class Machine:
     def tell_complaints(self) -> None:
         """Say what is wrong with each folder, whenever that has changed."""
         for disk in self.disks:
-            complaint = self.complaint(disk) if (disk.sighting or disk.problem) and not self._is_unplugged(disk) else ""
+            complaint = self.complaint(disk) if (disk.contents or disk.problem) and not self._is_unplugged(disk) else ""
             if complaint != self._told.get(disk.path, "") and (complaint or disk.is_present):
                 self._told[disk.path] = complaint
                 self._tell(f"{disk.path} {complaint or 'is in use'}")
 
     def _let_go(self, disk: Disk) -> None:
         """A retired disk can be unmounted then.  The empty mount point that stays is no new disk, and is not missed."""
-        if disk.sighting is not None and disk.is_present:
-            self._mount_points.add(disk.sighting.file_system.mount)
+        if disk.contents is not None and disk.is_present:
+            self._mount_points.add(disk.contents.file_system.mount)
         self._retired.add(disk.path)
         disk.release()
 
-    def _is_new_disk(self, seen: Sighting) -> bool:
-        return seen.file_system.mount == seen.path or (self.wishes.any_folder and seen.inode is not None)
+    def _is_new_disk(self, seen: FolderContents) -> bool:
+        return seen.file_system.mount == seen.path or (self.options.any_folder and seen.inode is not None)
 
     def _take_up(self) -> None:
         for disk in self.disks:
-            seen = disk.sighting
+            seen = disk.contents
             if seen is None or seen.record is None or not seen.key or seen.record.cluster != self.cluster:
                 continue
             self.key = max(self.key, seen.key, key=lambda key: Ring.decode(key).version)
@@ -412,12 +411,12 @@ class Machine:
 
     def new_disks(self) -> list[Disk]:
         """The empty folders that may become disks."""
-        empty = [disk for disk in self.disks if disk.record is None and disk.sighting and disk.sighting.is_empty]
+        empty = [disk for disk in self.disks if disk.record is None and disk.contents and disk.contents.is_empty]
         return [disk for disk in empty if not self.complaint(disk)]
 
     def complaint(self, disk: Disk) -> str:
         """Why a folder is not used or not well, as the end of a sentence that begins with its path; else ""."""
-        seen = disk.sighting
+        seen = disk.contents
         if seen is not None and seen.is_unwritable and disk.record is None and self._objection(seen) == UNMOUNTED:
             return UNMOUNTED  # an empty mount point belongs to root
         if disk.problem or seen is None:
@@ -433,12 +432,12 @@ class Machine:
         twin = next((each for each, record in self.in_use() if record.name == seen.record.name), disk)
         return "" if twin is disk else f"holds the same disk as {twin.path} and is not used"
 
-    def _objection(self, seen: Sighting) -> str:
-        named = [disk.sighting for disk in self.disks if disk.sighting]
+    def _objection(self, seen: FolderContents) -> str:
+        named = [disk.contents for disk in self.disks if disk.contents]
         around = Surroundings(
-            used={disk.path: disk.sighting.file_system for disk, _ in self.in_use() if disk.sighting},
+            used={disk.path: disk.contents.file_system for disk, _ in self.in_use() if disk.contents},
             absent=self.absent().values(),
             mount_points=self._mount_points,
             named_mounts=[each.path for each in named if each.file_system.mount == each.path],
         )
-        return objection(seen.path, seen.inode is not None, seen.file_system, around, self.wishes.any_folder)
+        return objection(seen.path, seen.inode is not None, seen.file_system, around, self.options.any_folder)

@@ -13,11 +13,6 @@ from typing import Any
 
 from attrs import frozen
 
-from dfs.cli.serve import members as plan
-from dfs.cli.serve.copies import next_scheme
-from dfs.cli.serve.disk import Disk
-from dfs.cli.serve.machine import Machine
-from dfs.cli.serve.servers import Servers
 from dfs.client.admin.members import NoSuchMember
 from dfs.client.admin.status import ask
 from dfs.client.api import Client, connect
@@ -31,6 +26,11 @@ from dfs.raft.survivor import epoch_of
 from dfs.runtime.address import Address, parse_address
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.local_cluster import disk_of
+from dfs.serve import members as plan
+from dfs.serve.copies import next_scheme
+from dfs.serve.disk import Disk
+from dfs.serve.machine import Machine
+from dfs.serve.servers import Servers
 
 PATIENCE = 3.0
 BALANCE = 50
@@ -124,7 +124,7 @@ class Steward:
 
     async def _follow_hints(self) -> None:
         """When all machines have moved at once, only the user can say where the others are."""
-        for address in self._machine.wishes.hints:
+        for address in self._machine.options.hints:
             with suppress(DFSError):
                 member = (await ask(self._runtime, address, GetStatus(), Status, self._machine.login)).node
                 self._hinted[member] = host_of(address)

@@ -8,6 +8,9 @@ from typing import Protocol
 
 from attrs import define, frozen
 
+REMOVED = ("it was removed from the cluster", "belongs to a node that was removed")
+"""In the last words of a metadata server after `dfs meta remove`, and of a chunk server after `dfs node remove`."""
+
 FIRST_DELAY, LONGEST_DELAY = 1.0, 30.0
 STEADY_AFTER = 10.0
 """Seconds that a server must run until its next end counts as a first one."""

@@ -5,9 +5,9 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.cli.serve.members import MACHINE_WAIT, Add, Place, Promote, Remove, Seat, Wait, next_step
 from dfs.disk.marks import Fullness
 from dfs.runtime.local_cluster import disk_of
+from dfs.serve.members import MACHINE_WAIT, Add, Place, Promote, Remove, Seat, Wait, next_step
 
 PATIENCE = 30.0
 

@@ -8,7 +8,6 @@ from __future__ import annotations
 
 import json
 import os
-import sys
 import time
 from collections.abc import Callable
 from contextlib import suppress
@@ -17,11 +16,6 @@ from pathlib import Path
 
 from attrs import evolve
 
-from dfs.cli.errors import CommandFailed
-from dfs.cli.serve.disk import IN_USE, RECOVER_FILE, Disk
-from dfs.cli.serve.machine import Machine
-from dfs.cli.serve.record import METADATA
-from dfs.cli.serve.servers import Servers
 from dfs.client.admin.status import ask_all, leader_of
 from dfs.client.concurrency import pause
 from dfs.client.errors import DFSError
@@ -33,10 +27,14 @@ from dfs.protocol.messages import Status
 from dfs.raft.errors import RaftError
 from dfs.raft.survivor import LogEnd, epoch_of, go_on_alone, log_end
 from dfs.runtime.address import Address
-from dfs.runtime.errors import DeadlineExceeded
+from dfs.runtime.errors import CommandFailed, DeadlineExceeded
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.local_cluster import disk_of, member_name
 from dfs.runtime.timeout import deadline
+from dfs.serve.disk import IN_USE, RECOVER_FILE, Disk
+from dfs.serve.machine import Machine
+from dfs.serve.record import METADATA
+from dfs.serve.servers import Servers
 
 ANSWER_FILE = "recover.answer"
 TIMEOUT = 60.0
@@ -44,13 +42,15 @@ POLL = 0.1
 NOT_NEEDED = "nothing was changed; leave out --recover"
 
 
-async def request(machine: Machine, runtime: Runtime) -> bool:
-    """Have the `dfs serve` that runs on these disks recover. Returns False if none runs. Raises CommandFailed."""
+async def request(machine: Machine, runtime: Runtime) -> str:
+    """Have the `dfs serve` that runs on these disks recover. Returns its answer, or "" if none runs.
+
+    Raises CommandFailed."""
     if not machine.in_use():
         raise CommandFailed("none of these folders is a disk of a cluster", "name the disks that are left", 3)
     try:
         await machine.saved()
-        return False
+        return ""
     except CommandFailed:
         busy = next((disk for disk in machine.disks if disk.failure == IN_USE), None)
         if busy is None:
@@ -75,14 +75,13 @@ async def request(machine: Machine, runtime: Runtime) -> bool:
             asking.unlink()
     if exit_code:
         raise CommandFailed(message, hint, exit_code)
-    print(f"dfs: {message}", file=sys.stderr)
-    return True
+    return str(message)
 
 
 async def answer_requests(machine: Machine, servers: Servers, runtime: Runtime, tell: Callable[[str], None]) -> None:
     """In the running `dfs serve`: recover if a command asked for it."""
     for disk, _ in machine.in_use():
-        if disk.sighting is None or not disk.sighting.wants_recovery:
+        if disk.contents is None or not disk.contents.wants_recovery:
             continue
         with suppress(OSError, DeadlineExceeded):  # the command that asked says that it got no answer
             if await deadline(disk.lane.run(_take_request, disk.path), TIMEOUT, runtime.reactor):

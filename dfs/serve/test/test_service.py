@@ -7,7 +7,7 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.cli.errors import CommandFailed
-from dfs.cli.serve.service import CALM, Service
+from dfs.serve.service import CALM, Service
 
 
 class EndTests(SynchronousTestCase):
@@ -16,7 +16,7 @@ class EndTests(SynchronousTestCase):
         self.work = Deferred(lambda work: work.errback(CommandFailed("a request was cut off")))
         machine = SimpleNamespace(tend=list, release=lambda: succeed(None), notes=SimpleNamespace(disks={"m-1": None}))
         servers = SimpleNamespace(tend=list, stop=lambda: succeed(None))
-        service = Service(machine, servers, SimpleNamespace(reactor=self.clock), 60.0, False, self.fail)
+        service = Service(machine, servers, SimpleNamespace(reactor=self.clock), 60.0, self.fail)
         service._keep_stewarding = self.steward
         self.running = Deferred.fromCoroutine(service.run(self.signals, False, False, None))
 

@@ -1,7 +1,7 @@
 """One folder that was named on the command line.
 
 Only the folder's own thread touches it, so a disk that hangs delays nothing else. The rest of `dfs serve` reads
-:attr:`Disk.sighting`, sets :attr:`Disk.record`, and never waits for the disk.
+:attr:`Disk.contents`, sets :attr:`Disk.record`, and never waits for the disk.
 """
 
 from __future__ import annotations
@@ -20,10 +20,6 @@ from twisted.internet.defer import Deferred
 
 from dfs.chunkserver.errors import RefusedStart
 from dfs.chunkserver.files.encryption import is_encrypted
-from dfs.cli.connect import KEY_FILE
-from dfs.cli.serve import record as records
-from dfs.cli.serve.mounts import FileSystem, Hardware, file_system_of, hardware_of
-from dfs.cli.serve.record import CHUNKS, METADATA, DiskRecord
 from dfs.client.logins import ADMIN_FILE
 from dfs.disk.errors import DiskError
 from dfs.disk.keys import DiskKeys, WrongKey
@@ -34,8 +30,11 @@ from dfs.protocol.errors import DFSError
 from dfs.protocol.security import sealing
 from dfs.protocol.security.ring_store import RingStore
 from dfs.runtime.interfaces import Runtime
-from dfs.runtime.local_cluster import DISK_FILE
+from dfs.runtime.local_cluster import DISK_FILE, KEY_FILE
 from dfs.runtime.owners import name_of
+from dfs.serve import record as records
+from dfs.serve.mounts import FileSystem, Hardware, file_system_of, hardware_of
+from dfs.serve.record import CHUNKS, METADATA, DiskRecord
 
 LOOK_INTERVAL = 1.0
 HANGS_AFTER = 10.0  # seconds without an answer
@@ -46,7 +45,7 @@ LEFT_LOCKED = "is still locked by a `dfs serve` that has ended but hangs on it: 
 
 
 @frozen
-class Sighting:
+class FolderContents:
     """What a folder holds: a ``record`` and its ``key``, a ``problem``, or nothing.
 
     :ivar problem: the end of a sentence that begins with the folder's path.
@@ -75,7 +74,7 @@ class Sighting:
         return self.record is None and not self.problem
 
 
-def look(path: str, runtime: Runtime, keys: DiskKeys | None = None) -> Sighting:
+def look(path: str, runtime: Runtime, keys: DiskKeys | None = None) -> FolderContents:
     """Blocks."""
     try:
         path = os.path.realpath(path)
@@ -83,31 +82,32 @@ def look(path: str, runtime: Runtime, keys: DiskKeys | None = None) -> Sighting:
         try:
             status, names = os.stat(path), set(os.listdir(path))
         except FileNotFoundError:
-            return Sighting(path, file_system)
+            return FolderContents(path, file_system)
         inode = status.st_dev, status.st_ino
         if DISK_FILE not in names:
             is_unwritable = not names and not os.access(path, os.W_OK | os.X_OK)
-            return Sighting(path, file_system, inode, problem=_why_unusable(path, names), is_unwritable=is_unwritable)
+            problem = _why_unusable(path, names)
+            return FolderContents(path, file_system, inode, problem=problem, is_unwritable=is_unwritable)
         with open(os.path.join(path, DISK_FILE), "rb") as file:
             record = records.decode(file.read(records.MAX_FILE))
-        seen = Sighting(path, file_system, inode, record, wants_recovery=RECOVER_FILE in names)
+        seen = FolderContents(path, file_system, inode, record, wants_recovery=RECOVER_FILE in names)
         if record.is_retired:
             return seen
         seen = evolve(seen, hardware=hardware_of(file_system.device), is_full=_is_full(path))
         is_sealed = bool(sealing.sealed_content(f"{path}/{KEY_FILE}"))
         return evolve(seen, key=_newest_key(path, runtime, keys), is_sealed=is_sealed, is_plain=_is_plain(path))
     except WrongKey as error:
-        return Sighting(path, problem=f"cannot be opened: {error}", is_sealed=True)
+        return FolderContents(path, problem=f"cannot be opened: {error}", is_sealed=True)
     except OSError as error:
         cure = f": {_take_over(path)}" if error.errno == errno.EACCES else ""
-        return Sighting(path, problem=f"cannot be read: {error.strerror}{cure}")
+        return FolderContents(path, problem=f"cannot be read: {error.strerror}{cure}")
     except (DiskError, DFSError) as error:
         cure = f"copy it from another disk with `sudo cp -p OTHER_DISK/{KEY_FILE} {shlex.quote(path)}`"
         if isinstance(error, DiskError) and error.errno == errno.EACCES:
             cure = _take_over(path)
-        return Sighting(path, problem=f"has no usable key ({error}): {cure}")
+        return FolderContents(path, problem=f"has no usable key ({error}): {cure}")
     except ValueError as error:
-        return Sighting(path, problem=f"has a {DISK_FILE} that {error}")
+        return FolderContents(path, problem=f"has a {DISK_FILE} that {error}")
 
 
 def _chown(*words: str, path: str) -> str:
@@ -162,7 +162,7 @@ def _has_ended(pid: str) -> bool:
         return file.read().rpartition(b")")[2].split()[0] == b"Z"
 
 
-def _why_locked(seen: Sighting) -> str:
+def _why_locked(seen: FolderContents) -> str:
     """A process that has exited keeps its locks for as long as one of its threads hangs in the kernel. Blocks."""
     with suppress(OSError), open("/proc/locks", encoding="ascii") as file:
         rows = [line.split() for line in file]
@@ -177,7 +177,7 @@ def _why_locked(seen: Sighting) -> str:
 
 
 class Disk:
-    """:ivar sighting: the latest look, None before the first.
+    """:ivar contents: the latest look, None before the first.
     :ivar record: what the disk should say, None while it is not in use.
     :ivar saved: what it is known to say. Servers run as this says.
     :ivar failure: why the last attempt to lock or write it failed.
@@ -187,7 +187,7 @@ class Disk:
         self, path: str, runtime: Runtime, secrets: Callable[[], Mapping[str, bytes]], keys: DiskKeys | None = None
     ) -> None:
         self.path, self._keys = path, keys
-        self.sighting: Sighting | None = None
+        self.contents: FolderContents | None = None
         self.record: DiskRecord | None = None
         self.saved: DiskRecord | None = None
         self.failure = ""
@@ -203,12 +203,12 @@ class Disk:
     @property
     def is_present(self) -> bool:
         """Whether the disk is in use and was there at the latest look."""
-        seen = self.sighting
+        seen = self.contents
         return self.saved is not None and seen is not None and seen.record is not None and seen.inode == self._inode
 
     @property
     def is_busy(self) -> bool:
-        """Whether its thread is at work, so that the sighting may be older than the record."""
+        """Whether its thread is at work, so that the contents may be older than the record."""
         return self._busy_since is not None
 
     @property
@@ -221,7 +221,7 @@ class Disk:
         """What is wrong, as the end of a sentence that begins with the path; "" if nothing is."""
         if self._busy_since is not None and self._runtime.reactor.seconds() - self._busy_since > HANGS_AFTER:
             return "does not answer: check the disk and its cable"
-        return (self.sighting.problem if self.sighting else "") or self.failure
+        return (self.contents.problem if self.contents else "") or self.failure
 
     def use(self, record: DiskRecord) -> None:
         """Lock the folder, and keep this record in it."""
@@ -229,7 +229,7 @@ class Disk:
 
     def release(self) -> None:
         """Stop using the disk, so that it can be unmounted."""
-        self.record = self.saved = self.sighting = None
+        self.record = self.saved = self.contents = None
         self.failure = ""
         self.lane.run(self._close).addErrback(self._unexpected)  # type: ignore[unused-awaitable]
 
@@ -243,10 +243,10 @@ class Disk:
             tending.addErrback(self._unexpected)  # type: ignore[unused-awaitable]
 
     async def _tend(self, is_unsaved: bool) -> None:
-        record, secrets, before = self.record, self._secrets() if is_unsaved else {}, self.sighting
+        record, secrets, before = self.record, self._secrets() if is_unsaved else {}, self.contents
         try:
             failure = await self._save(before, record, secrets) if is_unsaved and before and record else None
-            self.sighting = await self.lane.run(look, self.path, self._runtime, self._keys)
+            self.contents = await self.lane.run(look, self.path, self._runtime, self._keys)
         finally:
             self._busy_since = None
             self._next_look = self._runtime.reactor.seconds() + LOOK_INTERVAL
@@ -259,7 +259,7 @@ class Disk:
         if self.is_present:
             self._last_seen = self._runtime.reactor.seconds()
 
-    async def _save(self, seen: Sighting, record: DiskRecord, secrets: Mapping[str, bytes]) -> str:
+    async def _save(self, seen: FolderContents, record: DiskRecord, secrets: Mapping[str, bytes]) -> str:
         """Returns why it failed, or ""."""
         try:
             await self.lane.run(self._write, seen, record, secrets)
@@ -270,7 +270,7 @@ class Disk:
             return f"cannot be written: {error.strerror}"
         return ""
 
-    def _write(self, seen: Sighting, record: DiskRecord, secrets: Mapping[str, bytes]) -> None:
+    def _write(self, seen: FolderContents, record: DiskRecord, secrets: Mapping[str, bytes]) -> None:
         folder = self._folder = self._lock(seen) if self._folder is None else self._folder
         # A look that failed, or that saw another folder at the path, says nothing about the folder that is locked.
         former = seen.record if seen.record is not None and seen.inode == self._inode else self.saved
@@ -294,7 +294,7 @@ class Disk:
                 shutil.rmtree(METADATA, dir_fd=folder)
             os.fsync(folder)
 
-    def _lock(self, seen: Sighting) -> int:
+    def _lock(self, seen: FolderContents) -> int:
         if seen.inode is None:
             try:
                 RealDisk().make_folders(seen.path)

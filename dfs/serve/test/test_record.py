@@ -4,9 +4,9 @@ import os
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.cli.serve.record import DiskRecord, Notes, write_files
 from dfs.disk.keys import DiskKeys
 from dfs.protocol.security.sealing import seal
+from dfs.serve.record import DiskRecord, Notes, write_files
 
 
 class ErasingTests(SynchronousTestCase):

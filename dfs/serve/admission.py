@@ -11,8 +11,8 @@ from collections.abc import Collection, Mapping
 
 from attrs import frozen
 
-from dfs.cli.serve.mounts import FileSystem, is_within
-from dfs.cli.serve.record import KnownDisk
+from dfs.serve.mounts import FileSystem, is_within
+from dfs.serve.record import KnownDisk
 
 MISSING = "is missing: mount its disk there, or a new one"
 UNMOUNTED = "is an empty folder where a disk should be mounted: mount it (--any-folder uses the folder as it is)"

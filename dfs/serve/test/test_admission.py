@@ -4,9 +4,9 @@ from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.cli.serve.admission import Surroundings, objection, replaced_by
-from dfs.cli.serve.mounts import FileSystem, find, listed_in_fstab
-from dfs.cli.serve.record import KnownDisk
+from dfs.serve.admission import Surroundings, objection, replaced_by
+from dfs.serve.mounts import FileSystem, find, listed_in_fstab
+from dfs.serve.record import KnownDisk
 
 ROOT = FileSystem("/", "system")
 MOUNTINFO = r"""20 1 0:901 / / rw - ext4 /dev/root rw

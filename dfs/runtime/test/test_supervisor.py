@@ -2,7 +2,7 @@
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.cli.cluster.supervisor import Ending, Supervisor
+from dfs.runtime.supervisor import Ending, Supervisor
 
 
 class SupervisorTests(SynchronousTestCase):

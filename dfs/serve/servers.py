@@ -7,19 +7,16 @@ from collections.abc import Callable, Hashable, Iterator
 
 from attrs import define, frozen
 
-from dfs.cli.cluster.processes import REMOVED
-from dfs.cli.cluster.supervisor import Ending, Supervisor
-from dfs.cli.serve import network
-from dfs.cli.serve.disk import Disk
-from dfs.cli.serve.host import MIRROR, STOP_TIMEOUT
-from dfs.cli.serve.launcher import STOP_LIMIT, Launcher, Start
-from dfs.cli.serve.machine import Machine
-from dfs.cli.serve.record import CHUNKS, METADATA, DiskRecord
 from dfs.client.concurrency import pause
-from dfs.protocol.security.keys import key_file_text
 from dfs.runtime.address import Address
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.local_cluster import DISK_FILE
+from dfs.runtime.supervisor import REMOVED, Ending, Supervisor
+from dfs.serve import network
+from dfs.serve.disk import Disk
+from dfs.serve.launching import MIRROR, STOP_LIMIT, STOP_TIMEOUT, IKeyFile, ILauncher, Start
+from dfs.serve.machine import Machine
+from dfs.serve.record import CHUNKS, METADATA, DiskRecord
 
 KILL_TIMEOUT = 2.0  # a server that waits for a hanging disk never ends
 STOP_ALL = STOP_LIMIT - 10.0  # seconds for all servers; the rest is for unlocking the disks
@@ -27,23 +24,8 @@ POLL = 0.02
 GATEWAY = "gateway"
 
 
-class KeyFile:
-    """A key as a file in memory. The servers inherit it, so none of them depends on another's disk."""
-
-    def __init__(self, content: bytes = b"") -> None:
-        self._descriptor, self._key = os.memfd_create("key"), b""
-        os.write(self._descriptor, content)
-        os.fchmod(self._descriptor, 0o600)
-        self.path = f"/proc/self/fd/{self._descriptor}"
-
-    def put(self, key: bytes) -> None:
-        if key != self._key:
-            self._key = key
-            os.pwrite(self._descriptor, key_file_text(key).ljust(os.fstat(self._descriptor).st_size), 0)
-
-
 @frozen
-class Doors:
+class GatewayAddresses:
     """Where the gateway listens. ``flags`` are more flags for it."""
 
     http: Address
@@ -71,7 +53,7 @@ class Wanted:
 class Running:
     """A server for the supervisor."""
 
-    launcher: Launcher
+    launcher: ILauncher
     wanted: Wanted
     latest: Start | None = None
     kill_at: float | None = None
@@ -121,9 +103,9 @@ class Servers:
     def __init__(
         self,
         machine: Machine,
-        doors: Doors,
-        launcher: Launcher,
-        key_file: KeyFile,
+        doors: GatewayAddresses,
+        launcher: ILauncher,
+        key_file: IKeyFile,
         runtime: Runtime,
         tell: Callable[[str], None],
     ) -> None:
@@ -220,7 +202,7 @@ class Servers:
     def _chunk_server(self, disk: Disk, record: DiskRecord) -> Wanted:
         machine = self._machine
         arguments = self._common(record.name, os.path.join(disk.path, CHUNKS), record.port)
-        is_plain = disk.sighting is not None and disk.sighting.is_plain
+        is_plain = disk.contents is not None and disk.contents.is_plain
         arguments += ("--disk-key-file=",) if is_plain else ()  # the others find the disk key in their environment
         version = (disk.path, machine.host, record.port, self._others_version)
         return Wanted(record.name, "dfs-chunk", (*arguments, f"--meta={','.join(machine.addresses)}"), version, disk)

@@ -1,0 +1,110 @@
+"""Logs in whoever runs `dfs serve`, and prints the start once the machine is ready."""
+
+from __future__ import annotations
+
+import sys
+from collections.abc import Callable
+
+from dfs.cli.connect import save_admin
+from dfs.cli.first_key import FirstKey
+from dfs.cli.output import print_json
+from dfs.cli.serve import welcome
+from dfs.client import logins
+from dfs.client.errors import DFSError, LocalFileError
+from dfs.client.health import Health
+from dfs.client.logins import Login
+from dfs.protocol.redundancy import Scheme
+from dfs.protocol.security.logins import FIRST_USER_KEY
+from dfs.runtime.errors import CommandFailed
+from dfs.runtime.interfaces import Runtime
+from dfs.serve import mounts
+from dfs.serve.machine import Machine
+from dfs.serve.servers import GATEWAY, Servers
+from dfs.serve.service import STUCK_AFTER
+from dfs.serve.steward import Steward, View
+
+COUNT_TIMEOUT = 4.0
+"""Seconds after which a start is announced although the leader has not counted the chunks yet."""
+
+
+def log_in(login: Login) -> bool:
+    """Save admin's login for this user. Returns whether commands find this cluster without --dir. Blocks."""
+    save_admin(login)
+    default = logins.default()
+    if default is None:
+        try:
+            logins.make_default(login)
+        except (OSError, LocalFileError):  # save_admin has said so
+            return False
+    return default is None or (default.cluster == login.cluster and default.key < FIRST_USER_KEY)
+
+
+class Announcer:
+    """:param replication: the copies that the gateway asks for, whatever the cluster's default is."""
+
+    def __init__(
+        self,
+        machine: Machine,
+        servers: Servers,
+        runtime: Runtime,
+        tell: Callable[[str], None],
+        first: FirstKey,
+        is_json: bool,
+        replication: int | None,
+    ) -> None:
+        self._machine, self._servers, self._runtime, self._tell = machine, servers, runtime, tell
+        self._first, self._is_json, self._replication = first, is_json, replication
+        self._is_default = False
+        self._saved: object = None
+        self._ready_at = float("inf")
+
+    async def announce(self, steward: Steward, view: View) -> bool:
+        """See :class:`dfs.serve.service.IAnnouncer`."""
+        if not self._gateway_reports(steward):
+            return False
+        health = await self._counted_health(steward)
+        if health is None or not await self._first.provide(self._machine.login, self._runtime, self._tell):
+            return False
+        self._print(view, health)
+        return True
+
+    def _gateway_reports(self, steward: Steward) -> bool:
+        """Raises CommandFailed if the gateway refuses its flags."""
+        if words := self._servers.last_words(GATEWAY):
+            raise CommandFailed(f"the gateway cannot start: {words}")
+        status, doors = steward.status, self._servers.doors
+        own = f"{self._machine.host}:{(doors.https or doors.http).port}"
+        return status is not None and any(each["name"] == own for each in status["gateways"])
+
+    async def save_login(self) -> None:
+        """Whoever runs `dfs serve` is logged in, at the members' present addresses."""
+        machine = self._machine
+        login, paths = machine.login, {known.path: known.mount for known in machine.notes.disks.values()}
+        if (login, paths) != self._saved:
+            self._saved = login, paths
+            self._is_default = await self._runtime.threads.run(log_in, login)
+            await self._runtime.threads.run(mounts.remember, paths)
+
+    async def _counted_health(self, steward: Steward) -> Health | None:
+        """None while a start still waits for the leader to count, so that it can tell what the files survive."""
+        now = self._runtime.reactor.seconds()
+        self._ready_at = min(self._ready_at, now)
+        try:
+            health = await steward.health(self._replication)
+        except DFSError as error:
+            return welcome.unknown(error.message) if now - self._ready_at > STUCK_AFTER else None
+        is_counted = health.is_complete and health.survives is not None
+        return health if is_counted or now - self._ready_at > COUNT_TIMEOUT else None
+
+    def _print(self, view: View, health: Health) -> None:
+        machine, doors = self._machine, self._servers.doors
+        scheme = Scheme.copies(self._replication) if self._replication else view.scheme
+        urls = [doors.url(machine.host), *([doors.url(machine.host, is_secure=True)] if doors.https else [])]
+        if self._is_json:
+            disks = {record.name: disk.path for disk, record in machine.in_use()}
+            survives = welcome.safety(health, scheme)
+            print_json(welcome.document(urls, disks, health, view.scheme) | {"survives": survives})
+        else:
+            cluster = [] if self._is_default else ["--dir", machine.in_use()[0][0].path]
+            print("\n".join(welcome.lines(urls, cluster, health, scheme)))
+        sys.stdout.flush()

@@ -1,0 +1,22 @@
+"""What `dfs serve` does on each machine: it runs the servers of the disks, and keeps the cluster in step with them.
+
+The command is :mod:`dfs.cli.serve`.  See doc/adr/serve.md.
+
+::
+
+    service     the loops of the running process
+    record      what is kept on each disk
+    disk        one named folder, watched from a thread of its own
+    machine     the disks of this machine and what they know together
+    servers     which servers run, with which flags
+    steward     keeps the cluster in step with the disks
+    recover     goes on from a surviving metadata member
+
+    admission   whether an empty folder is a new disk (pure)
+    members     where metadata members belong (pure)
+    copies      which redundancy the cluster gets (pure)
+
+    mounts      which file system and device a folder is on
+    network     this machine's address and ports
+    launching   what is needed of whoever runs the servers
+"""

@@ -1,0 +1,54 @@
+"""What `dfs serve` needs of whoever runs its servers: the command's launcher, or the simulator."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import Protocol
+
+from attrs import define
+
+MIRROR = "dfs-mirror"
+
+STOP_TIMEOUT = 15.0
+"""Seconds that a server gets to stop in order."""
+
+STOP_LIMIT = 50.0
+"""Seconds after SIGTERM or Ctrl-C by which `dfs serve` has ended, whatever hangs. Its systemd unit waits 60."""
+
+
+@define
+class Start:
+    """One start of a server. ``words`` is the reason for its end.
+
+    :ivar host: the name of the process that runs it.
+    :ivar is_stopping: its host has received the order to stop it.
+    """
+
+    number: int
+    name: str
+    host: str
+    is_stopping: bool = False
+    has_ended: bool = False
+    words: str = ""
+
+
+class ILauncher(Protocol):
+    def start(self, name: str, plugin: str, arguments: Sequence[str], requires: str = "") -> Start:
+        """:param requires: a path that must exist, or the server does not start."""
+
+    def stop(self, start: Start) -> None:
+        """Ask the server to stop in order."""
+
+    def kill_host(self, start: Start) -> None:
+        """End the server at once, and those that share its process."""
+
+    def poll(self) -> None:
+        """Bring every :class:`Start` up to date."""
+
+
+class IKeyFile(Protocol):
+    """The cluster's key as a file that lies on none of the disks."""
+
+    path: str
+
+    def put(self, key: bytes) -> None: ...
