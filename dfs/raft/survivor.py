@@ -4,7 +4,7 @@ This steps outside Raft: entries that were committed without the survivor are go
 from doing harm if they return after all:
 
 - The survivor takes a new name. Members connect by name, so the old ones never reach it, and it never calls them.
-- Its term jumps to the next multiple of EPOCH. So anyone who sees both groups knows which one is the later.
+- Its term jumps to a later multiple of EPOCH. So anyone who sees both groups knows which one is the later.
 
 A crash at any step leaves a folder that does not lead, and the same call again finishes the work. Everything blocks.
 """
@@ -18,25 +18,39 @@ from dfs.raft.codec import encode_entry
 from dfs.raft.core.types import HardState
 from dfs.raft.errors import StorageCorrupt
 from dfs.raft.membership import Configuration, decode_configuration, encode_configuration, fits
-from dfs.raft.messages import EntryKind
+from dfs.raft.messages import Entry, EntryKind
 from dfs.raft.storage import identity as identities
 from dfs.raft.storage.mirrored_record import MirroredRecord
 from dfs.raft.storage.storage import LogStorage, Write, open_storage
 
 EPOCH = 1_000_000
+FIRST_SECOND = 1_577_836_800  # 2020; epochs count from then, so that terms stay exact in the numbers of JSON readers
+LAST_EPOCH = 1 << 32
+SPREAD = 100_000
 
 
 def epoch_of(term: int) -> int:
     return term // EPOCH
 
 
+def next_epoch(known: int, wall_time: float, chance: float) -> int:
+    """Two survivors that know nothing of each other get different epochs, and the later one gets the higher.  Where
+    the clock is plainly wrong, chance keeps them apart.
+
+    :param chance: from 0 to 1.
+    """
+    seconds = int(wall_time) - FIRST_SECOND
+    return seconds if known < seconds < LAST_EPOCH else known + 1 + int(chance * SPREAD)
+
+
 @frozen
 class LogEnd:
-    """How far a member's log goes, and who the members are by its end."""
+    """How far a member's log goes, who the members are by its end, and the latest epoch that it has seen."""
 
     term: int
     index: int
     configuration: Configuration
+    epoch: int
 
 
 def _open(disk: IDisk, folder: str) -> LogStorage:
@@ -50,7 +64,8 @@ def _end_of(storage: LogStorage) -> LogEnd:
     payload = view.configurations[-1].payload if view.configurations else storage.configuration
     if not (payload := payload or storage.identity.configuration):
         raise StorageCorrupt("this member has not received anything yet")
-    return LogEnd(view.runs[-1][1] if view.runs else view.boundary.term, view.last_index, decode_configuration(payload))
+    term = view.runs[-1][1] if view.runs else view.boundary.term
+    return LogEnd(term, view.last_index, decode_configuration(payload), epoch_of(storage.hard_state.term))
 
 
 def log_end(disk: IDisk, folder: str) -> LogEnd:
@@ -62,11 +77,11 @@ def log_end(disk: IDisk, folder: str) -> LogEnd:
         storage.close()
 
 
-def go_on_alone(disk: IDisk, folder: str, name: str, command: bytes, after_epoch: int = 0) -> int:
+def go_on_alone(disk: IDisk, folder: str, name: str, command: bytes, epoch: int = 0) -> int:
     """Make a stopped member the only voter, under a new name. Returns its new epoch. Raises RaftError, DiskError.
 
-    :param command: for the state machine; it is applied before anything that is proposed later.
-    :param after_epoch: the highest epoch that is known elsewhere.
+    :param command: for the state machine; it is applied before anything that is proposed later. It may be empty.
+    :param epoch: from :func:`next_epoch`. It gets a higher one if it has seen this one.
     """
     storage = _open(disk, folder)
     try:
@@ -76,11 +91,13 @@ def go_on_alone(disk: IDisk, folder: str, name: str, command: bytes, after_epoch
         alone = evolve(former, voters=(name,), learners=(), contacts=(), removed=removed)
         if not fits(alone):
             alone = evolve(alone, removed=())
-        term = (max(after_epoch, epoch_of(storage.hard_state.term)) + 1) * EPOCH
-        payload = encode_configuration(alone)
-        first = encode_entry(end.index + 1, term, EntryKind.COMMAND, command, storage.view().last_checksum)
-        second = encode_entry(end.index + 2, term, EntryKind.CONFIGURATION, payload, first.checksum)
-        storage.write(Write(HardState(term), entries=(first, second)))
+        term, checksum = max(epoch, end.epoch + 1) * EPOCH, storage.view().last_checksum
+        entries: list[Entry] = []
+        for kind, payload in ((EntryKind.COMMAND, command), (EntryKind.CONFIGURATION, encode_configuration(alone))):
+            if payload:
+                entries.append(encode_entry(end.index + 1 + len(entries), term, kind, payload, checksum))
+                checksum = entries[-1].checksum
+        storage.write(Write(HardState(term), entries=tuple(entries)))
         record = MirroredRecord.open(disk, f"{folder}/{identities.FILE_NAME}", identities.KIND)
         try:
             record.write(identities.encode_identity(evolve(identity, node=name)))

@@ -6,16 +6,19 @@ The command is :mod:`dfs.cli.serve`.  See doc/adr/serve.md.
 
     service     the loops of the running process
     record      what is kept on each disk
+    contents    what a named folder holds
     disk        one named folder, watched from a thread of its own
     machine     the disks of this machine and what they know together
     servers     which servers run, with which flags
     steward     keeps the cluster in step with the disks
+    joining     a new machine joins a cluster
     recover     goes on from a surviving metadata member
 
     admission   whether an empty folder is a new disk (pure)
     members     where metadata members belong (pure)
     copies      which redundancy the cluster gets (pure)
 
+    system      what is asked of the operating system
     mounts      which file system and device a folder is on
     network     this machine's address and ports
     launching   what is needed of whoever runs the servers

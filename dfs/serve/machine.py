@@ -24,12 +24,14 @@ from dfs.protocol.security.ring import Ring
 from dfs.runtime.address import Address, parse_address
 from dfs.runtime.errors import CommandFailed
 from dfs.runtime.interfaces import Runtime
-from dfs.runtime.local_cluster import KEY_FILE, disk_of, machine_of
+from dfs.runtime.local_cluster import disk_of, machine_of
 from dfs.runtime.owners import key_on_disk, open_key, share_a_disk
-from dfs.serve import mounts, network
+from dfs.serve import network
 from dfs.serve.admission import MISSING, UNMOUNTED, Surroundings, objection, replaced_by
-from dfs.serve.disk import HANGS_AFTER, IN_USE, SET_ASIDE, Disk, FolderContents
-from dfs.serve.record import DiskRecord, KnownDisk, Notes
+from dfs.serve.contents import NO_KEY, SET_ASIDE, FolderContents
+from dfs.serve.disk import HANGS_AFTER, IN_USE, Disk
+from dfs.serve.record import KEY_FILES, DiskRecord, KnownDisk, Notes
+from dfs.serve.system import ISystem, RealSystem
 
 POLL = 0.02
 SLOW_START = 3.0
@@ -42,6 +44,7 @@ RELEASE_AFTER = 45.0
 """Seconds for which the servers of a failed disk keep running, so that they can report what happened."""
 
 MAX_NAME = 16
+KEPT = "holds metadata that a recovery went on without, so it may have changes that the cluster lacks"
 
 
 @frozen
@@ -75,35 +78,43 @@ def _unused(path: str, complaint: str) -> str:
     return nothing_mounted(path) if complaint in (MISSING, UNMOUNTED) else f"{path} {complaint}"
 
 
-@lru_cache(1)
-def _secrets(key: bytes, meta: tuple[str, ...], keys: DiskKeys | None) -> Mapping[str, bytes]:
+@lru_cache(8)
+def _secrets(
+    key: bytes, meta: tuple[str, ...], keys: DiskKeys | None, entropy: Callable[[int], bytes]
+) -> Mapping[str, bytes]:
     if keys is not None:
-        return {KEY_FILE: sealing.seal(key, keys), ADMIN_FILE: b""}
-    return {KEY_FILE: key_file_text(key), ADMIN_FILE: f"{evolve(admin_login(key), meta=meta).line()}\n".encode()}
+        return {**dict.fromkeys(KEY_FILES, sealing.seal(key, keys, entropy)), ADMIN_FILE: b""}
+    login = f"{evolve(admin_login(key), meta=meta).line()}\n".encode()
+    return {**dict.fromkeys(KEY_FILES, key_file_text(key)), ADMIN_FILE: login}
 
 
 class Machine:
     """:ivar key: the newest cluster key of any disk.
     :ivar host: the address under which others reach this machine.
     :ivar recoveries_followed: since the start.  With each, the servers must forget the members that were given up.
+    :ivar served_epoch: the latest that this machine remembers, whatever its disks say.
     :param tell: gets a sentence when the state of a disk changes.
     """
 
-    def __init__(self, options: ServeOptions, runtime: Runtime, tell: Callable[[str], None]) -> None:
-        self.options = options
+    def __init__(
+        self, options: ServeOptions, runtime: Runtime, tell: Callable[[str], None], system: ISystem | None = None
+    ) -> None:
+        self.options, self._system = options, system or RealSystem()
         keys = options.disk_keys
         self.disks = [
-            Disk(path, runtime, lambda: _secrets(self.key, self.addresses, keys), keys) for path in options.paths
+            Disk(path, self._system, runtime, lambda: _secrets(self.key, self.addresses, keys, runtime.entropy), keys)
+            for path in options.paths
         ]
         self.key = b""
         self.notes = Notes()
-        self.recoveries_followed = 0
+        self.recoveries_followed = self.served_epoch = 0
         self.name = options.name or host_name()
         self.host = options.address or network.LOOPBACK
         self._runtime, self._tell = runtime, tell
         self._told: dict[str, str] = {}
+        self._damaged: dict[str, tuple[str, ...]] = {}  # what was told of each path
         self._retired: set[str] = set()  # the paths whose latest disk was retired
-        self._mount_points = mounts.listed_in_fstab() | set(mounts.remembered().values())
+        self._mount_points = self._system.mount_points()
 
     # ---- what is known
 
@@ -119,7 +130,19 @@ class Machine:
     @property
     def addresses(self) -> tuple[str, ...]:
         """Of the cluster's metadata members."""
-        return tuple(dict.fromkeys((*self.notes.members.values(), *self.options.hints)))
+        own = [record for _, record in self.in_use() if self.has_current_member(record)]  # the notes may be older
+        here = (str(Address(self.host, record.member_port)) for record in own)
+        return tuple(dict.fromkeys((*self.notes.members.values(), *here, *self.options.hints)))
+
+    @property
+    def is_behind(self) -> bool:
+        """Whether this machine has served a later history than its disks know of.  The disks that do are missing."""
+        return self.served_epoch > self.notes.epoch
+
+    def has_current_member(self, record: DiskRecord) -> bool:
+        """Whether the disk has a member of the latest history.  That of another one must not run."""
+        belongs = record.member_epoch == self.notes.epoch or record.member in self.notes.members
+        return bool(record.member) and belongs and not self.is_behind
 
     @property
     def login(self) -> Login:
@@ -146,6 +169,12 @@ class Machine:
             for disk in self.disks
             if (seen := disk.contents) is not None and disk.saved is None and (complaint := self.complaint(disk))
             if not (seen.record and seen.record.is_retired) and not self._is_unplugged(disk)
+        ]
+        unused += [
+            UnusedFolder(_text(path), _text(f"{path} {KEPT}", MAX_SENTENCE), is_set_aside=True)
+            for disk, _ in self.in_use()
+            if (seen := disk.contents) is not None
+            for path in (f"{seen.path}/{name}" for name in seen.set_aside)
         ]
         host = str(Address(self.host, 0)).rpartition(":")[0]  # as in an address, where IPv6 has brackets
         return ReportDisks(host, tuple(present[:MAX_LABELS]), tuple(absent[:MAX_LABELS]), tuple(unused[:MAX_LABELS]))
@@ -179,6 +208,7 @@ class Machine:
         origin = max(origins, key=lambda name: (name == self.name, origins[name]))
         own = [record.notes for record in records if machine_of(record.name) == origin]  # not of a disk that moved here
         self.notes = max(own, key=lambda notes: (notes.epoch, notes.revision))
+        self.served_epoch = await self._runtime.threads.run(self._system.served_epoch, self.cluster)
         self.name = self.options.name or origin
         self.find_address()
         self._take_up()
@@ -258,7 +288,7 @@ class Machine:
     def found(self) -> None:
         """Make a new cluster on the first disk. The steward adds the others, as it adds any new disk."""
         disk = self.first_disk()
-        self.key = new_cluster_key(os.urandom)
+        self.key = new_cluster_key(self._runtime.entropy)
         self.find_address()
         self.notes = Notes(is_founding=True)
         self.adopt(disk, ())
@@ -275,9 +305,9 @@ class Machine:
         for disk, record in self.in_use():
             disk.record = evolve(record, notes=self.notes)
 
-    def find_address(self) -> None:
+    def find_address(self, peers: Collection[str] = ()) -> None:
         others = [address for name, address in self.notes.members.items() if not self.is_local(name)]
-        self.host = self.options.address or network.own_address([*self.options.hints, *others])
+        self.host = self.options.address or self._system.own_address([*peers, *self.options.hints, *others])
 
     def adopt(self, disk: Disk, names: Collection[str]) -> None:
         """Make an empty folder a disk. ``names`` are those of the cluster's disks."""
@@ -294,33 +324,39 @@ class Machine:
 
     def add_member(self, disk: Disk) -> None:
         assert disk.record is not None
-        number = disk.record.member_number + 1
-        disk.record = evolve(disk.record, member_number=number, member_port=self._member_port())
+        number, port = disk.record.member_number + 1, self._member_port()
+        disk.record = evolve(disk.record, member_number=number, member_port=port, member_epoch=self.notes.epoch)
 
-    def drop_member(self, disk: Disk, keeps_folder: bool = False) -> None:
-        """:param keeps_folder: it may hold changes that the cluster lacks."""
+    def drop_member(self, disk: Disk) -> None:
+        """Its member has ended, and the cluster does not list it.  The folder is deleted only if the cluster has all
+        changes of the member's history."""
         assert disk.record is not None
-        if keeps_folder:
+        is_kept = disk.record.member_epoch not in (self.notes.epoch, self.notes.continues)
+        if is_kept:
             self._tell(
                 f"the metadata on {disk.path} is no longer used. The cluster was once recovered and may lack some of "
                 f"it, so it is kept there as {SET_ASIDE}, with a number if that name is taken"
             )
-        disk.record = evolve(disk.record, member_port=0, sets_member_aside=keeps_folder)
+        disk.record = evolve(disk.record, member_port=0, sets_member_aside=is_kept)
 
-    def follow_recovery(self, epoch: int, members: Mapping[str, str]) -> None:
-        """The cluster went on from a survivor.  Our members of the time before must never run again."""
+    def follow_recovery(self, epoch: int, members: Mapping[str, str], continues: int | None = None) -> None:
+        """The cluster went on from a survivor.  Our members of other histories stop.  Their folders stay as they are
+        until the later history has a leader, because they may be all that is left."""
         self._tell("the cluster went on from a surviving metadata member; this machine follows it")
-        for disk, record in self.in_use():
-            if record.member and record.member not in members:
-                self.drop_member(disk, keeps_folder=True)
         self.recoveries_followed += 1
-        self.note(epoch=epoch, members=members, is_founding=False)
+        self.note(epoch=epoch, members=members, is_founding=False, continues=continues)
+
+    async def remember_epoch(self) -> None:
+        """So that a start with only the disks that have missed a recovery does not serve their old state."""
+        if (epoch := self.notes.epoch) > self.served_epoch:
+            await self._runtime.threads.run(self._system.remember_epoch, self.cluster, epoch)
+            self.served_epoch = max(self.served_epoch, epoch)
 
     def retire(self, disk: Disk) -> None:
         """The cluster has forgotten this disk."""
         assert disk.record is not None
-        if disk.record.member:  # after a recovery it may be the only member of another history
-            self.drop_member(disk, keeps_folder=self.notes.epoch > 0)
+        if disk.record.member:
+            self.drop_member(disk)
         disk.record = evolve(disk.record, is_retired=True)
         self.forget(disk.record.name)
 
@@ -331,29 +367,35 @@ class Machine:
         """Members have different ports even on different machines, so a disk can move to any of them."""
         taken = {parse_address(address).port for address in self.notes.members.values()}
         taken |= {record.member_port for _, record in self.in_use()}
-        return network.free_port(self.interface, network.MEMBER_PORTS, taken)
+        return self._free_port(network.MEMBER_PORTS, taken)
+
+    def _is_free(self, port: int) -> bool:
+        return not self._system.why_not_free(Address(self.interface, port))
+
+    def _free_port(self, ports: range, taken: Collection[int]) -> int:
+        """Raises CommandFailed."""
+        for port in ports:
+            if port not in taken and self._is_free(port):
+                return port
+        message = f"no port from {ports[0]} to {ports[-1]} is free on {self.interface}"
+        raise CommandFailed(message, "stop what uses them")
 
     def _use(self, disk: Disk, record: DiskRecord) -> None:
         seen = disk.contents
         assert seen is not None
-        if record.notes.epoch > self.notes.epoch and record.member in record.notes.members:
-            self.follow_recovery(record.notes.epoch, record.notes.members)  # the disks in use have missed it
-        elif record.notes.epoch > self.notes.epoch:
-            later = ", ".join(sorted(map(disk_of, record.notes.members)))
-            self._tell(
-                f"{disk.path} knows of a recovery that the other disks have missed, so they serve an old state: mount "
-                f"{later}, and store nothing until then"
-            )
+        if (theirs := record.notes).epoch > self.notes.epoch:  # the disks in use have missed a recovery
+            if machine_of(record.name) in map(machine_of, self.notes.disks):
+                self.note(disks={**theirs.disks, **self.notes.disks})
+            self.follow_recovery(theirs.epoch, theirs.members, theirs.continues)
         taken = {other.port for _, other in self.in_use()}
-        if not record.port or record.port in taken or network.why_not_free(Address(self.interface, record.port)):
-            record = evolve(record, port=network.free_port(self.interface, network.CHUNK_PORTS, taken))
+        if not record.port or record.port in taken or not self._is_free(record.port):
+            record = evolve(record, port=self._free_port(network.CHUNK_PORTS, taken))
         is_alone = all(map(self.is_local, self.notes.members))  # so nobody else has to learn a new port
-        if record.member and is_alone and network.why_not_free(Address(self.interface, record.member_port)):
+        is_taken = any(other.member_port == record.member_port for _, other in self.in_use())
+        if record.member and (is_taken or (is_alone and not self._is_free(record.member_port))):
             record = evolve(record, member_port=self._member_port())
         disk.use(record)
         self._retired.discard(disk.path)
-        if record.member and record.notes.epoch != self.notes.epoch and record.member not in self.notes.members:
-            self.drop_member(disk, keeps_folder=True)  # the cluster went on from a survivor without it
         self.note(disks={**self.notes.disks, record.name: KnownDisk(seen.path, seen.file_system.mount)})
         self.note(members=self.with_local_addresses(self.notes.members))
 
@@ -371,6 +413,8 @@ class Machine:
             seen = disk.contents
             if disk.saved is not None and disk.saved.is_retired and not disk.is_busy:
                 self._let_go(disk)
+            elif disk.record is not None and disk.saved == disk.record and not disk.record.sets_member_aside:
+                disk.record = evolve(disk.record, sets_member_aside=True)  # that member's folder is gone
             elif disk.record is not None and seen is not None and not disk.is_present:
                 is_another = seen.record is not None or (seen.is_empty and self._is_new_disk(seen))
                 has_left = disk.saved is not None and (is_another or disk.away_for > RELEASE_AFTER)
@@ -379,6 +423,7 @@ class Machine:
                     disk.release()
         self._take_up()
         self.tell_complaints()
+        self._tell_damage()
         for disk in self.disks:
             disk.tend()
 
@@ -389,6 +434,12 @@ class Machine:
             if complaint != self._told.get(disk.path, "") and (complaint or disk.is_present):
                 self._told[disk.path] = complaint
                 self._tell(f"{disk.path} {complaint or 'is in use'}")
+
+    def _tell_damage(self) -> None:
+        for disk, _ in self.in_use():
+            if disk.mended and disk.mended != self._damaged.get(disk.path):
+                self._damaged[disk.path] = disk.mended
+                self._tell(f"{' and '.join(disk.mended)} on {disk.path} was damaged, and is written anew")
 
     def _let_go(self, disk: Disk) -> None:
         """A retired disk can be unmounted then.  The empty mount point that stays is no new disk, and is not missed."""
@@ -403,9 +454,9 @@ class Machine:
     def _take_up(self) -> None:
         for disk in self.disks:
             seen = disk.contents
-            if seen is None or seen.record is None or not seen.key or seen.record.cluster != self.cluster:
+            if seen is None or seen.record is None or seen.record.cluster != self.cluster:
                 continue
-            self.key = max(self.key, seen.key, key=lambda key: Ring.decode(key).version)
+            self.key = max(self.key, seen.key or self.key, key=lambda key: Ring.decode(key).version)
             if disk.record is None and not self.complaint(disk):
                 self._use(disk, seen.record)
 
@@ -427,6 +478,8 @@ class Machine:
             return "" if disk.record else self._objection(seen)
         if seen.record.is_retired:
             return "was removed from the cluster: unplug it, or erase it to use it as a new disk"
+        if not (self.key or seen.key):
+            return NO_KEY
         if self.key and seen.record.cluster != self.cluster:
             return "belongs to another cluster and is not used"
         twin = next((each for each, record in self.in_use() if record.name == seen.record.name), disk)

@@ -113,6 +113,7 @@ def next_step(places: Mapping[str, Place], seats: Collection[Seat], patience: fl
     if not free:
         useless = [seat for seat in voters if seat in leaving and place_of[seat.name].is_alive]
         useless += [seat for seat in voters if seat not in good and len(voters) == VOTERS and _is_gone(seat, places)]
+        useless += [seat for seat in voters if _is_given_up(seat, voters, place_of)]
         return Remove(useless[0].name) if useless and len(voters) > 1 else None
     best = min(free, key=lambda name: (crowd[places[name].machine], places[name].is_full, in_order(name)))
     neighbours = crowd[places[best].machine]
@@ -135,3 +136,11 @@ def _is_gone(seat: Seat, places: Mapping[str, Place]) -> bool:
     """Whether a member that is lost will not return: its disk is being forgotten, or works without it."""
     place = places.get(disk_of(seat.name))
     return place is None or place.is_leaving or place.is_alive
+
+
+def _is_given_up(seat: Seat, voters: Collection[Seat], place_of: Mapping[str, Place]) -> bool:
+    """On one machine, three members of which one stays away become two.  One of two may go on alone by itself, but one
+    of three may not, because the other two could return without it and be a majority."""
+    is_one_machine = len({place_of[each.name].machine for each in voters}) == 1
+    is_away = (seat.silent_for or 0) > MACHINE_WAIT and not place_of[seat.name].is_excused
+    return is_away and is_one_machine and len(voters) == VOTERS

@@ -11,6 +11,11 @@ from typing import NamedTuple
 
 from attrs import frozen
 
+from dfs.disk.errors import DiskError
+from dfs.disk.real import RealDisk
+from dfs.protocol.security.keys import replace_file
+
+MOUNTS = "mounts.json"
 MAX_REMEMBERED = 256
 
 
@@ -105,28 +110,28 @@ def listed_in_fstab(fstab: str = "/etc/fstab") -> set[str]:
     return {_unescaped(row[1]).rstrip("/") for row in rows if row[1:] and row[0][0] != "#" and row[1][0] == "/"} - {""}
 
 
-def _memory() -> str:
+def _memory(name: str) -> str:
     home = os.environ.get("XDG_CONFIG_HOME") or os.path.join(os.path.expanduser("~"), ".config")
-    return os.path.join(home, "dfs", "mounts.json")
+    return os.path.join(home, "dfs", name)
 
 
-def remembered() -> dict[str, str]:
-    """The mount points of the disks that this user has served, by path.
+def remembered(name: str = MOUNTS) -> dict[str, str]:
+    """What this user's earlier starts have noted, by default the mount points of the disks by path.
 
-    They only keep `dfs serve` from making a new cluster while all its disks are unmounted. No start needs them.
+    It only keeps `dfs serve` from a wrong start while disks are unmounted. No start needs it.
     """
     try:
-        with open(_memory(), encoding="ascii") as file:
-            return {str(path): str(mount) for path, mount in json.load(file).items()}
+        with open(_memory(name), encoding="ascii") as file:
+            return {str(key): str(value) for key, value in json.load(file).items()}
     except (OSError, ValueError, AttributeError):
         return {}
 
 
-def remember(mounts: Mapping[str, str]) -> None:
+def remember(values: Mapping[str, str], name: str = MOUNTS) -> None:
     """Add to :func:`remembered`, unless the home folder cannot be written."""
-    known = remembered()
-    if any(known.get(path) != mount for path, mount in mounts.items()):
-        with suppress(OSError):
-            os.makedirs(os.path.dirname(_memory()), exist_ok=True)
-            with open(_memory(), "w", encoding="ascii") as file:
-                json.dump(dict(list({**known, **mounts}.items())[-MAX_REMEMBERED:]), file)
+    known, path = remembered(name), _memory(name)
+    if any(known.get(key) != value for key, value in values.items()):
+        with suppress(OSError, DiskError):
+            os.makedirs(os.path.dirname(path), exist_ok=True)
+            content = json.dumps(dict(list({**known, **values}.items())[-MAX_REMEMBERED:]))
+            replace_file(RealDisk(), path, content.encode())

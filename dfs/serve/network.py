@@ -4,11 +4,10 @@ from __future__ import annotations
 
 import fcntl
 import socket
-from collections.abc import Container, Iterable
+from collections.abc import Iterable
 from contextlib import suppress
 
 from dfs.runtime.address import Address, parse_address
-from dfs.runtime.errors import CommandFailed
 
 MEMBER_PORTS = range(7001, 7100)
 CHUNK_PORTS = range(7101, 7400)
@@ -45,14 +44,6 @@ def why_not_free(place: Address) -> str:
     except OSError as error:
         return error.strerror or str(error)
     return ""
-
-
-def free_port(interface: str, ports: range, taken: Container[int]) -> int:
-    """The first of these ports that is neither ``taken`` nor in use. Raises CommandFailed."""
-    for port in ports:
-        if port not in taken and not why_not_free(Address(interface, port)):
-            return port
-    raise CommandFailed(f"no port from {ports[0]} to {ports[-1]} is free on {interface}", "stop what uses them")
 
 
 def endpoint(place: Address) -> str:

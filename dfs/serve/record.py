@@ -4,26 +4,32 @@
 
     DISK/disk.json      the record below
     DISK/cluster.key    the cluster's key; sealed if there is a disk key
+    DISK/*.copy         a second copy of each of these two, from which a damaged one is mended
     DISK/admin.login    admin's login, with the present addresses of the metadata members; not with a disk key
     DISK/chunks/        the folder of the disk's chunk server
     DISK/metadata/      the folder of its metadata member, if it has one
 
-``disk.json`` is written last, so a folder that has it is a whole disk. Everything here blocks and raises OSError.
+The record is written last, so a folder that has one is a whole disk. What takes an IDisk blocks and raises DiskError.
 """
 
 from __future__ import annotations
 
 import json
-import os
+import zlib
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager, nullcontext, suppress
+from contextlib import closing, contextmanager, nullcontext, suppress
+from typing import Any
 
 from attrs import asdict, field, frozen
 
+from dfs.disk.errors import DiskError, NotFound
+from dfs.disk.interfaces import IDisk
 from dfs.disk.keys import is_sealed
-from dfs.runtime.local_cluster import DISK_FILE, member_name
+from dfs.runtime.local_cluster import DISK_FILE, KEY_FILE, member_name
 
-VERSION = 1
+VERSION = 2
+RECORD_FILES = DISK_FILE, f"{DISK_FILE}.copy"
+KEY_FILES = KEY_FILE, f"{KEY_FILE}.copy"
 CHUNKS = "chunks"
 METADATA = "metadata"
 MAX_FILE = 1 << 20
@@ -53,7 +59,8 @@ class Notes:
 
     :ivar disks: by name.
     :ivar members: the addresses of the cluster's metadata members, by name.
-    :ivar epoch: how often the cluster went on from a survivor.
+    :ivar epoch: names the cluster's history. It is 0 until the cluster goes on from a survivor, and rises each time.
+    :ivar continues: the epoch before this one, if it is certain that this one has all of its changes.
     :ivar is_founding: the first member has not led yet.
     """
 
@@ -62,6 +69,7 @@ class Notes:
     epoch: int = 0
     revision: int = 0
     is_founding: bool = False
+    continues: int | None = None
 
 
 @frozen
@@ -74,8 +82,9 @@ class DiskRecord:
     :ivar member_number: counts the members that were ever made on this disk.
     :ivar member_port: of its member, or 0 if it has none.
     :ivar is_retired: the cluster has forgotten this disk.
-    :ivar sets_member_aside: its last member was dropped by a recovery, so that member's folder is renamed and not
-        deleted. The folder is cleared after the record is saved, and a crash may come in between.
+    :ivar sets_member_aside: a folder of metadata that belongs to no member is renamed and not deleted. It is False
+        only from the removal of a member until its folder is gone, because a crash may come in between.
+    :ivar member_epoch: the latest in which its member is known to have belonged to the cluster.
     """
 
     cluster: str
@@ -85,7 +94,8 @@ class DiskRecord:
     member_number: int = 0
     member_port: int = 0
     is_retired: bool = False
-    sets_member_aside: bool = False
+    sets_member_aside: bool = True
+    member_epoch: int = 0
 
     @property
     def member(self) -> str:
@@ -93,74 +103,80 @@ class DiskRecord:
         return member_name(self.name, self.member_number) if self.member_port else ""
 
 
+def _checksum(fields: Mapping[str, Any]) -> int:
+    return zlib.crc32(json.dumps(fields, sort_keys=True).encode())
+
+
 def encode(record: DiskRecord) -> bytes:
-    return json.dumps({"version": VERSION, **asdict(record)}, indent=1).encode() + b"\n"
+    fields = {"version": VERSION, **asdict(record)}
+    return json.dumps({**fields, "checksum": _checksum(fields)}, indent=1).encode() + b"\n"
 
 
 def decode(content: bytes) -> DiskRecord:
-    """Raises ValueError with the end of a sentence that begins with the file's name."""
+    """Version 1 has no checksum. Raises ValueError with the end of a sentence that begins with the file's name."""
+    damaged = ValueError(f"is damaged: {KEEP}")
     try:
         fields = json.loads(content)
-        if (version := fields.pop("version")) != VERSION:
+        checksum = fields.pop("checksum", None)
+        if checksum != _checksum(fields) and (checksum is not None or fields["version"] == VERSION):
+            raise damaged
+        if (version := fields.pop("version")) not in (1, VERSION):
             raise ValueError(f"has version {version}: upgrade dfs on this machine")
         notes = fields.pop("notes")
         disks = {name: KnownDisk(**each) for name, each in notes.pop("disks").items()}
         return DiskRecord(notes=Notes(disks, **notes), **fields)
     except (json.JSONDecodeError, UnicodeDecodeError, KeyError, TypeError, AttributeError):
-        raise ValueError(f"is damaged: {KEEP}") from None
+        raise damaged from None
 
 
-def read_file(folder: int, name: str) -> bytes:
-    """:param folder: a descriptor, so that a disk that was unmounted is never confused with its mount point."""
-    with open(name, "rb", opener=lambda path, flags: os.open(path, flags, dir_fd=folder)) as file:
-        return file.read(MAX_FILE)
+def read_file(files: IDisk, path: str) -> bytes:
+    with closing(files.open(path, writable=False)) as file:
+        return file.pread(MAX_FILE, 0)
 
 
-def write_files(folder: int, record: DiskRecord, secrets: Mapping[str, bytes]) -> None:
+def write_files(files: IDisk, root: str, record: DiskRecord, secrets: Mapping[str, bytes]) -> None:
     """Write the record and these other files durably. After a crash each has its old or its new content.
 
     A secret without content is removed. What a sealed secret replaces, or what is removed, is overwritten with zeros.
     """
-    _write_new(folder, DISK_FILE, encode(record))  # first, so that a half-made disk is recognized as ours
+    first, copy = (f"{root}/{name}" for name in RECORD_FILES)
+    _write_new(files, first, encode(record))  # first, so that a half-made disk is recognized as ours
     for name, content in secrets.items():
-        with suppress(FileNotFoundError):
-            if read_file(folder, name) == content:
+        path = f"{root}/{name}"
+        with suppress(DiskError):  # what cannot be read is replaced
+            if read_file(files, path) == content:
                 continue
-        with _erasing(folder, name) if not content or is_sealed(content) else nullcontext():
+        with _erasing(files, path) if not content or is_sealed(content) else nullcontext():
             if content:
-                _write_new(folder, name, content)
-                os.rename(f"{name}.new", name, src_dir_fd=folder, dst_dir_fd=folder)
+                _write_new(files, path, content)
+                files.rename(f"{path}.new", path)
             else:
-                with suppress(FileNotFoundError):
-                    os.unlink(name, dir_fd=folder)
-            os.fsync(folder)
-    os.rename(f"{DISK_FILE}.new", DISK_FILE, src_dir_fd=folder, dst_dir_fd=folder)
-    os.fsync(folder)
+                with suppress(NotFound):
+                    files.unlink(path)
+            files.sync_folder(root)
+    _write_new(files, copy, encode(record))
+    for path in (copy, first):  # in this order, the copy is never the older one
+        files.rename(f"{path}.new", path)
+        files.sync_folder(root)
 
 
 @contextmanager
-def _erasing(folder: int, name: str) -> Iterator[None]:
+def _erasing(files: IDisk, path: str) -> Iterator[None]:
     """Afterwards overwrite the file that has this name now, so that it does not linger in the disk's free space.
 
-    A file that still has another name, such as a hard link in a backup, is left as it is.
+    A file that has another name too, such as a hard link in a backup, is left as it is.
     """
-    try:
-        former = os.open(name, os.O_WRONLY, dir_fd=folder)
-    except FileNotFoundError:
+    if not files.exists(path) or files.stat(path).links > 1:
         yield
         return
-    try:
+    with closing(files.open(path)) as former:
         yield
-        status = os.fstat(former)
-        if not status.st_nlink:
-            os.write(former, bytes(status.st_size))
-            os.fsync(former)
-    finally:
-        os.close(former)
+        former.pwrite([bytes(former.size())], 0)
+        former.sync()
 
 
-def _write_new(folder: int, name: str, content: bytes) -> None:
-    with open(f"{name}.new", "wb", opener=lambda path, flags: os.open(path, flags, 0o600, dir_fd=folder)) as file:
-        file.write(content)
-        file.flush()
-        os.fsync(file.fileno())
+def _write_new(files: IDisk, path: str, content: bytes) -> None:
+    with closing(files.open(f"{path}.new", create=True)) as file:
+        file.truncate(0)
+        file.pwrite([content], 0)
+        file.sync()

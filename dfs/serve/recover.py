@@ -7,34 +7,34 @@ and leaves its answer there.
 from __future__ import annotations
 
 import json
-import os
 import time
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import AsyncIterator, Callable
+from contextlib import asynccontextmanager, suppress
 from datetime import datetime
 from pathlib import Path
 
-from attrs import evolve
+from attrs import evolve, frozen
 
 from dfs.client.admin.status import ask_all, leader_of
 from dfs.client.concurrency import pause
 from dfs.client.errors import DFSError
 from dfs.disk.errors import DiskError
-from dfs.disk.real import RealDisk
-from dfs.metaserver.apply.commands import SkipIds
+from dfs.metaserver.apply.cluster.rebuild import draw_skip
 from dfs.metaserver.apply.table import encode_command
 from dfs.protocol.messages import Status
 from dfs.raft.errors import RaftError
-from dfs.raft.survivor import LogEnd, epoch_of, go_on_alone, log_end
+from dfs.raft.survivor import LogEnd, epoch_of, go_on_alone, log_end, next_epoch
 from dfs.runtime.address import Address
 from dfs.runtime.errors import CommandFailed, DeadlineExceeded
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.local_cluster import disk_of, member_name
 from dfs.runtime.timeout import deadline
-from dfs.serve.disk import IN_USE, RECOVER_FILE, Disk
+from dfs.serve.contents import RECOVER_FILE
+from dfs.serve.disk import IN_USE, Disk
 from dfs.serve.machine import Machine
-from dfs.serve.record import METADATA
+from dfs.serve.record import METADATA, KnownDisk
 from dfs.serve.servers import Servers
+from dfs.serve.system import Folder
 
 ANSWER_FILE = "recover.answer"
 TIMEOUT = 60.0
@@ -113,83 +113,140 @@ async def go_on(machine: Machine, servers: Servers, runtime: Runtime) -> str:
         views = await ask_all(runtime, list(machine.addresses), via=machine.login)
     except DFSError:
         views = []
-    if views and (leader := leader_of(views)):
-        raise CommandFailed(f"the cluster needs no recovery: {leader} leads it", NOT_NEEDED, 2)
+    latest = max(machine.notes.epoch, machine.served_epoch)
     if any(epoch_of(view.term) > machine.notes.epoch for view in views):
         raise CommandFailed("another machine has recovered the cluster already", NOT_NEEDED, 2)
-    servers.has_members = False
-    try:
-        end = runtime.reactor.seconds() + TIMEOUT / 2
-        while servers.runs("dfs-meta") and runtime.reactor.seconds() < end:
-            await pause(runtime.reactor, POLL)
+    views = [view for view in views if epoch_of(view.term) == latest]
+    if views and (leader := leader_of(views)):
+        raise CommandFailed(f"the cluster needs no recovery: {leader} leads it", NOT_NEEDED, 2)
+    async with _members_stopped(servers, runtime):
         were_all_here = all(map(machine.is_local, machine.notes.members))
         outcome = await _go_on(machine, [view for view in views if not machine.is_local(view.node)], runtime)
         if not were_all_here:
             servers.restart_others()
         return outcome
+
+
+async def go_on_by_itself(machine: Machine, servers: Servers, runtime: Runtime, member: str) -> str:
+    """Make :meth:`Steward.lone_survivor` the only member. Returns what to tell the owner. Raises CommandFailed."""
+    epoch = machine.notes.epoch
+    lost = [known.path for name in machine.notes.members if (known := _other_disk(machine, name, member))]
+    async with _members_stopped(servers, runtime):
+        survivors, reasons = await _survivors(machine, runtime, only=member)
+        if not survivors or epoch != machine.notes.epoch:
+            raise CommandFailed("; ".join(reasons) or f"the disk of {member} has changed meanwhile")
+        await _make_only_member(machine, survivors[0], runtime, continues=epoch)
+    return (
+        f"the metadata on {', '.join(lost)} does not answer, so the cluster goes on from that on "
+        f"{survivors[0].disk.path}, which has every change"
+    )
+
+
+def _other_disk(machine: Machine, name: str, survivor: str) -> KnownDisk | None:
+    return None if name == survivor else machine.notes.disks.get(disk_of(name))
+
+
+@asynccontextmanager
+async def _members_stopped(servers: Servers, runtime: Runtime) -> AsyncIterator[None]:
+    """One that hangs on its disk is not waited for longer.  Its folder stays locked, so it is no survivor."""
+    servers.has_members = False
+    try:
+        end = runtime.reactor.seconds() + TIMEOUT / 2
+        while servers.runs("dfs-meta") and runtime.reactor.seconds() < end:
+            await pause(runtime.reactor, POLL)
+        yield
     finally:
         servers.has_members = True
 
 
-async def _go_on(machine: Machine, others: list[Status], runtime: Runtime) -> str:
-    survivors: dict[str, tuple[Disk, LogEnd, float]] = {}
-    reasons = [f"run this on the machine of {disk_of(view.node)}, whose member answers" for view in others]
+@frozen
+class Survivor:
+    """A member whose log can be read. ``written`` is the wall time of the log's last change."""
+
+    name: str
+    disk: Disk
+    folder: Folder
+    end: LogEnd
+    written: float
+
+
+async def _survivors(machine: Machine, runtime: Runtime, only: str = "") -> tuple[list[Survivor], list[str]]:
+    """Also those of earlier histories. Returns why the other members are unusable, too."""
+    survivors, reasons = [], []
     for disk, record in machine.in_use():
-        if record.member and disk.is_present and not disk.problem:
+        folder = disk.contents.folder if disk.contents and disk.is_present and not disk.problem else None
+        if record.member and only in ("", record.member) and folder is not None:
             try:
-                survivors[record.member] = (
-                    disk,
-                    *await deadline(disk.lane.run(_inspect, disk), TIMEOUT, runtime.reactor),
-                )
-            except (RaftError, DiskError, OSError, DeadlineExceeded) as error:
+                end, written = await deadline(disk.lane.run(_inspect, folder), TIMEOUT, runtime.reactor)
+                survivors.append(Survivor(record.member, disk, folder, end, written))
+            except (RaftError, DiskError, DeadlineExceeded) as error:
                 reasons.append(f"the member on {disk.path} is unusable: {error}")
+    return survivors, reasons
+
+
+async def _go_on(machine: Machine, others: list[Status], runtime: Runtime) -> str:
+    epoch = machine.notes.epoch
+    survivors, reasons = await _survivors(machine, runtime)
+    if epoch != machine.notes.epoch:
+        raise CommandFailed("a disk with later metadata has appeared just now", NOT_NEEDED, 2)
+    reasons[:0] = [f"run this on the machine of {disk_of(view.node)}, whose member answers" for view in others]
     if not survivors:
         hint = "; ".join(reasons) or "if no member is left anywhere, see `dfs rebuild` in doc/recovery.md"
         raise CommandFailed("no metadata member has survived on these disks", hint, 3)
-    name = max(survivors, key=lambda name: (survivors[name][1].term, survivors[name][1].index))
-    disk, end, written = survivors[name]
-    voters = end.configuration.voters
-    there = {*survivors, *(view.node for view in others)}.intersection(voters)
-    if len(there) >= end.configuration.quorum:
+    best = max(survivors, key=lambda each: (each.end.term, each.end.index))
+    voters = best.end.configuration.voters
+    is_outdated = epoch_of(best.end.term) < max(epoch, machine.served_epoch)
+    there = {*(each.name for each in survivors), *(view.node for view in others)}.intersection(voters)
+    if len(there) >= best.end.configuration.quorum and not is_outdated:
         raise CommandFailed(
             f"the cluster needs no recovery: {len(there)} of {len(voters)} members are there", NOT_NEEDED, 2
         )
     for view in others:
-        if view.applied > end.index:
+        if view.applied > best.end.index or is_outdated:
             raise CommandFailed(f"the member on {disk_of(view.node)} knows more", "run this command on its machine", 2)
-    await _make_only_member(machine, disk)
-    lost = ", ".join(disk_of(each) for each in voters if each != name)
-    done = f"the cluster goes on from the metadata on {disk.path}, without that on {lost}."
-    done += f" This member last wrote at {datetime.fromtimestamp(written).astimezone():%Y-%m-%d %H:%M:%S %Z}."
-    if name in voters and len(voters) <= 2:
-        return f"{done} It has every change, unless the cluster has gone on without it by an earlier --recover."
+    await _make_only_member(machine, best, runtime)
+    lost = ", ".join(disk_of(each) for each in voters if disk_of(each) != disk_of(best.name))
+    done = f"the cluster goes on from the metadata on {best.disk.path}{f', without that on {lost}' * bool(lost)}."
+    done += f" This member last wrote at {datetime.fromtimestamp(best.written).astimezone():%Y-%m-%d %H:%M:%S %Z}."
+    if best.name in voters and len(voters) <= 2 and not is_outdated:
+        return f"{done} It has every change, unless the cluster has gone on without this disk since then."
     return (
-        f"{done} Changes from about then on may be missing: uploads, deletions, renames, and changes of users and "
-        "keys. `dfs fsck` names the files whose bytes were on the lost disks only."
+        f"{done} Changes from about then on {'are' if is_outdated else 'may be'} missing: uploads, deletions, renames, "
+        "and changes of users and keys. `dfs fsck` names the files whose bytes were on the lost disks only."
     )
 
 
-def _inspect(disk: Disk) -> tuple[LogEnd, float]:
+def _inspect(folder: Folder) -> tuple[LogEnd, float]:
     """The end of the disk's log, and when that was written."""
-    folder = os.path.join(disk.path, METADATA)
-    os.stat(f"{folder}/tables/STORE")
-    written = max((path.stat().st_mtime for path in Path(folder, "raft").glob("log-*")), default=0.0)
-    return log_end(RealDisk(), f"{folder}/raft"), written
+    files, log = folder.files, f"{folder.root}/{METADATA}/raft"
+    files.stat(f"{folder.root}/{METADATA}/tables/STORE")
+    segments = [files.stat(f"{log}/{name}") for name in files.list_folder(log) if name.startswith("log-")]
+    return log_end(files, log), max((each.modified for each in segments), default=0.0)
 
 
-async def _make_only_member(machine: Machine, disk: Disk) -> None:
-    record = disk.record
-    assert record is not None
-    name, folder = member_name(record.name, record.member_number + 1), os.path.join(disk.path, METADATA, "raft")
-    command = encode_command(0, SkipIds())
+async def _make_only_member(
+    machine: Machine, survivor: Survivor, runtime: Runtime, continues: int | None = None
+) -> None:
+    """The other members of this machine do not run again, and the steward clears their folders.
+
+    :param continues: the epoch of which the survivor has every change, so that no id has to be skipped.
+    """
+    disk, files, log = survivor.disk, survivor.folder.files, f"{survivor.folder.root}/{METADATA}/raft"
+    if (record := disk.record) is None or record.member != survivor.name:
+        raise CommandFailed(f"{disk.path} has gone just now", "mount it, then run this command again")
+    former, number = machine.notes.epoch, record.member_number + 1
+    name = member_name(record.name, number)
+    command = encode_command(0, draw_skip(runtime.entropy)) if continues is None else b""
+    known = max(former, machine.served_epoch, survivor.end.epoch)
+    epoch = next_epoch(known, runtime.wall_time(), runtime.random.random())
     try:
-        epoch = await disk.lane.run(go_on_alone, RealDisk(), folder, name, command, machine.notes.epoch)
+        epoch = await disk.lane.run(go_on_alone, files, log, name, command, epoch)
     except (RaftError, DiskError) as error:
         raise CommandFailed(f"the recovery failed: {error}", "check the disk, then run this command again") from error
-    for other, theirs in machine.in_use():
-        if other is disk:
-            disk.record = evolve(theirs, member_number=record.member_number + 1)
-        elif theirs.member:
-            machine.drop_member(other, keeps_folder=True)
-    machine.note(epoch=epoch, members={name: str(Address(machine.host, record.member_port))}, is_founding=False)
+    if disk.record is None or machine.notes.epoch != former:
+        raise CommandFailed("the disks have changed just now", "see `dfs status`, then run this command again")
+    disk.record = evolve(disk.record, member_number=number, member_epoch=epoch)
+    members = {name: str(Address(machine.host, disk.record.member_port))}
+    machine.note(epoch=epoch, members=members, is_founding=False, continues=continues)
     await machine.saved()
+    await machine.remember_epoch()

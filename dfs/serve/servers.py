@@ -118,6 +118,7 @@ class Servers:
         self._supervisor = Supervisor(runtime.reactor.seconds, tell)
         self._running: dict[str, Running] = {}
         self._member_starts = self._other_starts = 0
+        self._addresses: set[str] = set()
 
     def restart_members(self) -> None:
         """A member reads the addresses of the others when it starts."""
@@ -146,6 +147,9 @@ class Servers:
         """Start what should run, and stop what should not. Raises LauncherGone."""
         self._launcher.poll()
         self._key_file.put(self._machine.key)
+        former, self._addresses = self._addresses, set(self._machine.notes.members.values())
+        if former and former.isdisjoint(self._addresses):  # no member is left that could tell them of the new ones
+            self.restart_others()
         wanted, now = {each.name: each for each in self._wanted()}, self._reactor.seconds()
         for name, running in list(self._running.items()):
             if running.kill_at is None and name in wanted and wanted[name].version == running.wanted.version:
@@ -179,7 +183,7 @@ class Servers:
         for disk, record in machine.in_use():
             if disk.saved is not None:
                 yield self._chunk_server(disk, record)
-                is_member = record.member and record.member not in self.dismissed
+                is_member = machine.has_current_member(record) and record.member not in self.dismissed
                 if self.has_members and is_member and disk.saved.member == record.member:
                     yield self._member(disk, record)
         if self.has_gateway:

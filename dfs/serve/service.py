@@ -11,6 +11,7 @@ from twisted.python.failure import Failure
 
 from dfs.client.concurrency import pause
 from dfs.client.errors import DFSError
+from dfs.runtime.errors import CommandFailed
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.local_cluster import disk_of
 from dfs.serve import recover
@@ -60,20 +61,25 @@ class Service:
                 self._machine.tend()
                 self._servers.tend()
                 await pause(self._runtime.reactor, self._interval() / 4)
-            # Later failures come from the stop.  So may earlier ones, if the signal went to the servers too.
-            failure = failures[0] if failures and not signals else None
-        finally:
-            self._is_stopping = True  # a request that is cancelled may end as if a server had not answered
-            stewarding.cancel()
-            try:
-                await self._servers.stop()
-            finally:
-                await self._machine.release()
+        except Exception:
+            await self._stop(stewarding)  # not in a finally, which would run when a killed process is collected
+            raise
+        # Later failures come from the stop.  So may earlier ones, if the signal went to the servers too.
+        failure = failures[0] if failures and not signals else None
+        await self._stop(stewarding)
         if failure is not None and not failure.check(CancelledError):
             failure.raiseException()
         if not signals:
             self._tell("all disks of this machine were removed from the cluster, so `dfs serve` ends")
         return 0
+
+    async def _stop(self, stewarding: Deferred[None]) -> None:
+        self._is_stopping = True  # a request that is cancelled may end as if a server had not answered
+        stewarding.cancel()
+        try:
+            await self._servers.stop()
+        finally:
+            await self._machine.release()
 
     def _is_retired(self) -> bool:
         machine = self._machine
@@ -99,6 +105,8 @@ class Service:
                 self._note_trouble("" if steward.view else self._no_leader())
             except DFSError as error:
                 self._note_trouble(error.message if steward.status else self._no_leader())
+            await self._go_on_alone()
+            await machine.remember_epoch()
             await announcer.save_login()
             if self._is_stopping:
                 return
@@ -109,6 +117,14 @@ class Service:
             if view is not None and is_ready and not self._is_announced:
                 self._is_announced = await announcer.announce(steward, view)
             await pause(self._runtime.reactor, self._interval())
+
+    async def _go_on_alone(self) -> None:
+        if (member := self._steward.lone_survivor()) and not self._is_stopping:
+            self._steward.wait_for_leader()
+            try:
+                self._tell(await recover.go_on_by_itself(self._machine, self._servers, self._runtime, member))
+            except CommandFailed as failure:
+                self._tell(f"the cluster cannot go on with one disk: {failure.message}")
 
     def _age(self) -> float:
         return float(self._runtime.reactor.seconds() - self._begun)
@@ -139,9 +155,17 @@ class Service:
             for name, address in machine.notes.members.items()
             if name not in answering
         ]
+        recovery = shlex.join(["dfs", "serve", "--recover", *machine.options.paths])
+        if machine.is_behind:
+            absent = ", ".join(known.path for known in machine.absent().values()) or "its other disks"
+            return (
+                "nothing is served, because the cluster has gone on without these disks, and they hold an old state. "
+                f"Mount {absent}; or, if that is lost for good, go back to the old state: {recovery}"
+            )
+        if len(missing) == 1 and answering and self._steward.has_pair:
+            return f"nothing is served, because {missing[0]} does not answer; the cluster will soon go on without it"
         if not missing:
             return "the metadata members find no leader: check the free space of their disks, and the firewall"
-        recovery = shlex.join(["dfs", "serve", "--recover", *machine.options.paths])
         return (
             f"nothing is served, because too few metadata members answer. Missing: {', '.join(missing)}. "
             f"Bring them back; or, if they are lost for good, go on without them: {recovery}"

@@ -11,7 +11,7 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from typing import Any
 
-from attrs import frozen
+from attrs import evolve, frozen
 
 from dfs.client.admin.members import NoSuchMember
 from dfs.client.admin.status import ask
@@ -79,7 +79,8 @@ class Steward:
         self._hinted: dict[str, str] = {}
         self._has_seen_members = False
         self._epoch = 0  # of the leader that this round works with
-        self._own_members: dict[str, int] = {}  # of this machine, each with the epoch in which it was known to belong
+        self._pair: tuple[int, frozenset[str]] = 0, frozenset()  # an epoch and its only two members, if both are here
+        self._led_at = runtime.reactor.seconds()
         self._has_grown = False
 
     async def round(self) -> None:
@@ -98,10 +99,32 @@ class Steward:
             if status["leader"] is None or client is not await self._connect():
                 self.view = None
                 return
+            self.wait_for_leader()
             self.view = await self._work(client)
         except DFSError:
             self.view = None
             raise
+
+    def lone_survivor(self) -> str:
+        """The member that may go on alone without anybody's decision, or "".
+
+        The cluster had just two members when it was last seen with a leader, both on this machine, and no change of
+        members was under way.  So each has every acknowledged change, and the other can do nothing without this one.
+        A new start cannot know that: the other may have gone on alone meanwhile."""
+        if self.status is None or self.status["leader"] is not None or not self.has_pair:
+            return ""
+        answering = [each["name"] for each in self.status["meta"] if each["role"] != "unreachable"]
+        is_due = self._runtime.reactor.seconds() - self._led_at > self._dead_after
+        return answering[0] if is_due and len(answering) == 1 and answering[0] in self._pair[1] else ""
+
+    def wait_for_leader(self) -> None:
+        """Begin the time anew for which the cluster must be without one."""
+        self._led_at = self._runtime.reactor.seconds()
+
+    @property
+    def has_pair(self) -> bool:
+        """Whether :meth:`lone_survivor` may name a member."""
+        return bool(self._pair[1]) and self._pair[0] == self._machine.notes.epoch
 
     async def health(self, replication: int | None) -> Health:
         """Raises DFSError."""
@@ -137,9 +160,9 @@ class Steward:
         if epoch > machine.notes.epoch:
             machine.follow_recovery(epoch, {member["name"]: member["address"] for member in status["meta"]})
         self._epoch = epoch
-        if epoch < machine.notes.epoch:
+        if is_old := epoch < machine.notes.epoch or machine.is_behind:
             status["leader"] = None
-        return epoch < machine.notes.epoch
+        return is_old
 
     def _follow_members(self, status: dict[str, Any]) -> None:
         """A member is where the chunk server of its disk has last registered."""
@@ -257,20 +280,24 @@ class Steward:
             for each in members.members
         ]
         places = {name: _place(node) for name, node in nodes.items()}
-        for _, record in machine.in_use():  # a disk that could not register is not one that was forgotten
-            places.setdefault(record.name, plan.Place(machine.host, is_alive=False))
+        for _, own in machine.in_use():  # a disk that could not register is not one that was forgotten
+            places.setdefault(own.name, plan.Place(machine.host, is_alive=False))
         step = plan.next_step(places, seats, self._dead_after)
-        names = {member.name for member in members.members}
-        for disk, record in machine.in_use():
+        names = frozenset(member.name for member in members.members)
+        is_pair = step is None and [seat.is_voter and machine.is_local(seat.name) for seat in seats] == [True, True]
+        self._pair = self._epoch, names if is_pair else frozenset()
+        for disk in machine.disks:
             if self._epoch != machine.notes.epoch:  # a disk with a later history has appeared during this round
                 return True
-            if record.member in names:
-                self._own_members[record.member] = self._epoch
+            if (record := disk.record) is None or record.is_retired:
+                continue
             if record.member in self._servers.dismissed:
                 self._delete_member(disk, record.member)
-            elif step == plan.Add(record.name):
+            elif record.member in names:
+                disk.record = evolve(record, member_epoch=self._epoch)
+            elif step == plan.Add(record.name) and (not record.member or record.member_epoch == self._epoch):
                 await self._add_member(client, disk)
-            elif record.member and record.member not in names:
+            elif record.member:
                 await self._drop_member(client, disk, record.member)
         if machine.is_local(members.node):
             if isinstance(step, plan.Promote):
@@ -286,7 +313,6 @@ class Steward:
         if not record.member:
             if disk.saved is not None and not disk.saved.member:  # or the new one would get the former one's folder
                 self._machine.add_member(disk)
-                self._own_members[disk.record.member] = self._epoch
         elif disk.saved is not None and disk.saved.member == record.member:
             try:
                 await client.membership.let_in(record.member, str(Address(self._machine.host, record.member_port)))
@@ -304,13 +330,11 @@ class Steward:
             self._delete_member(disk, name)
 
     def _delete_member(self, disk: Disk, name: str) -> None:
-        """It closes its tables first.  After a recovery there may be other histories, so the folder of a member that is
-        not known to be of this one is kept."""
+        """It closes its tables first."""
         if self._servers.has_ended(name):
             self._servers.dismissed.discard(name)
-            is_ours = self._own_members.pop(name, 0) == self._machine.notes.epoch
             if disk.record is not None and disk.record.member == name:
-                self._machine.drop_member(disk, keeps_folder=not is_ours)
+                self._machine.drop_member(disk)
 
 
 def _has_reported(node: NodeInfo) -> bool:

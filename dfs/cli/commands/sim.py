@@ -22,10 +22,9 @@ from dfs.cli import flags
 from dfs.cli.command import Command, Parser
 from dfs.cli.errors import UsageError
 from dfs.simulation.runs.report import Totals, lines
-from dfs.simulation.runs.run import Run, Say, check_scenario, parse_keep, parse_seeds, prepare, writer
+from dfs.simulation.runs.run import FOCUSES, SERVE, Run, Say, check_scenario, parse_keep, parse_seeds, prepare, writer
 from dfs.simulation.runs.shrink import Shrinker, told
 from dfs.simulation.runs.workers import end_all, run_in_order
-from dfs.simulation.workload.draw import FOCUS
 from dfs.simulation.workload.plan import Result
 
 INTERRUPTED = 130
@@ -62,6 +61,8 @@ def asked_for(options: argparse.Namespace) -> Asked:
         raise UsageError("--calm does not work with --scenario")
     if options.focus and (options.calm or scenario):
         raise UsageError("--focus does not work with --calm or --scenario")
+    if options.focus == SERVE and (options.shrink or options.clients is not None or options.phase is not None):
+        raise UsageError("--focus serve does not work with --shrink, --clients or --phase", "--keep chooses its events")
     if options.shrink and scenario:
         raise UsageError("--shrink does not work with --scenario")
     if options.trace and options.jobs > 1:
@@ -158,7 +159,7 @@ def _sim_flags(parser: Parser) -> None:
         "--hours", type=flags.positive, metavar="H", help="run further seeds until H hours of virtual time have passed"
     )
     parser.add_argument("--calm", action="store_true", help="simulate hours with few faults instead of 30 s with many")
-    parser.add_argument("--focus", choices=list(FOCUS), help="make short runs that exercise only this feature")
+    parser.add_argument("--focus", choices=FOCUSES, help="make short runs that exercise only this feature")
     parser.add_argument(
         "--trace", metavar="FILE", type=flags.local_path, help="write every event to FILE, to compare runs"
     )

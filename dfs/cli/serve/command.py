@@ -33,6 +33,7 @@ from dfs.runtime.owners import check_owner
 from dfs.runtime.settings import Settings
 from dfs.runtime.supervisor import stop_signals
 from dfs.serve import network, recover
+from dfs.serve.joining import join
 from dfs.serve.machine import MAX_NAME, Machine, ServeOptions
 from dfs.serve.servers import GatewayAddresses, Servers
 from dfs.serve.service import Service
@@ -238,7 +239,7 @@ async def _serve(options: argparse.Namespace, settings: Settings, runtime: Runti
         await machine.saved()
     doors = doors_of(options, machine.interface, tell)
     if options.join:
-        await invite.join(machine, options.join, runtime)
+        await join(machine, invite.parse_invitation(options.join), runtime)
     elif not is_there:
         machine.found()
     await machine.saved()

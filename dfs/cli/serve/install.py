@@ -23,6 +23,7 @@ from dfs.cli.serve.announcer import log_in
 from dfs.client.logins import ADMIN_FILE
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.local_cluster import DISK_FILE, KEY_FILE
+from dfs.serve.joining import join
 from dfs.serve.machine import Machine
 
 UNIT_FILE = "/etc/systemd/system/dfs.service"
@@ -82,7 +83,7 @@ async def install(options: argparse.Namespace, machine: Machine, settings: Mappi
     for note in machine.encryption_notes():
         print(f"dfs: {note}", file=sys.stderr)
     if options.join:
-        await invite.join(machine, options.join, runtime)
+        await join(machine, invite.parse_invitation(options.join), runtime)
     elif not is_there:
         machine.found()
     if not is_there:

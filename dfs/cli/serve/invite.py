@@ -1,4 +1,4 @@
-"""`dfs invite`, and `dfs serve --join`."""
+"""`dfs invite`, and the line that it prints."""
 
 from __future__ import annotations
 
@@ -17,19 +17,12 @@ from dfs.client.admin.invitations import (
     is_loopback_only,
     make_invitation,
 )
-from dfs.client.api import Client, connect
-from dfs.client.errors import FileNotFound, PermissionDenied
+from dfs.client.api import Client
 from dfs.client.logins import Login
-from dfs.raft.survivor import epoch_of
 from dfs.runtime.address import parse_address
 from dfs.runtime.errors import SettingError
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.local_cluster import disk_of
-from dfs.serve import network
-from dfs.serve.machine import Machine
-from dfs.serve.record import Notes
-
-PATIENCE = 10.0
 
 
 async def invite(client: Client, options: argparse.Namespace, runtime: Runtime) -> int:
@@ -62,28 +55,6 @@ def parse_invitation(line: str) -> Login:
         if [parse_address(address) for address in login.meta]:
             return login
     raise CommandFailed("this is not an invitation", f"give the whole line of `dfs invite`; it begins with {PREFIX}", 2)
-
-
-async def join(machine: Machine, line: str, runtime: Runtime) -> None:
-    """Make the first folder a disk of the cluster that invites. A machine that has joined already needs nothing."""
-    login = parse_invitation(line)
-    if machine.key:
-        if login.cluster.hex() != machine.cluster:
-            hint = "two clusters cannot be merged: join with empty disks, then copy the files with `dfs sync`"
-            raise CommandFailed(f"{machine.in_use()[0][0].path} belongs to another cluster", hint, 2)
-        return
-    disk = machine.first_disk()
-    machine.host = machine.options.address or network.own_address(login.meta)
-    try:
-        async with connect(login.meta, runtime=runtime, patience=PATIENCE, login=login) as client:
-            members = await client.membership.members()
-            machine.key, machine.name = await client.membership.join(machine.name)
-    except (PermissionDenied, FileNotFound) as error:
-        raise CommandFailed(
-            "the invitation was used already, or has expired", "`dfs invite` makes a new one", 7
-        ) from error
-    machine.notes = Notes(members={each.name: each.address for each in members.members}, epoch=epoch_of(members.term))
-    machine.adopt(disk, ())
 
 
 INVITE = Command(invite)

@@ -165,6 +165,8 @@ def metadata_sentence(layout: Layout) -> str:
         return "File names are on one metadata server. If its disk is lost, `dfs rebuild` finds the files again."
     line = f"File names are on {members} metadata servers"
     line += "." if len(running) == members else f", of which {len(running)} answer{'s' * (len(running) == 1)}."
+    if _is_pair(layout):
+        return f"{line} If one fails, the other goes on after a short pause."
     if any(metadata_after(layout, {name}) != "serves" for name in running):
         return f"{line} If another one fails, the cluster stops until it is back or recovered."
     hosts = dict.fromkeys(member.host for member in layout.members)
@@ -173,6 +175,12 @@ def metadata_sentence(layout: Layout) -> str:
         return f"{line} One may fail, but the cluster stops without {listed([*map(layout.machine_name, vital)])}."
     spare = len(running) - members // 2 - 1
     return f"{line} {NUMBERS.get(spare, 'one').title()} may fail without a pause. More would stop the cluster."
+
+
+def _is_pair(layout: Layout) -> bool:
+    """Whether `dfs serve` lets either of two members go on without the other."""
+    is_two = len(layout.members) == len(_voters(layout)) == 2
+    return is_two and layout.starter is Starter.SERVE and layout.members[0].host == layout.members[1].host
 
 
 def _pause(found: Survival, layout: Layout) -> str:
@@ -184,6 +192,9 @@ def _pause(found: Survival, layout: Layout) -> str:
         return f"Nothing stops at {further(smooth, layout)}."
     recovery = "`dfs serve --recover`" if layout.starter is Starter.SERVE else "a recovery"
     stop = f"the service may stop and need {recovery}"
+    if _is_pair(layout):
+        pause = f"After one {'more ' * layout.has_lost_disks}lost disk, the service pauses briefly and goes on"
+        return f"{pause}; if that disk is lost while the machine is off, it needs {recovery}."
     if not smooth.disks:
         return f"After one {'more ' * layout.has_lost_disks}lost disk, {stop}."
     return f"Nothing stops at {further(smooth, layout)}; after more, {stop}."

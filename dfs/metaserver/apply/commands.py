@@ -269,7 +269,12 @@ class RaiseIncarnation:
 
 @frozen
 class SkipIds:
-    """Entries may have been lost: skip the file ids and generations that they could have issued."""
+    """Entries may have been lost: skip the file ids and generations that they could have issued.
+
+    :ivar further: so many more file ids are skipped.  Chance decides it, so that two survivors issue different ones.
+    """
+
+    further: Annotated[U64, Since(6)] = 0
 
 
 @frozen

@@ -3,6 +3,9 @@ that do not reach one another, new folders, and folders that `dfs serve` cannot 
 
 from __future__ import annotations
 
+from collections.abc import Callable
+from functools import partial
+
 from dfs.metaserver.leader.leader import Leader
 from dfs.protocol.messages import ProblemKind
 from dfs.protocol.values import NodeState
@@ -66,18 +69,19 @@ def _folders(leader: Leader) -> dict[str, str]:
     return found
 
 
-def _unused(leader: Leader) -> dict[str, str]:
+def _unused(leader: Leader, is_set_aside: bool = False) -> dict[str, str]:
     since = leader.services.seconds() - REPORT_LASTS
     leader.unused_folders = {host: report for host, report in leader.unused_folders.items() if report[0] > since}
-    reports = leader.unused_folders.items()
-    return {f"{host}:{each.path}": each.sentence for host, (_, folders) in reports for each in folders}
+    reported = ((host, each) for host, (_, folders) in leader.unused_folders.items() for each in folders)
+    return {f"{host}:{each.path}": each.sentence for host, each in reported if each.is_set_aside == is_set_aside}
 
 
-FINDERS = {
+FINDERS: dict[ProblemKind, Callable[[Leader], dict[str, str]]] = {
     ProblemKind.HEALING: _singles,
     ProblemKind.DRAIN: _drains,
     ProblemKind.BROKEN_LINK: _links,
     ProblemKind.REPLACED_FOLDER: _folders,
     ProblemKind.UNUSED_FOLDER: _unused,
+    ProblemKind.METADATA_SET_ASIDE: partial(_unused, is_set_aside=True),
 }
 """Each gives the sentences of its kind of alarm, by subject."""

@@ -24,8 +24,8 @@ KIND_SHIFT = 30
 
 
 def first_job(term: int, kind: JobKind) -> int:
-    """Above every number of earlier leaderships, and apart from those of other kinds."""
-    return (term << TERM_SHIFT) | (int(kind) % 4 << KIND_SHIFT)
+    """Apart from the numbers of earlier leaderships and of other kinds.  A term may be large after a recovery."""
+    return (term % (1 << 32) << TERM_SHIFT) | (int(kind) % 4 << KIND_SHIFT)
 
 
 def make_job(

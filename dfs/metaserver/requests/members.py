@@ -117,7 +117,9 @@ class MemberRequests:
             )
 
     def _check_address(self, name: str, address: str) -> None:
-        holder = next((each for each, at in self._services.members.items() if at == address and each != name), None)
+        """The address of a removed member is free, although the leader may still try to tell it of its removal."""
+        others = (each for each in self._raft.configuration().members if each != name)
+        holder = next((each for each in others if self._services.members.get(each) == address), None)
         if holder is not None:
             raise BadRequest(f"{holder} is at {address}", hint=f"give {name} an address of its own")
 

@@ -40,6 +40,7 @@ class ProblemKind(enum.StrEnum):
     METADATA_STORE = "metadata-store"  # the member
     METADATA_DIFFERS = "metadata-differs"  # none
     METADATA_OUTDATED = "metadata-outdated"  # none
+    METADATA_SET_ASIDE = "metadata-set-aside"  # HOST:PATH
     CLONE = "clone"  # the chunk server
     OUTDATED_FOLDER = "outdated-folder"  # the chunk server
     REPLACED_FOLDER = "replaced-folder"  # the former chunk server, as NAME/NUMBER
@@ -86,10 +87,12 @@ def drive_of(label: DiskLabel | None, disk: DiskInfo | None) -> str:
 
 @record
 class UnusedFolder:
-    """A folder that `dfs serve` was given and cannot use.  ``sentence`` names it and says why."""
+    """A folder that `dfs serve` was given and cannot use, or metadata that it has set aside.  ``sentence`` names it and
+    says why."""
 
     path: Annotated[str, Text(MAX_LABEL)]
     sentence: Sentence
+    is_set_aside: bool = False
 
 
 def nothing_mounted(path: str) -> str:

@@ -7,32 +7,35 @@ Everything here blocks.
 from __future__ import annotations
 
 import os
+from collections.abc import Callable
 from contextlib import closing
 
+from dfs.disk.interfaces import IDisk
 from dfs.disk.keys import DiskKeys, WrongKey, is_sealed
 from dfs.disk.real import RealDisk
 from dfs.protocol.security.keys import read_key_file
 
 PURPOSE = b"cluster key"
 MAX_FILE = 1 << 16
+_REAL = RealDisk()
 
 
-def seal(key: bytes, keys: DiskKeys) -> bytes:
+def seal(key: bytes, keys: DiskKeys, entropy: Callable[[int], bytes] = os.urandom) -> bytes:
     """The content of a sealed key file."""
-    return keys.seal(PURPOSE, key, os.urandom)
+    return keys.seal(PURPOSE, key, entropy)
 
 
-def sealed_content(path: str) -> bytes:
+def sealed_content(path: str, disk: IDisk = _REAL) -> bytes:
     """b"" for a key file that is not sealed. Raises DiskError."""
-    with closing(RealDisk().open(path, writable=False)) as file:
+    with closing(disk.open(path, writable=False)) as file:
         content = file.pread(MAX_FILE, 0)
     return content if is_sealed(content) else b""
 
 
-def read_key(path: str, keys: DiskKeys | None) -> bytes:
+def read_key(path: str, keys: DiskKeys | None, disk: IDisk = _REAL) -> bytes:
     """The cluster's key from a key file of either kind. Raises WrongKey, DiskError, Forbidden."""
-    if not (sealed := sealed_content(path)):
-        return read_key_file(RealDisk(), path)
+    if not (sealed := sealed_content(path, disk)):
+        return read_key_file(disk, path)
     if keys is None:
         raise WrongKey(f"{path} is encrypted, and needs the disk key: give --disk-key-file or set DFS_DISK_KEY_FILE")
     return keys.unseal(PURPOSE, sealed, path)

@@ -4,7 +4,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.raft.errors import StorageCorrupt
 from dfs.raft.membership import AddLearner, Promote
-from dfs.raft.survivor import epoch_of, go_on_alone, log_end
+from dfs.raft.survivor import EPOCH, epoch_of, go_on_alone, log_end, next_epoch
 from dfs.raft.test.shells import Cluster, Member
 
 
@@ -43,7 +43,7 @@ class SurvivorTests(SynchronousTestCase):
         """It may be done again, as after a crash; the old names stay used up, and the epoch only rises."""
         self.lose_majority()
         disk = self.survivor.host.disk
-        self.assertEqual([go_on_alone(disk, "/raft", "s", b"skip", known) for known in (0, 0, 7)], [1, 2, 8])
+        self.assertEqual([go_on_alone(disk, "/raft", "s", b"skip", known) for known in (0, 0, 8)], [1, 2, 8])
         end = log_end(disk, "/raft")
         self.assertEqual((epoch_of(end.term), end.configuration.removed), (8, ("a", "b", "c")))
         self.start_survivor()
@@ -54,3 +54,17 @@ class SurvivorTests(SynchronousTestCase):
         self.lose_majority()
         self.assertRaises(StorageCorrupt, go_on_alone, self.survivor.host.disk, "/other", "s", b"")
         self.assertFalse(self.survivor.host.disk.exists("/other"))
+
+
+class EpochTests(SynchronousTestCase):
+    def test_later_wins(self):
+        """Of two survivors that know nothing of each other, the later one gets the higher epoch."""
+        now = 1_800_000_000
+        self.assertLess(next_epoch(5, now, 0.9), next_epoch(0, now + 1, 0.1))
+
+    def test_wrong_clock(self):
+        """Far behind or far ahead, chance keeps two survivors apart, and the term stays exact in JSON."""
+        known = next_epoch(0, 1_800_000_000, 0.0)
+        for now in (0, 1e12):
+            one, other = (next_epoch(known, now, chance) for chance in (0.0, 0.5))
+            self.assertTrue(known < one < other < 2**53 // EPOCH)

@@ -24,8 +24,10 @@ from dfs.cli.serve.retire import meant
 from dfs.disk.keys import DiskKeys
 from dfs.runtime.local_cluster import KEY_FILE
 from dfs.serve import record
-from dfs.serve.disk import SET_ASIDE, Disk, look
+from dfs.serve.contents import NO_KEY, SET_ASIDE, look
+from dfs.serve.disk import Disk
 from dfs.serve.machine import RELEASE_AFTER, Machine, ServeOptions
+from dfs.serve.system import RealSystem
 
 FIRST_FORMAT = b"""{"version": 1, "cluster": "00ff", "name": "nas-2", "port": 7102, "member_number": 3,
 "member_port": 7002, "is_retired": false, "notes": {"epoch": 0, "revision": 9, "is_founding": false,
@@ -124,14 +126,14 @@ class MachineTests(SynchronousTestCase):
         os.makedirs(path := f"{self.a} 1")
         self.patch(os, "access", lambda *_: False)
         self.patch(os, "geteuid", lambda: 54321)
-        self.assertIn(f"`sudo chown 54321 '{path}'`", look(path, self.runtime).problem)
+        self.assertIn(f"`sudo chown 54321 '{path}'`", look(RealSystem(), path, self.runtime).problem)
 
     def refusing(self, name):
         """Files of this name cannot be opened, as if they were another user's."""
 
         def guarded(real):
             def opening(path, *arguments, **options):
-                if str(path).endswith(name):
+                if name in str(path):
                     raise PermissionError(errno.EACCES, "Permission denied")
                 return real(path, *arguments, **options)
 
@@ -156,13 +158,48 @@ class MachineTests(SynchronousTestCase):
         self.clock.pump([0.5] * 10)
         self.successResultOf(waiting)
 
-    def test_cure_for_a_key(self):
-        """A key that is gone is to be copied with its owner, and one that may not be read is to be given back."""
+    def test_key_of_another_user(self):
+        """A key that may not be read is to be given back, and is not taken for a damaged one."""
         self.start(self.a, self.b)
-        os.unlink(f"{self.a}/{KEY_FILE}")
-        self.assertIn(f"`sudo cp -p OTHER_DISK/cluster.key {self.a}`", look(self.a, self.runtime).problem)
         self.refusing(KEY_FILE)
-        self.assertRegex(look(self.b, self.runtime).problem, r"Permission denied\): if .* `sudo chown -R 54321 ")
+        self.assertRegex(look(RealSystem(), self.b, self.runtime).problem, r"denied: if .* `sudo chown -R 54321 ")
+
+    def files(self, path):
+        return {each.name: each.read_bytes() for each in Path(path).iterdir()}
+
+    def test_one_damaged_file(self):
+        """Whichever of our files on the only disk has a wrong digit or is gone, the start mends it."""
+        self.start(self.a)
+        sound = self.files(self.a)
+        for name, content in sound.items():
+            at = next(at for at in range(30, len(content)) if content[at] in b"234567")
+            for damaged in (content[:at] + bytes([content[at] ^ 1]) + content[at + 1 :], None):
+                self.stop()
+                Path(self.a, name).write_bytes(damaged) if damaged else Path(self.a, name).unlink()
+                self.told.clear()
+                self.start(self.a)
+                self.assertEqual(self.files(self.a), sound, name)
+                told = [] if name == "admin.login" else [f"{name} on {self.a} was damaged, and is written anew"]
+                self.assertEqual(self.told, told)
+
+    def test_damage_while_it_runs(self):
+        """The disk stays in use, and is mended."""
+        self.start(self.a)
+        sound = self.files(self.a)
+        Path(self.a, "disk.json").write_text("{")
+        self.run_for(1)
+        self.assertEqual((self.files(self.a), list(self.names())), (sound, [self.a]))
+
+    def test_key_from_another_disk(self):
+        """A disk that has only a wrong key, as the first version may have left it, gets the right one.  Alone it says
+        how."""
+        key = self.start(self.a, self.b).key
+        self.stop()
+        Path(self.a, KEY_FILE).write_text("ab" * 32)
+        Path(self.a, f"{KEY_FILE}.copy").unlink()
+        self.assertIn(NO_KEY, self.assertRaises(CommandFailed, self.start, self.a).message)
+        self.assertEqual(self.start(self.a, self.b).key, key)
+        self.assertEqual(self.files(self.a)[KEY_FILE], self.files(self.b)[KEY_FILE])
 
     def test_one_file_system(self):
         """A second folder on the same file system is not used, and that is said once."""
@@ -190,40 +227,60 @@ class MachineTests(SynchronousTestCase):
         self.assertEqual((self.names(), "far-2" in machine.notes.disks), ({self.a: "nas-1", self.b: "far-1"}, False))
         self.assertEqual({label.machine for label in machine.report().present}, {"nas"})
 
-    def test_survivor_is_mounted_last(self):
-        """Its later history wins.  The old member is set aside, beside one that an earlier recovery has left."""
-        machine = self.start(self.a, self.b)
-        machine.add_member(machine.disks[1])
-        self.run_for(1)
-        self.stop()
-        survivor = record.decode(Path(self.b, "disk.json").read_bytes())
-        members = {survivor.member: f"127.0.0.1:{survivor.member_port}"}
-        survivor = evolve(survivor, notes=evolve(survivor.notes, epoch=1, members=members))
-        Path(self.b, "disk.json").write_bytes(record.encode(survivor))
-        for folder in (Path(self.a, "metadata/old"), Path(self.a, SET_ASIDE, "older"), Path(self.b, "metadata/new")):
-            folder.mkdir(parents=True)
-        os.rename(self.b, self.c)
-        machine = self.start(self.a, self.b)
-        os.rename(self.c, self.b)
-        self.run_for(2)
-        self.assertEqual((machine.notes.epoch, machine.notes.members, machine.recoveries_followed), (1, members, 1))
-        self.assertEqual([disk.saved.member for disk in machine.disks], ["", survivor.member])
-        kept = [os.listdir(Path(self.a, name)) for name in (SET_ASIDE, f"{SET_ASIDE}.2")]
-        self.assertEqual((kept, os.listdir(Path(self.b, "metadata"))), ([["older"], ["old"]], ["new"]))
-
-    def test_later_epoch_without_a_member(self):
-        """Such a disk has no metadata to offer, so the member that runs is not set aside for it."""
-        self.start(self.a, self.b)
+    def recovered_elsewhere(self, members):
+        """The second disk knows of a later history, and is mounted only after the start."""
         self.stop()
         late = record.decode(Path(self.b, "disk.json").read_bytes())
-        late = evolve(late, notes=evolve(late.notes, epoch=1, members={"nas-3.m2": "127.0.0.1:7003"}))
+        late = evolve(late, notes=evolve(late.notes, epoch=1, members=members))
         Path(self.b, "disk.json").write_bytes(record.encode(late))
         os.rename(self.b, self.c)
         machine = self.start(self.a, self.b)
         os.rename(self.c, self.b)
         self.run_for(2)
-        self.assertEqual([disk.saved.member for disk in machine.disks], ["nas-1.m1", ""])
-        self.assertIn("they serve an old state: mount nas-3,", "".join(self.told))
+        self.assertEqual((machine.notes.epoch, list(machine.notes.members)), (1, list(members)))
+        return [machine.has_current_member(disk.saved) for disk in machine.disks]
+
+    def test_survivor_is_mounted_last(self):
+        """Its later history wins.  The old member is set aside, beside one that an earlier recovery has left."""
+        machine = self.start(self.a, self.b)
+        machine.add_member(machine.disks[1])
+        self.run_for(1)
+        for folder in (Path(self.a, "metadata/old"), Path(self.a, SET_ASIDE, "older"), Path(self.b, "metadata/new")):
+            folder.mkdir(parents=True)
+        self.assertEqual(self.recovered_elsewhere({"nas-2.m1": "127.0.0.1:7002"}), [False, True])
+        self.machine.drop_member(self.machine.disks[0])
+        self.run_for(1)
+        kept = [os.listdir(Path(self.a, name)) for name in (SET_ASIDE, f"{SET_ASIDE}.2")]
+        self.assertEqual((kept, os.listdir(Path(self.b, "metadata"))), ([["older"], ["old"]], ["new"]))
+        reported = [each.path for each in self.machine.report().unused if each.is_set_aside]
+        self.assertEqual(reported, [f"{self.a}/{SET_ASIDE}", f"{self.a}/{SET_ASIDE}.2"])
+
+    def test_later_epoch_without_a_member(self):
+        """The old member stops, but keeps its folder, because it may be all that is left."""
+        self.start(self.a, self.b)
+        Path(self.a, "metadata/old").mkdir(parents=True)
+        self.assertEqual(self.recovered_elsewhere({"nas-3.m2": "127.0.0.1:7003"}), [False, False])
+        self.assertEqual((self.machine.disks[0].saved.member, os.listdir(f"{self.a}/metadata")), ("nas-1.m1", ["old"]))
+
+    def test_remembered_epoch(self):
+        """Disks that have missed a recovery of this machine run no member, though they know nothing of it."""
+        machine = self.start(self.a)
+        self.assertTrue(machine.has_current_member(machine.disks[0].saved))
+        RealSystem().remember_epoch(machine.cluster, 7)
+        self.stop()
+        machine = self.start(self.a)
+        self.assertFalse(machine.has_current_member(machine.disks[0].saved))
+
+    def test_folder_of_no_member(self):
+        """A member that the cluster has removed is deleted.  Metadata that appears there later is not."""
+        machine = self.start(self.a, self.b)
+        Path(self.a, "metadata/removed").mkdir(parents=True)
+        machine.drop_member(machine.disks[0])
+        self.run_for(1)
+        Path(self.a, "metadata/restored").mkdir(parents=True)
+        machine.note(epoch=1)
+        self.run_for(1)
+        self.assertEqual([each.name for each in Path(self.a).glob("metadata*/*")], ["restored"])
 
     def test_retired_after_a_recovery(self):
         """The disk's member may be all that is left of another history, so it is kept, without its ballast."""
@@ -288,7 +345,8 @@ class MachineTests(SynchronousTestCase):
         Path(self.a, record.METADATA).mkdir()
         Path(self.a, record.METADATA, "log").touch()
         crash = self.patch(Disk, "_clear_member", lambda *_: None)
-        machine.drop_member(machine.disks[0], keeps_folder=True)
+        machine.note(epoch=1)
+        machine.drop_member(machine.disks[0])
         self.run_for(1)
         self.stop()
         crash.restore()
@@ -311,16 +369,18 @@ class MachineTests(SynchronousTestCase):
         self.start(self.a)
         self.stop()
         os.rename(f"{self.a}/disk.json", f"{self.a}/disk.json.new")
+        os.rename(f"{self.a}/disk.json.copy", f"{self.a}/disk.json.copy.new")
         self.start(self.a)
         self.stop()
-        Path(self.a, "disk.json").write_text("{")
+        for name in record.RECORD_FILES:
+            Path(self.a, name).write_text("{")
         self.assertIn("is damaged", self.assertRaises(CommandFailed, self.start, self.a).message)
 
     def test_format(self):
         """The first format stays readable, and a later one asks for an upgrade."""
         found = record.decode(FIRST_FORMAT)
         self.assertEqual((found.member, record.decode(record.encode(found))), ("nas-2.m3", found))
-        error = self.assertRaises(ValueError, record.decode, FIRST_FORMAT.replace(b'"version": 1', b'"version": 2'))
+        error = self.assertRaises(ValueError, record.decode, FIRST_FORMAT.replace(b'"version": 1', b'"version": 3'))
         self.assertIn("upgrade", str(error))
 
 

@@ -57,6 +57,12 @@ class PlanTests(SynchronousTestCase):
         self.assertEqual(settle(disks(a=4) | dead, lost)[0], ["a-1", "a-3", "a-4"])
         self.assertIsNone(next_step(disks(a=3) | dead, lost, PATIENCE))
 
+    def test_three_become_two(self):
+        """On one machine a member that stays away is removed, so that the next loss leaves one of two."""
+        dead, lost = Place("a", is_alive=False), {"a2": MACHINE_WAIT + 1}
+        self.assertEqual(settle(disks(a=3) | {"a-2": dead}, seats("a-1", "a-2", "a-3", **lost))[0], ["a-1", "a-3"])
+        self.assertIsNone(next_step(disks(a=2, b=1) | {"a-2": dead}, seats("a-1", "a-2", "b-1", **lost), PATIENCE))
+
     def test_reboot(self):
         """The member of a machine that is away does not move onto another member's machine for an hour."""
         places = disks(a=2, b=2) | {"c-1": Place("c", is_alive=False)}

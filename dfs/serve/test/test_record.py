@@ -5,13 +5,14 @@ import os
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.disk.keys import DiskKeys
+from dfs.disk.real import RealDisk
 from dfs.protocol.security.sealing import seal
 from dfs.serve.record import DiskRecord, Notes, write_files
 
 
 class ErasingTests(SynchronousTestCase):
     def setUp(self):
-        self.folder = self.mktemp()
+        self.folder = os.path.abspath(self.mktemp())
         os.mkdir(self.folder)
         self.key_file = os.path.join(self.folder, "cluster.key")
         with open(self.key_file, "wb") as file:
@@ -19,11 +20,9 @@ class ErasingTests(SynchronousTestCase):
 
     def former_after_sealing(self):
         """What the replaced key file holds afterwards."""
-        folder = os.open(self.folder, os.O_RDONLY)
-        self.addCleanup(os.close, folder)
         sealed = seal(b"key", DiskKeys("disk.key", (bytes(32),)))
         with open(self.key_file, "rb") as former:
-            write_files(folder, DiskRecord("00", "a-1", 1, Notes()), {"cluster.key": sealed})
+            write_files(RealDisk(), self.folder, DiskRecord("00", "a-1", 1, Notes()), {"cluster.key": sealed})
             return former.read()
 
     def test_erased(self):

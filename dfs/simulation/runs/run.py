@@ -16,6 +16,7 @@ from zope.interface import provider
 
 from dfs.simulation.scenarios import SCENARIOS
 from dfs.simulation.scenarios.scenario import run_scenario
+from dfs.simulation.serve.hunt import run_hunt
 from dfs.simulation.workload.draw import FOCUS, calm_plan_of, plan_of
 from dfs.simulation.workload.plan import Plan, Result
 from dfs.simulation.workload.workload import run_plan
@@ -23,6 +24,8 @@ from dfs.simulation.workload.workload import run_plan
 Say = Callable[[str], None]
 
 NO_FAULT = "none"
+SERVE = "serve"
+FOCUSES = (*FOCUS, SERVE)
 
 
 @frozen
@@ -32,7 +35,7 @@ class Run:
     :ivar keep: numbers of the faults that are carried out; None is all.
     :ivar clients, seconds: replace the number of clients and the time with faults that the seed draws.
     :ivar calm: hours with few faults (:mod:`dfs.simulation.workload.draw`), not half a minute with many.
-    :ivar focus: the one feature that a short run exercises; a key of ``FOCUS``.
+    :ivar focus: the one feature that a short run exercises; one of ``FOCUSES``.
     """
 
     seed: int
@@ -74,6 +77,8 @@ class Run:
 
     def results(self, write_trace: Say | None = None) -> list[Result]:
         """Run it: a line may have several scenarios.  ``write_trace`` gets the trace in pieces of text."""
+        if self.focus == SERVE:
+            return [run_hunt(self.seed, self.keep, write_trace)]
         if not self.scenario:
             return [run_plan(self.seed, self.plan, write_trace)]
         return [run_scenario(scenario, self.seed, write_trace) for scenario in SCENARIOS[self.scenario]]

@@ -52,6 +52,7 @@ class SimulatedHost:
     :ivar runtime: what its program lives on; a new one after each start.
     :ivar clock_rate: seconds of its monotonic clock in a second of the world; counts from the next start.
     :ivar wall_offset: seconds that its wall clock is ahead.
+    :ivar power_cut: called at a planned crash of its disk.  A machine of several hosts takes them all down.
     :ivar on_down: called when it goes down for whatever reason; what runs the program drops it there.
     """
 
@@ -62,6 +63,7 @@ class SimulatedHost:
         self.clock_rate = 1.0
         self.wall_offset = 0.0
         self.on_down: list[Callable[[], None]] = []
+        self.power_cut: Callable[[], None] = self.crash
         self.disk = SimulatedDisk(now=self.wall_time)
         self._starts = 0
         self._crash_random = seeded(world.seed, f"{name}:crash")
@@ -131,7 +133,7 @@ class SimulatedHost:
 
     def _crashed(self, crash: SimulatedCrash) -> None:
         self.world.note(f"{self.name} at {crash}")
-        self.crash()
+        self.power_cut()
 
     def _down(self, how: str) -> None:
         if self.reactor.running:

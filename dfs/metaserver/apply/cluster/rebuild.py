@@ -14,6 +14,8 @@ bring it back with a second run (S36).  Of what this namespace issued since, it 
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from attrs import evolve
 
 from dfs.metaserver.apply.answers import Changed
@@ -59,10 +61,15 @@ def begin(state: Transaction, command: BeginRebuild) -> Changed:
     return Changed(1)
 
 
+def draw_skip(entropy: Callable[[int], bytes]) -> SkipIds:
+    """The proposer's choice.  The 48 bits of the counter last for a thousand of these."""
+    return SkipIds(int.from_bytes(entropy(5), "big") >> 2)
+
+
 def skip_ids(state: Transaction, command: SkipIds) -> Changed:
     """Chunk servers may hold chunks of the lost entries. No new file may be confused with those."""
     head = state.head
-    head.file_counter = max(head.file_counter, head.reserved) + LEAP
+    head.file_counter = max(head.file_counter, head.reserved) + LEAP + command.further
     head.generation += LEAP
     return Changed(1)
 

@@ -1,0 +1,191 @@
+"""What a named folder holds.  Everything here blocks."""
+
+from __future__ import annotations
+
+import errno
+import os
+import shlex
+from collections.abc import Callable, Collection, Sequence
+from typing import TypeVar
+
+from attrs import evolve, field, frozen
+
+from dfs.chunkserver.errors import RefusedStart
+from dfs.chunkserver.files.encryption import is_encrypted
+from dfs.client.logins import ADMIN_FILE
+from dfs.disk.errors import DiskError
+from dfs.disk.keys import DiskKeys, WrongKey
+from dfs.disk.marks import LOG_MARK
+from dfs.protocol.errors import DFSError, Forbidden
+from dfs.protocol.security import sealing
+from dfs.protocol.security.ring import Ring
+from dfs.protocol.security.ring_store import RingStore
+from dfs.runtime.interfaces import Runtime
+from dfs.runtime.local_cluster import DISK_FILE, KEY_FILE
+from dfs.runtime.owners import name_of
+from dfs.serve import record as records
+from dfs.serve.mounts import FileSystem, Hardware
+from dfs.serve.record import CHUNKS, KEY_FILES, METADATA, RECORD_FILES, DiskRecord
+from dfs.serve.system import Folder, ISystem
+
+T = TypeVar("T")
+
+RECOVER_FILE = "recover.requested"
+SET_ASIDE = f"{METADATA}.before-recovery"
+NO_KEY = "has no usable key: name another disk of its cluster as well, and the key is copied from there"
+
+
+@frozen
+class FolderContents:
+    """A ``record`` and its ``key``, a ``problem``, or nothing.  A disk that has lost its key has only the record.
+
+    :ivar folder: None if it cannot be read.
+    :ivar problem: the end of a sentence that begins with the folder's path.
+    :ivar damaged: the files of the record and of the key that cannot be used.
+    :ivar set_aside: the names of folders with metadata that the cluster went on without.
+    :ivar is_sealed: its cluster key is sealed with a disk key. Without a ``key`` that is not the one that was given.
+    :ivar is_plain: its chunk server's folder was formatted without encryption.
+    :ivar is_unwritable: it has nothing in it, and this user may not write it.
+    :ivar is_full: too little is free for a member to start.
+    """
+
+    path: str
+    folder: Folder | None = None
+    record: DiskRecord | None = None
+    key: bytes = field(default=b"", repr=False)
+    problem: str = ""
+    damaged: tuple[str, ...] = ()
+    set_aside: tuple[str, ...] = ()
+    wants_recovery: bool = False
+    is_sealed: bool = False
+    is_plain: bool = False
+    is_unwritable: bool = False
+    is_full: bool = False
+    hardware: Hardware = Hardware()
+
+    @property
+    def file_system(self) -> FileSystem:
+        return self.folder.file_system if self.folder else FileSystem("/", "")
+
+    @property
+    def inode(self) -> tuple[int, int] | None:
+        return self.folder.inode if self.folder else None
+
+    @property
+    def is_empty(self) -> bool:
+        return self.record is None and not self.problem
+
+
+def look(system: ISystem, path: str, runtime: Runtime, keys: DiskKeys | None = None) -> FolderContents:
+    try:
+        folder = system.find(path)
+        path = folder.path
+        if folder.inode is None:
+            return FolderContents(path, folder)
+        names = set(folder.files.list_folder(folder.root))
+        if names.isdisjoint(RECORD_FILES):
+            is_unwritable = not names and not folder.is_writable
+            return FolderContents(path, folder, problem=_why_unusable(folder, names), is_unwritable=is_unwritable)
+        return _look_at_disk(system, folder, names, runtime, keys)
+    except WrongKey as error:
+        return FolderContents(path, problem=f"cannot be opened: {error}", is_sealed=True)
+    except DiskError as error:
+        cure = f": {_take_over(path)}" if error.errno == errno.EACCES else ""
+        return FolderContents(path, problem=f"cannot be read: {error.reason}{cure}")
+    except ValueError as error:
+        return FolderContents(path, problem=f"has a {DISK_FILE} that {error}")
+
+
+def _look_at_disk(
+    system: ISystem, folder: Folder, names: set[str], runtime: Runtime, keys: DiskKeys | None
+) -> FolderContents:
+    files, root = folder.files, folder.root
+    found, errors = _read_copies(RECORD_FILES, names, lambda name: _read_record(folder, name))
+    if not found:
+        raise errors[0]
+    record = next(iter(found.values()))
+    seen = FolderContents(folder.path, folder, record, wants_recovery=RECOVER_FILE in names)
+    if record.is_retired:
+        return seen
+    sound, errors = _read_copies(KEY_FILES, names, lambda name: _read_key(folder, name, record.cluster, keys))
+    for error in () if sound else errors:
+        if isinstance(error, WrongKey) or (isinstance(error, DiskError) and error.errno == errno.EACCES):
+            raise error
+    has_copies = not names.isdisjoint((RECORD_FILES[1], KEY_FILES[1]))  # the first version made none
+    expected = (*RECORD_FILES, *KEY_FILES) if has_copies else (DISK_FILE, KEY_FILE)
+    return evolve(
+        seen,
+        key=_newest_key(folder, sound.values(), runtime),
+        damaged=tuple(name for name in expected if name not in found and name not in sound),
+        set_aside=tuple(sorted(name for name in names if name.startswith(SET_ASIDE))),
+        is_sealed=any(sealing.sealed_content(f"{root}/{name}", files) for name in sound),
+        is_plain=_is_plain(folder),
+        is_full=files.space(root).writable < LOG_MARK,
+        hardware=system.hardware(folder.file_system.device),
+    )
+
+
+def _read_copies(
+    copies: Sequence[str], names: Collection[str], read: Callable[[str], T]
+) -> tuple[dict[str, T], list[Exception]]:
+    """The sound ones by name, and what is wrong with the others that are there."""
+    found: dict[str, T] = {}
+    errors: list[Exception] = []
+    for name in filter(names.__contains__, copies):
+        try:
+            found[name] = read(name)
+        except (DiskError, DFSError, WrongKey, ValueError) as error:
+            errors.append(error)
+    return found, errors
+
+
+def _read_record(folder: Folder, name: str) -> DiskRecord:
+    return records.decode(records.read_file(folder.files, f"{folder.root}/{name}"))
+
+
+def _read_key(folder: Folder, name: str, cluster: str, keys: DiskKeys | None) -> bytes:
+    """A first key has no checksum, but the cluster's id is derived from it."""
+    key = sealing.read_key(f"{folder.root}/{name}", keys, folder.files)
+    if Ring.decode(key).cluster.hex() != cluster:
+        raise Forbidden(f"{name} is not the key of this disk's cluster")
+    return key
+
+
+def _newest_key(folder: Folder, found: Collection[bytes], runtime: Runtime) -> bytes:
+    """That of the key files, or the newer one that the chunk server was given by `dfs key rotate`."""
+    if not found:
+        return b""
+    key = max(found, key=lambda key: Ring.decode(key).version)
+    rings = RingStore(runtime, folder.files, f"{folder.root}/{CHUNKS}", key)
+    rings.load()
+    return rings.keys.ring.encode()
+
+
+def _is_plain(folder: Folder) -> bool:
+    try:
+        return is_encrypted(folder.files, f"{folder.root}/{CHUNKS}") is False
+    except (RefusedStart, DiskError):  # its chunk server will say what is wrong
+        return False
+
+
+def _chown(*words: str, path: str) -> str:
+    user = name_of(os.geteuid()).removeprefix("user ")  # chown takes the bare number of a user without a name
+    return shlex.join(["sudo", "chown", *words, user, path])
+
+
+def _take_over(path: str) -> str:
+    """After a reinstall the disks belong to another uid, and a key that root has copied belongs to root."""
+    return f"if it is a disk of dfs that no other user serves, run `{_chown('-R', path=path)}`"
+
+
+def _why_unusable(folder: Folder, names: set[str]) -> str:
+    strangers, path = names - {"lost+found", ".snapshots", ".zfs"}, folder.path
+    if f"{DISK_FILE}.new" in names:  # an earlier start was cut short
+        strangers -= {f"{name}{end}" for name in (*RECORD_FILES, *KEY_FILES, ADMIN_FILE) for end in ("", ".new")}
+    if CHUNKS in strangers and KEY_FILE in strangers:
+        return f"has lost its {DISK_FILE}: {records.KEEP}"
+    if strangers:
+        return f"is not empty ({min(strangers)}): name a new folder in it, such as {os.path.join(path, 'dfs')}"
+    if not folder.is_writable:
+        return f"cannot be written: mount it writable, and run `{_chown(path=path)}`"
+    return ""

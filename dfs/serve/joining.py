@@ -1,0 +1,38 @@
+"""A new machine joins the cluster that has invited it."""
+
+from __future__ import annotations
+
+from dfs.client.api import connect
+from dfs.client.errors import FileNotFound, PermissionDenied
+from dfs.client.logins import Login
+from dfs.raft.survivor import epoch_of
+from dfs.runtime.errors import CommandFailed
+from dfs.runtime.interfaces import Runtime
+from dfs.serve.machine import Machine
+from dfs.serve.record import Notes
+
+PATIENCE = 10.0
+
+
+async def join(machine: Machine, login: Login, runtime: Runtime) -> None:
+    """Make the first folder a disk of that cluster. A machine that has joined already needs nothing.
+
+    :param login: the invitation.
+    """
+    if machine.key:
+        if login.cluster.hex() != machine.cluster:
+            hint = "two clusters cannot be merged: join with empty disks, then copy the files with `dfs sync`"
+            raise CommandFailed(f"{machine.in_use()[0][0].path} belongs to another cluster", hint, 2)
+        return
+    disk = machine.first_disk()
+    machine.find_address(login.meta)
+    try:
+        async with connect(login.meta, runtime=runtime, patience=PATIENCE, login=login) as client:
+            members = await client.membership.members()
+            machine.key, machine.name = await client.membership.join(machine.name)
+    except (PermissionDenied, FileNotFound) as error:
+        raise CommandFailed(
+            "the invitation was used already, or has expired", "`dfs invite` makes a new one", 7
+        ) from error
+    machine.notes = Notes(members={each.name: each.address for each in members.members}, epoch=epoch_of(members.term))
+    machine.adopt(disk, ())

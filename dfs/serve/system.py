@@ -1,0 +1,145 @@
+"""What `dfs serve` asks of the operating system.  The simulator gives it another :class:`ISystem`."""
+
+from __future__ import annotations
+
+import errno
+import fcntl
+import os
+from collections.abc import Callable, Iterable
+from contextlib import suppress
+from typing import Protocol
+
+from attrs import frozen
+
+from dfs.disk.errors import DiskError
+from dfs.disk.interfaces import IDisk
+from dfs.disk.real import RealDisk, translated
+from dfs.runtime.address import Address
+from dfs.serve import mounts, network
+from dfs.serve.mounts import FileSystem, Hardware
+
+EPOCHS = "epochs.json"
+
+
+@frozen
+class Folder:
+    """A named folder, as the system finds it now.
+
+    :ivar path: without symbolic links.
+    :ivar inode: device and inode, None if it is missing. It changes when another file system is mounted there.
+    :ivar root: the folder's path for ``files``.
+    """
+
+    path: str
+    file_system: FileSystem
+    inode: tuple[int, int] | None
+    files: IDisk
+    root: str
+    is_writable: bool = True
+
+
+@frozen
+class LockedFolder:
+    """``root`` leads to this very folder, even after its disk was unmounted, and never to the empty mount point."""
+
+    inode: tuple[int, int]
+    files: IDisk
+    root: str
+    close: Callable[[], None]
+
+
+class ISystem(Protocol):
+    """The calls about folders block."""
+
+    def find(self, path: str) -> Folder:
+        """Raises DiskError."""
+
+    def lock(self, folder: Folder) -> LockedFolder:
+        """Make the folder if it is missing.  Raises DiskError, with EAGAIN if another process has it."""
+
+    def is_left_locked(self, folder: Folder) -> bool:
+        """Whether the process that has its lock has ended."""
+
+    def hardware(self, device: str) -> Hardware: ...
+
+    def mount_points(self) -> set[str]:
+        """The folders at which a file system is known to belong."""
+
+    def served_epoch(self, cluster: str) -> int:
+        """The latest that :meth:`remember_epoch` was told, or 0.  It is kept on none of the disks, and may be lost."""
+
+    def remember_epoch(self, cluster: str, epoch: int) -> None: ...
+
+    def own_address(self, peers: Iterable[str]) -> str:
+        """The address from which this machine reaches these members."""
+
+    def why_not_free(self, place: Address) -> str:
+        """Why a server could not listen there, or "" if it could."""
+
+
+class RealSystem:
+    """See :class:`ISystem`."""
+
+    def find(self, path: str) -> Folder:
+        with translated(path):
+            path = os.path.realpath(path)
+            file_system = mounts.file_system_of(path)
+            try:
+                status = os.stat(path)
+            except FileNotFoundError:
+                return Folder(path, file_system, None, RealDisk(), path)
+        is_writable = os.access(path, os.W_OK | os.X_OK)
+        return Folder(path, file_system, (status.st_dev, status.st_ino), RealDisk(), path, is_writable)
+
+    def lock(self, folder: Folder) -> LockedFolder:
+        if folder.inode is None:
+            RealDisk().make_folders(folder.path)
+        with translated(folder.path):
+            descriptor = os.open(folder.path, os.O_RDONLY | os.O_DIRECTORY)
+        try:
+            with translated(folder.path):
+                status = os.fstat(descriptor)
+                if folder.inode not in (None, (status.st_dev, status.st_ino)):
+                    raise OSError(errno.ESTALE, "it was mounted or unmounted just now")
+                fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+        except DiskError:
+            os.close(descriptor)
+            raise
+        root = f"/proc/self/fd/{descriptor}"
+        return LockedFolder((status.st_dev, status.st_ino), RealDisk(), root, lambda: os.close(descriptor))
+
+    def is_left_locked(self, folder: Folder) -> bool:
+        """A process that has exited keeps its locks for as long as one of its threads hangs in the kernel."""
+        with suppress(OSError), open("/proc/locks", encoding="ascii") as file:
+            rows = [line.split() for line in file]
+            # The roots of many file systems have the same inode, and btrfs shows another device here than to stat.
+            device, inode = folder.inode or (0, 0)
+            locks = [(row[4], row[5]) for row in rows if row[1] == "FLOCK" and row[5].endswith(f":{inode}")]
+            exact = f"{os.major(device):02x}:{os.minor(device):02x}:{inode}"
+            holders = [pid for pid, place in locks if place == exact] or [pid for pid, _ in locks]
+            return bool(holders) and all(map(_has_ended, holders))
+        return False
+
+    def hardware(self, device: str) -> Hardware:
+        return mounts.hardware_of(device)
+
+    def mount_points(self) -> set[str]:
+        return mounts.listed_in_fstab() | set(mounts.remembered().values())
+
+    def served_epoch(self, cluster: str) -> int:
+        epoch = mounts.remembered(EPOCHS).get(cluster, "")
+        return int(epoch) if epoch.isdecimal() else 0
+
+    def remember_epoch(self, cluster: str, epoch: int) -> None:
+        mounts.remember({cluster: str(epoch)}, EPOCHS)
+
+    def own_address(self, peers: Iterable[str]) -> str:
+        return network.own_address(peers)
+
+    def why_not_free(self, place: Address) -> str:
+        return network.why_not_free(place)
+
+
+def _has_ended(pid: str) -> bool:
+    with open(f"/proc/{pid}/stat", "rb") as file:
+        return file.read().rpartition(b")")[2].split()[0] == b"Z"

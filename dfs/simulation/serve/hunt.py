@@ -1,0 +1,175 @@
+"""One seed of ``dfs sim --focus serve``: events happen, then all is mended, and the cluster must come to rest."""
+
+from __future__ import annotations
+
+import math
+import time
+from collections import Counter
+from collections.abc import Callable, Collection
+from contextlib import suppress
+from typing import Any
+
+from twisted.internet.defer import Deferred
+
+from dfs.client.errors import DFSError
+from dfs.protocol.messages import ProblemKind
+from dfs.protocol.values import NodeState
+from dfs.runtime.local_cluster import disk_of
+from dfs.serve.contents import SET_ASIDE
+from dfs.serve.members import VOTERS
+from dfs.simulation.checks.logs import LogCheck
+from dfs.simulation.serve.drives import ROOT
+from dfs.simulation.serve.events import EVENTS
+from dfs.simulation.serve.launcher import DEAD_AFTER
+from dfs.simulation.serve.owner import Owner, record_of
+from dfs.simulation.workload.plan import Result, result_of
+from dfs.simulation.world.dice import Dice
+from dfs.simulation.world.host import TimedOut, World
+
+STEPS = 12
+PAUSES = (0.05, 0.5, 2.0, 1.5 * DEAD_AFTER, 3 * DEAD_AFTER)
+LENGTHS = (100, 70_000)
+SETTLE = 400.0
+"""Virtual seconds from the end of the events until the cluster must be at rest."""
+
+REPORTS = frozenset((ProblemKind.METADATA_SET_ASIDE, ProblemKind.UNKNOWN_REPLICAS))
+"""What may be left of a history that a recovery has given up."""
+
+
+class Hunt:
+    """:param keep: the numbers of the steps whose events happen; None is all."""
+
+    def __init__(self, world: World, keep: Collection[int] | None = None) -> None:
+        self.world, self.owner, self._keep = world, Owner(world), keep
+        self.events: Counter[str] = Counter()
+        self.operations: Counter[str] = Counter()
+        self.violations: list[str] = []
+
+    async def run(self) -> None:
+        owner, dice = self.owner, Dice(self.world.random("machines"))
+        await owner.add_machine(dice.pick([1, 2, 2, 2, 3, 3, 4, 5]))
+        for step in range(STEPS):
+            dice = Dice(self.world.random(f"step {step}"))
+            await self._work(dice)
+            if self._keep is None or step in self._keep:
+                event = dice.weighted(EVENTS)
+                self.world.note(f"step {step}: {event.__name__}")
+                self.events[event.__name__.replace("_", " ")] += 1
+                with suppress(DFSError):
+                    await event(owner, dice.pick(owner.machines), dice)
+                await owner.sleep(dice.pick(PAUSES))
+            self._unplug_retired()
+        await self.finish()
+
+    async def _work(self, dice: Dice) -> None:
+        owner = self.owner
+        machine = dice.pick(owner.machines)
+        self.operations["upload"] += await owner.store(machine, dice.content(dice.pick(LENGTHS)))
+        if dice.chance(0.2):
+            await owner.delete(machine, dice.pick(list(owner.ledger.files)))
+
+    def _unplug_retired(self) -> None:
+        for machine, path, drive in list(self.owner.drives()):
+            if (record := record_of(drive)) and record.is_retired:
+                self.operations["retire"] += 1
+                del machine.drives[path]
+                machine.system.mounts.pop(path, None)
+                if not machine.drives:
+                    machine.cut_power()
+                    self.owner.machines.remove(machine)
+
+    async def finish(self) -> None:
+        """Mend all, do what `dfs serve` advises, and check what is there."""
+        owner = self.owner
+        self.world.note("step last: all is mended")
+        epochs = {record.member_epoch for _, _, drive in owner.drives() if (record := record_of(drive)) and record.member}
+        for machine, path, drive in owner.drives():
+            drive.files.crash_at(None)
+            drive.files.volume.foreign = 0
+            if not machine.is_mounted(path):
+                machine.mount(path)
+        for machine in owner.machines:
+            if machine.state is None:
+                machine.start()
+        await self._come_to_rest()
+        async with owner.client() as client:
+            final = await owner.epoch(client)
+            self.violations += owner.ledger.violations(final, await owner.read_all(client))
+        self._check_histories(final, epochs)
+        if not await owner.store(owner.machines[0], b"last"):
+            self.violations.append("the cluster is at rest, but takes no upload")
+        self.operations["recovery"] += len(owner.ledger.origins)
+
+    async def _come_to_rest(self) -> None:
+        owner, begun = self.owner, self.world.clock.now
+        led = begun
+        while complaint := await self._complaint():
+            now = self.world.clock.now
+            if now - begun > SETTLE:
+                raise AssertionError(f"the cluster does not come to rest: {complaint}")
+            led = led if complaint == NO_LEADER else now
+            if now - led > 60.0:
+                led = now
+                self.operations["last recovery"] += 1
+                for machine in owner.machines:
+                    if await owner.health() is None:
+                        await owner.recover(machine)
+            await owner.sleep(5.0)
+
+    async def _complaint(self) -> str:
+        """Why the cluster is not at rest, or ""."""
+        owner = self.owner
+        self._unplug_retired()
+        if (health := await owner.health()) is None:
+            return NO_LEADER
+        try:
+            async with owner.client() as client:
+                nodes, members = await client.operator.nodes(), (await client.membership.members()).members
+                coding = await client.folders.coding()
+            places = {record.name: machine for machine, _, drive in owner.drives() if (record := record_of(drive))}
+            for node in nodes:  # an old state may have disks that were retired since, or a retirement may be half done
+                if node.name not in places or node.state in (NodeState.DRAINING, NodeState.DRAINED):
+                    await owner.retire(node.name, 0.0)
+                    return f"{node.name} does not leave"
+        except DFSError as error:
+            return error.message
+        allowed = frozenset() if owner.ledger.is_whole and len(owner.ledger.origins) < 2 else REPORTS
+        if problems := [each.summary for each in health.problems if each.kind not in allowed]:
+            return " ".join(problems)
+        if len(nodes) != len(list(owner.drives())):
+            return f"only {[node.name for node in nodes]} are in use"
+        if coding.waiting_bytes or coding.is_counting:
+            return f"files are not stored as is set: {coding.obstacle}"
+        voters = [disk_of(member.name) for member in members if member.voter and member.alive]
+        spread = len(members), len(voters), len({places.get(name) for name in voters})
+        if spread != (*[min(VOTERS, len(nodes))] * 2, min(VOTERS, len(owner.machines))):
+            return f"the members are {[member.name for member in members]}"
+        return ""
+
+    def _check_histories(self, final: int, epochs: Collection[int]) -> None:
+        """:param epochs: those of which a member was left when the events ended."""
+        if final < max(epochs, default=0):
+            self.violations.append(f"the history {final} has won over the later {max(epochs)}")
+        drives = [drive.files for _, _, drive in self.owner.drives()]
+        given_up = [epoch for epoch in epochs if self.owner.ledger.promised_until(final, epoch) < math.inf]
+        if given_up and not any(files.exists(f"{ROOT}/{SET_ASIDE}") for files in drives):
+            self.violations.append(f"nothing is kept of the histories {given_up}")
+        for record in filter(None, (record_of(drive) for _, _, drive in self.owner.drives())):
+            if record.member_number > STEPS:
+                self.violations.append(f"{record.name} has used up {record.member_number} names for its members")
+
+
+NO_LEADER = "there is no leader"
+
+
+def run_hunt(seed: int, keep: Collection[int] | None = None, write_trace: Callable[[str], Any] | None = None) -> Result:
+    """See World for ``write_trace``."""
+    began, world = time.perf_counter(), World(seed, write_trace)
+    with LogCheck(world) as logs:
+        hunt = Hunt(world, keep)
+        try:
+            world.run_until(Deferred.fromCoroutine(hunt.run()), 3 * 3600.0)
+        except (AssertionError, TimedOut, DFSError) as error:
+            hunt.violations.append(f"{type(error).__name__}: {error}")
+    defects = [f"dfs serve failed: {each.getTraceback()}" for machine in hunt.owner.machines for each in machine.defects]
+    return result_of(world, began, hunt.events, hunt.operations, [*hunt.violations, *logs.failures, *defects])

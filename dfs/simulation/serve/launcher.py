@@ -1,0 +1,110 @@
+"""Runs the servers of a simulated `dfs serve`, each as a host of its own whose disk is its drive."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
+
+from dfs.chunkserver.config import ChunkServerConfig
+from dfs.chunkserver.server import ChunkServer
+from dfs.disk.interfaces import IDisk
+from dfs.metaserver.config import MetaConfig
+from dfs.metaserver.options import parse_peers
+from dfs.metaserver.server import MetaServer
+from dfs.runtime.address import parse_address
+from dfs.runtime.interfaces import Runtime
+from dfs.serve.launching import Start
+from dfs.simulation.cluster.nodes import Program, SimulatedNode
+from dfs.simulation.serve.drives import ROOT, SimulatedSystem
+from dfs.simulation.world.host import SimulatedHost
+
+PORT = 7000
+TICK = 0.2
+DEAD_AFTER = 8.0
+"""Seconds; with TICK and the times of reports, the only settings that are not the defaults.  They keep a run short."""
+
+
+class SimulatedLauncher:
+    """See :class:`dfs.serve.launching.ILauncher`.  It is the key file too.  There is no gateway.
+
+    :param machine: the host of `dfs serve` itself.  The servers' ports are forwarded from its IP.
+    :ivar running: the servers that were started and are not known to have ended, by the number of their start.
+    """
+
+    path = "key"
+
+    def __init__(self, machine: SimulatedHost, system: SimulatedSystem) -> None:
+        self.running: dict[int, tuple[Start, SimulatedNode]] = {}
+        self._machine, self._system = machine, system
+        self._key, self._count = b"", 0
+
+    def put(self, key: bytes) -> None:
+        self._key = key
+
+    def start(self, name: str, plugin: str, arguments: Sequence[str], requires: str = "") -> Start:
+        self._count += 1
+        start = Start(self._count, name, name)
+        if plugin not in ("dfs-meta", "dfs-chunk"):
+            return start
+        flags = dict(each.removeprefix("--").partition("=")[::2] for each in arguments)
+        mount, _, folder = flags["data"].rpartition("/")
+        files = self._system.mounts.get(mount)
+        if files is None or files.is_shut_down or files.tree.find(requires.replace(mount, ROOT, 1)) is None:
+            start.has_ended, start.words = True, f"{requires} is missing"
+            return start
+        world, host_name = self._machine.world, f"{self._machine.name} {name}"
+        host = world.hosts.get(host_name) or world.host(host_name)
+        host.disk, host.power_cut, host.wall_offset = files, self._machine.power_cut, self._machine.wall_offset
+        host.restart()
+        world.network.forwarded[self._machine.ip, parse_address(flags["advertise"]).port] = host.ip, PORT
+        build = _member if plugin == "dfs-meta" else _chunk_server
+        node = SimulatedNode(host, partial(build, flags, f"{ROOT}/{folder}", self._key))
+        self.running[start.number] = start, node
+        node.start()
+        return start
+
+    def stop(self, start: Start) -> None:
+        start.is_stopping = True
+        if start.number in self.running:
+            self.running[start.number][1].stop()  # type: ignore[unused-awaitable]
+        else:
+            start.has_ended = True
+
+    def kill_host(self, start: Start) -> None:
+        self.running[start.number][1].kill()
+
+    def poll(self) -> None:
+        for start, node in list(self.running.values()):
+            if not node.up:
+                start.has_ended, start.words = True, node.fatal[-1] if node.fatal else "its process has ended"
+                del self.running[start.number]
+
+    def nodes(self) -> list[SimulatedNode]:
+        """The servers that run."""
+        return [node for _, node in self.running.values() if node.up]
+
+
+def _member(
+    flags: Mapping[str, str], folder: str, key: bytes, runtime: Runtime, disk: IDisk, end: Callable[[str], None]
+) -> Program:
+    config = MetaConfig(
+        node=flags["node-id"], peers=parse_peers(flags["peers"], founding="join" not in flags), join="join" in flags,
+        invitations="invitations" in flags, advertise=flags["advertise"], listen=f"tcp:{PORT}", folder=folder,
+        cluster_key=key, store="memory", protect=True, keep_deleted=7 * 86_400.0, tick=TICK, election_ticks=10,
+        heartbeat_interval=DEAD_AFTER / 4, suspect_after=DEAD_AFTER / 2, dead_after=DEAD_AFTER,
+    )  # fmt: skip
+    server = MetaServer(config, runtime, disk, end)
+    server.ready.addErrback(lambda failure: None)  # type: ignore[unused-awaitable]  # told by `end`
+    return server
+
+
+def _chunk_server(
+    flags: Mapping[str, str], folder: str, key: bytes, runtime: Runtime, disk: IDisk, end: Callable[[str], None]
+) -> Program:
+    config = ChunkServerConfig(
+        node=flags["node-id"], data=folder, listen=f"tcp:{PORT}", advertise=flags["advertise"],
+        meta=tuple(flags["meta"].split(",")), key=key,
+    )  # fmt: skip
+    server = ChunkServer(config, runtime, disk, end)
+    server.ready.addErrback(lambda failure: None)  # type: ignore[unused-awaitable]  # told by `end`
+    return server

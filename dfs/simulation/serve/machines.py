@@ -1,0 +1,131 @@
+"""A machine that runs `dfs serve`."""
+
+from __future__ import annotations
+
+from twisted.internet.defer import Deferred
+from twisted.python.failure import Failure
+
+from dfs.client.errors import DFSError
+from dfs.client.logins import Login
+from dfs.runtime.address import Address
+from dfs.runtime.errors import CommandFailed
+from dfs.serve.joining import join
+from dfs.serve.machine import Machine, ServeOptions
+from dfs.serve.servers import GatewayAddresses, Servers
+from dfs.serve.service import Service
+from dfs.serve.steward import Steward, View
+from dfs.simulation.serve.drives import Drive, SimulatedSystem
+from dfs.simulation.serve.launcher import DEAD_AFTER, SimulatedLauncher
+from dfs.simulation.world.host import World
+
+
+class ServedMachine:
+    """It is also the command's announcer, which prints nothing.
+
+    :ivar drives: that belong at each mount point, mounted or not.  All these paths are named at a start.
+    :ivar state: of the latest start, while it runs.
+    :ivar told: all that `dfs serve` has said here.
+    :ivar refusals: the messages with which it has ended.
+    :ivar defects: the failures with which it should not have ended.
+    """
+
+    def __init__(self, world: World, name: str) -> None:
+        self.name, self.host = name, world.host(name)
+        self.host.power_cut = self.cut_power
+        self.system = SimulatedSystem(self.host)
+        self.launcher = SimulatedLauncher(self.host, self.system)
+        self.drives: dict[str, Drive] = {}
+        self.state: Machine | None = None
+        self.is_announced = False
+        self.told: list[str] = []
+        self.refusals: list[str] = []
+        self.defects: list[Failure] = []
+        self._made = 0
+
+    # ---- drives
+
+    def plug(self, path: str = "") -> str:
+        """Mount an empty drive at this path, or at a new one.  Returns the path."""
+        self._made += 1
+        path = path or f"/mnt/{self._made}"
+        self.drives[path] = Drive(f"{self.name} drive {self._made}", self.host)
+        self.mount(path)
+        return path
+
+    def mount(self, path: str) -> None:
+        self.host.world.note(f"mount {self.name}:{path}")
+        self.system.mount(path, self.drives[path])
+
+    def is_mounted(self, path: str) -> bool:
+        return self.system.mounts.get(path) is self.drives[path].files
+
+    def pull(self, path: str) -> None:
+        """The drive fails, or loses its cable.  Its mount point gives errors until the next boot."""
+        self.host.world.note(f"pull {self.name}:{path}")
+        self.drives[path].fail()
+
+    # ---- the process
+
+    def start(self, recover: bool = False, is_new: bool = False, invitation: Login | None = None) -> None:
+        """`dfs serve --existing`, or without that flag for a new machine.  One that runs is killed first."""
+        self.kill()
+        self.host.restart()
+        self.system.mounts = {path: files for path, files in self.system.mounts.items() if not files.is_shut_down}
+        options = ServeOptions(tuple(self.drives), name=self.name)
+        self.state = state = Machine(options, self.host.runtime, self._tell, self.system)
+        serving = Deferred.fromCoroutine(self._serve(state, recover, is_new, invitation))
+        serving.addBoth(self._ended, state)  # type: ignore[unused-awaitable]
+
+    async def _serve(self, state: Machine, recover: bool, is_new: bool, invitation: Login | None) -> None:
+        runtime = self.host.runtime
+        is_there = await state.find_disks()
+        if recover and not is_there:
+            raise CommandFailed("none of these folders is a disk of a cluster")
+        if invitation is not None:
+            await join(state, invitation, runtime)
+        elif not is_there and is_new:
+            state.found()
+        elif not is_there:
+            await state.wait_for_disks()
+        await state.saved()
+        doors = GatewayAddresses(Address(self.host.ip, 9000), None)
+        servers = Servers(state, doors, self.launcher, self.launcher, runtime, self._tell)
+        await Service(state, servers, runtime, DEAD_AFTER, self._tell).run((), is_new, recover, self)
+
+    def _ended(self, outcome: Failure | None, state: Machine) -> None:
+        if outcome is not None and outcome.check(CommandFailed, DFSError):
+            self.host.world.note(f"{self.name} refuses: {outcome.value}")
+            self.refusals.append(str(outcome.value))
+        elif outcome is not None:
+            self.defects.append(outcome)
+        if self.state is state:
+            self.kill()
+
+    def _tell(self, sentence: str) -> None:
+        self.host.world.note(f"{self.name} says: {sentence}")
+        self.told.append(sentence)
+
+    def kill(self) -> None:
+        """kill -9 of `dfs serve`, with which its servers end."""
+        self.state, self.is_announced = None, False
+        for node in self.launcher.nodes():
+            node.kill()
+        self.host.kill()
+        self.launcher.poll()
+
+    def cut_power(self) -> None:
+        self.state, self.is_announced = None, False
+        for node in self.launcher.nodes():
+            node.crash()
+        self.host.crash()
+        self.launcher.poll()
+        for path, drive in self.drives.items():
+            if self.is_mounted(path):
+                drive.files.crash(self.host.world.random(f"{drive.name} {drive.files.boot}"))
+
+    async def save_login(self) -> None:
+        """Nobody is logged in here."""
+
+    async def announce(self, steward: Steward, view: View) -> bool:
+        self.is_announced = True
+        return True

@@ -1,0 +1,170 @@
+"""Lost members, recoveries, and disks that return (S69 to S71)."""
+
+from twisted.internet.defer import Deferred
+from twisted.trial.unittest import SynchronousTestCase
+
+from dfs.protocol.messages import ProblemKind
+from dfs.serve.contents import SET_ASIDE
+from dfs.simulation.checks.logs import LogCheck
+from dfs.simulation.serve.drives import ROOT
+from dfs.simulation.serve.hunt import Hunt, run_hunt
+from dfs.simulation.serve.launcher import DEAD_AFTER
+from dfs.simulation.serve.owner import record_of
+from dfs.simulation.world.host import World
+
+ONE, TWO, THREE = (f"/mnt/{number}" for number in (1, 2, 3))
+
+
+class RecoveryTests(SynchronousTestCase):
+    def setUp(self):
+        self.world = World(1)
+        self.hunt = Hunt(self.world)
+        self.owner = self.hunt.owner
+        self.logs = LogCheck(self.world).__enter__()
+        self.addCleanup(self.logs.__exit__, None, None, None)
+
+    def do(self, coroutine):
+        return self.world.run_until(Deferred.fromCoroutine(coroutine), 1000.0)
+
+    def machine(self, disks):
+        self.do(self.owner.add_machine(disks))
+        self.wait(DEAD_AFTER)
+        self.store()
+        return self.owner.machines[-1]
+
+    def wait(self, seconds=3 * DEAD_AFTER):
+        self.do(self.owner.sleep(seconds))
+
+    def store(self):
+        """Returns the id of the file."""
+        self.assertTrue(self.do(self.owner.store(self.owner.machines[0], b"content")))
+
+        async def file_id():
+            async with self.owner.client() as client:
+                return (await client.stat(list(self.owner.ledger.files)[-1])).file_id
+
+        return self.do(file_id())
+
+    def is_serving(self):
+        return self.do(self.owner.health()) is not None
+
+    def boot(self, machine, *paths, is_reinstalled=False):
+        machine.cut_power()
+        machine.system.mounts.clear()
+        if is_reinstalled:
+            machine.system.epochs.clear()
+        for path in paths:
+            machine.mount(path)
+        machine.start()
+        self.wait()
+
+    def recover(self, machine):
+        self.do(self.owner.recover(machine))
+        self.wait()
+
+    def kept(self, machine):
+        return [path for path, drive in machine.drives.items() if drive.files.exists(f"{ROOT}/{SET_ASIDE}")]
+
+    def finish(self):
+        self.do(self.hunt.finish())
+        self.assertEqual((self.hunt.violations, self.logs.failures, self.hunt.operations["last recovery"]), ([], [], 0))
+
+    def test_one_of_two_disks_dies(self):
+        """The other goes on by itself and takes uploads, and a new disk is filled (S69)."""
+        nas = self.machine(2)
+        nas.pull(ONE)
+        self.wait()
+        self.store()
+        self.assertIn("goes on from that on /mnt/2, which has every change", "".join(nas.told))
+        nas.plug(ONE)
+        self.finish()
+
+    def test_stale_disk_starts_alone(self):
+        """It waits, also on a system that remembers nothing.  Beside the current disk it is made anew (S69)."""
+        nas = self.machine(2)
+        nas.pull(ONE)
+        self.wait()
+        self.store()
+        self.boot(nas, ONE, is_reinstalled=True)
+        self.assertFalse(self.is_serving())
+        self.assertIn("dfs serve --recover /mnt/1 /mnt/2", nas.told[-1])
+        self.finish()
+        self.assertEqual(self.kept(nas), [])
+
+    def test_two_of_three_disks_die(self):
+        """The third may lack changes, so it waits (S69)."""
+        nas = self.machine(3)
+        nas.pull(ONE)
+        nas.pull(TWO)
+        self.wait()
+        self.assertFalse(self.is_serving())
+        self.finish()
+
+    def test_one_of_two_machines_dies(self):
+        """Somebody may recover on the other machine, so neither goes on by itself (S69)."""
+        self.machine(1)
+        self.machine(1).cut_power()
+        self.wait()
+        self.assertFalse(self.is_serving())
+        self.finish()
+
+    def recovered_on_the_third(self):
+        nas = self.machine(3)
+        self.boot(nas, THREE)
+        self.recover(nas)
+        self.store()
+        return nas
+
+    def test_old_majority_starts_first(self):
+        """The machine remembers its recovery, so they wait for the survivor (S70)."""
+        nas = self.recovered_on_the_third()
+        self.boot(nas, ONE, TWO)
+        self.assertFalse(self.is_serving())
+        self.assertIn("they hold an old state. Mount /mnt/3;", nas.told[-1])
+        self.finish()
+        self.assertEqual(self.kept(nas), [ONE, TWO])
+
+    def test_survivor_is_lost_after_all(self):
+        """`--recover` goes back to the old majority, and says that changes are missing (S70)."""
+        nas = self.recovered_on_the_third()
+        self.boot(nas, ONE, TWO)
+        self.recover(nas)
+        self.assertIn("Changes from about then on are missing", "".join(nas.told))
+        self.store()
+        self.finish()
+        self.assertIn(THREE, self.kept(nas))
+
+    def test_survivor_is_mounted_last(self):
+        """On a system that remembers nothing the old members lead until then.  No name is wasted for new ones (S70)."""
+        nas = self.recovered_on_the_third()
+        self.boot(nas, ONE, TWO, is_reinstalled=True)
+        self.assertTrue(self.is_serving())
+        self.finish()
+        self.assertEqual([record_of(drive).member_number for drive in nas.drives.values()], [2, 2, 2])
+        problems = self.do(self.owner.health()).problems
+        reported = [each.subject for each in problems if each.kind is ProblemKind.METADATA_SET_ASIDE]
+        self.assertEqual(reported, [f"{nas.host.ip}:{path}/{SET_ASIDE}" for path in (ONE, TWO)])
+
+    def test_two_recoveries(self):
+        """Each disk goes on without the other.  They share no epoch and no id, and the later one wins (S70)."""
+        nas, epochs, ids = self.machine(2), [], set()
+        for path in (ONE, TWO):
+            self.boot(nas, path, is_reinstalled=True)
+            self.recover(nas)
+            ids.add(self.store() >> 20)
+            epochs.append(nas.state.notes.epoch)
+        self.finish()
+        self.assertEqual((epochs[0] < epochs[1], len(ids), self.kept(nas)), (True, 2, [ONE]))
+
+    def test_disks_return_while_it_recovers(self):
+        """Their new members get the ports of the old ones, which the survivor still tries to reach (S70)."""
+        nas = self.machine(3)
+        self.boot(nas, THREE)
+        self.do(self.owner.recover(nas))
+        self.finish()
+        self.assertEqual([record_of(drive).member_number for drive in nas.drives.values()], [2, 2, 2])
+
+    def test_same_seed(self):
+        """A seed gives the same run again, and finds nothing (S71)."""
+        one, other = run_hunt(22), run_hunt(22)
+        self.assertEqual((one.violations, one.trace), ((), other.trace))
