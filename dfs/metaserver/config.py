@@ -41,6 +41,7 @@ class MetaConfig:
     :ivar listen: an endpoint description, as in ``tcp:7000:interface=127.0.0.1``.
     :ivar folder: absolute; holds ``raft`` and ``tables``.
     :ivar store: the engine of the tables: auto, berkeleydb, semidbm, memory.
+    :ivar lowers_quorum: the write quorum falls to the number of disks that are not dead.
     :ivar tick: of Raft; the other times of Raft are in ticks.
     :ivar versions: of the protocol, the lowest and the highest that it speaks: what the release knows.
     :ivar jobs_per_answer: jobs that ride on one heartbeat answer at most.
@@ -56,6 +57,7 @@ class MetaConfig:
     advertise: str = ""
     store: str = from_setting(options.STORE)
     write_quorum: options.WriteQuorum = from_setting(options.WRITE_QUORUM)
+    lowers_quorum: bool = False
     heartbeat_interval: float = from_setting(options.HEARTBEAT_INTERVAL)
     suspect_after: float = from_setting(options.SUSPECT_AFTER)
     dead_after: float = from_setting(options.DEAD_AFTER)

@@ -26,6 +26,7 @@ from dfs.runtime.options import (
     READ_GRACE,
     SUSPECT_AFTER,
     TRASH,
+    WRITE_QUORUM,
 )
 from dfs.runtime.owners import warn_of_open_key
 from dfs.runtime.settings import Settings, settings_of, values_for
@@ -106,6 +107,7 @@ class Options(DaemonOptions):
             peers=peers,
             join=join,
             invitations=bool(self["invitations"]),
+            lowers_quorum=bool(self["invitations"]) and settings.chosen(WRITE_QUORUM) is None,  # under `dfs serve`
             advertise=str(parse_address(advertise)),
             listen=self["listen"] or everywhere(parse_address(advertise)),
             folder=os.path.abspath(data),

@@ -106,9 +106,10 @@ def _check_named(options: argparse.Namespace, known: set[str], lost: list[ChunkS
 
 def _uploads(left: int, health: Health, replication: int) -> str:
     """By the cluster's default, unless this client asks for another number of copies."""
-    if health.room is None or replication != DEFAULT_COPIES:
-        return uploads_with(left, Scheme.copies(replication), replication // 2 + 1)
-    return uploads_with(left, health.room.scheme, health.room.quorum)
+    room, scheme, quorum = health.room, Scheme.copies(replication), replication // 2 + 1
+    if room is not None and replication == DEFAULT_COPIES:
+        scheme, quorum = room.scheme, room.quorum
+    return uploads_with(left, scheme, 1 if room is not None and room.lowers_quorum else quorum)
 
 
 def _is_named(server: Disk | Member, words: Collection[str], layout: Layout) -> bool:

@@ -131,6 +131,7 @@ class Room:
     :ivar fits: bytes of large files that fit without being less safe than ``scheme``.
     :ivar quorum: how many disks must take each of their chunks.
     :ivar growth: bytes an hour by which the used space grew lately; None before that was measured for a day.
+    :ivar lowers_quorum: ``quorum`` falls to the number of disks that are not dead.
     """
 
     scheme: Scheme
@@ -139,6 +140,7 @@ class Room:
     quorum: int
     is_nearly_full: bool = False
     growth: float | None = None
+    lowers_quorum: bool = False
 
     @property
     def full_in(self) -> float | None:

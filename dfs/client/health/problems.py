@@ -13,7 +13,7 @@ from dfs.client.health import advice
 from dfs.client.health.answer import Advice, Problem, Room, Tone
 from dfs.client.health.facts import Facts
 from dfs.client.health.layout import Disk, Member, Starter, host_of
-from dfs.client.health.room import has_too_few_disks, is_full
+from dfs.client.health.room import has_one_disk_left, has_too_few_disks, is_full
 from dfs.client.health.survival import awaited, lost_files
 from dfs.client.health.words import DAY, count, joined, rounded, sentence_of, without_figures
 from dfs.disk.probe import DiskState
@@ -202,6 +202,10 @@ class _Finder:
             effect = f"They need {count(facts.write_quorum, f'working {layout.noun}')}, and dfs has {working}."
             todo = (advice.regain_quorum(layout),)
             yield Problem(Kind.TOO_FEW_DISKS, "", Tone.MISSING, "Uploads are refused.", effect, todo)
+        elif has_one_disk_left(facts) and not is_full(facts):
+            effect = f"Only one {layout.noun} is left. If it fails too, they are lost."
+            todo = (advice.regain_quorum(layout),)
+            yield Problem(Kind.TOO_FEW_DISKS, "", Tone.MISSING, "New files get only one copy.", effect, todo)
 
     def _full(self) -> Iterator[Problem]:
         """Filling and full disks are one problem, so that getting worse does not look like an end."""

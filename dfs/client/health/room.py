@@ -28,7 +28,8 @@ def room(facts: Facts) -> Room:
     is_nearly_full = len(roomy) < len(working) and (len(roomy) < written.pieces or not fitting(written, roomy))
     growth = growth_rate(samples_until_now(facts))
     fits = fitting(written, working) if has_room else 0
-    return Room(scheme, written, fits, facts.write_quorum, is_nearly_full, growth)
+    lowers_quorum = facts.safety is not None and facts.safety.lowers_quorum
+    return Room(scheme, written, fits, facts.write_quorum, is_nearly_full, growth, lowers_quorum)
 
 
 def _on(scheme: Scheme, disks: int) -> Scheme:
@@ -53,6 +54,13 @@ def has_too_few_disks(facts: Facts) -> bool:
     disks = facts.layout.disks
     is_meant = facts.default is None and len(disks) < facts.write_quorum
     return not is_meant and sum(disk.is_working or disk.is_in_doubt for disk in disks) < facts.write_quorum
+
+
+def has_one_disk_left(facts: Facts) -> bool:
+    """Whether uploads go on with one copy although they should have more, because the other disks are lost."""
+    disks = facts.layout.disks
+    is_alone = sum(disk.is_working or disk.is_in_doubt for disk in disks) == 1 and any(disk.is_lost for disk in disks)
+    return is_alone and facts.write_quorum == 1 < facts.scheme.pieces
 
 
 def is_full(facts: Facts) -> bool:

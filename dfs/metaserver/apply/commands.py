@@ -119,6 +119,14 @@ class ExpireUpload:
 
 
 @frozen
+class LowerQuorum:
+    """So many disks have died since the upload began that its write quorum cannot be met."""
+
+    file_id: U64
+    quorum: U8
+
+
+@frozen
 class CreateUploads:
     """``nodes`` are the node numbers proposed for the one chunk of each, primary first; () where none could be
     found."""

@@ -158,6 +158,7 @@ COMMANDS: dict[int, Row] = {
     201: Row(m.RecordSpace, 5, space.record_space),
     210: Row(c.LabelDisks, 6, nodes.label),
     211: Row(m.EraseOlderVersion, 6, trash.erase_older_version),
+    215: Row(c.LowerQuorum, 6, uploads.lower_quorum),
 }
 
 FORMS: Forms = {

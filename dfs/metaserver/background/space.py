@@ -36,7 +36,7 @@ async def round(leader: Leader) -> bool:
         return False
     copies = (await services.database.look(space.scheme_for, "")).written_copies
     urgent = max(margins.for_writer(need), margins.for_healing() if leader.copies.lacks_room() else 0)
-    if not (missing := max(urgent, margins.for_uploads(copies, services.config.write_quorum.of(copies)))):
+    if not (missing := max(urgent, margins.for_uploads(copies, leader.write_quorum(copies)))):
         returning.trash_waits_since = None
         return False
     since = returning.trash_waits_since = returning.trash_waits_since or now

@@ -175,6 +175,11 @@ class Roster:
         """The other nodes on its machine."""
         return frozenset(self._machines.get(_machine(self._entries[number].record), ())) - {number}
 
+    def survivors(self) -> int | None:
+        """How many nodes are not recorded as dead.  None if no node is."""
+        living = sum(map(len, self._machines.values()))
+        return living if living < len(self._entries) else None
+
     def place(self, number: int) -> str:
         """See dfs.metaserver.placement.racks."""
         record = self._entries[number].record

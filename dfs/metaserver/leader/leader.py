@@ -156,6 +156,12 @@ class Leader:
         """All chunk servers."""
         return tuple(self.view(number) for number in self.services.roster.numbers())
 
+    def write_quorum(self, copies: int) -> int:
+        """How many disks must take a chunk now.  Only death lowers it: a silent, slow or full disk still counts."""
+        config = self.services.config
+        quorum = config.write_quorum.of(copies)
+        return min(quorum, self.services.roster.survivors() or quorum) if config.lowers_quorum else quorum
+
     def is_freeing_space(self) -> bool:
         """Whether work is under way that gives space back, on some disks at least."""
         is_moving = self.copies.is_busy() and not self.copies.is_short()

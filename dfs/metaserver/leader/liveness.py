@@ -107,6 +107,11 @@ class Liveness:
         if node is not None and not node.dead:
             node.heard = now
 
+    def give_up(self, number: int, now: float) -> None:
+        """Its time-out is over now."""
+        if (node := self._nodes.get(number)) is not None:
+            node.heard = min(node.heard, now - self._dead_after)
+
     def heard_last(self, number: int) -> float:
         """When the node was heard last; 0 for one that is not known."""
         node = self._nodes.get(number)

@@ -33,7 +33,7 @@ MOST_ENDED = 256  # uploads in one request
 
 async def refusal(leader: Leader, replication: int, length: int) -> DFSError | None:
     """Why a chunk of this length got too few nodes.  None unless enough disks work for the write quorum."""
-    quorum, rooms = leader.services.config.write_quorum.of(replication), _rooms(leader)
+    quorum, rooms = leader.write_quorum(replication), _rooms(leader)
     if len(rooms) < quorum:
         return None
     if sum(room >= size_for(length) for room in rooms) >= quorum:
@@ -147,7 +147,7 @@ class SpaceRequests:
         if not 1 <= copies <= MAX_REPLICATION:
             raise BadRequest(f"replication {copies} is not from 1 to {MAX_REPLICATION}")
         services, scheme = leader.services, await leader.services.database.look(space.scheme_for, request.name)
-        roster, quorum = services.roster, services.config.write_quorum.of(copies)
+        roster, quorum = services.roster, leader.write_quorum(copies)
         usable = [view.number for view in leader.views() if view.state in (NodeState.ALIVE, NodeState.SUSPECT)]
         rooms = [roster.room(entry) + entry.quarantined_bytes for entry in map(roster.entry, usable) if entry]
         schemes = (scheme, Scheme.copies(copies)) if scheme.is_coded else (Scheme.copies(copies),)

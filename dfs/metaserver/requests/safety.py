@@ -14,6 +14,7 @@ from dfs.metaserver.tables.census import Place
 from dfs.protocol import messages as m
 from dfs.protocol.redundancy import DEFAULT_COPIES
 from dfs.protocol.values import NodeState
+from dfs.raft.survivor import EPOCH
 
 
 class SafetyRequests:
@@ -31,8 +32,8 @@ class SafetyRequests:
             await _count(leader, labels, True, asked + census.WAIT)
         scheme = policy.scheme if policy else None
         copies = request.replication or (scheme.written_copies if scheme else DEFAULT_COPIES)
-        quorum = self._services.config.write_quorum.of(copies)
-        return m.Safety(scheme, quorum, leader.census.result(_places(leader, labels)))
+        counted = leader.census.result(_places(leader, labels))
+        return m.Safety(scheme, leader.write_quorum(copies), counted, self._services.config.lowers_quorum)
 
     async def report_disks(self, report: m.ReportDisks) -> m.Done:
         """Only labels that are new become a command, and only once all members are upgraded.  Asking a member that is
@@ -42,6 +43,7 @@ class SafetyRequests:
         own = {entry.record.name for entry in entries if entry is not None and entry.record.machine == report.host}
         if own:
             leader.unused_folders[report.host] = self._services.seconds(), report.unused
+        _give_up_missing(leader, report)
         known = await self._database.look(queries.labels)
         new = [label for label in report.present if label != known.get(label.name)]
         new += [label for label in report.absent if label.name not in known]
@@ -49,6 +51,18 @@ class SafetyRequests:
         if command.labels and leader.feature_level.allows(command):
             await self._database.propose(command, m.Done)
         return m.Done()
+
+
+def _give_up_missing(leader: Leader, report: m.ReportDisks) -> None:
+    """A recovery has decided that the missing disks are lost.  So its first leader does not wait for them again."""
+    if leader.term < EPOCH or leader.term % EPOCH > 1 or len(report.present) == m.MAX_LABELS:
+        return
+    roster, present = leader.services.roster, {label.name for label in report.present}
+    for number in roster.numbers():
+        entry = roster.entry(number)
+        if entry and entry.heard is None and entry.record.machine == report.host and entry.record.name not in present:
+            leader.liveness.give_up(number, leader.services.seconds())
+            leader.wake("failure detector")
 
 
 async def _count(leader: Leader, labels: Mapping[str, m.DiskLabel], recount: bool, until: float) -> None:

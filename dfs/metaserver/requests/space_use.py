@@ -129,7 +129,7 @@ def _stored(use: SpaceUse) -> int:
 def _if_enough(use: SpaceUse, leader: Leader) -> SpaceUse:
     """Nothing is to be erased if uploads would be refused afterwards too."""
     margins = Margins(leader.services.roster, leader.views(), None)
-    quorum = min(leader.services.config.write_quorum.of(DEFAULT_COPIES), len(margins))
+    quorum = min(leader.write_quorum(DEFAULT_COPIES), len(margins))
     if margins.could_help(use.frees, _stored(use), quorum):
         return use
     return evolve(use, remedy=Remedy.DELETE_FILES, place="", frees=0, may_be_locked=False)

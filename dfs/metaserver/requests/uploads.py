@@ -16,7 +16,7 @@ from attrs import evolve
 
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.apply import commands
-from dfs.metaserver.apply.answers import RangeReserved
+from dfs.metaserver.apply.answers import Changed, RangeReserved
 from dfs.metaserver.apply.chunks.batches import NO_MAC
 from dfs.metaserver.apply.chunks.stripes import check_commit, policy_for_writer
 from dfs.metaserver.apply.commands import filled
@@ -80,7 +80,7 @@ class UploadRequests:
         if request.part is not None and not request.part.number:
             await self._database.read(multipart.check_recipe, request.name, request.part)
             leader.check()
-        quorum = self._services.config.write_quorum.of(request.replication)
+        quorum = leader.write_quorum(request.replication)
         count = _wanted(request.count, request.size, request.chunk_size)
         command = filled(commands.CreateUpload, request, quorum=quorum, wall_ms=self._services.wall_ms(), placements=())
         policy = await self._policy(leader, command, request.scheme)
@@ -94,7 +94,8 @@ class UploadRequests:
 
     async def resume(self, peer: PeerInfo, request: m.ResumeUpload) -> UploadGranted:
         leader = self._leading()
-        upload = await self._upload(request.file_id)
+        if (upload := await self._upload(request.file_id)) is not None:
+            upload = await self._with_quorum(leader, request.file_id, upload)
         leader.check()
         count = _wanted(request.count, upload.size, upload.chunk_size) if upload is not None else 0
         reservation = leader.allocation.reserve()
@@ -107,7 +108,7 @@ class UploadRequests:
 
     async def allocate(self, peer: PeerInfo, request: m.AllocateChunks) -> Placements:
         leader = self._leading()
-        upload = await self._existing(request.file_id)
+        upload = await self._with_quorum(leader, request.file_id, await self._existing(request.file_id))
         leader.check()
         count = _wanted(request.count, None, upload.chunk_size)
         if request.first_index + count > FIRST_SHARD:
@@ -123,13 +124,13 @@ class UploadRequests:
 
     async def replace(self, peer: PeerInfo, request: m.ReplaceChunk) -> Placements:
         leader = self._leading()
-        upload = await self._existing(request.file_id)
+        upload = await self._with_quorum(leader, request.file_id, await self._existing(request.file_id))
         leader.check()
         roster = self._services.roster
         avoid = {number for number in map(roster.find, request.avoid) if number is not None}
         reservation, length = leader.allocation.reserve(), min(upload.chunk_size, MAX_CHUNK_SIZE)
         nodes = reservation.chunk(request.index, upload.replication, length, avoid, request.preference)
-        if len(nodes) < upload.quorum:  # better a node that failed before than none
+        if len(nodes) < _quorum(leader, upload):  # better a node that failed before than none
             nodes = reservation.chunk(request.index, upload.replication, length, (), request.preference)
         command = filled(commands.ReplaceChunk, request, nodes=nodes)
         placed = await self._placed(leader, reservation, command, Placements, upload)
@@ -201,7 +202,7 @@ class UploadRequests:
             raise BadRequest("a batch of no uploads")
         reservation = leader.allocation.reserve()
         length = sum(upload.size for upload in request.uploads)
-        quorum = self._services.config.write_quorum.of(request.replication)
+        quorum = leader.write_quorum(request.replication)
         nodes = reservation.chunk(0, request.replication, length) if length else ()
         command = filled(commands.CreateUploads, request, quorum=quorum, wall_ms=self._services.wall_ms(), nodes=nodes)
         taken: tuple[Placement, ...] = ()
@@ -222,7 +223,7 @@ class UploadRequests:
         leader, config = self._leading(), self._services.config
         await full_disks.check_members(leader)
         check_replication(request.replication)
-        quorum = config.write_quorum.of(request.replication)
+        quorum = leader.write_quorum(request.replication)
         check_shape(None, request.chunk_size, request.replication, quorum)
         outcomes = [m.UploadOutcome(None, None)] * len(request.uploads)
         most = min(MAX_MEDIUM, request.chunk_size) if leader.feature_level.has(MEDIUM_LEVEL) else MAX_SMALL
@@ -303,6 +304,15 @@ class UploadRequests:
 
     # ---- parts of these
 
+    async def _with_quorum(self, leader: Leader, file_id: int, upload: UploadRecord) -> UploadRecord:
+        """The upload, with a lower write quorum if disks have died since it began."""
+        command = commands.LowerQuorum(file_id, leader.write_quorum(upload.replication))
+        is_lower = command.quorum < min(upload.quorum, self._services.config.write_quorum.of(upload.replication))
+        if not (is_lower and leader.feature_level.allows(command)):
+            return upload
+        await self._database.propose(command, Changed)
+        return evolve(upload, quorum=command.quorum)
+
     async def _policy(
         self, leader: Leader, upload: UploadRecord | commands.CreateUpload, offered: Scheme | None
     ) -> Policy | None:
@@ -370,7 +380,15 @@ def _signed(
 ) -> tuple[Placement, ...]:
     """The placements, with grants for replicas that carry the file's label."""
     label = Label(label_name(upload.name, upload.part), upload.size, upload.chunk_size, upload.replication)
-    return leader.grants.placements(file_id, label, note_for(peer, upload), placed.placements)
+    placements = placed.placements
+    if isinstance(upload, UploadRecord) and (quorum := _quorum(leader, upload)) > upload.quorum:
+        placements = tuple(evolve(each, quorum=max(each.quorum, min(quorum, len(each.targets)))) for each in placements)
+    return leader.grants.placements(file_id, label, note_for(peer, upload), placements)
+
+
+def _quorum(leader: Leader, upload: UploadRecord) -> int:
+    """For its next chunks.  That is more than its record says if disks are back since the quorum was lowered."""
+    return max(upload.quorum, leader.write_quorum(upload.replication) if leader.services.config.lowers_quorum else 0)
 
 
 def check_replication(replication: int) -> None:

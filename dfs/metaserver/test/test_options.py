@@ -57,6 +57,13 @@ class OptionsTests(SynchronousTestCase):
         self.assertEqual((config.node, config.dead_after, config.heartbeat_interval), ("meta-1", 5.0, 1.0))
         self.assertEqual((config.folder, config.cluster_key), (f"{self.folder}/data", bytes(range(32))))
 
+    def test_lowers_quorum(self) -> None:
+        """The write quorum may fall only under `dfs serve`, and only if nobody has set it."""
+        for flags, expected in (("", False), ("--invitations", True), ("--invitations --write-quorum=majority", False)):
+            options = Options()
+            options.parseOptions([*self.arguments(), *flags.split()])
+            self.assertIs(options["meta_config"].lowers_quorum, expected, flags)
+
     def test_foreign_folder(self) -> None:
         """A folder that holds something else, such as a chunk server's, is no new member's (S19)."""
         os.makedirs(f"{self.folder}/data/chunks")

@@ -64,6 +64,7 @@ def random_entries(seed: int, count: int) -> list[Command]:
         lambda: DeleteFile(operation(), "abc"[pick(3)], None),
         lambda: DeleteFile(operation(), None, file_id()),
         lambda: commands.ExpireUpload(file_id(), 1 + pick(2)),
+        lambda: commands.LowerQuorum(file_id(), pick(3)),
         lambda: commands.RegisterNode(f"n{pick(6)}", bytes([pick(7)]) * 16, "h:1", ""),
         lambda: commands.NodeDied(1 + pick(5)),
         lambda: commands.NodeReturned(1 + pick(5)),

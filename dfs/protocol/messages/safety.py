@@ -168,8 +168,10 @@ class Safety:
     """:ivar scheme: the cluster's default, None if none is set.
     :ivar write_quorum: how many disks must take a chunk of a new file of this client.
     :ivar census: None until the chunks are counted with the disks as they are now.
+    :ivar lowers_quorum: the write quorum falls to the number of disks that are not dead.
     """
 
     scheme: Scheme | None
     write_quorum: U8
     census: Census | None
+    lowers_quorum: bool = False

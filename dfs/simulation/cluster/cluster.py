@@ -56,6 +56,7 @@ class ClusterSettings:
 
     :ivar disks: chunk servers on each machine.
     :ivar shares_disks: each founding member lies on the disk and machine of a chunk server, as under `dfs serve`.
+    :ivar lowers_quorum: see MetaConfig.
     :ivar capacity: of each server's disk.
     """
 
@@ -85,6 +86,7 @@ class ClusterSettings:
     encrypted: bool = False
     disks: int = 1
     shares_disks: bool = False
+    lowers_quorum: bool = False
     capacity: int = 1 << 40
 
 
@@ -325,6 +327,7 @@ class SimulatedCluster:
                 cluster_key=read_key_file(disk, KEY_FILE),
                 store="memory",
                 protect=True,
+                lowers_quorum=settings.lowers_quorum,
                 heartbeat_interval=settings.heartbeat_interval,
                 suspect_after=settings.suspect_after,
                 dead_after=settings.dead_after,

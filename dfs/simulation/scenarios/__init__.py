@@ -9,6 +9,7 @@
     moves.py         drains, trims, racks, balance (S03 to S20)
     damage.py        disks that hold something else than was written (S07, S09, S10, S30)
     failing_disks.py disks that fail as a whole, refuse writes, or only have a bad sector (S49 to S51)
+    last_disk.py     uploads when all disks but one are dead (S58)
     full_disks.py    disks that members share with chunk servers fill up (S21)
     obstacles.py     slow and unreachable servers, strangers (S13 to S23, S33, S43, S44)
     networks.py      links that are slow, far, silent, or lose large packets (S22, S23)
@@ -44,6 +45,7 @@ from dfs.simulation.scenarios import (
     full_disks,
     history,
     keys,
+    last_disk,
     machines,
     membership,
     metadata,
@@ -66,6 +68,7 @@ ALL: tuple[Scenario, ...] = (
     *moves.SCENARIOS,
     *damage.SCENARIOS,
     *failing_disks.SCENARIOS,
+    *last_disk.SCENARIOS,
     *full_disks.SCENARIOS,
     *obstacles.SCENARIOS,
     *networks.SCENARIOS,

@@ -137,9 +137,9 @@ class States:
         bring_back, recover = health["problems"][0]["advice"]
         self.assertEqual(bring_back["text"], f"Bring back {one} on nas1 and {two} on nas1.")
         self.follow(recover)
-        self.until(lambda: self.health()["headline"] == "Uploads are refused.", "the news of too few disks")
+        self.until(lambda: self.health()["headline"] == "New files get only one copy.", "the news of one disk")
         self.assertNotIn("redundancy", str(self.health()["problems"]))
-        self.dfs("put", "--replication", "1", self.original, "photos/new")
+        self.dfs("put", self.original, "photos/new")
         self.assert_same("photos/new", self.original)
         self.assert_same("photos/0", self.original)
 

@@ -2,16 +2,19 @@
 
 from __future__ import annotations
 
+from types import SimpleNamespace
 from typing import Any
 
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.cli.commands.whatif import metadata_loss, whatif
+from dfs.cli.commands.whatif import _uploads, metadata_loss, whatif
 from dfs.cli.errors import CommandFailed
 from dfs.cli.parse import parse
 from dfs.cli.serve.retire import meant
+from dfs.client.health.answer import Room
 from dfs.client.health.layout import Disk, Layout, Member, Starter
+from dfs.protocol.redundancy import Scheme
 
 
 class FakeClient:
@@ -39,6 +42,15 @@ class NobodyTests(SynchronousTestCase):
             error = self.failureResultOf(asking, CommandFailed).value
             assert isinstance(error, CommandFailed)
             self.assertEqual((error.exit_code, words[-1] in error.message), (3, True))
+
+
+class UploadsTests(SynchronousTestCase):
+    def test_one_disk_left(self) -> None:
+        """Uploads are called refused only if the write quorum would not fall."""
+        two = Scheme.copies(2)
+        for lowers, expected in ((False, ["refused", "refused"]), (True, ["refused", "degraded"])):
+            health: Any = SimpleNamespace(room=Room(two, two, 0, 2, lowers_quorum=lowers))
+            self.assertEqual([_uploads(left, health, 3) for left in (0, 1)], expected)
 
 
 class MovedDisksTests(SynchronousTestCase):

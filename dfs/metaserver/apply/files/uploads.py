@@ -15,6 +15,7 @@ from dfs.metaserver.apply.commands import (
     AllocateChunks,
     CreateUpload,
     ExpireUpload,
+    LowerQuorum,
     Nodes,
     ReplaceChunk,
     ReservedUpload,
@@ -280,6 +281,15 @@ def replace(state: Transaction, command: ReplaceChunk) -> Placements:
     if not chunk.committed and (chunk.generation == command.generation or _is_void(state, upload, chunk)):
         chunk = _issue(state, command.file_id, upload, command.index, chunk, command.nodes)
     return Placements((placement(state, upload, command.index, chunk),))
+
+
+def lower_quorum(state: Transaction, command: LowerQuorum) -> Changed:
+    """It never rises, because chunks that are on their way were granted with the lower one."""
+    upload = state.upload(command.file_id)
+    if upload is None or not 1 <= command.quorum < upload.quorum:
+        return Changed(0)
+    state.put_upload(command.file_id, evolve(upload, quorum=command.quorum))
+    return Changed(1)
 
 
 def abort(state: Transaction, command: AbortUpload) -> Done:

@@ -35,11 +35,11 @@ class RoomTests(SynchronousTestCase):
         )
         disk = SimpleNamespace(total=TOTAL, used=5 * CHUNK, available=MARKS.trash - missing * CHUNK)
         roster = SimpleNamespace(entry=lambda number: disk, marks=lambda entry: MARKS)
-        config = SimpleNamespace(write_quorum=SimpleNamespace(of=lambda copies: 1))
         leader = SimpleNamespace(
             active=True,
             views=lambda: (SimpleNamespace(number=1, state=NodeState.ALIVE),),
-            services=SimpleNamespace(database=database, roster=roster, seconds=lambda: 1.0, config=config),
+            services=SimpleNamespace(database=database, roster=roster, seconds=lambda: 1.0),
+            write_quorum=lambda copies: 1,
             head=SimpleNamespace(look=lambda: database.look(queries.head)),
             copies=SimpleNamespace(lacks_room=lambda: False),
             returning=ReturningSpace(),

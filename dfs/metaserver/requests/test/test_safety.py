@@ -11,6 +11,7 @@ from dfs.metaserver.leader import census as taker
 from dfs.metaserver.tables import census, schema
 from dfs.protocol.messages import DiskLabel, NodeChange, ReportDisks, UnusedFolder
 from dfs.protocol.redundancy import Scheme
+from dfs.raft.survivor import EPOCH
 from dfs.simulation.cluster.cluster import ClusterSettings, SimulatedCluster
 from dfs.simulation.world.host import World
 
@@ -213,6 +214,24 @@ class LabelTests(SafetyCase):
         self.assertEqual(self.path(), "/mnt/a")
         self.report((evolve(label, path="/mnt/c"),))
         self.assertEqual(self.path(), "/mnt/c")
+
+    def test_missing_at_a_recovery(self):
+        """Only the first leader after a recovery takes a disk for dead as soon as its machine reports without it."""
+        self.cluster = cluster = SimulatedCluster(World(1), evolve(self.settings, meta_nodes=1, disks=4, dead_after=600))
+        self.world, self.do, (member,) = cluster.world, cluster.run, cluster.meta.values()
+        cluster.start()
+        self.do(cluster.wait_ready())
+        self.fs = self.do(cluster.client().enter())
+        for name in ("chunk-2", "chunk-3"):
+            cluster.chunks[name].kill()
+        for term, lost in ((2, []), (EPOCH + 2, []), (EPOCH + 1, ["chunk-2"])):
+            member.kill()
+            member.start()
+            self.do(cluster.wait_leader())
+            self.wait(2)
+            member.program._service.leader.term = term
+            self.report((DiskLabel("chunk-1", "/mnt/a"), DiskLabel("chunk-3", "/mnt/c")))
+            self.assertEqual([disk.name for disk in self.health().layout.disks if disk.is_lost], lost)
 
     def test_no_entry_without_news(self):
         """A report that is repeated writes nothing."""
