@@ -32,6 +32,20 @@ _AWAY = 3
 NO_ROOM = "no node without a replica has room"
 
 
+def occupied(chunk: ChunkCopies, views: Mapping[int, NodeView]) -> tuple[int, ...]:
+    """The nodes that cannot take a missing piece even if no other node can.
+
+    A node with another shard can, if that shard is also on a sound node that has no further one.  It is surplus then,
+    and its trim may be hours away.  That trim later leaves each node with one shard."""
+    if chunk.coded is None:
+        return chunk.nodes
+    others = chunk.others
+    alone = {node for node in counting(others, views) if others.count(node) == 1}
+    sound = {node for node in alone if views[node].state is NodeState.ALIVE}
+    holders = (each.nodes for each in chunk.siblings.values())
+    return (*chunk.nodes, *(node for nodes in holders for node in nodes if not sound.intersection(nodes) - {node}))
+
+
 class CopyChoice:
     """The source and target of a copy.
 
@@ -44,6 +58,8 @@ class CopyChoice:
         stay = staying(chunk.nodes, living)
         self._others = chunk.others
         self._excluded = idle.excluded(chunk.length, chunk.nodes + chunk.retired + self._others)
+        if urgency <= Need.LEAVING and not idle.has_place(chunk.length, chunk.nodes + chunk.retired + self._others):
+            self._excluded = idle.excluded(chunk.length, occupied(chunk, living))
         self._goes: int | None = None  # the node whose replica is badly placed
         if urgency == Need.RACK:
             self._goes = max(stay, key=lambda node: (self._closeness(node, stay), node))
@@ -176,7 +192,7 @@ class ChunkNeeds:
             return ""
         if live == 0:
             return LOST
-        has_place = urgency > Need.LEAVING or self._idle.has_place(copies.length, copies.nodes + copies.others)
+        has_place = urgency > Need.LEAVING or self._idle.has_place(copies.length, occupied(copies, self._nodes))
         return "" if has_place else NO_ROOM
 
     def reason(self, copies: ChunkCopies) -> str:

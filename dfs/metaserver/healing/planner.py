@@ -19,8 +19,8 @@ Rules, and what they are for:
   (dfs.metaserver.healing.unplaceable);
 - a chunk is read from the tables before it is planned, and again after each result: nothing is planned for a file that
   has ended, and a chunk that lacks two copies with one possible target gets one now and one when a node joins;
-- a shard is healed like a chunk that wants one replica, on a node that has no other shard of its chunk.  Only one
-  shard of a chunk is worked on at a time, so two never choose the same node;
+- a shard is healed like a chunk that wants one replica, on a node that has no other shard of its chunk, or at need
+  only a surplus one.  Only one shard of a chunk is worked on at a time, so two never choose the same node;
 - each copy has a deadline, each failure a delay: a chunk is in exactly one of backlog, pending, retries, unplaceable,
   and leaves each of them by time or by an event, so nothing waits for ever for what was forgotten;
 - the copies and the bytes/s of a node are limited, as source and target together, and more so while clients use it;

@@ -18,12 +18,14 @@ from dfs.simulation.checks.shards import stripes, unconverted
 from dfs.simulation.cluster.cluster import DATA, ClusterSettings
 from dfs.simulation.cluster.inspection import Chunk, chunk_server_states, leader_of, store_of
 from dfs.simulation.scenarios import rebuilding
+from dfs.simulation.scenarios.failing_disks import DEFAULTS
 from dfs.simulation.scenarios.moves import change, chunks, nodes
 from dfs.simulation.scenarios.scenario import Environment, Scenario, check, refused
 
 CHUNK = 128 << 10
 SIX = ClusterSettings(meta_nodes=1, chunk_servers=6, chunk_size=CHUNK, tick=0.2, patience=8.0)
 SEVEN = evolve(SIX, chunk_servers=7)
+RETURNING = evolve(DEFAULTS, chunk_servers=5, chunk_size=CHUNK, settle_after=150.0, scrub_period=86400.0)
 
 
 async def fill(env: Environment) -> None:
@@ -183,6 +185,38 @@ async def repaired(env: Environment) -> None:
     await env.client.files.operator.rebalance(RebalanceAction.STOP)
 
 
+async def after_a_return(is_drained: bool, env: Environment) -> None:
+    """A disk was healed onto the only spare one, and is back.  The next disk that dies or is drained is healed long
+    before the surplus shards are trimmed, and in the end each disk has one shard of a chunk."""
+    await (await env.client.enter()).folders.set_redundancy("d", "2+2")
+    await env.put("d/many", 8 * CHUNK)
+    await converted(env)
+
+    def is_whole_without(name: str) -> bool:
+        others = [each for each in env.cluster.chunks if each != name]
+        return all(any(env.durability.holds(each, shard) for each in others) for row in coded(env) for shard in row)
+
+    env.cluster.chunks["chunk-5"].kill()
+    await env.until(partial(is_whole_without, "chunk-5"), 60.0, "the first loss is healed")
+    await env.sleep(10.0)
+    env.cluster.start()
+    await env.cluster.wait_ready()
+    if is_drained:
+        await change(env, "chunk-4", NodeChange.DRAIN)
+        await env.until(partial(is_in, env, "chunk-4", NodeState.DRAINED), 60.0, "chunk-4 is drained")
+    env.cluster.chunks["chunk-4"].kill()
+    await env.until(partial(is_whole_without, "chunk-4"), 60.0, "the second loss is healed")
+    await env.until(partial(is_in, env, "chunk-4", NodeState.DEAD), 60.0, "chunk-4 is dead")
+    await change(env, "chunk-4", NodeChange.REMOVE)
+    env.cluster.chunks.pop("chunk-4")
+
+    def is_spread() -> bool:
+        holders = [[node for shard in row for node in shard.record.nodes] for row in coded(env)]
+        return all(len(each) == len(set(each)) == 4 for each in holders)
+
+    await env.until(is_spread, RETURNING.settle_after + 60.0, "each chunk has four shards on four disks")
+
+
 def coded(env: Environment) -> list[list[Chunk]]:
     leader = env.cluster.leader()
     return [] if leader is None else list(stripes(store_of(leader.program)))
@@ -277,6 +311,8 @@ SCENARIOS = (
     Scenario("S61", "a folder changes its scheme", there_and_back, SIX),
     Scenario("S61", "a scheme changes during a proof", changed_meanwhile, SIX),
     Scenario("S62", "shards are repaired and moved", repaired, SEVEN),
+    Scenario("S62", "a disk dies after another has returned", partial(after_a_return, False), RETURNING),
+    Scenario("S62", "a disk is drained after another has returned", partial(after_a_return, True), RETURNING),
     Scenario("S63", "conversions through crashes", through_crashes, evolve(SIX, meta_nodes=3)),
     Scenario("S63", "a folder is coded", plainly, evolve(SIX, chunk_servers=4)),
     Scenario("S63", "a disk fills during coding", disk_fills, SIX),

@@ -19,7 +19,9 @@ from dfs.metaserver.healing.streams import Streams
 from dfs.metaserver.healing.test.test_planner import GIB, view
 from dfs.metaserver.placement.policy import NodeView
 from dfs.metaserver.placement.replication import Need, surplus
-from dfs.metaserver.tables.queries import ChunkCopies
+from dfs.metaserver.tables.queries import ChunkCopies, CodedChunk
+from dfs.metaserver.tables.records import ChunkRecord
+from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import NodeState
 
 MIB = 1 << 20
@@ -46,6 +48,33 @@ class MoveCase(SynchronousTestCase):
 
     def plan(self, now: float = 0.0) -> list[Copy]:
         return self.planner.plan(now)
+
+
+class ShardTests(MoveCase):
+    """The first shard of a chunk has no holder."""
+
+    def planned(self, others: list[tuple[int, ...]], retired: tuple[int, ...] = (), now: float = 0.0) -> list[Copy]:
+        scheme = Scheme.parse(f"{len(others) - 1}+2")
+        whole, *shards = (ChunkRecord(1, 1, True, MIB, b"s" * 32, nodes, ()) for nodes in ((), (), *others))
+        key = (1, scheme.indexes(0)[0])
+        shard = ChunkCopies(*key, 1, MIB, b"s" * 32, (), 1, retired, coded=CodedChunk(scheme, whole, tuple(shards)))
+        self.plan(now)
+        self.planner.receive(scanning.Reply(scanning.Request(None, b"", (key,)), None, ((key, shard),)), now)
+        return self.plan(now)
+
+    def test_beside_a_surplus_shard(self) -> None:
+        """A disk with another shard takes it only if no other disk can, and that shard has a disk of its own (S62)."""
+        for others, silent, targets in (
+            ([(1,), (2,), (3, 4, 5)], 0, {6}),
+            ([(1,), (2,), (3,), (4,), (5, 6)], 0, {5, 6}),
+            ([(1,), (2,), (3,), (4,), (5, 6)], 5, {5}),
+            ([(1,), (2,), (3,), (4,), (5, 6), (5, 6)], 0, set()),
+        ):
+            self.planner = self.make()
+            if silent:
+                self.planner.node(view(silent, NodeState.SUSPECT))
+            found = {copy.target for copy in self.planned(others)}
+            self.assertTrue(found <= targets and bool(found) == bool(targets), (others, found))
 
 
 class NeedTests(MoveCase):

@@ -21,6 +21,14 @@ class CodingScenarios(ScenarioCase):
         """Lost and rotten shards are rebuilt on different disks, and drains and rebalancing move shards (S62)."""
         self.play("S62", "shards are repaired and moved")
 
+    def test_death_after_a_return(self):
+        """The surplus shards of a disk that has returned do not hold up the next repair (S62)."""
+        self.play("S62", "a disk dies after another has returned")
+
+    def test_drain_after_a_return(self):
+        """Nor do they hold up a drain (S62)."""
+        self.play("S62", "a disk is drained after another has returned")
+
     def test_crashes(self):
         """Servers die at any step of a conversion, and nothing is lost or left over (S63)."""
         self.play("S63", "conversions through crashes")
