@@ -367,7 +367,7 @@ class Planner:
         if any((chunk.file_id, index) in self._pending for index in chunk.siblings):
             return None
         choice = CopyChoice(chunk, urgency, self._idle, self.balance)
-        may_restore = chunk.retired and (key not in self._retries.refused or not counting(chunk.nodes, self._nodes))
+        may_restore = chunk.retired and (key not in self._retries.refused or not live_copies(chunk, self._nodes))
         restored = choice.restorable() if may_restore else None
         if restored is not None:
             return self._begin_copy(key, Copy(self._next_job, restored, restored, chunk, urgency), now)

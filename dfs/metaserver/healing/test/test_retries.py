@@ -76,6 +76,16 @@ class ShardTests(MoveCase):
             found = {copy.target for copy in self.planned(others)}
             self.assertTrue(found <= targets and bool(found) == bool(targets), (others, found))
 
+    def test_rebuilt_after_a_failed_restore(self) -> None:
+        """A shard that a node cannot serve again is rebuilt from the others, at need on that very node (S62)."""
+        for others, target in (([(1,), (2,), (3,), (4,)], 6), ([(1,), (2,), (3,), (4,), (6,)], 5)):
+            self.planner = self.make()
+            (copy,) = self.planned(others, retired=(5,))
+            self.assertTrue(copy.is_restore)
+            self.planner.result(copy.job, False, 0.0)
+            (copy,) = self.planned(others, retired=(5,), now=5.0)
+            self.assertEqual((copy.is_rebuild, copy.target), (True, target))
+
 
 class NeedTests(MoveCase):
     def test_drained_node_does_not_count(self) -> None:
