@@ -11,7 +11,8 @@ def next_scheme(policy: Policy | None, machines: Sequence[int], is_empty: bool, 
     """What to set now, or None. It never survives less than the present one.
 
     An empty cluster gets an erasure code if that survives as much as copies. Once files are stored, a code changes only
-    when a person says so, and copies only rise to three.
+    when a person says so, and copies only rise to three. The same scheme is set again when its limit for a machine
+    should change.
 
     :param machines: the number of disks in service on each.
     :param is_empty: nothing is stored yet.
@@ -28,5 +29,12 @@ def next_scheme(policy: Policy | None, machines: Sequence[int], is_empty: bool, 
     if is_weaker(scheme, copies, machines) and (is_empty or not scheme.is_coded):
         better = safe_scheme(machines) if scheme.is_coded else copies
         return None if is_weaker(better, scheme, machines) else better
+    if is_whole and is_too_strict(policy, machines):
+        return scheme
     fits = crowding(scheme, machines) is not None
     return scheme if fits and policy_for(scheme, machines).per_machine < policy.per_machine else None
+
+
+def is_too_strict(policy: Policy, machines: Sequence[int]) -> bool:
+    """Whether the disks suffice for its scheme, but not within its limit for a machine, as after a retirement."""
+    return (crowding(policy.scheme, machines) or 0) > policy.per_machine

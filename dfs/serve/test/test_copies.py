@@ -29,6 +29,12 @@ class CopiesTests(SynchronousTestCase):
         self.assertEqual(after("2+2", [4], [4, 2]), "2+2")
         self.assertIsNone(after("2+2", [4, 2], [4, 2]))
 
+    def test_fewer_machines(self):
+        """A code is set again if its limit for a machine cannot be met after a retirement, but not during one."""
+        self.assertEqual([after("2+2", [4, 2], [4]), after("4+2", [4, 3], [4, 2])], ["2+2", "4+2"])
+        self.assertEqual(after("3", [1, 1, 1], [3]), "3 copies")
+        self.assertEqual([after(each, [4, 2], [4], is_whole=False) for each in ("2+2", "3")], [None, None])
+
     def test_never_lowered(self):
         """Missing disks change nothing, and a person's choice is left alone."""
         for scheme, before in (("3", [3]), ("2+2", [4]), ("4+2", [2, 2, 2])):
