@@ -156,4 +156,6 @@ def build(options: Options, runtime: Runtime, end: Callable[[str], None], files:
         wipe_freed_memory()
     config = options.config
     disk = DirectDisk(files) if config.direct_writes and config.durable else RealDisk(files)
-    return ChunkServer(config, runtime, disk, end)
+    server = ChunkServer(config, runtime, disk, end)
+    server.ready.addErrback(lambda failure: None)  # type: ignore[unused-awaitable]  # ``end`` is told why
+    return server

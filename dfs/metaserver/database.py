@@ -109,9 +109,8 @@ class Database:
             if not self._raft.reads_at_once:
                 await self._confirmed()
             return await self._query(question, arguments, by_key)
-        except StoreError:
-            self._failed(Failure())
-            raise
+        except StoreError as error:
+            raise translate(self._stopped(), self._addresses) from error
         except raft.RaftError as error:
             raise translate(error, self._addresses) from error
         finally:
@@ -130,9 +129,13 @@ class Database:
         """
         try:
             return await self._query(question, arguments, by_key)
-        except StoreError:
-            self._failed(Failure())
-            raise
+        except StoreError as error:
+            raise self._stopped() from error
+
+    def _stopped(self) -> raft.Stopped:
+        """While a StoreError is handled: end the server, which logs why."""
+        self._failed(Failure())
+        return raft.Stopped("the tables cannot be read")
 
     async def _query(self, question: Callable[..., Result], arguments: tuple[Any, ...], by_key: bool) -> Result:
         if by_key and self._raft.is_machine_idle:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 import os
 from pathlib import Path
 from typing import Any
@@ -10,11 +11,12 @@ from twisted.application.service import IServiceMaker
 from twisted.plugin import getPlugins
 from twisted.trial.unittest import SynchronousTestCase
 
+from dfs.chunkserver import tap
 from dfs.chunkserver.config import TABLE
 from dfs.chunkserver.errors import RefusedStart
 from dfs.chunkserver.files import encryption
 from dfs.chunkserver.files.identity import FolderIdentity, open_folder
-from dfs.chunkserver.tap import Options, check_start, config_of
+from dfs.chunkserver.tap import Options, build, check_start, config_of
 from dfs.disk.errors import NotFound
 from dfs.disk.keys import WrongKey
 from dfs.disk.real import RealDisk
@@ -23,6 +25,7 @@ from dfs.protocol.security.keys import write_key_file
 from dfs.protocol.values import cluster_id_of
 from dfs.runtime.errors import SettingError
 from dfs.runtime.options import LOG_FORMAT
+from dfs.simulation.world.host import World
 
 KEY = b"k" * 32
 
@@ -58,6 +61,20 @@ class OptionsTests(SynchronousTestCase):
         config, log_format = self.config({"DFS_REPAIR_STREAMS": "5"}, config=f"{self.folder}/dfs.toml", meta="h:2,h:3")
         self.assertEqual((config.meta, config.durable, config.copies, config.key), (("h:2", "h:3"), False, 5, KEY))
         self.assertEqual(log_format, "text")
+
+    def test_refused_start(self) -> None:
+        """A start that is refused after the checks ends with its sentence, and leaves no traceback for the log."""
+        for name in ("keep_freed_memory", "release_when_idle"):  # they would change this process
+            self.patch(tap, name, lambda *_: None)
+        options, world, said = Options(), World(1), list[str]()
+        options.config, _ = self.config(meta="h:1")
+        Path(options.config.data).touch()
+        build(options, world.host("chunk-1").runtime, said.append).startService()
+        world.run_until(lambda: bool(said), 10.0)
+        self.assertIn(options.config.data, said[0])
+        del world
+        gc.collect()
+        self.assertEqual(self.flushLoggedErrors(), [])
 
     def test_refusals(self) -> None:
         """What cannot be used is refused with a sentence that names it."""

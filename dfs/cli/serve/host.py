@@ -30,6 +30,7 @@ from dfs.disk.errors import DiskError
 from dfs.disk.keys import WARNING
 from dfs.disk.real import OpenFiles
 from dfs.runtime.daemon import settle
+from dfs.runtime.errors import ThreadsStopped
 from dfs.runtime.logging import format_json
 from dfs.runtime.reactors import Loop, SharedReactor
 from dfs.runtime.real import serving_runtime
@@ -69,6 +70,9 @@ class Log:
         return False
 
     def write(self, name: str, event: LogEvent) -> None:
+        if (failure := event.get("log_failure")) and failure.check(ThreadsStopped):
+            words = f"{formatEvent(event).strip() or 'some work failed'}, because the server is stopping"
+            event = {**event, "log_level": LogLevel.info, "log_failure": None, "log_format": "{words}", "words": words}
         level = event.get("log_level", LogLevel.info)
         if level < (LogLevel.info if self.is_verbose else LogLevel.warn):
             return

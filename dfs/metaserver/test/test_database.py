@@ -9,8 +9,10 @@ from twisted.internet.defer import Deferred, fail, succeed
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
+from dfs.kv.errors import StoreFailed
 from dfs.metaserver.apply.machine import MetadataMachine
 from dfs.metaserver.database import Cached, Database
+from dfs.protocol.errors import Unavailable
 from dfs.raft.errors import Stopped
 
 
@@ -38,6 +40,18 @@ class Tables:
             return fail(Stopped("the node does not serve"))
         self.asked += 1
         return succeed(function(*arguments))
+
+
+class FailureTests(SynchronousTestCase):
+    def test_tables_that_fail(self) -> None:
+        """The server is told why it must end.  Whoever asked learns only that it stops, which is no defect to log."""
+        tables, told = Tables(), list[Any]()
+        tables.reads_at_once = True
+        self.patch(tables, "query", lambda *_: fail(StoreFailed("the disk is gone")))
+        database = Database(tables, cast(MetadataMachine, tables), Clock(), lambda: 0, {}, told.append)
+        self.failureResultOf(Deferred.fromCoroutine(database.read(repr)), Unavailable)
+        self.failureResultOf(Deferred.fromCoroutine(database.look(repr)), Stopped)
+        self.assertEqual([each.type for each in told], [StoreFailed, StoreFailed])
 
 
 class CachedTests(SynchronousTestCase):

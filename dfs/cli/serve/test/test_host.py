@@ -4,9 +4,28 @@ import os
 import socket
 
 from twisted.internet.protocol import Factory, Protocol
+from twisted.logger import LogLevel
+from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.cli.serve.host import Host, HostedServer, Log
+from dfs.runtime.errors import ThreadsStopped
+
+
+class LogTests(SynchronousTestCase):
+    def written(self, error, is_verbose):
+        lines, event = [], {"log_level": LogLevel.critical, "log_format": "job 7 failed", "log_failure": Failure(error)}
+        patch = self.patch(os, "write", lambda _, line: lines.append(line.decode()))
+        Log(is_verbose, False).write("nas-1", event)
+        patch.restore()
+        return "".join(lines)
+
+    def test_work_of_an_ending_server(self):
+        """Work that finds its server's threads stopped is one line, and only with --verbose.  A defect is told."""
+        stopped = ThreadsStopped("pool")
+        self.assertEqual(self.written(stopped, False), "")
+        self.assertEqual(self.written(stopped, True), "nas-1: job 7 failed, because the server is stopping\n")
+        self.assertIn("KeyError", self.written(KeyError(), False))
 
 
 class EvictionTests(SynchronousTestCase):
