@@ -60,17 +60,17 @@ async def under_way(env: Environment) -> None:
     """An upload that began with two disks goes on with one, and so does one that failed and is resumed."""
     await _begin(env)
     content, other = env.content(3_000_000), env.cluster.client()
-    path, options = env.client.put_local(content), {"chunk_size": TWO.chunk_size}
+    path = env.client.put_local(content)
     env.cluster.settings = evolve(env.cluster.settings, patience=5.0)
     env.client.open()
-    hasty = await env.client.enter()
+    hasty = partial((await env.client.enter()).upload, path, "resumed", chunk_size=TWO.chunk_size)
     ends = [ending(other.run(env.put("patient", len(content), other)))]
-    ends.append(ending(env.client.run(hasty.upload(path, "resumed", **options))))
+    ends.append(ending(env.client.run(hasty())))
     await env.until(lambda: len(env.replicas.names("chunk-2")) > 8, 10.0, "uploads in progress")
     env.cluster.chunks["chunk-2"].crash()
     await env.until(lambda: all(ends), 90.0, "the uploads end")
     check(not isinstance(ends[0][0], DFSError) and isinstance(ends[1][0], Unavailable), f"they ended with {ends}")
-    check((await hasty.upload(path, "resumed", **options)).resumed, "the upload began anew")
+    check((await hasty()).resumed, "the upload began anew")
     env.stored["resumed"] = content
 
 

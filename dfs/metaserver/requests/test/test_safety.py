@@ -217,7 +217,8 @@ class LabelTests(SafetyCase):
 
     def test_missing_at_a_recovery(self):
         """Only the first leader after a recovery takes a disk for dead as soon as its machine reports without it."""
-        self.cluster = cluster = SimulatedCluster(World(1), evolve(self.settings, meta_nodes=1, disks=4, dead_after=600))
+        settings = evolve(self.settings, meta_nodes=1, disks=4, dead_after=600.0)
+        self.cluster = cluster = SimulatedCluster(World(1), settings)
         self.world, self.do, (member,) = cluster.world, cluster.run, cluster.meta.values()
         cluster.start()
         self.do(cluster.wait_ready())
