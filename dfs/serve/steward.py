@@ -27,7 +27,7 @@ from dfs.runtime.address import Address, parse_address
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.local_cluster import disk_of
 from dfs.serve import members as plan
-from dfs.serve.copies import next_scheme
+from dfs.serve.copies import is_too_strict, next_scheme
 from dfs.serve.disk import Disk
 from dfs.serve.machine import Machine
 from dfs.serve.servers import Servers
@@ -241,6 +241,9 @@ class Steward:
         policy = next((each.policy for each in coding.policies if not each.folder), None)
         is_empty = not any(node.chunks for node in nodes.values())
         is_whole = all(node.state is NodeState.ALIVE for node in nodes.values())
+        for each in coding.policies if may_change and is_whole else ():
+            if each.policy and not each.policy.automatic and is_too_strict(each.policy, coding.machines):
+                await client.folders.set_redundancy(each.folder, each.policy.scheme)
         scheme = next_scheme(policy, coding.machines, is_empty, is_whole) if may_change else None
         if policy is not None and scheme is not None and scheme.overhead > policy.scheme.overhead:
             scheme = await self._most_that_fits(client, policy.scheme, scheme)
