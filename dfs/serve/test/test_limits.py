@@ -16,7 +16,7 @@ class RetirementTests(SynchronousTestCase):
         do = cluster.run
         do(cluster.wait_ready())
         client = do(cluster.client().enter())
-        steward = Steward(None, None, None, 30.0, self.fail)
+        steward = Steward(None, None, cluster.clients[0].host.runtime, 30.0, self.fail)
 
         async def limits():
             await cluster.sleep(10.0)
