@@ -167,6 +167,15 @@ class SpaceTests(test_history.HistoryCase):
             node.host.disk.fill(marks_of(node.host.disk.capacity).uploads + room)
         self.wait(5)
 
+    def test_other_programs(self):
+        """A refusal and the status name each disk that they have filled, because one with room is not enough."""
+        self.leave(-MIB)
+        error = self.assertRaises(ClusterFull, self.put, "q/more", b"z")
+        (problem,) = self.run_now(self.fs.monitor.health()).problems
+        self.assertEqual(error.hint.count("/data at "), len(self.cluster.chunks), error.hint)
+        for name in self.cluster.chunks:
+            self.assertIn(name, problem.advice[0].text)
+
     def test_erasing_that_is_not_enough(self):
         """A file that is too large is told of an erasing command only if that makes it fit."""
         self.dfs("versioning p --enable")

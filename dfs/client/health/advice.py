@@ -24,6 +24,7 @@ from dfs.protocol.redundancy import is_weaker, machines_survived, safe_scheme
 from dfs.protocol.values import NodeState
 
 MAX_COMMANDS = 5
+MAX_DISKS = 8  # that one piece of advice names
 GROWTH = "#/growth"
 COUNTS_AGAIN = "What it holds counts again as soon as it is back."
 KEEP_OLD_DISK = "Do not erase the old disk: some files may need it."
@@ -53,19 +54,29 @@ def add_disk(layout: Layout, text: str = "Add a disk.", reason: str = "") -> Adv
 
 
 def make_room(facts: Facts) -> tuple[Advice, ...]:
-    """The step that erases nothing comes first, because a notice has only that one."""
+    """The first step erases nothing of dfs, because a notice has only that one."""
     space, layout = facts.space, facts.layout
+    holders = f"What holds the space: {space.holders}." if space else ""
     add = add_disk(layout)
-    if space is not None:
-        add = evolve(add, reason=joined(add.reason, f"What holds the space: {space.holders}."))
+    add = evolve(add, reason=joined(add.reason, holders))
     if space is not None and space.remedy in ERASED:
         text = f"Or erase {ERASED[space.remedy].format(folder=space.place)} for good."
         return add, Advice(text, f"That frees {space.gain}.", (tuple(shlex.split(space.command)),))
     if space is not None and space.remedy is Remedy.REMOVE_OTHER_FILES:
-        disk = next((each for each in layout.disks if space.place in (each.path, f"{each.path}/chunks")), None)
-        where = disk.path if disk else space.place
-        return add, Advice(f"Or remove what other programs have stored on the disk of {where}.", HANDS_OFF)
+        servers = {each.server for each in space.filled}
+        filled = [disk for disk in layout.disks if disk.name in servers]
+        what = f"what other programs have stored on {_disks_named(filled, layout)}."
+        if space.other > sum(disk.used for disk in filled):
+            return Advice(f"Move or remove {what}", joined(HANDS_OFF, holders)), add_disk(layout, "Or add a disk.")
+        return add, Advice(f"Or move or remove {what}", HANDS_OFF)
     return add, Advice("Or delete files. This shows the largest folders.", HANDS_OFF, (("dfs", "du"),))
+
+
+def _disks_named(disks: Sequence[Disk], layout: Layout) -> str:
+    names = layout.names(disks)
+    if not 0 < len(names) <= MAX_DISKS:
+        return "the disks that are short of space"
+    return listed(names) if layout.starter is Starter.SERVE else f"the disk{'s' * (len(disks) > 1)} of {listed(names)}"
 
 
 # ---- disks and machines that are missing

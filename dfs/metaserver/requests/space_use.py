@@ -13,7 +13,7 @@ from dfs.metaserver.cluster.roster import Roster
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.leader.space import PADDING, Margins
 from dfs.metaserver.tables import space
-from dfs.protocol.messages.space import Remedy, SpaceUse
+from dfs.protocol.messages.space import MAX_FILLED, FilledDisk, Remedy, SpaceUse
 from dfs.protocol.redundancy import DEFAULT_COPIES
 from dfs.protocol.values import NodeState
 from dfs.runtime.locks import Lock
@@ -78,8 +78,8 @@ class SpaceCount:
                 self._found = await _count(leader)
                 self._good_until = seconds() + REST * (seconds() - began)
         use = _with_other_files(_if_enough(self._found, leader), leader)
-        if place := _full_member(leader):
-            return evolve(use, remedy=Remedy.FREE_MEMBER, place=place, frees=0, may_be_locked=False)
+        if filled := _full_members(leader):
+            return evolve(use, remedy=Remedy.FREE_MEMBER, place="", frees=0, may_be_locked=False, filled=filled)
         return use
 
 
@@ -135,17 +135,18 @@ def _if_enough(use: SpaceUse, leader: Leader) -> SpaceUse:
     return evolve(use, remedy=Remedy.DELETE_FILES, place="", frees=0, may_be_locked=False)
 
 
-def _full_member(leader: Leader) -> str:
-    """The folder of a member for whose sake new files are refused, if deleting in dfs cannot help it: no chunk server
-    shares its disk, or the metadata is read-only.  Otherwise ""."""
+def _full_members(leader: Leader) -> tuple[FilledDisk, ...]:
+    """The members for whose sake new files are refused, and which deleting in dfs cannot help: no chunk server shares
+    their disks, or the metadata is read-only."""
     services, members = leader.services, leader.disk_space
     shared = {entry.device for entry in map(services.roster.entry, services.roster.numbers()) if entry and entry.disk}
     disks = {**members.disks, services.config.node: services.own_disk.info}
+    found = []
     for name in members.short:
         disk, host = disks.get(name), services.members.get(name, "").rpartition(":")[0]
         if disk and (members.is_read_only or (host, disk.device) not in shared):
-            return f"{disk.folder} at {host}"
-    return ""
+            found.append(FilledDisk(name, f"{disk.folder} at {host}"))
+    return tuple(found)
 
 
 def _with_other_files(use: SpaceUse, leader: Leader) -> SpaceUse:
@@ -157,21 +158,22 @@ def _with_other_files(use: SpaceUse, leader: Leader) -> SpaceUse:
     held = sum(entry.used for number in roster.numbers() if (entry := roster.entry(number)))
     if use.other <= use.frees * max(1, held / max(1, _stored(use))):  # ``frees`` does not count copies and parity
         return use
-    ((place, _),) = other.most_common(1)
-    return evolve(use, remedy=Remedy.REMOVE_OTHER_FILES, place=place, frees=use.other, may_be_locked=False)
+    filled = tuple(disk for disk, _ in other.most_common(MAX_FILLED))
+    return evolve(use, remedy=Remedy.REMOVE_OTHER_FILES, place="", frees=use.other, may_be_locked=False, filled=filled)
 
 
-def _other_files(roster: Roster, numbers: list[int]) -> Counter[str]:
-    """By data folder, about how much of a nearly full file system is not ours.  It is left out where it could be the
+def _other_files(roster: Roster, numbers: list[int]) -> Counter[FilledDisk]:
+    """By disk, about how much of a nearly full file system is not ours.  It is left out where it could be the
     file system's own needs, the metadata member, or gaps in segments."""
     entries = [entry for number in numbers if (entry := roster.entry(number)) and entry.disk and entry.total]
     ours = Counter[tuple[str, int]]()
     for entry in entries:
         ours[entry.device] += entry.used + entry.quarantined_bytes + PADDING * entry.chunks
-    found, machines = Counter[str](), {entry.record.machine for entry in entries}
+    found, machines = Counter[FilledDisk](), {entry.record.machine for entry in entries}
     for device, entry in {entry.device: entry for entry in entries}.items():
         rest = entry.total - entry.available - ours[device]
         unsure = entry.total // 8 + 2 * roster.marks(entry).member + roster.tables
         if entry.disk and roster.fullness(entry) >= Fullness.NEARLY_FULL and rest > unsure:
-            found[f"{entry.disk.folder} at {device[0]}" if len(machines) > 1 else entry.disk.folder] = rest
+            folder = f"{entry.disk.folder} at {device[0]}" if len(machines) > 1 else entry.disk.folder
+            found[FilledDisk(entry.record.name, folder)] = rest
     return found

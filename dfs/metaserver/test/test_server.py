@@ -264,7 +264,8 @@ class LifeTests(SynchronousTestCase):
         create = m.CreateUpload(cluster.operation(), "b", 1, CHUNK_SIZE, 3, 1)
         refused = self.assertRaises(ClusterFull, cluster.ask, cluster.leader(), create)
         self.assertIn(f"members {', '.join(sorted((leader.name, other.name)))} are full", refused.message)
-        self.assertRegex(refused.hint, "^remove what other programs have stored .* on the disk of /data at [0-9.]+$")
+        both = "/data at [0-9.]+ and /data at [0-9.]+"
+        self.assertRegex(refused.hint, f"^remove what other programs have stored .* on the disks of {both}$")
         self.assertEqual(cluster.done(m.DeleteFile(cluster.operation(), "a", None), m.FileInfo), file)
         leader.host.disk.volume.foreign -= LOG_SEGMENT  # a segment of the log that comes and goes changes nothing
         cluster.world.run(16.0)

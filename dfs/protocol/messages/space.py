@@ -6,13 +6,15 @@ import enum
 import shlex
 from typing import Annotated
 
-from dfs.codec.fields import U8, U32, U64, Text
+from dfs.codec.fields import U8, U32, U64, AtMost, Since, Text
 from dfs.codec.record import record
 from dfs.protocol.messages.health import MAX_FOLDER
-from dfs.protocol.values import Name
+from dfs.protocol.values import Name, NodeName
 from dfs.runtime.units import format_size
 
 SPACE_LEVEL = 6  # from this level on a peer knows the marks of dfs.disk.marks
+MAX_FILLED = 64
+FILLED_IN_A_HINT = 4
 
 
 class Remedy(enum.IntEnum):
@@ -34,6 +36,14 @@ class GetSpace:
 
 
 @record
+class FilledDisk:
+    """A disk that other programs have filled, by a server on it and that server's folder."""
+
+    server: NodeName
+    folder: Annotated[str, Text(2 * MAX_FOLDER)]
+
+
+@record
 class SpaceUse:
     """What holds the space.  Sizes are those of the files, without their copies and parity.  Bytes that several files
     share count for each.
@@ -42,12 +52,12 @@ class SpaceUse:
     :ivar uploads: what unfinished uploads have stored so far.
     :ivar other: about how many bytes other programs have put on disks that are nearly full.
     :ivar remedy: what would free the most, up to ``frees`` bytes.
-    :ivar place: the top folder of the remedy.  For other files it is the data folder on the disk that has the most,
-        and for a member its own.
+    :ivar place: the top folder of the remedy.
     :ivar is_returning: space is on its way back, so uploads wait for it.
     :ivar trash_ended_ms: how long ago deleted files last ended early for lack of space.  It is None if that has not
         happened under this leader.
     :ivar may_be_locked: locks may keep what the remedy would free.  Such a remedy is named only if there is no other.
+    :ivar filled: where the remedy is to remove the files of other programs.
     """
 
     files: U64 = 0
@@ -62,6 +72,7 @@ class SpaceUse:
     is_returning: bool = False
     trash_ended_ms: U64 | None = None
     may_be_locked: bool = False
+    filled: Annotated[tuple[FilledDisk, ...], AtMost(MAX_FILLED), Since(6)] = ()
 
     @property
     def holders(self) -> str:
@@ -97,12 +108,18 @@ class SpaceUse:
         if self.command:
             return f"`{self.command}` frees {self.gain}, or add a disk"
         if self.remedy is Remedy.REMOVE_OTHER_FILES:
-            return f"remove what other programs have stored outside dfs on the disk of {self.place}, or add a disk"
+            return f"remove what other programs have stored outside dfs on {self._filled_disks()}, or add a disk"
         if self.remedy is Remedy.FREE_MEMBER:
-            return f"remove what other programs have stored outside dfs on the disk of {self.place}"
+            return f"remove what other programs have stored outside dfs on {self._filled_disks()}"
         if self.remedy is Remedy.ASK_ADMIN:
             return "ask an admin to run `dfs status`, which says how to free the most"
         return "add a disk, or delete files; `dfs du` shows the largest folders"
+
+    def _filled_disks(self) -> str:
+        folders = [each.folder for each in self.filled[:FILLED_IN_A_HINT]]
+        folders += ["others"] * (len(self.filled) > len(folders))
+        *first, last = folders or ["dfs"]
+        return f"the disks of {', '.join(first)} and {last}" if first else f"the disk of {last}"
 
 
 @record

@@ -10,7 +10,7 @@ from dfs.client.health.room import fitting
 from dfs.client.health.survival import limits_of_promise, metadata_sentence, of_scheme, promise
 from dfs.client.health.test.clusters import CODED, COPIES, ONE, SHARDS, SINGLE, THREE, TWO, facts, served
 from dfs.protocol.messages import Alarm, Coding, LostFiles, SpaceSample
-from dfs.protocol.messages.space import Remedy, SpaceUse
+from dfs.protocol.messages.space import FilledDisk, Remedy, SpaceUse
 from dfs.protocol.redundancy import PACKING, Scheme
 
 NO_LEADER = {"leader": None, "healing": None, "safety": None}
@@ -273,6 +273,19 @@ class RoomTests(SynchronousTestCase):
         self.assertNotIn("history drop", problem.sentence)
         self.assertEqual(problem.advice[-1].lines(), ["dfs history drop 'my box/' --before now --versions"])
         self.assertIn("for good", problem.advice[-1].text)
+
+    def test_other_programs(self):
+        """Their disks are named by mount point and machine.  They come first where they hold more of them than dfs."""
+        filled = FilledDisk("nasb-3", "/mnt/3/chunks at b"), FilledDisk("nasa-1", "/mnt/1/chunks at a")
+        what = "what other programs have stored on /mnt/1 on nasa and /mnt/3 on nasb."
+        for other, steps in (
+            (151, [f"Move or remove {what}", "Or add a disk."]),
+            (150, ["Add a disk.", f"Or move or remove {what}"]),
+        ):
+            space = SpaceUse(other=other, remedy=Remedy.REMOVE_OTHER_FILES, filled=filled)
+            (problem,) = judge(served(*["full"] * 4, hosts="aabb", space=space)).problems
+            self.assertEqual([each.text for each in problem.advice], steps)
+            self.assertIn(f"other programs {other} B", problem.sentence)
 
     def test_all_that_is_erased(self):
         """Each erasing command also ends what is in the trash, and its advice says so."""
