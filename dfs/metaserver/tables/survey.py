@@ -13,7 +13,7 @@ from __future__ import annotations
 from dfs.kv.interfaces import IKeyValueStore, prefix_end
 from dfs.metaserver.tables import queries, schema
 from dfs.metaserver.tables.queries import describe
-from dfs.metaserver.tables.records import ChunkRecord, FileState, Standing
+from dfs.metaserver.tables.records import ChunkRecord, FileRecord, FileState, Standing
 from dfs.protocol.errors import BadRequest
 from dfs.protocol.messages import SurveyedChunk, SurveyedFile, SurveyedNode, SurveyedShard, SurveyedStripe, SurveyPage
 from dfs.protocol.values import FileId, Generation, NodeState
@@ -61,10 +61,20 @@ class _Page:
             self._left -= 1  # an empty file is a row too
         is_nameless = record.state in (FileState.TRASHED, FileState.HELD)
         is_past = is_nameless and schema.REFERENCES.get(self._store, file_id) is None
-        self._files.append(SurveyedFile(info, tuple(chunks), is_past, is_nameless and not is_past))
+        is_shared = not is_past and (is_nameless or self._has_ended(record))
+        self._files.append(SurveyedFile(info, tuple(chunks), is_past, is_shared))
         complete = len(chunks) == len(pairs)
         self.at = schema.place(file_id, LAST_INDEX if complete else chunks[-1].index)
         return complete
+
+    def _has_ended(self, file: FileRecord) -> bool:
+        """Whether it had a name, and is now only the content of other files.  If a composed file has that name, as
+        after an append, it is taken for a part of that one."""
+        if file.state is not FileState.CONTENT or not file.since:
+            return False
+        file_id = queries.named(self._store, file.name)
+        present = schema.FILES.get(self._store, file_id) if file_id else None
+        return present is None or not present.extents
 
     def _chunk(self, file_id: int, index: int, record: ChunkRecord) -> SurveyedChunk:
         nodes = record.nodes if record.committed else ()

@@ -110,6 +110,23 @@ class ErasingTests(test_history.HistoryCase):
         self.wait(10)
         self.assertNotIn("lost", self.cluster.run(self.fs.check("", lambda _: None)).damages)
 
+    def test_ended_original(self):
+        """A file that has left the trash, and whose bytes a copy shows, is not told like a present one."""
+        self.store("p/x")
+        for line in ("cp p/x p/y", "rm p/x", "trash empty --yes"):
+            self.dfs(line)
+        self.lose()
+        self.assertIn(f"p/x (deleted or replaced, id {self.frail[0]['file_id']}; its bytes are shared)", self.said)
+        self.assertIn("next: shared bytes", self.said)
+
+    def test_first_part_of_a_present_file(self):
+        """A file that was appended to is not called replaced once its former self has left the trash."""
+        self.store("p/x")
+        self.cluster.run(self.fs.upload(b"more", "p/x", append=True))
+        self.dfs("trash empty --yes")
+        self.lose()
+        self.assertIn("lost: p/x  chunk 0", self.said)
+
     def change(self, count):
         self.store("p/x")
         for number in range(count):
