@@ -167,12 +167,14 @@ class _Finder:
         if self._can_read is False:
             layout = self._layout
             lost = [disk for disk in layout.disks if disk.is_lost]
-            effect = f"Too few of their copies or shards are left without {layout.phrase(lost)}." if lost else ""
+            files = lost_files(self._facts)
+            their = "its" if files and (files.present or files.past) == 1 else "their"
+            effect = f"Too few of {their} copies or shards are left without {layout.phrase(lost)}." if lost else ""
             census = self._facts.census
             groups = census.groups if census and not census.age_ms else ()
             if size := sum(group.bytes for group in groups if group.left < group.scheme.data):
                 effect = joined(effect, f"That affects {format_size(size)}, counting deleted files and older versions.")
-            if (files := lost_files(self._facts)) and not files.present:
+            if files and not files.present:
                 effect = joined("No present file is affected.", effect)
             todo = (advice.FIND_UNREADABLE, advice.DROP_UNREADABLE)
             yield Problem(Kind.UNREADABLE, "", Tone.MISSING, self._loss, effect, todo)

@@ -419,6 +419,7 @@ class ProblemTests(SynchronousTestCase):
             loss, disk = judge(given).problems
             self.assertEqual((loss.summary, disk.effect), (said, said))
             self.assertEqual("No present file" in loss.effect, "deleted" in said)
+            self.assertIn(f"Too few of {'its' if said.startswith('1') else 'their'} copies", loss.effect)
 
     def test_no_leader(self):
         """It is one problem, whether some members answer or none."""
