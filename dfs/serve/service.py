@@ -143,7 +143,8 @@ class Service:
         machine, status = self._machine, self._steward.status
         answering = {each["name"] for each in status["meta"] if each["role"] != "unreachable"} if status else set()
         silent = [disk for disk, record in machine.in_use() if record.member and record.member not in answering]
-        if full := [disk.path for disk in silent if disk.contents and disk.contents.is_full]:
+        full = [disk.path for disk in silent if disk.contents and disk.contents.is_full]
+        if full and 2 * (len(answering) + len(full)) > len(machine.notes.members) and not machine.is_behind:
             return (
                 f"nothing is served, because the metadata cannot be written on a full disk: {', '.join(full)}. "
                 "Remove what other programs have stored there, and the service goes on by itself"

@@ -18,6 +18,7 @@ from dfs.metaserver.apply.commands import Lost
 from dfs.metaserver.apply.files.ranges import Unused, unused
 from dfs.metaserver.healing.stale import is_stale
 from dfs.metaserver.tables import queries, schema
+from dfs.metaserver.tables.records import Head
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.digests import digest_of, replica_hash
 from dfs.protocol.messages import ChunkCommit, DurableReplica, HeldReplica, Inventory, RangeDigest
@@ -25,6 +26,7 @@ from dfs.protocol.redundancy import chunk_of, is_shard
 from dfs.protocol.values import HISTORY_SHIFT, Generation, NodeNumber
 
 MAX_COMPARED = 1000  # records looked at by one call
+NEAR_IDS = 1 << 26  # an older state lacks fewer files than this, and a recovery skips far more ids
 
 
 @frozen
@@ -65,7 +67,7 @@ def compare(store: IKeyValueStore, inventory: Inventory, after: bytes | None = N
     head = queries.head(store)
     issued = Generation(head.generation if head is not None else 0)
     found, unknown = _found(store, inventory.node, recorded, held, issued)
-    future = sum(_is_of_the_future(issued, each.generation) for replicas in held.values() for each in replicas)
+    future = sum(_is_of_the_future(head, each) for replicas in held.values() for each in replicas) if head else 0
     stale = tuple(each for replicas in held.values() for each in replicas if _is_stale(store, each))
     return Differences(missing, found, unknown, future, stale, None if end == inventory.upto else end)
 
@@ -96,9 +98,12 @@ def is_recorded(store: IKeyValueStore, node: int, after: bytes, told: RangeDiges
     return digest_of(total) == told.digest
 
 
-def _is_of_the_future(issued: Generation, generation: Generation) -> bool:
-    """A leader has applied every entry that issued a generation before anybody could write it."""
-    return generation > issued and generation >> HISTORY_SHIFT == issued >> HISTORY_SHIFT
+def _is_of_the_future(head: Head, held: HeldReplica) -> bool:
+    """A leader has applied every entry that issued a generation before anybody could write it.  A file id that is far
+    from ours was issued after another recovery, and cannot be confused with one of ours."""
+    issued, generation = head.generation, held.generation
+    is_later = generation > issued and generation >> HISTORY_SHIFT == issued >> HISTORY_SHIFT
+    return is_later and abs(held.file_id - (head.incarnation << 48 | head.file_counter)) < NEAR_IDS
 
 
 def _holds(store: IKeyValueStore, file_id: int, index: int, held: list[HeldReplica] | tuple[()]) -> bool:
