@@ -21,6 +21,7 @@ from dfs.protocol.messages import ChosenKey, Right
 from dfs.protocol.messages.users import ADMIN
 from dfs.protocol.security.logins import Login, check_chosen, signing_key
 from dfs.runtime.interfaces import Runtime
+from dfs.runtime.settings import text_of
 
 PATIENCE = 10.0
 
@@ -79,7 +80,7 @@ def from_environment(environment: Mapping[str, str]) -> FirstKey:
         if path := environment.get("DFS_SECRET_KEY_FILE"):
             if secret:
                 raise UsageError("set DFS_SECRET_KEY or DFS_SECRET_KEY_FILE, not both")
-            secret = Path(path).read_text().rstrip("\r\n")
+            secret = text_of(Path(path).read_bytes()).rstrip("\r\n")
         if bool(access_key) != bool(secret):
             raise UsageError("set both DFS_ACCESS_KEY and DFS_SECRET_KEY, or neither")
         if access_key:

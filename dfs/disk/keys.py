@@ -16,6 +16,7 @@ zero.  Bytes 0 to 43 and the purpose of the secret are authenticated with it.
 
 from __future__ import annotations
 
+import codecs
 import hmac
 import re
 from collections.abc import Callable
@@ -65,6 +66,13 @@ def _cipher(key: bytes, head: bytes) -> AESGCM:
     return AESGCM(hmac.digest(key, b"dfs seal" + head[-SALT:], "sha256"))
 
 
+def _narrowed(content: bytes) -> bytes:
+    """ASCII that an editor may have saved again with a byte-order mark, or as UTF-16."""
+    for mark in (codecs.BOM_UTF8, codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE):
+        content = content.removeprefix(mark)
+    return content.replace(b"\0", b"") if b"\0" in content[:2] else content
+
+
 @frozen
 class DiskKeys:
     """The keys of the file at ``path``, the current one first."""
@@ -77,7 +85,7 @@ class DiskKeys:
         """Blocks.  Raises WrongKey."""
         try:
             with closing(disk.open(path, writable=False)) as file:
-                lines = file.pread(4 * KEY * (MAX_KEYS + 1), 0).split()
+                lines = _narrowed(file.pread(4 * KEY * (MAX_KEYS + 1), 0)).split()
         except NotFound:
             raise WrongKey(
                 f"the disk key file {path} is missing: put it back, or for new disks run `dfs disk-key create {path}`"
