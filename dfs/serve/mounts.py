@@ -33,7 +33,7 @@ def file_system_of(path: str) -> FileSystem:
         return find(os.fsdecode(file.read()), path)
 
 
-def find(mountinfo: str, path: str) -> FileSystem:
+def find(mountinfo: str, path: str, system: str = "/sys") -> FileSystem:
     """See proc(5) for the lines. Of several mounts that cover a path the last one hides the others."""
     found = FileSystem("/", "")
     for line in mountinfo.splitlines():
@@ -42,7 +42,7 @@ def find(mountinfo: str, path: str) -> FileSystem:
         kind, source, *_ = tail.split(" ")
         mount = _unescaped(mount)
         if is_within(path, mount) and (mount != "/" or found.mount == "/"):
-            found = FileSystem(mount, _device(number, kind, source))
+            found = FileSystem(mount, _device(number, kind, _unescaped(source), system))
     return found
 
 
@@ -54,10 +54,12 @@ def _unescaped(text: str) -> str:
     return re.sub(r"\\([0-7]{3})", lambda found: chr(int(found[1], 8)), text)
 
 
-def _device(number: str, kind: str, source: str) -> str:
+def _device(number: str, kind: str, source: str, system: str) -> str:
     if kind == "zfs":
         return f"zfs:{source.partition('/')[0]}"
-    block = os.path.realpath(f"/sys/dev/block/{number}")
+    block = os.path.realpath(f"{system}/dev/block/{number}")
+    if not os.path.exists(block) and source.startswith("/dev/"):  # btrfs makes up a number for each file system
+        block = os.path.realpath(f"{system}/class/block/{os.path.basename(os.path.realpath(source))}")
     if os.path.exists(f"{block}/partition"):
         return os.path.dirname(block)
     return block if os.path.exists(block) else number

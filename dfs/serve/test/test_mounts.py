@@ -4,7 +4,31 @@ from pathlib import Path
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.serve.mounts import hardware_of
+from dfs.serve.mounts import find, hardware_of
+
+
+class DeviceTests(SynchronousTestCase):
+    def test_partitions(self):
+        """Partitions of one drive are one device, also with btrfs, whose device numbers are not those of a drive."""
+        system = Path(self.mktemp()).resolve()
+        for folder in ("class/block", "dev/block"):
+            (system / folder).mkdir(parents=True)
+        for name, number in (("x/x1", "8:1"), ("x/x2", "8:2"), ("x/x3", "8:3"), ("y/y1", "8:17")):
+            (system / name).mkdir(parents=True)
+            (system / name / "partition").touch()
+            for link in (f"class/block/{Path(name).name}", f"dev/block/{number}"):
+                (system / link).symlink_to(system / name)
+        mounts = {
+            "/a": ("8:1", "ext4 /dev/root", str(system / "x")),
+            "/b": ("0:41", "btrfs /dev/x2", str(system / "x")),
+            "/c": ("0:42", "btrfs /dev/x3", str(system / "x")),
+            "/d": ("0:43", "btrfs /dev/y1", str(system / "y")),
+            "/e": ("0:44", "btrfs /dev/gone", "0:44"),
+            "/f": ("0:45", "tmpfs x1", "0:45"),
+        }
+        lines = "".join(f"30 1 {number} / {path} rw - {source} rw\n" for path, (number, source, _) in mounts.items())
+        for path, (_, _, device) in mounts.items():
+            self.assertEqual(find(lines, path, str(system)).device, device, path)
 
 
 class HardwareTests(SynchronousTestCase):
