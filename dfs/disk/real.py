@@ -67,6 +67,7 @@ DESCRIPTOR = 4
 PERMISSIONS = 0o777  # without those that let a program run as somebody else
 FILE_MODE = 0o600
 FOLDER_MODE = 0o700
+MFD_CLOEXEC = 1
 
 
 def offset_function(libc: Any, name: str) -> Any:
@@ -110,6 +111,17 @@ class syncing(translated):  # noqa: N801
 
     def _ours(self, reason: str, number: int) -> DiskError:
         return SyncFailed(self._path, f"sync failed: {reason}", number)
+
+
+def memory_file(name: str) -> int:
+    """The descriptor of a new file that lies on no disk.  Raises OSError.
+
+    Some builds of Python, such as conda-forge's, lack ``os.memfd_create``.
+    """
+    descriptor: int = _libc.memfd_create(name.encode(), MFD_CLOEXEC)
+    if descriptor < 0:
+        raise OSError(ctypes.get_errno(), os.strerror(ctypes.get_errno()))
+    return descriptor
 
 
 def sync_descriptor(descriptor: int) -> None:

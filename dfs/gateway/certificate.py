@@ -22,7 +22,7 @@ from twisted.internet.task import LoopingCall
 from twisted.logger import Logger
 
 from dfs.disk.errors import DiskError
-from dfs.disk.real import RealDisk
+from dfs.disk.real import RealDisk, memory_file
 from dfs.protocol.errors import DFSError
 from dfs.protocol.security import authority
 from dfs.protocol.security.keys import read_key_file
@@ -63,7 +63,7 @@ class Certificate:
     def _load(self, pem: bytes) -> ssl.SSLContext:
         context = ssl.SSLContext(ssl.PROTOCOL_TLS_SERVER)
         context.options |= ssl.OP_NO_RENEGOTIATION
-        with open(os.memfd_create("certificate"), "wb", buffering=0) as both:  # ssl reads only files
+        with open(memory_file("certificate"), "wb", buffering=0) as both:  # ssl reads only files
             both.write(pem)
             try:
                 context.load_cert_chain(f"/proc/self/fd/{both.fileno()}", password=b"")

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 
+from dfs.disk.real import memory_file
 from dfs.protocol.security.keys import key_file_text
 
 
@@ -11,7 +12,7 @@ class KeyFile:
     """A key as a file in memory. The servers inherit it, so none of them depends on another's disk."""
 
     def __init__(self, content: bytes = b"") -> None:
-        self._descriptor, self._key = os.memfd_create("key"), b""
+        self._descriptor, self._key = memory_file("key"), b""
         os.write(self._descriptor, content)
         os.fchmod(self._descriptor, 0o600)
         self.path = f"/proc/self/fd/{self._descriptor}"
