@@ -8,10 +8,11 @@ from __future__ import annotations
 
 import datetime
 import fcntl
+import hashlib
 import os
 import socket
 import ssl
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from contextlib import suppress
 
 from cryptography import x509
@@ -104,13 +105,27 @@ def from_files(certificate_file: str, key_file: str) -> Certificate:
 class Issuer:
     """A source of certificates from the cluster's authority. It renews them after two thirds of their life.
 
+    Backup programs pin a certificate, so it is stored for the next start.
+
+    :param named: the hosts that the gateway is told to serve. It has one certificate for each such set.
+    :param found: further hosts for a new certificate. They come and go with interfaces, so they cause no renewal.
+    :param state_folder: the certificate is stored below it.
     :param folder: if given, the authority is kept there for clients.
     """
 
-    def __init__(self, key_file: str, hosts: Iterable[str], wall_time: Callable[[], float], folder: str = "") -> None:
-        self._folder = folder
+    def __init__(
+        self,
+        key_file: str,
+        named: Collection[str],
+        found: Iterable[str],
+        wall_time: Callable[[], float],
+        state_folder: str,
+        folder: str = "",
+    ) -> None:
+        self._state_folder, self._folder = state_folder, folder
         self._published: Ring | None = None
-        self._key_file, self._hosts, self._wall_time = key_file, list(hosts), wall_time
+        self._key_file, self._hosts, self._wall_time = key_file, [*found, *named], wall_time
+        self._gateway = " ".join(sorted(set(named)))
         self._issued: tuple[ClusterKey, datetime.datetime, bytes] | None = None
 
     def __call__(self) -> bytes:
@@ -122,12 +137,29 @@ class Issuer:
             _keep(self._folder, {TRUSTED: authority.authorities(ring)})
             self._published = ring
         now = datetime.datetime.fromtimestamp(self._wall_time(), datetime.UTC)
-        if self._issued is not None:
-            signer, since, pem = self._issued
-            if signer == ring.keys[0] and -authority.CLOCK_SKEW / 2 < now - since < authority.VALIDITY * 2 / 3:
-                return pem
-        self._issued = ring.keys[0], now, authority.issue(ring, self._hosts, now)
+        if self._issued is None or self._issued[0] != ring.keys[0] or not _is_fresh(self._issued[1], now):
+            since, pem = self._stored_or_new(ring, now)
+            self._issued = ring.keys[0], since, pem + authority.key_of(ring, self._gateway)
         return self._issued[2]
+
+    def _stored_or_new(self, ring: Ring, now: datetime.datetime) -> tuple[datetime.datetime, bytes]:
+        name = hashlib.sha256(ring.cluster + self._gateway.encode()).hexdigest()[:32]
+        path = os.path.join(self._state_folder, "certificates", f"{name}.pem")
+        with suppress(SettingError):
+            pem = _read(path)
+            if (since := authority.issued_at(ring, self._gateway, pem)) and _is_fresh(since, now):
+                return since, pem
+        pem = authority.issue(ring, self._gateway, self._hosts, now)
+        try:
+            os.makedirs(os.path.dirname(path), exist_ok=True)
+            _write(path, pem, 0o644)
+        except OSError as error:
+            _log.warn("a restart will change the certificate: {error}; set DFS_STATE to a writable folder", error=error)
+        return now, pem
+
+
+def _is_fresh(since: datetime.datetime, now: datetime.datetime) -> bool:
+    return -authority.CLOCK_SKEW / 2 < now - since < authority.VALIDITY * 2 / 3
 
 
 def own_hosts() -> Iterator[str]:

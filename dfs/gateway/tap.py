@@ -11,6 +11,7 @@ from urllib.parse import urlsplit
 from twisted.application.service import IService
 
 from dfs.client import logins
+from dfs.client.api import default_state_folder
 from dfs.disk.errors import DiskError
 from dfs.disk.real import OpenFiles
 from dfs.gateway import certificate
@@ -102,12 +103,14 @@ class Options(DaemonOptions):
         if self["cert"] or self["cert-key"]:
             return certificate.from_files(self.required("cert")[0], self["cert-key"] or self["cert"])
         interface = re.search(r"interface=([\d.]+)", config.https)
-        named = [config.advertise, interface and interface[1], urlsplit(config.external_url).hostname]
-        named += [config.domain, f"*.{config.domain}"] if config.domain else []
-        hosts = [*certificate.own_hosts(), *filter(None, named)]
+        given = [config.advertise, interface and interface[1], urlsplit(config.external_url).hostname]
+        named = [*filter(None, given), *([config.domain, f"*.{config.domain}"] if config.domain else [])]
+        hosts = [*certificate.own_hosts(), *named]
         folder = os.path.abspath(self["data"]) if self["data"] else ""
         if config.key_file and not (folder and certificate.is_self_signed(folder)):
-            return certificate.Certificate(certificate.Issuer(config.key_file, hosts, time.time, folder))
+            named = named if config.advertise else hosts  # clients may then use any of them
+            issuer = certificate.Issuer(config.key_file, named, hosts, time.time, default_state_folder(), folder)
+            return certificate.Certificate(issuer)
         if not folder:
             raise SettingError("--https needs --key-file, --cert FILE, or --data FOLDER for a self-signed certificate")
         return certificate.from_files(*certificate.self_signed(folder, hosts))

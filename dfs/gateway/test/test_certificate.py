@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import shutil
 import ssl
 import time
 from pathlib import Path
@@ -34,9 +35,9 @@ class CertificateTests(SynchronousTestCase):
         self.folder.mkdir()
         self.ring, self.now = Ring.decode(os.urandom(32)), time.time()
 
-    def issued(self):
+    def issued(self, named=("10.1.2.3",), found=("nas",)):
         self.write(self.ring)
-        return Certificate(Issuer(str(self.folder / "key"), ["10.1.2.3", "nas"], lambda: self.now))
+        return Certificate(Issuer(str(self.folder / "key"), named, found, lambda: self.now, str(self.folder / "state")))
 
     def write(self, ring):
         (self.folder / "key").write_text(ring.encode().hex())
@@ -56,6 +57,7 @@ class CertificateTests(SynchronousTestCase):
         """One that was made long ago, or while the clock was far ahead, is replaced; a fresh one is kept."""
         trusted = authorities(self.ring)
         for days in (-400, 30):
+            shutil.rmtree(self.folder / "state", ignore_errors=True)
             self.now = time.time() + days * DAY
             certificate = self.issued()
             self.assertRaises(ssl.SSLCertVerificationError, handshake, certificate, trusted)
@@ -65,6 +67,28 @@ class CertificateTests(SynchronousTestCase):
             self.now += 100 * DAY
             certificate.refresh()
             self.assertEqual(handshake(certificate, trusted), shown)
+
+    def test_restart(self):
+        """A restart keeps the certificate, though an interface came up or a neighbour ran.  No key is stored."""
+        trusted = authorities(self.ring)
+        shown = handshake(self.issued(), trusted)
+        handshake(self.issued(named=["10.1.2.4"]), trusted, "10.1.2.4")
+        self.now += 100 * DAY
+        self.assertEqual(handshake(self.issued(found=["nas", "172.17.0.1"]), trusted), shown)
+        self.assertFalse(any(b"KEY-----" in path.read_bytes() for path in self.folder.glob("state/*/*")))
+
+    def test_stored_one_is_unusable(self):
+        """One that is damaged anywhere is replaced, and a folder that cannot be written stops nothing."""
+        trusted = authorities(self.ring)
+        self.issued()
+        (path,) = self.folder.glob("state/*/*")
+        good = ssl.PEM_cert_to_DER_cert(path.read_text())
+        for at in range(0, len(good), 5):
+            path.write_text(ssl.DER_cert_to_PEM_cert(good[:at] + bytes([good[at] ^ 1]) + good[at + 1 :]))
+            handshake(self.issued(), trusted)
+        shutil.rmtree(self.folder / "state")
+        (self.folder / "state").touch()
+        handshake(self.issued(), trusted)
 
     def test_rotation(self):
         """The old authority signs until its key is retired, and clients can fetch the new one before that."""

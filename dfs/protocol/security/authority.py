@@ -2,7 +2,8 @@
 
 Its key is derived from the cluster's key. So every gateway that has the key file has the same authority, and nothing
 is stored or copied. Each key of the ring has an authority of its own; the oldest signs. A rotation therefore changes
-the authority at `dfs key retire`, and clients can fetch both of them before that.
+the authority at `dfs key retire`, and clients can fetch both of them before that. The keys of the gateways are derived
+too, so a gateway can store its certificate without storing a secret.
 
 ``cryptography.x509`` takes long to import, so servers import this module only when they need it.
 """
@@ -15,6 +16,7 @@ from collections.abc import Iterable
 from datetime import UTC, datetime, timedelta
 
 from cryptography import x509
+from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
@@ -29,9 +31,13 @@ _SINCE, _UNTIL = datetime(2020, 1, 1, tzinfo=UTC), datetime(2120, 1, 1, tzinfo=U
 _P256_ORDER = 0xFFFFFFFF00000000FFFFFFFFFFFFFFFFBCE6FAADA7179E84F3B9CAC2FC632551
 
 
-def _private_key(key: ClusterKey) -> ec.EllipticCurvePrivateKey:
-    number = int.from_bytes(hmac.digest(key.secret, b"dfs authority 1", "sha512"))
+def _private_key(key: ClusterKey, purpose: bytes = b"dfs authority 1") -> ec.EllipticCurvePrivateKey:
+    number = int.from_bytes(hmac.digest(key.secret, purpose, "sha512"))
     return ec.derive_private_key(number % (_P256_ORDER - 1) + 1, ec.SECP256R1())
+
+
+def _gateway_key(ring: Ring, gateway: str) -> ec.EllipticCurvePrivateKey:
+    return _private_key(ring.keys[0], b"dfs gateway 1 " + gateway.encode())
 
 
 def _name(text: str) -> x509.Name:
@@ -62,9 +68,28 @@ def authorities(ring: Ring) -> bytes:
     return b"".join(found)
 
 
-def issue(ring: Ring, hosts: Iterable[str], now: datetime) -> bytes:
-    """A new certificate for these names and addresses, followed by its key, as PEM."""
-    signer, key, begin = _private_key(ring.keys[0]), ec.generate_private_key(ec.SECP256R1()), now - CLOCK_SKEW
+def key_of(ring: Ring, gateway: str) -> bytes:
+    """The key of all certificates that the signing authority issues to this gateway, as PEM."""
+    return _gateway_key(ring, gateway).private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
+
+
+def issued_at(ring: Ring, gateway: str, pem: bytes) -> datetime | None:
+    """None unless the signing authority issued this certificate to this gateway."""
+    try:
+        certificate = x509.load_pem_x509_certificate(pem)
+        certificate.verify_directly_issued_by(x509.load_pem_x509_certificate(authorities(ring)))
+    except (ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm, x509.InvalidVersion):
+        return None
+    is_own = certificate.public_key() == _gateway_key(ring, gateway).public_key()
+    return certificate.not_valid_before_utc + CLOCK_SKEW if is_own else None
+
+
+def issue(ring: Ring, gateway: str, hosts: Iterable[str], now: datetime) -> bytes:
+    """A new certificate for these names and addresses, as PEM.
+
+    :param gateway: any text that tells this gateway from the others.
+    """
+    signer, key, begin = _private_key(ring.keys[0]), _gateway_key(ring, gateway), now - CLOCK_SKEW
     issuer, serial = _authority_name(ring, ring.keys[0]), x509.random_serial_number()
     certificate = (
         x509.CertificateBuilder(issuer, _name("dfs gateway"), key.public_key(), serial, begin, begin + VALIDITY)
@@ -75,7 +100,7 @@ def issue(ring: Ring, hosts: Iterable[str], now: datetime) -> bytes:
         .add_extension(x509.AuthorityKeyIdentifier.from_issuer_public_key(signer.public_key()), critical=False)
         .sign(signer, hashes.SHA256())
     )
-    return certificate.public_bytes(Encoding.PEM) + key.private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
+    return certificate.public_bytes(Encoding.PEM)
 
 
 def name_of(host: str) -> x509.GeneralName:
