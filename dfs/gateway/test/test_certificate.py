@@ -82,9 +82,9 @@ class CertificateTests(SynchronousTestCase):
         trusted = authorities(self.ring)
         self.issued()
         (path,) = self.folder.glob("state/*/*")
-        good = ssl.PEM_cert_to_DER_cert(path.read_text())
+        good = path.read_bytes()
         for at in range(0, len(good), 5):
-            path.write_text(ssl.DER_cert_to_PEM_cert(good[:at] + bytes([good[at] ^ 1]) + good[at + 1 :]))
+            path.write_bytes(good[:at] + bytes([good[at] ^ 1]) + good[at + 1 :])
             handshake(self.issued(), trusted)
         shutil.rmtree(self.folder / "state")
         (self.folder / "state").touch()

@@ -16,7 +16,6 @@ from collections.abc import Iterable
 from datetime import UTC, datetime, timedelta
 
 from cryptography import x509
-from cryptography.exceptions import InvalidSignature, UnsupportedAlgorithm
 from cryptography.hazmat.primitives import hashes
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
@@ -73,19 +72,22 @@ def key_of(ring: Ring, gateway: str) -> bytes:
     return _gateway_key(ring, gateway).private_bytes(Encoding.PEM, PrivateFormat.PKCS8, NoEncryption())
 
 
-def issued_at(ring: Ring, gateway: str, pem: bytes) -> datetime | None:
-    """None unless the signing authority issued this certificate to this gateway."""
-    try:
-        certificate = x509.load_pem_x509_certificate(pem)
-        certificate.verify_directly_issued_by(x509.load_pem_x509_certificate(authorities(ring)))
-    except (ValueError, TypeError, InvalidSignature, UnsupportedAlgorithm, x509.InvalidVersion):
+def _with_mac(ring: Ring, gateway: str, pem: bytes) -> bytes:
+    """Checking the signature would not do: OpenSSL refuses some damage that ``cryptography`` lets pass."""
+    mac = hmac.digest(ring.keys[0].secret, b"dfs certificate 1 " + gateway.encode() + pem, "sha256")
+    return mac.hex().encode() + b"\n" + pem
+
+
+def issued_at(ring: Ring, gateway: str, issued: bytes) -> datetime | None:
+    """None unless :func:`issue` gave these bytes to this gateway, with the authority that signs now."""
+    pem = issued.partition(b"\n")[2]
+    if not hmac.compare_digest(issued, _with_mac(ring, gateway, pem)):
         return None
-    is_own = certificate.public_key() == _gateway_key(ring, gateway).public_key()
-    return certificate.not_valid_before_utc + CLOCK_SKEW if is_own else None
+    return x509.load_pem_x509_certificate(pem).not_valid_before_utc + CLOCK_SKEW
 
 
 def issue(ring: Ring, gateway: str, hosts: Iterable[str], now: datetime) -> bytes:
-    """A new certificate for these names and addresses, as PEM.
+    """A new certificate for these names and addresses, as PEM after a line with a MAC.
 
     :param gateway: any text that tells this gateway from the others.
     """
@@ -100,7 +102,7 @@ def issue(ring: Ring, gateway: str, hosts: Iterable[str], now: datetime) -> byte
         .add_extension(x509.AuthorityKeyIdentifier.from_issuer_public_key(signer.public_key()), critical=False)
         .sign(signer, hashes.SHA256())
     )
-    return certificate.public_bytes(Encoding.PEM)
+    return _with_mac(ring, gateway, certificate.public_bytes(Encoding.PEM))
 
 
 def name_of(host: str) -> x509.GeneralName:
