@@ -1,11 +1,14 @@
 """`dfs retire`: empty disks or whole machines of `dfs serve`, and have the cluster forget them.
 
-The command drains and removes the chunk servers. The stewards see that and move the metadata members away.
+The command drains and removes the chunk servers. The stewards see that and move the metadata members away. Last,
+`dfs serve` deletes the keys from the disk and unlocks it. The cluster does not learn of that, so the command can wait
+for it only on its own machine.
 """
 
 from __future__ import annotations
 
 import argparse
+import fcntl
 import os
 import sys
 from collections.abc import Collection, Mapping, Sequence
@@ -17,17 +20,25 @@ from dfs.cli.output import count, print_json
 from dfs.client.api import Client
 from dfs.client.concurrency import pause
 from dfs.client.health.layout import Disk, Layout, Starter
+from dfs.client.logins import ADMIN_FILE
+from dfs.disk.real import sync_folder_descriptor
 from dfs.protocol.errors import BadRequest
 from dfs.protocol.messages import NodeChange, NodeInfo
 from dfs.protocol.redundancy import DEFAULT_COPIES
 from dfs.protocol.values import NodeState
-from dfs.runtime.local_cluster import disk_of
+from dfs.runtime.address import Address, parse_address
+from dfs.runtime.local_cluster import KEY_FILE, disk_of
 from dfs.runtime.units import format_size
+from dfs.serve import network
 from dfs.serve.record import CHUNKS
 
 POLL = 0.5
 TELL_EVERY = 10.0
 REPORTS = 15.0  # seconds that the first heartbeats of the disks are waited for
+LETTING_GO = 60.0  # seconds that `dfs serve` gets to delete the keys from a disk that the cluster has forgotten
+MAY_HOLD_KEY = "may still hold the cluster's key"
+ELSEWHERE = "unplug it once `dfs serve` on its machine says that it was removed from the cluster"
+OUT_OF_REACH = "erase it before you give it away, or run `dfs key rotate`"
 STAYING = (NodeState.ALIVE, NodeState.SUSPECT, NodeState.MAINTENANCE)
 
 
@@ -88,9 +99,12 @@ async def retire(client: Client, options: argparse.Namespace, reactor: Any) -> i
     listed, size = ", ".join(sorted(names)), sum(node.bytes for node in leaving)
     if not options.json:
         print(f"{'would retire' if options.dry_run else 'retiring'} {listed}: {format_size(size)} to move", flush=True)
-    told = reactor.seconds()
+    told, keyed = reactor.seconds(), [each for each in servers if each["name"] in names and each.get("label")]
+    dead = {node.name for node in leaving if node.state is NodeState.DEAD}  # a look at them might hang
+    here = {each["name"]: _path_of(each) for each in keyed if each["name"] not in dead and _is_here(each)}
     while leaving and not options.dry_run:
         seats = {disk_of(member.name) for member in (await client.membership.members()).members}
+        dead = dead - {node.name for node in leaving} | {node.name for node in leaving if node.state is NodeState.DEAD}
         for node in leaving:
             if node.state in STAYING:
                 await client.operator.change(f"{node.name}/{node.node}", NodeChange.DRAIN)
@@ -103,11 +117,55 @@ async def retire(client: Client, options: argparse.Namespace, reactor: Any) -> i
             print(f"{format_size(left)} left; `dfs status` shows what the move waits for", file=sys.stderr)
         await pause(reactor, POLL)
         leaving = [node for node in await client.operator.nodes() if node.name in names]
+    document = {"disks": sorted(names), "bytes": size, "retired": not options.dry_run}
+    if options.dry_run:
+        if options.json:
+            print_json(document)
+        return 0
+    await _wait_for_keys([path for name, path in here.items() if name not in dead], reactor)
+    unsure = sorted(each["name"] for each in keyed if each["name"] in dead or each["name"] not in here)
     if options.json:
-        print_json({"disks": sorted(names), "bytes": size, "retired": not options.dry_run})
-    elif not options.dry_run:
-        print(f"{listed}: no longer part of the cluster, and safe to unplug")
+        print_json(document | {"may_hold_key": unsure})
+        return 0
+    if safe := sorted(names.difference(unsure)):
+        print(f"{', '.join(safe)}: no longer part of the cluster, and safe to unplug")
+    for name in unsure:
+        advice = OUT_OF_REACH if name in dead else ELSEWHERE
+        print(f"{name}: no longer part of the cluster, but it {MAY_HOLD_KEY}: {advice}")
     return 0
+
+
+def _is_here(server: Mapping[str, Any]) -> bool:
+    """Other machines often have disks at the same paths."""
+    host, path = parse_address(server["address"]).host, _path_of(server)
+    is_readable = not network.why_not_free(Address(host, 0)) and os.access(path, os.R_OK)
+    return is_readable and os.path.exists(os.path.join(path, KEY_FILE))
+
+
+async def _wait_for_keys(paths: Sequence[str], reactor: Any) -> None:
+    """Until `dfs serve` has deleted the keys from these disks and has unlocked them.  Raises CommandFailed."""
+    end = reactor.seconds() + LETTING_GO
+    while paths := [path for path in paths if not _is_let_go(path)]:
+        if reactor.seconds() > end:
+            message = f"{', '.join(paths)}: no longer part of the cluster, but it {MAY_HOLD_KEY}"
+            raise CommandFailed(message, OUT_OF_REACH)
+        await pause(reactor, POLL)
+
+
+def _is_let_go(path: str) -> bool:
+    """If so, a power cut does not bring the keys back."""
+    try:
+        folder = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
+        try:
+            if not {KEY_FILE, ADMIN_FILE}.isdisjoint(os.listdir(folder)):
+                return False
+            fcntl.flock(folder, fcntl.LOCK_SH | fcntl.LOCK_NB)
+            sync_folder_descriptor(folder)
+        finally:
+            os.close(folder)
+    except OSError:
+        return False
+    return True
 
 
 async def _remove(client: Client, node: NodeInfo) -> None:

@@ -1,5 +1,10 @@
-"""What `dfs retire` waits for before it judges the free space."""
+"""What `dfs retire` waits for before it judges the free space, and before it calls a disk safe to unplug."""
 
+import fcntl
+import io
+import os
+import sys
+from pathlib import Path
 from types import SimpleNamespace
 
 from twisted.internet.defer import Deferred
@@ -10,6 +15,7 @@ from dfs.cli.errors import CommandFailed
 from dfs.cli.serve import retire
 from dfs.protocol.errors import BadRequest
 from dfs.protocol.values import NodeState
+from dfs.serve import network
 
 
 def answering(answer):
@@ -73,3 +79,66 @@ class RemovalTests(SynchronousTestCase):
         """A refusal ends the command only if the disk is still as it was listed."""
         self.successResultOf(self.remove(NodeState.DRAINING))
         self.failureResultOf(self.remove(NodeState.DEAD), BadRequest)
+
+
+class KeyTests(SynchronousTestCase):
+    def setUp(self):
+        """A disk that `dfs serve` has locked."""
+        self.path = Path(self.mktemp()).absolute()
+        self.path.mkdir()
+        (self.path / "cluster.key").touch()
+        self.lock = os.open(self.path, os.O_RDONLY)
+        self.addCleanup(os.close, self.lock)
+        fcntl.flock(self.lock, fcntl.LOCK_EX)
+        self.clock = Clock()
+        self.patch(sys, "stdout", io.StringIO())
+        self.patch(network, "why_not_free", lambda place: "" if place.host == "10.0.0.1" else "not of this machine")
+
+    def retire(self, host="10.0.0.1", state=NodeState.DRAINED):
+        """Up to where the cluster has forgotten the disk."""
+        nodes = [
+            SimpleNamespace(name=f"nas-{number}", node=number, state=each, removing=False, bytes=0, total=9, free=9)
+            for number, each in enumerate([state] + [NodeState.ALIVE] * 3, 1)
+        ]
+
+        async def change(name, change):
+            del nodes[0]
+
+        servers = [{"name": "nas-1", "address": f"{host}:7101", "label": {"path": str(self.path)}}]
+        client = SimpleNamespace(
+            monitor=SimpleNamespace(status=answering({"chunk_servers": servers})),
+            operator=SimpleNamespace(nodes=answering(nodes), change=change),
+            membership=SimpleNamespace(members=answering(SimpleNamespace(members=()))),
+            folders=SimpleNamespace(coding=answering(SimpleNamespace(policies=()))),
+        )
+        options = SimpleNamespace(names=["nas-1"], dry_run=False, json=False)
+        retiring = Deferred.fromCoroutine(retire.retire(client, options, self.clock))
+        self.clock.advance(retire.POLL)
+        return retiring
+
+    def test_waits(self):
+        """A disk of this machine is safe to unplug only when its key is gone and it is unlocked."""
+        retiring = self.retire()
+        for step in ((self.path / "cluster.key").unlink, lambda: fcntl.flock(self.lock, fcntl.LOCK_UN)):
+            self.assertNoResult(retiring)
+            step()
+            self.clock.advance(retire.POLL)
+        self.assertEqual(self.successResultOf(retiring), 0)
+        self.assertIn("safe to unplug", sys.stdout.getvalue())
+
+    def test_key_stays(self):
+        """The command fails if `dfs serve` has ended without deleting the key."""
+        retiring = self.retire()
+        fcntl.flock(self.lock, fcntl.LOCK_UN)
+        self.clock.pump([1] * 100)
+        self.assertIn(str(self.path), self.failureResultOf(retiring, CommandFailed).value.message)
+
+    def test_out_of_sight(self):
+        """A dead disk, or one at the same path on another machine, is not waited for and is not called safe."""
+        for host, state, advice in (
+            ("10.0.0.2", NodeState.DRAINED, "on its machine"),
+            ("10.0.0.1", NodeState.DEAD, "erase it"),
+        ):
+            self.assertEqual(self.successResultOf(self.retire(host, state)), 0)
+            self.assertIn(advice, sys.stdout.getvalue())
+        self.assertNotIn("safe", sys.stdout.getvalue())
