@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import os
+
 from dfs.client.concurrency import locked
 from dfs.client.errors import DFSError
 from dfs.gateway.console.call import within
@@ -19,6 +21,13 @@ def is_probe(request: Request) -> bool:
     """A signed request, or one with a query, is for S3: buckets may be called `health` and `minio`."""
     is_plain = request.method in ("GET", "HEAD") and not request.raw_query and "authorization" not in request.headers
     return is_plain and request.path in LIVE + READY
+
+
+def _has_content(path: str) -> bool:
+    try:
+        return os.path.getsize(path) > 0
+    except OSError:
+        return False
 
 
 class Probes:
@@ -45,5 +54,8 @@ class Probes:
             self._looked = reactor.seconds()
 
     async def _judge(self) -> str:
+        path = self._services.config.ready_file
+        if path and not await self._services.runtime.threads.run(_has_content, path):
+            return "unavailable"
         health = await self._services.health(counts=False)
         return "unavailable" if not health.is_serving else "degraded" if health.problems else "ok"

@@ -43,6 +43,7 @@ class GatewayConfig:
     replication: int | None = None
     patience: float = 30.0
     memory: int = DEFAULT_MEMORY
+    ready_file: str = ""
 
     def bucket_of(self, host: str) -> str:
         """The bucket that a Host header names, "" where the path names it."""

@@ -49,6 +49,7 @@ class Options(DaemonOptions):
         ["advertise", None, None, "The address or name of this machine that clients are told; default: its host name."],
         ["domain", None, None, "Serve BUCKET.DOMAIN as well as DOMAIN/BUCKET."],
         ["external-url", None, None, "The address that clients use, where a proxy stands in between."],
+        ["ready-file", None, None, "/health answers 503 until this file exists and is not empty."],
         ["config", None, None, "TOML file of settings."],
         *setting_flags((META, REPLICATION, PATIENCE, GATEWAY_MEMORY, LOG_FORMAT)),
     ]
@@ -69,6 +70,7 @@ class Options(DaemonOptions):
             replication=settings.chosen(REPLICATION),
             patience=settings[PATIENCE],
             memory=settings[GATEWAY_MEMORY],
+            ready_file=os.path.abspath(self["ready-file"]) if self["ready-file"] else "",
         )
         if not re.fullmatch(rf"({HOST}|[0-9a-f:]+)?", config.advertise):
             raise SettingError(f"--advertise {config.advertise} is not a host name or an IP address")

@@ -27,17 +27,21 @@ async def run(options: argparse.Namespace, runtime: Runtime, say: Say) -> int:
     folder, first = cluster_folder(options), from_environment(os.environ)
     found = layouts.read(folder)
     ran_before = found is not None and any(running_pid(node) for node in found.processes)
-    signals = stop_signals()
+    signals, is_provided = stop_signals(), not first
+
+    async def provide() -> None:
+        nonlocal is_provided
+        is_provided = is_provided or await _provide(first, folder, runtime)
+
     try:
-        await start_all(options, runtime, say, must_be_whole=False)
+        await start_all(options, runtime, say, must_be_whole=False, before_gateway=provide)
     except CommandFailed:
         if not ran_before and (layout := layouts.read(folder)) is not None and not is_starting(folder):
             await runtime.threads.run(stop, list(layout.processes), STOP_TIMEOUT)  # nobody would supervise them
         raise
     supervisor = Supervisor(time.monotonic, _complain)
-    is_provided = not first
     while not signals and await runtime.threads.run(_supervise, folder, supervisor):
-        is_provided = is_provided or await _provide(first, folder, runtime)
+        await provide()
         await pause(runtime.reactor, INTERVAL)
     return await down(options, runtime, say)
 

@@ -7,7 +7,7 @@ import os
 import shlex
 import subprocess
 import sys
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Awaitable, Callable, Iterator, Mapping
 from contextlib import contextmanager
 from typing import Any
 
@@ -163,10 +163,17 @@ async def up(options: argparse.Namespace, runtime: Runtime, say: Say) -> int:
     return await start_all(options, runtime, say, must_be_whole=True)
 
 
-async def start_all(options: argparse.Namespace, runtime: Runtime, say: Say, must_be_whole: bool) -> int:
+async def start_all(
+    options: argparse.Namespace,
+    runtime: Runtime,
+    say: Say,
+    must_be_whole: bool,
+    before_gateway: Callable[[], Awaitable[None]] | None = None,
+) -> int:
     """Start what does not run and wait until it serves. A server that cannot start keeps no other from starting.
 
     :param must_be_whole: whether such a server makes the command fail in the end, or is only reported.
+    :param before_gateway: is called once the cluster serves.
     """
     folder = cluster_folder(options)
     with alone(folder):
@@ -186,6 +193,8 @@ async def start_all(options: argparse.Namespace, runtime: Runtime, say: Say, mus
         await let_in_the_rest(layout, runtime, failures)
         document = await wait_serving(runtime, layout, {node.name for node in layout.nodes}, failures)
         layouts.write(layout)  # with settings that are known to work
+        if before_gateway is not None:
+            await before_gateway()
         with_gateway = document.get("protected") and not options.no_gateway
         if with_gateway:
             layout = await runtime.threads.run(start_gateway, layout, options.gateway, runtime)

@@ -9,6 +9,7 @@ from dfs.cli.connect import save_admin
 from dfs.cli.first_key import FirstKey
 from dfs.cli.output import print_json
 from dfs.cli.serve import welcome
+from dfs.cli.serve.key_file import InheritedFile
 from dfs.client import logins
 from dfs.client.errors import DFSError, LocalFileError
 from dfs.client.health import Health
@@ -40,7 +41,9 @@ def log_in(login: Login) -> bool:
 
 
 class Announcer:
-    """:param replication: the copies that the gateway asks for, whatever the cluster's default is."""
+    """:param ready_file: is written once the ``first`` key and buckets are there. The gateway's /health waits for it.
+    :param replication: the copies that the gateway asks for, whatever the cluster's default is.
+    """
 
     def __init__(
         self,
@@ -49,21 +52,26 @@ class Announcer:
         runtime: Runtime,
         tell: Callable[[str], None],
         first: FirstKey,
+        ready_file: InheritedFile,
         is_json: bool,
         replication: int | None,
     ) -> None:
         self._machine, self._servers, self._runtime, self._tell = machine, servers, runtime, tell
         self._first, self._is_json, self._replication = first, is_json, replication
-        self._is_default = False
+        self._ready_file = ready_file
+        self._is_default = self._is_provided = False
         self._saved: object = None
         self._ready_at = float("inf")
 
     async def announce(self, steward: Steward, view: View) -> bool:
         """See :class:`dfs.serve.service.IAnnouncer`."""
-        if not self._gateway_reports(steward):
+        if not self._is_provided and await self._first.provide(self._machine.login, self._runtime, self._tell):
+            self._is_provided = True
+            self._ready_file.write(b"ready\n")
+        if not self._gateway_reports(steward) or not self._is_provided:
             return False
         health = await self._counted_health(steward)
-        if health is None or not await self._first.provide(self._machine.login, self._runtime, self._tell):
+        if health is None:
             return False
         self._print(view, health)
         return True

@@ -13,6 +13,8 @@ from contextlib import suppress
 from functools import partial
 from ipaddress import ip_address
 
+from attrs import evolve
+
 from dfs.cli.command import Command, Parser
 from dfs.cli.connect import disk_keys, given_settings, settings_of
 from dfs.cli.errors import CommandFailed, UsageError
@@ -21,7 +23,7 @@ from dfs.cli.parse import parse
 from dfs.cli.serve import install, invite
 from dfs.cli.serve.announcer import Announcer
 from dfs.cli.serve.host import Log
-from dfs.cli.serve.key_file import KeyFile
+from dfs.cli.serve.key_file import InheritedFile, KeyFile
 from dfs.cli.serve.launcher import Launcher, LauncherGone, default_processes
 from dfs.cli.sigterm import expect_sigterm
 from dfs.runtime.address import Address, parse_address, parse_addresses
@@ -168,9 +170,9 @@ def _before(options: argparse.Namespace) -> None:
     options.disk_keys = disk_keys(settings[DISK_KEY_FILE])
     if not options.install:
         os.environ.update({TRASH.name: TRASH_DEFAULT, **given_settings(settings)})
-        options.key_file = KeyFile()
+        options.key_file, options.ready_file = KeyFile(), InheritedFile()
         if options.disk_keys:
-            os.environ[DISK_KEY_FILE.name] = KeyFile(options.disk_keys.text()).path
+            os.environ[DISK_KEY_FILE.name] = InheritedFile(options.disk_keys.text()).path
         log = Log(options.verbose, settings[LOG_FORMAT] == "json")
         options.launcher = Launcher(int(options.processes or default_processes()), len(options.names), log)
 
@@ -238,6 +240,8 @@ async def _serve(options: argparse.Namespace, settings: Settings, runtime: Runti
     if is_there:
         await machine.saved()
     doors = doors_of(options, machine.interface, tell)
+    if first:
+        doors = evolve(doors, flags=(*doors.flags, f"--ready-file={options.ready_file.path}"))
     if options.join:
         await join(machine, invite.parse_invitation(options.join), runtime)
     elif not is_there:
@@ -246,7 +250,8 @@ async def _serve(options: argparse.Namespace, settings: Settings, runtime: Runti
     servers = Servers(machine, doors, options.launcher, options.key_file, runtime, tell)
     servers.mirrors = dict(options.mirror)
     service = Service(machine, servers, runtime, settings[DEAD_AFTER], tell)
-    announcer = Announcer(machine, servers, runtime, tell, first, options.json, settings.chosen(REPLICATION))
+    replication = settings.chosen(REPLICATION)
+    announcer = Announcer(machine, servers, runtime, tell, first, options.ready_file, options.json, replication)
     try:
         return await service.run(stop_signals(), not is_there, options.recover, announcer)
     except LauncherGone:

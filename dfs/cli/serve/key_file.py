@@ -1,4 +1,4 @@
-"""A key that the servers of `dfs serve` inherit."""
+"""Files in memory that the servers of `dfs serve` inherit, so that none of them depends on another's disk."""
 
 from __future__ import annotations
 
@@ -8,16 +8,28 @@ from dfs.disk.real import memory_file
 from dfs.protocol.security.keys import key_file_text
 
 
-class KeyFile:
-    """A key as a file in memory. The servers inherit it, so none of them depends on another's disk."""
+class InheritedFile:
+    """Make it before the first fork. ``path`` then names it in every process."""
 
     def __init__(self, content: bytes = b"") -> None:
-        self._descriptor, self._key = memory_file("key"), b""
-        os.write(self._descriptor, content)
+        self._descriptor = memory_file("dfs")
         os.fchmod(self._descriptor, 0o600)
         self.path = f"/proc/self/fd/{self._descriptor}"
+        self.write(content)
+
+    def write(self, content: bytes) -> None:
+        """Blanks cover the rest of a longer content, so that a reader never finds the file cut."""
+        os.pwrite(self._descriptor, content.ljust(os.fstat(self._descriptor).st_size), 0)
+
+
+class KeyFile:
+    """See :class:`dfs.serve.launching.IKeyFile`."""
+
+    def __init__(self) -> None:
+        self._file, self._key = InheritedFile(), b""
+        self.path = self._file.path
 
     def put(self, key: bytes) -> None:
         if key != self._key:
             self._key = key
-            os.pwrite(self._descriptor, key_file_text(key).ljust(os.fstat(self._descriptor).st_size), 0)
+            self._file.write(key_file_text(key))

@@ -8,7 +8,8 @@ import random
 import subprocess
 import threading
 from collections.abc import Sequence
-from contextlib import suppress
+from contextlib import closing, suppress
+from http.client import HTTPConnection
 from pathlib import Path
 from typing import Any
 
@@ -161,6 +162,14 @@ def is_running(pid: int) -> bool:
         return Path(f"/proc/{pid}/stat").read_text().rpartition(")")[2].split()[0] != "Z"
     except OSError:
         return False
+
+
+def is_ready(host: str, port: int) -> bool:
+    """Whether a gateway's health address answers 200."""
+    with suppress(OSError), closing(HTTPConnection(host, port, timeout=TIMEOUT)) as connection:
+        connection.request("GET", "/minio/health/ready")
+        return connection.getresponse().status == 200
+    return False
 
 
 def content(name: str) -> bytes:

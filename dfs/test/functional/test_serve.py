@@ -9,6 +9,7 @@ import random
 import re
 import shutil
 import signal
+import ssl
 import subprocess
 import sys
 from pathlib import Path
@@ -17,7 +18,7 @@ import dfs.cli.serve.command  # noqa: F401 - so that the forks need not import i
 from dfs.cli.cluster.config import free_ports
 from dfs.serve.record import CHUNKS, METADATA
 from dfs.test.functional.cluster import end
-from dfs.test.functional.served import ServeCase, Served, Traffic, is_running
+from dfs.test.functional.served import ServeCase, Served, Traffic, is_ready, is_running
 from dfs.test.pieces import ROOT
 
 JOIN = """
@@ -231,6 +232,45 @@ class MoreTests(TrafficCase):
         self.serve(1, disks[::-1])
         client = self.s3(url, verify=self.document("login", "--s3", data=b"")["authority"])
         self.assertEqual([each["Name"] for each in client.list_buckets()["Buckets"]], ["notes"])
+
+    def test_pinned_certificate(self):
+        """HTTPS shows the same certificate after a restart."""
+        shown = set()
+        for _ in range(2):
+            served = self.serve(1, self.disks("one"))
+            shown.add(ssl.get_server_certificate((self.address(1), 9443)))
+            served.stop()
+        self.assertEqual(len(shown), 1)
+
+    def test_without_memfd(self):
+        """It serves HTTPS on a Python that lacks os.memfd_create, as conda-forge's does."""
+        Path(self.folder, "sitecustomize.py").write_text("import os\ndel os.memfd_create\n")
+        words = ["--address", self.address(1), "--any-folder", *self.disks("one")]
+        self.serving(self.start(words, before=["env"], PYTHONPATH=self.folder))
+        ssl.get_server_certificate((self.address(1), 9443))
+
+    def test_ready(self):
+        """The first 200 of the health address comes after the environment's key and buckets, at a later start too."""
+        for name in ("first", "second"):
+            keys = {"access_key_id": f"{name}-key", "secret_access_key": f"{name} secret"}
+            s3, buckets = self.s3(f"http://{self.address(1)}:9000", keys), [f"{name}-{n}" for n in range(40)]
+            served = self.start(
+                ["--address", self.address(1), "--any-folder", *self.disks("one")],
+                DFS_ACCESS_KEY=f"{name}-key", DFS_SECRET_KEY=f"{name} secret", DFS_BUCKETS=",".join(buckets),
+            )  # fmt: skip
+            self.until(lambda: is_ready(self.address(1), 9000), "the first 200")
+            s3.put_object(Bucket=buckets[-1], Key="a", Body=b"text")
+            served.stop()
+
+    def test_retired_disk_has_no_key(self):
+        """When `dfs retire` calls a disk safe to unplug, the keys are gone from it and it can be unmounted."""
+        disks = self.drives("one", "two", "three", "four")
+        self.serve(1, disks[:3]).stop()
+        self.serve(1, disks)
+        self.dir = disks[1]
+        self.assertIn("safe to unplug", self.dfs("retire", disks[0]))
+        self.assertEqual([name for name in os.listdir(disks[0]) if name.startswith(("cluster.key", "admin."))], [])
+        subprocess.run(["umount", disks[0]], check=True)
 
     def test_neighbours(self):
         """Servers that fail leave their process without a trace and get their own, and their neighbours go on."""

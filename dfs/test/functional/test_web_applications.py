@@ -9,6 +9,7 @@ from dfs.cli.cluster.config import free_ports
 from dfs.gateway.test.clients import boto_client
 from dfs.gateway.test.simulated import outcome
 from dfs.test.functional.cluster import RealClusterCase
+from dfs.test.functional.served import is_ready
 
 FIRST = {"DFS_ACCESS_KEY": "first-key", "DFS_SECRET_KEY": "first secret", "DFS_BUCKETS": "box:public, backups"}
 
@@ -17,9 +18,10 @@ class WebApplicationTests(RealClusterCase):
     def start(self, **changes):
         self.environment |= FIRST | changes
         process = self.begin("cluster", "run", "-m", "1", "-s", "3", "--gateway", self.url.removeprefix("http://"))
-        self.assertIn(b"3 chunk servers run", process.stdout.readline())
         s3 = boto_client(self.url, (self.environment["DFS_ACCESS_KEY"], self.environment["DFS_SECRET_KEY"]))
-        self.until(lambda: not outcome(s3.head_bucket, Bucket="backups"), "the first key and the buckets")
+        self.until(lambda: is_ready("127.0.0.1", int(self.url.rpartition(":")[2])), "the first 200")
+        self.assertEqual(outcome(s3.head_bucket, Bucket=self.environment["DFS_BUCKETS"].split()[-1]), "")
+        self.assertIn(b"3 chunk servers run", process.stdout.readline())
         return process, s3
 
     def fetch(self, path):
@@ -59,7 +61,8 @@ class WebApplicationTests(RealClusterCase):
 
         process.terminate()
         self.ends(process)
-        process, _ = self.start(DFS_SECRET_KEY="second secret")
+        many = " ".join(f"more-{number}" for number in range(200))
+        process, _ = self.start(DFS_SECRET_KEY="second secret", DFS_BUCKETS=many)
         self.assertEqual(outcome(s3.list_objects), "SignatureDoesNotMatch")
         process.terminate()
         self.ends(process)
