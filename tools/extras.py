@@ -2,7 +2,8 @@
 
     python tools/extras.py [--system]
 
-Playwright goes into .venv, and axe-core and MinIO into .build/.  With --system, Debian's packages are installed too.
+Playwright goes into .venv, and axe-core and MinIO into .build/.  With --system, Debian's packages are installed too,
+and root gets a small system in .build/ for the laboratory to boot.
 The tests of the other S3 clients install those themselves (dfs/gateway/test/clients/installed.py).
 """
 
@@ -10,6 +11,8 @@ from __future__ import annotations
 
 import argparse
 import importlib.util
+import os
+import platform
 import shutil
 import tomllib
 
@@ -17,9 +20,11 @@ from bootstrap import APT_TIMEOUT, LOG, ROOT, apt_install, install, run, say
 
 AXE = ROOT / ".build" / "axe"
 MINIO = ROOT / ".build" / "minio"
+SYSTEM = ROOT / ".build" / "system"
 PACKAGES = {
     "cc": "gcc libc6-dev",
     "chromium": "chromium",
+    "debootstrap": "debootstrap",
     "fish": "fish",
     "fusermount3": "fuse3",
     "git": "git",
@@ -32,6 +37,7 @@ PACKAGES = {
     "rsync": "rsync",
     "sqlite3": "sqlite3",
     "strace": "strace",
+    "systemd-nspawn": "systemd-container",
     "tc": "iproute2",
     "vim": "vim",
     "zsh": "zsh",
@@ -73,6 +79,21 @@ def install_minio() -> None:
             could_not("MinIO, which comes by micromamba,")
 
 
+def install_system() -> None:
+    """Of this machine's own release, so that it can run the interpreter of .venv."""
+    if SYSTEM.exists() or os.geteuid() != 0 or not shutil.which("debootstrap"):
+        return
+    say("installing a small system with debootstrap")
+    new, release = SYSTEM.with_suffix(".new"), platform.freedesktop_os_release().get("VERSION_CODENAME", "stable")
+    shutil.rmtree(new, ignore_errors=True)  # of an install that was cut short
+    # Its mounts end with a namespace of its own, however it ends.
+    debootstrap = ["unshare", "--mount", "--pid", "--kill-child", "debootstrap", "--variant=minbase"]
+    if run([*debootstrap, "--include=systemd,python3", release, str(new)], APT_TIMEOUT):
+        new.rename(SYSTEM)
+    else:
+        could_not("a small system, which comes by debootstrap,")
+
+
 def main() -> None:
     parser = argparse.ArgumentParser(description="Install what some tests need beyond `make setup`.")
     parser.add_argument("--system", action="store_true", help="also Debian's packages; needs root or sudo")
@@ -80,6 +101,7 @@ def main() -> None:
     LOG.parent.mkdir(exist_ok=True)
     if options.system:
         install_packages()
+        install_system()
     install_playwright()
     install_axe()
     install_minio()

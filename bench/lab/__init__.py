@@ -10,5 +10,6 @@
     test_accidents.py  `make lab`: the accidents as tests
     test_disks.py      `make lab`: disks that are shut down, unmounted, read-only, frozen or full
     test_full_disks.py  `make lab`: full disks never stop a cluster
+    test_install.py    `make lab`: `dfs serve --install` under a real systemd, in a container
     test_stolen_disk.py  `make lab`: a search of the raw image of a plain and an encrypted disk
 """

@@ -8,7 +8,7 @@ import os
 import re
 import shlex
 import sys
-from collections.abc import Callable
+from collections.abc import Callable, Collection
 from contextlib import suppress
 from functools import partial
 from ipaddress import ip_address
@@ -183,17 +183,26 @@ def _tell(is_json: bool, sentence: str) -> None:
         print(line, file=sys.stderr, flush=True)
 
 
-def doors_of(options: argparse.Namespace, interface: str, tell: Callable[[str], None]) -> GatewayAddresses:
-    """Raises CommandFailed if a port that is needed is in use."""
+def doors_of(
+    options: argparse.Namespace, interface: str, tell: Callable[[str], None], own: Collection[int] = ()
+) -> GatewayAddresses:
+    """Raises CommandFailed if a port that is needed is in use.
+
+    :param own: ports that will be free by then.
+    """
 
     def place(text: str, host: str) -> Address:
         return parse_address(text) if ":" in text else Address(host, int(text))
 
+    def why_not_free(door: Address) -> str:
+        return "" if door.port in own else network.why_not_free(door)
+
     http = place(options.gateway or str(network.S3_PORT), interface)
     https = None if options.https == "off" else place(options.https or str(network.HTTPS_PORT), http.host)
-    if reason := network.why_not_free(http):
-        raise CommandFailed(f"S3 cannot be served at {http}: {reason}", "choose another port with --gateway PORT")
-    if https and (reason := "HTTP is served there" if https.port == http.port else network.why_not_free(https)):
+    if reason := why_not_free(http):
+        hint = "choose another port with --gateway PORT, or stop the program that has it, such as MinIO or `dfs serve`"
+        raise CommandFailed(f"S3 cannot be served at {http}: {reason}", hint)
+    if https and (reason := "HTTP is served there" if https.port == http.port else why_not_free(https)):
         if options.https or options.cert:
             raise CommandFailed(f"HTTPS cannot be served at {https}: {reason}", "choose another port with --https PORT")
         tell(f"HTTPS is not served at {https}: {reason}; choose another port with --https PORT")
@@ -225,7 +234,8 @@ async def _serve(options: argparse.Namespace, settings: Settings, runtime: Runti
     if options.install:
         if first:
             raise UsageError("--install does not take DFS_ACCESS_KEY or DFS_BUCKETS", "use `dfs user add --access-key`")
-        return await install.install(options, machine, given_settings(settings), runtime)
+        check_ports = partial(doors_of, options, machine.interface, lambda _: None)  # the service warns itself
+        return await install.install(options, machine, given_settings(settings), runtime, check_ports)
     is_there = await machine.find_disks()
     if options.existing and not is_there and not options.join:
         await machine.wait_for_disks()

@@ -1,7 +1,7 @@
 """`dfs serve --install`: a systemd unit that runs the same command.
 
 The cluster is made or joined first. So the unit holds no invitation, and it never makes a new cluster, whatever is
-mounted when it starts.
+mounted when it starts. The command succeeds only when the service has printed its start.
 """
 
 from __future__ import annotations
@@ -9,24 +9,36 @@ from __future__ import annotations
 import argparse
 import os
 import pwd
+import re
 import shlex
 import shutil
 import subprocess
 import sys
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from pathlib import PurePath
+
+from attrs import evolve
 
 from dfs.cli.commands.install import environment_lines, quoted
 from dfs.cli.errors import CommandFailed
 from dfs.cli.output import print_json
-from dfs.cli.serve import invite
+from dfs.cli.serve import invite, welcome
 from dfs.cli.serve.announcer import log_in
+from dfs.client.concurrency import pause
 from dfs.client.logins import ADMIN_FILE
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.local_cluster import DISK_FILE, KEY_FILE
+from dfs.runtime.options import DISK_KEY_FILE
+from dfs.serve import network
+from dfs.serve.disk import Disk
 from dfs.serve.joining import join
 from dfs.serve.machine import Machine
 
-UNIT_FILE = "/etc/systemd/system/dfs.service"
+SERVICE = "dfs.service"
+UNIT_FILE = f"/etc/systemd/system/{SERVICE}"
+START_TIMEOUT = 120.0
+POLL = 0.25
+MAX_UNIT_NAME = 255
 USER = "dfs"
 ADD_USER = ("useradd", "--system", "--create-home", "--home-dir=/var/lib/dfs", "--shell=/usr/sbin/nologin", USER)
 KEPT_FLAGS = ("address", "gateway", "https", "cert", "cert_key", "external_url", "name", "meta", "processes")
@@ -34,8 +46,10 @@ MARK = "# Written by `dfs serve --install`. Run that again to change it."
 UNIT = """{mark}
 [Unit]
 Description=dfs storage
-After=local-fs.target network-online.target
+After=local-fs.target network-online.target time-set.target time-sync.target
 Wants=network-online.target
+# The mounts are waited for but not required, so that the service starts without a dead disk.
+After={mounts}
 
 [Service]
 User={user}
@@ -51,8 +65,8 @@ NoNewPrivileges=yes
 WantedBy=multi-user.target
 """
 DONE = """{unit} runs as {user}, now and after each boot.
-The S3 endpoint, what the cluster survives, and all warnings:  journalctl -u dfs -f
-The keys for S3 clients:  sudo {dfs} login --s3"""
+Its warnings:  journalctl -u dfs -f
+Root is logged in, so give commands as in:  sudo {dfs} login --s3"""
 
 
 def unit_text(options: argparse.Namespace, settings: Mapping[str, str], user: str) -> str:
@@ -61,19 +75,42 @@ def unit_text(options: argparse.Namespace, settings: Mapping[str, str], user: st
     words += [f"--{name.replace('_', '-')}" for name in ("any_folder", "verbose") if getattr(options, name)]
     words += [f"--mirror={shlex.join(each)}" for _, each in options.mirror]
     command = " ".join(map(quoted, [*words, *options.names]))
-    return UNIT.format(mark=MARK, user=user, environment=environment_lines(settings), command=command)
+    files = filter(None, (settings.get(DISK_KEY_FILE.name), options.cert, options.cert_key))
+    mounts = " ".join(_mount_units([*options.names, *files]))
+    return UNIT.format(mark=MARK, mounts=mounts, user=user, environment=environment_lines(settings), command=command)
 
 
-async def install(options: argparse.Namespace, machine: Machine, settings: Mapping[str, str], runtime: Runtime) -> int:
+def _mount_units(paths: Iterable[str]) -> list[str]:
+    """Of every folder on the way to these paths, since a disk need not be mounted now. See systemd-escape(1)."""
+    ends = [PurePath(each) for path in paths for each in (path, os.path.realpath(path))]
+    folders = {os.fsencode(folder).strip(b"/") for end in ends for folder in (end, *end.parents)}
+    escaped = (re.sub(rb"^\.|[^\w:./]", lambda found: rb"\x%02x" % found[0][0], each) for each in folders if each)
+    names = (f"{each.decode().replace('/', '-')}.mount" for each in escaped)
+    return sorted(name for name in names if len(name) <= MAX_UNIT_NAME)
+
+
+async def install(
+    options: argparse.Namespace,
+    machine: Machine,
+    settings: Mapping[str, str],
+    runtime: Runtime,
+    check_ports: Callable[[Collection[int]], object],
+) -> int:
+    """:param check_ports: raises CommandFailed if a port of the gateway is in use, and is none of those given."""
     if os.geteuid() != 0:
         raise CommandFailed("--install needs root", f"run `sudo {shutil.which('dfs') or 'dfs'} serve --install ...`", 7)
     if shutil.which("systemctl") is None:
         raise CommandFailed(
             "this machine has no systemd", "have its service manager run `dfs serve --existing DISK...`"
         )
-    if os.path.exists(UNIT_FILE) and not _read(UNIT_FILE).startswith(MARK):
-        raise CommandFailed(f"{UNIT_FILE} exists, and was not written by this command", "move it away first", 4)
+    former = _former_command()
     is_there = await machine.find_disks()
+    if options.existing and not is_there and not options.join:
+        raise CommandFailed("none of these folders is a disk of a cluster", "mount the disks; nothing was changed", 2)
+    check_ports(_ports_of(former) if former and await runtime.threads.run(_invocation) else ())
+    absent = [known.path for known in machine.absent().values() if not known.is_replaced]
+    for note in await runtime.threads.run(_left_out, options.names, absent, former):
+        print(f"dfs: {note}", file=sys.stderr)
     user = await runtime.threads.run(_choose_user, [disk.path for disk, _ in machine.in_use()])
     await runtime.threads.run(_check_access, user, options.names)
     keys = machine.options.disk_keys
@@ -88,28 +125,85 @@ async def install(options: argparse.Namespace, machine: Machine, settings: Mappi
         machine.found()
     if not is_there:
         await machine.saved()
+    if not is_there and not options.join:
+        print("dfs: none of these folders was a disk yet, so this is a new, empty cluster", file=sys.stderr)
     for disk in machine.disks:
         if complaint := machine.complaint(disk):
             print(f"dfs: {disk.path} {complaint}", file=sys.stderr)
     new = [disk.path for disk in machine.disks if (disk.record and not is_there) or disk in machine.new_disks()]
     await runtime.threads.run(_hand_over, new, user)
-    await runtime.threads.run(log_in, machine.login)
+    working = machine.in_use()[0][0]
     for disk in machine.disks:
         disk.release()
-        await disk.lane.stop()
-    await runtime.threads.run(_start, unit_text(options, settings, user.pw_name))
+    invocation = await runtime.threads.run(_start, unit_text(options, settings, user.pw_name))
+    try:
+        output = await _first_start(invocation, runtime)
+    finally:
+        is_default = await _log_in(machine, working, runtime)
     if options.json:
-        print_json({"unit": UNIT_FILE, "user": user.pw_name})
+        print_json({"unit": UNIT_FILE, "user": user.pw_name, "output": output})
     else:
         program = os.path.join(os.path.dirname(sys.executable), "dfs")
-        where = [] if keys is not None else ["--dir", options.names[0]]  # a sealed disk holds no login
+        where = [] if is_default or keys is not None else ["--dir", working.path]  # a sealed disk holds no login
+        print(output)
         print(DONE.format(unit=UNIT_FILE, user=user.pw_name, dfs=shlex.join([program, *where])))
     return 0
 
 
-def _read(path: str) -> str:
-    with open(path, encoding="utf-8", errors="replace") as file:
-        return file.read()
+async def _log_in(machine: Machine, disk: Disk, runtime: Runtime) -> bool:
+    """At the members' addresses as the service has noted them on this disk. See :func:`log_in` for the result."""
+    while disk.contents is None and not disk.problem:
+        await machine.tend_once()
+    record = disk.contents.record if disk.contents else None
+    if record is None:
+        return False
+    login = evolve(machine.login, meta=tuple(dict.fromkeys((*record.notes.members.values(), *machine.options.hints))))
+    return bool(await runtime.threads.run(log_in, login))
+
+
+def _former_command() -> list[str]:
+    """The arguments in the unit that is installed, if there is one. Raises CommandFailed if that is somebody else's."""
+    if not os.path.exists(UNIT_FILE):
+        return []
+    with open(UNIT_FILE, encoding="utf-8", errors="surrogateescape") as file:
+        text = file.read()
+    if not text.startswith(MARK):
+        raise CommandFailed(f"{UNIT_FILE} exists, and was not written by this command", "move it away first", 4)
+    found = re.search(r"^ExecStart=.*? serve (.*)", text, re.MULTILINE)
+    try:
+        return shlex.split(found[1].replace("%%", "%").replace("$$", "$")) if found else []
+    except ValueError:  # it was edited
+        return []
+
+
+def _ports_of(command: Sequence[str]) -> set[int]:
+    flags = dict(word.partition("=")[::2] for word in command)
+    places = flags.get("--gateway", str(network.S3_PORT)), flags.get("--https", str(network.HTTPS_PORT))
+    return {int(port) for place in places if (port := place.rpartition(":")[2]).isdecimal()}
+
+
+def _left_out(named: Iterable[str], absent: Iterable[str], former: Iterable[str]) -> list[str]:
+    """Warnings of the disks that were served and are not named. Raises CommandFailed if the cluster needs one that is
+    there.
+
+    :param absent: where the disks of this machine were that have not been found.
+    :param former: see :func:`_former_command`.
+    """
+    paths = set(map(os.path.realpath, named))
+    missing = set(absent) - paths
+    if there := sorted(filter(_is_disk, missing)):
+        hint = "name all disks; to do without one, `dfs retire` or unmount it first. Nothing was changed"
+        raise CommandFailed(f"this machine also serves {', '.join(there)}, which the service would lack", hint, 2)
+    others = {os.path.realpath(word) for word in former if word.startswith("/")} - paths
+    return [
+        *(f"the disk that was at {path} is missing; `dfs retire` removes it" for path in sorted(missing)),
+        *(f"the service no longer serves {path}" for path in sorted(filter(_is_disk, others))),
+    ]
+
+
+def _is_disk(path: str) -> bool:
+    """A retired one has no key."""
+    return all(os.path.exists(os.path.join(path, name)) for name in (DISK_FILE, KEY_FILE))
 
 
 def _choose_user(disks: Sequence[str]) -> pwd.struct_passwd:
@@ -166,21 +260,60 @@ def _hand_over(paths: Iterable[str], user: pwd.struct_passwd) -> None:
         raise CommandFailed(f"cannot give {error.filename} to {user.pw_name}: {error.strerror}") from error
 
 
-def _start(text: str) -> None:
+def _start(text: str) -> str:
+    """Returns the id of this start, under which the journal has its output."""
     try:
         with open(UNIT_FILE, "w", encoding="utf-8", errors="surrogateescape") as file:
             file.write(text)
     except OSError as error:
         raise CommandFailed(f"cannot write {UNIT_FILE}: {error.strerror}") from error
     _run("systemctl", "daemon-reload")
-    _run("systemctl", "enable", os.path.basename(UNIT_FILE))
-    _run("systemctl", "restart", os.path.basename(UNIT_FILE))
+    _run("systemctl", "enable", SERVICE)
+    _run("systemctl", "restart", SERVICE)
+    return _run("systemctl", "show", "--value", "--property=InvocationID", SERVICE)
 
 
-def _run(*command: str) -> None:
+def _invocation() -> str:
+    """The id of the start that runs now, or "" if the service does not run."""
+    lines = _run("systemctl", "show", "--property=ActiveState,InvocationID", SERVICE).splitlines()
+    shown = dict(line.partition("=")[::2] for line in lines)
+    return shown.get("InvocationID", "") if shown.get("ActiveState") == "active" else ""
+
+
+def _output(invocation: str, is_whole: bool = False) -> str:
+    """:param is_whole: with what the journal has received but not stored yet."""
+    if is_whole:
+        _run("journalctl", "--sync")
+    return _run("journalctl", "--quiet", "--all", "--output=cat", f"_SYSTEMD_INVOCATION_ID={invocation}")
+
+
+async def _first_start(invocation: str, runtime: Runtime) -> str:
+    """What the service has printed when it serves. Raises CommandFailed if it ends first, or takes too long."""
+    run, end = runtime.threads.run, runtime.reactor.seconds() + START_TIMEOUT
+    while True:
+        has_started = welcome.is_in(await run(_output, invocation))
+        has_ended = not invocation or await run(_invocation) != invocation
+        if has_started or has_ended or runtime.reactor.seconds() > end:
+            break
+        await pause(runtime.reactor, POLL)
+    output: str = await run(_output, invocation, True)
+    last = output[max(output.rfind("\ndfs: "), 0) :].strip().removeprefix("dfs: ")  # with the lines of its hint
+    said = ": " + "; ".join(map(str.strip, last.splitlines())) if last else ""
+    if has_ended:
+        await run(_run, "systemctl", "disable", "--now", SERVICE)  # or it might take another program's port at boot
+        hint = "mend that, and run this command again; `journalctl -u dfs` has more"
+        raise CommandFailed(f"{SERVICE} ended at its start, and is disabled{said}", hint)
+    if not has_started:
+        hint = "it goes on trying, also after a boot; `journalctl -u dfs -f` follows it"
+        raise CommandFailed(f"{SERVICE} is installed, but does not serve after {START_TIMEOUT:.0f} s{said}", hint, 5)
+    return output
+
+
+def _run(*command: str) -> str:
     try:
-        done = subprocess.run(command, capture_output=True, text=True, check=False)
+        done = subprocess.run(command, capture_output=True, text=True, errors="replace", check=False)
     except OSError as error:
         raise CommandFailed(f"cannot run {command[0]}: {error.strerror}") from error
     if done.returncode:
         raise CommandFailed(f"`{' '.join(command)}` failed: {done.stderr.strip()}")
+    return done.stdout.strip()

@@ -53,6 +53,11 @@ def lines(urls: Sequence[str], cluster: Sequence[str], health: Health, scheme: S
     ]
 
 
+def is_in(output: str) -> bool:
+    """Whether the output of `dfs serve` has the :func:`lines` of a start."""
+    return any(line.startswith("room     ") for line in output.splitlines())
+
+
 def _room(health: Health, scheme: Scheme, dfs: str) -> str:
     """What fits, and what would with a cheaper scheme.  None is offered while a disk is missing."""
     if health.room is None:
