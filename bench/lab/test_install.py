@@ -98,7 +98,8 @@ class InstallTests(RealClusterCase):
 
     def inside(self, *words: str, code: int | None = 0) -> subprocess.CompletedProcess[str]:
         """Run a command as the container's root."""
-        assert (init := self.init())
+        init = self.init()
+        self.assertTrue(init, "the container does not run")
         environment = {"PATH": "/usr/sbin:/usr/bin:/sbin:/bin", "HOME": "/root", "LANG": "C.UTF-8"}
         command = ["nsenter", f"--target={init}", "--all", *words]
         done = subprocess.run(command, env=environment, capture_output=True, text=True, timeout=200, check=False)
