@@ -22,7 +22,7 @@ from dfs.client.concurrency import pause
 from dfs.client.health.layout import Disk, Layout, Starter
 from dfs.client.logins import ADMIN_FILE
 from dfs.disk.real import sync_folder_descriptor
-from dfs.protocol.errors import BadRequest
+from dfs.protocol.errors import BadRequest, FileNotFound
 from dfs.protocol.messages import NodeChange, NodeInfo
 from dfs.protocol.redundancy import DEFAULT_COPIES
 from dfs.protocol.values import NodeState
@@ -173,6 +173,8 @@ async def _remove(client: Client, node: NodeInfo) -> None:
     drains it."""
     try:
         await client.operator.change(f"{node.name}/{node.node}", NodeChange.REMOVE)
+    except FileNotFound:  # it is removed already, as when the request was sent again to a new leader
+        return
     except BadRequest:
         if any((each.node, each.state) == (node.node, node.state) for each in await client.operator.nodes()):
             raise

@@ -13,7 +13,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.cli.errors import CommandFailed
 from dfs.cli.serve import retire
-from dfs.protocol.errors import BadRequest
+from dfs.protocol.errors import BadRequest, FileNotFound
 from dfs.protocol.values import NodeState
 from dfs.serve import network
 
@@ -67,9 +67,9 @@ class HeartbeatTests(SynchronousTestCase):
 
 
 class RemovalTests(SynchronousTestCase):
-    def remove(self, state_now):
+    def remove(self, state_now, error=BadRequest):
         async def refuse(name, change):
-            raise BadRequest("nas-1 is still being drained")
+            raise error("nas-1 cannot be removed")
 
         listed, now = (SimpleNamespace(name="nas-1", node=1, state=state) for state in (NodeState.DEAD, state_now))
         client = SimpleNamespace(operator=SimpleNamespace(change=refuse, nodes=answering([now])))
@@ -79,6 +79,10 @@ class RemovalTests(SynchronousTestCase):
         """A refusal ends the command only if the disk is still as it was listed."""
         self.successResultOf(self.remove(NodeState.DRAINING))
         self.failureResultOf(self.remove(NodeState.DEAD), BadRequest)
+
+    def test_disk_is_gone_already(self):
+        """A removal that is sent again, because the leader changed, is no failure."""
+        self.successResultOf(self.remove(NodeState.DEAD, FileNotFound))
 
 
 class KeyTests(SynchronousTestCase):
