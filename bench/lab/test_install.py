@@ -2,6 +2,8 @@
 
 systemd-nspawn boots the system that `make setup-system` has made, with a network of its own. What it writes goes to
 memory. The disks are mount units that take their time, as drives do that spin up.
+
+It is one test, because two containers that run at once would share a control group.
 """
 
 from __future__ import annotations
@@ -135,6 +137,7 @@ class InstallTests(RealClusterCase):
         self.assertIn(DISKS[0], self.install("--gateway=8000", *DISKS[1:], code=2).stderr)
         self.assertIn(":9000", self.install(*DISKS, code=1).stderr)
         self.assertEqual(self.unit("InvocationID"), running)
+        self.reinstall()
         self.assertIn("on 3 disks", json.loads(self.install("--gateway=8000", "--json", *DISKS).stdout)["output"])
 
         self.shut_down()
@@ -146,12 +149,9 @@ class InstallTests(RealClusterCase):
         self.assertEqual(self.root_runs("cat", "notes/a").stdout, FSTAB)
         self.assertIn("time-sync.target", self.unit("After"))
 
-    def test_reinstall(self) -> None:
+    def reinstall(self) -> None:
         """On a new system the disks have an unknown owner, and the advice for that leads to a service."""
-        self.install(DISKS[1])
-        self.root_runs("put", "/etc/fstab", "notes/a")
         self.inside("sh", "-ec", "systemctl disable --now dfs; userdel -r dfs; rm /etc/systemd/system/dfs.service")
-        for command in self.install(DISKS[1], code=1).stderr.split("`")[1::2]:
+        for command in self.install("--gateway=8000", *DISKS, code=1).stderr.split("`")[1::2]:
             self.inside("sh", "-c", command.removeprefix("sudo "))
-        self.install(DISKS[1])
-        self.assertEqual(self.root_runs("cat", "notes/a").stdout, FSTAB)
+        self.install("--gateway=8000", *DISKS)

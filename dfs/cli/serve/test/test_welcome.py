@@ -79,7 +79,7 @@ class WelcomeTests(SynchronousTestCase):
         """The start waits for it only for a while, and then says what it knows."""
         clock = Clock()
         steward = SimpleNamespace(health=lambda _: fail(Unavailable("no member answers")))
-        starting = Announcer(None, None, SimpleNamespace(reactor=clock), print, None, False, None)
+        starting = Announcer(None, None, SimpleNamespace(reactor=clock), print, None, None, False, None)
         self.assertIsNone(self.successResultOf(Deferred.fromCoroutine(starting._counted_health(steward))))
         clock.advance(service.STUCK_AFTER + 1)
         health = self.successResultOf(Deferred.fromCoroutine(starting._counted_health(steward)))
