@@ -33,6 +33,7 @@ from dfs.serve import network
 from dfs.serve.disk import Disk
 from dfs.serve.joining import join
 from dfs.serve.machine import Machine
+from dfs.serve.record import KEY_FILES, RECORD_FILES
 
 SERVICE = "dfs.service"
 UNIT_FILE = f"/etc/systemd/system/{SERVICE}"
@@ -253,7 +254,7 @@ def _hand_over(paths: Iterable[str], user: pwd.struct_passwd) -> None:
     try:
         for path in paths:
             os.makedirs(path, exist_ok=True)
-            for each in (path, *(os.path.join(path, name) for name in (DISK_FILE, KEY_FILE, ADMIN_FILE))):
+            for each in (path, *(os.path.join(path, name) for name in (*RECORD_FILES, *KEY_FILES, ADMIN_FILE))):
                 if os.path.exists(each):
                     os.chown(each, user.pw_uid, user.pw_gid)
     except OSError as error:

@@ -30,7 +30,7 @@ from dfs.runtime.address import Address, parse_address
 from dfs.runtime.local_cluster import KEY_FILE, disk_of
 from dfs.runtime.units import format_size
 from dfs.serve import network
-from dfs.serve.record import CHUNKS
+from dfs.serve.record import CHUNKS, KEY_FILES
 
 POLL = 0.5
 TELL_EVERY = 10.0
@@ -157,7 +157,7 @@ def _is_let_go(path: str) -> bool:
     try:
         folder = os.open(path, os.O_RDONLY | os.O_DIRECTORY)
         try:
-            if not {KEY_FILE, ADMIN_FILE}.isdisjoint(os.listdir(folder)):
+            if not {*KEY_FILES, ADMIN_FILE}.isdisjoint(os.listdir(folder)):
                 return False
             fcntl.flock(folder, fcntl.LOCK_SH | fcntl.LOCK_NB)
             sync_folder_descriptor(folder)

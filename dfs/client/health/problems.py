@@ -27,7 +27,7 @@ NOT_SERVED = "No file can be read or stored."
 LOOKS = {
     Kind.MIRROR: Advice("See how the mirrors stand.", commands=(("dfs", "mirror", "list"),)),
     Kind.UNUSED_FOLDER: Advice("Mend that, or start `dfs serve` without this folder."),
-    Kind.METADATA_SET_ASIDE: Advice("If you miss no file, delete that folder.", "Otherwise see doc/recovery.md."),
+    Kind.METADATA_SET_ASIDE: Advice("If you miss no file, delete that folder.", "Until then, keep it."),
 }
 
 

@@ -30,7 +30,8 @@ async def _may_lose_a_disk(owner: Owner) -> bool:
     if not all(machine.is_announced and machine.is_mounted(path) for machine, path, _ in owner.drives()):
         return False
     health = await owner.health()
-    return bool(health and health.is_complete and not health.problems and health.survives and health.survives.total.disks)
+    survives = health.survives if health and health.is_complete and not health.problems else None
+    return survives is not None and survives.total.disks > 0
 
 
 async def disk_fails(owner: Owner, machine: ServedMachine, dice: Dice) -> None:

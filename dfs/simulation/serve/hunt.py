@@ -82,7 +82,7 @@ class Hunt:
         """Mend all, do what `dfs serve` advises, and check what is there."""
         owner = self.owner
         self.world.note("step last: all is mended")
-        epochs = {record.member_epoch for _, _, drive in owner.drives() if (record := record_of(drive)) and record.member}
+        epochs = {record.member_epoch for record in owner.records() if record.member}
         for machine, path, drive in owner.drives():
             drive.files.crash_at(None)
             drive.files.volume.foreign = 0
@@ -154,7 +154,7 @@ class Hunt:
         given_up = [epoch for epoch in epochs if self.owner.ledger.promised_until(final, epoch) < math.inf]
         if given_up and not any(files.exists(f"{ROOT}/{SET_ASIDE}") for files in drives):
             self.violations.append(f"nothing is kept of the histories {given_up}")
-        for record in filter(None, (record_of(drive) for _, _, drive in self.owner.drives())):
+        for record in self.owner.records():
             if record.member_number > STEPS:
                 self.violations.append(f"{record.name} has used up {record.member_number} names for its members")
 
@@ -171,5 +171,5 @@ def run_hunt(seed: int, keep: Collection[int] | None = None, write_trace: Callab
             world.run_until(Deferred.fromCoroutine(hunt.run()), 3 * 3600.0)
         except (AssertionError, TimedOut, DFSError) as error:
             hunt.violations.append(f"{type(error).__name__}: {error}")
-    defects = [f"dfs serve failed: {each.getTraceback()}" for machine in hunt.owner.machines for each in machine.defects]
+    defects = [each.getTraceback() for machine in hunt.owner.machines for each in machine.defects]
     return result_of(world, began, hunt.events, hunt.operations, [*hunt.violations, *logs.failures, *defects])

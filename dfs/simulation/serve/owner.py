@@ -50,6 +50,9 @@ class Owner:
     def drives(self) -> Iterator[tuple[ServedMachine, str, Drive]]:
         return ((machine, path, drive) for machine in self.machines for path, drive in machine.drives.items())
 
+    def records(self) -> Iterator[DiskRecord]:
+        return filter(None, (record_of(drive) for _, _, drive in self.drives()))
+
     async def sleep(self, seconds: float) -> None:
         done: Deferred[None] = Deferred()
         self.world.clock.callLater(seconds, done.callback, None)

@@ -184,10 +184,11 @@ class MoreTests(TrafficCase):
             os.rename(f"{disk}-lost", disk)
         self.until(lambda: len(self.seats()) == 3, "three members")
         self.assertTrue(Path(one, "metadata.before-recovery").is_dir())
+        self.until(lambda: f"{one}/metadata.before-recovery holds" in str(self.status()), "the report of that folder")
         self.assertEqual(self.dfs("cat", "notes/b"), "later")
 
     def test_two_recoveries(self):
-        """Each of two disks was once the survivor.  When both are back, one history is served and the other is kept."""
+        """Each of two disks was once the survivor.  When both are back, the later history is served, the other kept."""
         disks = self.disks("one", "two")
         self.serve(1, disks).stop()
         for survivor, lost in (disks, disks[::-1]):
@@ -200,7 +201,8 @@ class MoreTests(TrafficCase):
             os.rename(f"{lost}-lost", lost)
         served = self.serve(1, disks)
         (aside,) = self.until(lambda: list(Path(self.folder).glob("**/metadata.before-recovery")), "the other history")
-        name = f"only-on-{aside.parent.name}".encode()
+        self.assertEqual((aside.parent.name, self.dfs("cat", "only-on-two")), ("one", "text"))
+        name = b"only-on-one"
         self.assertTrue(any(name in log.read_bytes() for log in aside.glob("raft/log-*")))
         self.assertIn(f"the metadata on {aside.parent} is no longer used", served.errors)
 
