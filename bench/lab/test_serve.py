@@ -131,6 +131,38 @@ class StoryTests(ServeCase):
         self.verify(traffic, 3)
         print(f"{len(traffic.stored)} objects verified; {traffic.refused} requests failed while nothing served")
 
+    def test_two_disks(self) -> None:
+        """One dies under load, and uploads go on by themselves.  Alone it does not pass for the current one.  A new
+        disk in its place gets all files (S58, S69)."""
+        dying, other = disks = [self.disk(f"disk{number}") for number in (1, 2)]
+        self.dir = str(other.path)
+        served = self.serving(self.boot(1, disks))
+        traffic = Traffic(self.s3(f"http://{address(1)}:9000"), pause=0.2)
+        self.addCleanup(traffic.stop)
+        self.until(lambda: len(traffic.stored) > 10, "some objects")
+        dying.shut_down()
+        begun, count = time.monotonic(), len(traffic.stored)
+        self.until(lambda: len(traffic.stored) > count + 3, "further objects", 120)
+        print(f"\ngoes on after {time.monotonic() - begun:.0f} s")
+        self.assertIn("New files get only one copy", self.run_dfs("status", "--dir", self.dir).stdout.decode())
+        self.verify(traffic, 1)
+
+        self.power_off(served)
+        other.unmount()
+        self.remount(dying, dying.path)
+        stale = self.boot(1, disks)
+        self.until(lambda: "dfs serve --recover" in stale.errors, "the advice")
+        self.power_off(stale)
+        dying.unmount()
+        other.mount()
+        disks[0] = self.disk("spare")
+        self.remount(disks[0], dying.path)
+        self.serving(self.boot(1, disks))
+        self.until(lambda: "Every file survives the loss of any one disk" in str(self.status()), "two copies", 120)
+        self.assertEqual(len(self.seats()), 2)
+        self.verify(traffic, 1)
+        self.assertNotIn("Traceback", "".join(each.errors for each in self.served))
+
     def remount(self, disk: LoopDisk, path: Path) -> None:
         disk.unmount()
         path.mkdir(exist_ok=True)
