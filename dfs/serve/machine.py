@@ -391,7 +391,9 @@ class Machine:
         if not record.port or record.port in taken or not self._is_free(record.port):
             record = evolve(record, port=self._free_port(network.CHUNK_PORTS, taken))
         is_alone = all(map(self.is_local, self.notes.members))  # so nobody else has to learn a new port
-        is_taken = any(other.member_port == record.member_port for _, other in self.in_use())
+        others = {parse_address(at).port for name, at in self.notes.members.items() if name != record.member}
+        is_taken = record.member not in self.notes.members and record.member_port in others  # it was replaced meanwhile
+        is_taken |= any(other.member_port == record.member_port for _, other in self.in_use())
         if record.member and (is_taken or (is_alone and not self._is_free(record.member_port))):
             record = evolve(record, member_port=self._member_port())
         disk.use(record)

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Hashable, Iterator
+from collections.abc import Callable, Hashable, Iterator, Mapping
 
 from attrs import define, frozen
 
@@ -118,7 +118,7 @@ class Servers:
         self._supervisor = Supervisor(runtime.reactor.seconds, tell)
         self._running: dict[str, Running] = {}
         self._member_starts = self._other_starts = 0
-        self._addresses: set[str] = set()
+        self._members: Mapping[str, str] = {}  # their addresses at the last round
 
     def restart_members(self) -> None:
         """A member reads the addresses of the others when it starts."""
@@ -147,9 +147,7 @@ class Servers:
         """Start what should run, and stop what should not. Raises LauncherGone."""
         self._launcher.poll()
         self._key_file.put(self._machine.key)
-        former, self._addresses = self._addresses, set(self._machine.notes.members.values())
-        if former and former.isdisjoint(self._addresses):  # no member is left that could tell them of the new ones
-            self.restart_others()
+        self._follow_members(self._machine.notes.members)
         wanted, now = {each.name: each for each in self._wanted()}, self._reactor.seconds()
         for name, running in list(self._running.items()):
             if running.kill_at is None and name in wanted and wanted[name].version == running.wanted.version:
@@ -161,10 +159,17 @@ class Servers:
                 del self._running[name]
             else:
                 running.stop(now)
-        for name in wanted.keys() - self._running.keys():
+        for name in [name for name in wanted if name not in self._running]:
             self._running[name] = Running(self._launcher, wanted[name])
             self._running[name].start()
         self._supervisor.keep(each for each in self._running.values() if each.kill_at is None)
+
+    def _follow_members(self, members: Mapping[str, str]) -> None:
+        former, self._members = self._members, members
+        if any(former.get(name, address) != address for name, address in members.items()):
+            self.restart_members()
+        if former and set(former.values()).isdisjoint(members.values()):  # nobody is left to tell them of the new ones
+            self.restart_others()
 
     async def stop(self) -> None:
         """Stop the mirrors and the gateway, then the chunk servers, then the members."""

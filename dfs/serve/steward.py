@@ -177,9 +177,7 @@ class Steward:
             host = self._hinted.get(name) or registered or host_of(former.get(name, address))
             members[name] = str(Address(host, parse_address(address).port))
         members = machine.with_local_addresses(members)
-        have_moved = any(former.get(name, address) != address for name, address in members.items())
-        may_have_moved = not self._has_seen_members and not members.keys() <= former.keys()
-        if have_moved or may_have_moved:
+        if not self._has_seen_members and not members.keys() <= former.keys():  # they may have moved too
             self._servers.restart_members()
         self._has_seen_members |= status["leader"] is not None
         machine.note(members=members, is_founding=machine.notes.is_founding and status["leader"] is None)
