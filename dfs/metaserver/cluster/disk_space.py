@@ -130,10 +130,10 @@ def to_reserve(marks: Marks, space: Space, reserved: int, wanted: int) -> int:
     They leave enough free for a new segment of the log, and for the disk not to look overfull.  Only for the least
     reserve, without which the member would soon be exhausted, they take any free space.  They take a third at a time,
     so that each gets some: Berkeley DB allocates twice as much as it reserves."""
-    least = wanted - marks.step + min(marks.step // 2, LEAST_SPARE)
+    free, least = space.writable, wanted - marks.step + min(marks.step // 2, LEAST_SPARE)
     length = max(
-        min(wanted + MIB, reserved + (space.writable - marks.member // 2 - LOG_SEGMENT) // 3),
-        min(least + MIB, reserved + space.writable // 3),
+        min(wanted + MIB, reserved + (free - marks.member // 2 - LOG_SEGMENT) // 3),
+        min(least + MIB, reserved + free // 3),
     )
     return length if length - reserved > MIB else 0
 
