@@ -11,6 +11,8 @@ A crash at any step leaves a folder that does not lead, and the same call again 
 
 from __future__ import annotations
 
+from collections.abc import Generator
+
 from attrs import evolve, frozen
 
 from dfs.disk.interfaces import IDisk
@@ -73,6 +75,18 @@ def log_end(disk: IDisk, folder: str) -> LogEnd:
     storage = _open(disk, folder)
     try:
         return _end_of(storage)
+    finally:
+        storage.close()
+
+
+def last_commands(disk: IDisk, folder: str) -> Generator[bytes, None, None]:
+    """Those in the log of a stopped member, the latest first. Close it. Raises RaftError, DiskError."""
+    storage = _open(disk, folder)
+    try:
+        for index in range(storage.last_index, storage.base.index, -1):
+            (entry,) = storage.read(index, index, 0)
+            if entry.kind is EntryKind.COMMAND:
+                yield entry.payload
     finally:
         storage.close()
 

@@ -9,8 +9,9 @@ from __future__ import annotations
 import json
 import time
 from collections.abc import AsyncIterator, Callable
-from contextlib import asynccontextmanager, suppress
+from contextlib import asynccontextmanager, closing, suppress
 from datetime import datetime
+from itertools import islice
 from pathlib import Path
 
 from attrs import evolve, frozen
@@ -18,12 +19,14 @@ from attrs import evolve, frozen
 from dfs.client.admin.status import ask_all, leader_of
 from dfs.client.concurrency import pause
 from dfs.client.errors import DFSError
+from dfs.codec.compile import Malformed
 from dfs.disk.errors import DiskError
 from dfs.metaserver.apply.cluster.rebuild import draw_skip
-from dfs.metaserver.apply.table import encode_command
+from dfs.metaserver.apply.table import NotUnderstood, decode_command, encode_command
+from dfs.metaserver.tables.transaction import MOST_MS
 from dfs.protocol.messages import Status
 from dfs.raft.errors import RaftError
-from dfs.raft.survivor import LogEnd, epoch_of, go_on_alone, log_end, next_epoch
+from dfs.raft.survivor import LogEnd, epoch_of, go_on_alone, last_commands, log_end, next_epoch
 from dfs.runtime.address import Address
 from dfs.runtime.errors import CommandFailed, DeadlineExceeded
 from dfs.runtime.interfaces import Runtime
@@ -39,6 +42,7 @@ from dfs.serve.system import Folder
 ANSWER_FILE = "recover.answer"
 TIMEOUT = 60.0
 POLL = 0.1
+SEARCHED = 2000  # entries at the end of a log, for one with a wall time
 NOT_NEEDED = "nothing was changed; leave out --recover"
 
 
@@ -161,13 +165,13 @@ async def _members_stopped(servers: Servers, runtime: Runtime) -> AsyncIterator[
 
 @frozen
 class Survivor:
-    """A member whose log can be read. ``written`` is the wall time of the log's last change."""
+    """A member whose log can be read. ``written`` is a wall time until which it has all changes, if that is known."""
 
     name: str
     disk: Disk
     folder: Folder
     end: LogEnd
-    written: float
+    written: float | None
 
 
 async def _survivors(machine: Machine, runtime: Runtime, only: str = "") -> tuple[list[Survivor], list[str]]:
@@ -207,7 +211,10 @@ async def _go_on(machine: Machine, others: list[Status], runtime: Runtime) -> st
     await _make_only_member(machine, best, runtime)
     lost = ", ".join(disk_of(each) for each in voters if disk_of(each) != disk_of(best.name))
     done = f"the cluster goes on from the metadata on {best.disk.path}{f', without that on {lost}' * bool(lost)}."
-    done += f" This member last wrote at {datetime.fromtimestamp(best.written).astimezone():%Y-%m-%d %H:%M:%S %Z}."
+    if best.written is None:
+        done += " It is not known when this member last wrote."
+    else:
+        done += f" This member last wrote at {datetime.fromtimestamp(best.written).astimezone():%Y-%m-%d %H:%M:%S %Z}."
     if best.name in voters and len(voters) <= 2 and not is_outdated:
         return f"{done} It has every change, unless the cluster has gone on without this disk since then."
     return (
@@ -216,12 +223,17 @@ async def _go_on(machine: Machine, others: list[Status], runtime: Runtime) -> st
     )
 
 
-def _inspect(folder: Folder) -> tuple[LogEnd, float]:
-    """The end of the disk's log, and when that was written."""
+def _inspect(folder: Folder) -> tuple[LogEnd, float | None]:
+    """The end of the disk's log, and the time of its last entry that has one.  The time of the log's file would be that
+    of the member's last start."""
     files, log = folder.files, f"{folder.root}/{METADATA}/raft"
     files.stat(f"{folder.root}/{METADATA}/tables/STORE")
-    segments = [files.stat(f"{log}/{name}") for name in files.list_folder(log) if name.startswith("log-")]
-    return log_end(files, log), max((each.modified for each in segments), default=0.0)
+    end = log_end(files, log)
+    with closing(last_commands(files, log)) as payloads, suppress(NotUnderstood, Malformed):
+        for payload in islice(payloads, SEARCHED):
+            if 0 < (wall_ms := getattr(decode_command(payload)[1], "wall_ms", 0)) < MOST_MS:
+                return end, wall_ms / 1000
+    return end, None
 
 
 async def _make_only_member(

@@ -145,6 +145,17 @@ class RecoveryTests(SynchronousTestCase):
         reported = [each.subject for each in problems if each.kind is ProblemKind.METADATA_SET_ASIDE]
         self.assertEqual(reported, [f"{nas.host.ip}:{path}/{SET_ASIDE}" for path in (ONE, TWO)])
 
+    def test_time_of_the_last_change(self):
+        """A member that has been away for long does not give the time of its new start (S71)."""
+        nas = self.machine(3)
+        nas.pull(THREE)
+        self.wait()
+        self.store()
+        self.wait()
+        self.boot(nas, THREE)
+        self.recover(nas)
+        self.finish()
+
     def test_two_recoveries(self):
         """Each disk goes on without the other.  They share no epoch and no id, and the later one wins (S70)."""
         nas, epochs, ids = self.machine(2), [], set()
