@@ -86,7 +86,7 @@ GROUPS: dict[str, tuple[Row, ...]] = {
         Row("whatif", "commands.whatif:WHATIF", "Predict what the loss of chunk servers would cost."),
         Row("rebalance", "commands.rebalance:REBALANCE", "Move replicas until the chunk servers are evenly filled."),
         Row("node", "commands.node:NODE", "List, drain or remove chunk servers, or announce maintenance."),
-        Row("meta", "commands.meta:META", "Add, remove or replace metadata servers."),
+        Row("meta", "commands.meta:META", "Add, remove or replace metadata servers; back them up."),
         Row("metrics", "commands.metrics:METRICS", "Print or serve the metrics of all servers for Prometheus."),
         Row(
             "rebuild",

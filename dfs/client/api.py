@@ -27,6 +27,7 @@ from attrs import evolve, field, frozen
 from twisted.internet.defer import Deferred, DeferredList
 
 from dfs.client import logins
+from dfs.client.admin.backup import MetadataBackups
 from dfs.client.admin.check import Finding
 from dfs.client.admin.fsck import Report, check_files
 from dfs.client.admin.members import Membership
@@ -575,6 +576,11 @@ class Client:
     def operator(self) -> Operator:
         """Nodes and their states, rebalancing, events."""
         return Operator(self._context)
+
+    @property
+    def backups(self) -> MetadataBackups:
+        """The cluster's backups of its own metadata."""
+        return MetadataBackups(self._context)
 
     @property
     def notify(self) -> Notify:

@@ -260,6 +260,7 @@ class BlockingClient:
     trees = part(api.Client.trees)
     users = part(api.Client.users)
     operator = part(api.Client.operator)
+    backups = part(api.Client.backups)
     notify = part(api.Client.notify)
     monitor = part(api.Client.monitor)
     membership = part(api.Client.membership)

@@ -11,5 +11,6 @@
      stream  (snapshot bytes)
 
 Beside them: :mod:`~dfs.kv.snapshot` (a consistent view while writes go on), :mod:`~dfs.kv.sorted_keys`
-(the order of keys in RAM) and :mod:`~dfs.kv.guard` (limits, closing, the first error is final).
+(the order of keys in RAM), :mod:`~dfs.kv.state_hash` (of all records) and
+:mod:`~dfs.kv.guard` (limits, closing, the first error is final).
 """

@@ -34,6 +34,8 @@ class Batch:
 class IStoreSnapshot(Interface):
     """The store as it was at one moment, read in slices while writes go on."""
 
+    image_count = Attribute("How many before-images it holds in memory now, an int.")
+
     def read(limit: int) -> list[tuple[bytes, bytes]]:
         """The next pairs in key order, at most ``limit`` bytes of keys and values (at least one
         pair); [] at the end."""

@@ -4,6 +4,7 @@
 
     tap.py, options.py     the twistd plugin `dfs-meta` and its flags; config.py: the settings
     startup.py             checks of the data folder; why a server cannot start or go on
+    restored_folder.py     a member's folder, made from a backup
     server.py              starts and stops the parts; services.py: what the parts are given
     requests/              who asks what
     background/            the periodic jobs of a leader

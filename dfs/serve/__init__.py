@@ -14,6 +14,8 @@ The command is :mod:`dfs.cli.serve`.  See doc/adr/serve.md.
     joining     a new machine joins a cluster
     recover     goes on from a surviving metadata member
 
+    backups     has the metadata backed up when that is due
+    restore     brings the metadata back from a backup when no member is left
     admission   whether an empty folder is a new disk (pure)
     members     where metadata members belong (pure)
     copies      which redundancy the cluster gets (pure)

@@ -11,8 +11,9 @@ from dfs.cli.command import Action, Command, Parser
 from dfs.cli.output import print_json, table
 from dfs.client.admin.members import Membership
 from dfs.client.api import Client
-from dfs.protocol.messages import MemberInfo, Members
+from dfs.protocol.messages import Backups, MemberInfo, Members
 from dfs.runtime.address import parse_address
+from dfs.runtime.units import format_size
 
 Tell = Callable[[str], None]
 
@@ -134,6 +135,21 @@ def strength(found: Members) -> str:
     return f"{voters} voter{'s' if voters > 1 else ''}: {spare} of them may fail{even}"
 
 
+async def backup(client: Client, options: argparse.Namespace) -> int:
+    made = await client.backups.make()
+    if options.json:
+        print_json(backup_document(made))
+    else:
+        print(f"the metadata is backed up on the chunk servers ({format_size(made.size)}); backups kept: {made.count}")
+    return 0
+
+
+def backup_document(backups: Backups) -> dict[str, Any]:
+    """For scripts.  ``age`` is in seconds, and null without a backup."""
+    age = None if backups.age_ms is None else backups.age_ms / 1000
+    return {"age": age, "bytes": backups.size, "count": backups.count, "is_current": backups.is_current}
+
+
 def _add_member_flags(parser: Parser) -> None:
     parser.add_argument("--name", required=True, help="the server's --node-id; a name cannot be used twice")
     parser.add_argument(
@@ -164,4 +180,5 @@ META = (
         "Make another server the leader, without the pause of an election.",
         Command(meta, _transfer_leader_flags),
     ),
+    Action("backup", "Back the metadata up onto the chunk servers now. `dfs serve` does it hourly.", Command(backup)),
 )

@@ -10,6 +10,7 @@ from attrs import asdict
 
 from dfs.cli.command import Command, Parser
 from dfs.cli.commands.exposure import exposure, exposure_lines
+from dfs.cli.commands.meta import backup_document
 from dfs.cli.connect import folder_login, is_served_disk
 from dfs.cli.output import count, print_json, printable, table
 from dfs.client.admin.monitor import gather_facts
@@ -219,6 +220,7 @@ def health_document(health: Health, cluster: Sequence[str] = ()) -> dict[str, An
         "survives": health.survives and asdict(health.survives) | {"counted_ago": health.counted_ago},
         "room": room and {"bytes": room.fits, "scheme": room.written.word, "full_in": room.full_in},
         "space": health.space and {holder: getattr(health.space, holder) for holder in HOLDERS},
+        "metadata_backup": health.backups and backup_document(health.backups),
         "problems": [
             {"kind": each.kind, "subject": each.subject, "summary": each.summary, "effect": each.effect}
             | {"disks": list(each.disks), "advice": advice(each.advice)}

@@ -10,6 +10,8 @@
 - :mod:`~dfs.client.admin.keys`: the rotation of the cluster's key;
 - :mod:`~dfs.client.admin.fsck`: whether files are whole, by :mod:`~dfs.client.admin.check`; and
   :mod:`~dfs.client.admin.whatif`: what a loss would cost.  Both read the :mod:`~dfs.client.admin.survey`;
+- :mod:`~dfs.client.admin.backup`: the metadata as a hidden file on the chunk servers, which
+  :mod:`~dfs.client.admin.backup_check` compares with the state hash;
 - :mod:`~dfs.client.admin.rebuild`: a new namespace from what chunk servers hold, decided by
   :mod:`~dfs.client.admin.recovery` and :mod:`~dfs.client.admin.compositions`.
 """

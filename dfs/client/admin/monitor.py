@@ -22,8 +22,10 @@ from dfs.client.health.judge import judge
 from dfs.client.health.layout import layout_of
 from dfs.protocol.messages import (
     Authority,
+    Backups,
     Done,
     GetAuthority,
+    GetBackups,
     GetChunkMetrics,
     GetMembers,
     GetMetrics,
@@ -108,6 +110,7 @@ async def gather_facts(
         coding=look.coding,
         safety=safety,
         space=space,
+        backups=await optional(GetBackups(), Backups),
         dead_in_ms=overview.dead_in_ms if overview else None,
         samples=trends.space if trends else (),
         hour=int(runtime.wall_time() // 3600),

@@ -12,7 +12,8 @@ was missing.  Nothing is ever deleted here.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Container, Sequence
+from contextlib import suppress
 from functools import partial
 
 from attrs import define, evolve, field, frozen
@@ -24,16 +25,20 @@ from dfs.client.concurrency import gather, pause
 from dfs.client.destination import MemoryDestination
 from dfs.client.download.receive import ChunkSink, Expected
 from dfs.client.errors import DFSError, FileExists, Unavailable, WrongCluster
+from dfs.codec import erasure
 from dfs.codec.compile import Malformed
+from dfs.protocol.backup_file import BadBackup
 from dfs.protocol.connecting.dial import connect
 from dfs.protocol.connecting.leader import LeaderCaller
 from dfs.protocol.connecting.pool import BulkPool
-from dfs.protocol.errors import Advice, BadRequest, FileNotFound
+from dfs.protocol.errors import Advice, BadRequest, FileNotFound, UnknownRequest
 from dfs.protocol.interfaces import IConnection, Identity
 from dfs.protocol.limits import MAX_RECOVERED
 from dfs.protocol.messages import (
+    BACKUP_PART,
     AdoptCluster,
     BeginRebuild,
+    CommittedChunk,
     DescribedReplica,
     Done,
     GetChunk,
@@ -46,6 +51,7 @@ from dfs.protocol.messages import (
     ReplicaPage,
 )
 from dfs.protocol.messages.recipes import recipe_codec
+from dfs.protocol.redundancy import ShardLabel, chunk_of, data_of, is_shard, position_of
 from dfs.protocol.values import (
     MIN_CHUNK_SIZE,
     FileId,
@@ -144,6 +150,16 @@ class Server:
             self._connection = None
 
 
+def _is_of_backup(replica: DescribedReplica) -> bool:
+    label = ShardLabel.decode(replica.description) if is_shard(replica.held.index) else None
+    said = label.description if label else replica.description
+    return said is not None and parse_label_name(said.label.name)[1] == BACKUP_PART
+
+
+def _decoded(shards: dict[int, bytes], length: int) -> bytes:
+    return bytes(erasure.joined(erasure.decode(shards), length))
+
+
 class _Cursor:
     """Where the merge is in one server's list."""
 
@@ -175,7 +191,12 @@ class _Cursor:
 
 
 class Rebuild:
-    """:param show: told of each file as its turn comes."""
+    """:param show: told of each file as its turn comes.
+
+    :ivar highest: the file id and the generation of the replicas.
+    :ivar whole: the ids of the files that have all their chunks.
+    :ivar copies: after :meth:`find_backups`, by file id where there is more than one.
+    """
 
     def __init__(self, runtime: Runtime, settings: Settings, show: Callable[[Finding], None]) -> None:
         self._runtime, self._settings, self._show = runtime, settings, show
@@ -184,23 +205,33 @@ class Rebuild:
             Role.META, f"rebuild-{runtime.entropy(4).hex()}", cluster, runtime.entropy(16), settings.key
         )
         self._servers: list[Server] = []
-        self._highest = (FileId(0), Generation(0))
+        self.highest = (FileId(0), Generation(0))
         self._pool = BulkPool(runtime, self._identity)
         self._recipes: dict[FileId, Recipe] = {}
         self._nameless: set[FileId] = set()  # content that comes back within composed files only
         self._shown: dict[FileId, int] = {}  # the longest row that shows a content
+        self._known_below = 0
+        self._backups: dict[tuple[FileId, int], list[tuple[Server, HeldReplica]]] = {}  # by file and chunk
+        self.whole: Container[FileId] = ()
+        self.copies: dict[int, int] = {}
         self.report = Report()
 
-    async def run(self) -> Report:
-        """All of it; Report.  Raises DFSError before anything was changed where the cluster is not fit for it."""
+    async def run(self, known_below: int = 0) -> Report:
+        """All of it; Report.  Raises DFSError before anything was changed where the cluster is not fit for it.
+
+        :param known_below: the metadata came from a backup that knew all about the files with lower ids.
+        """
+        self._known_below = known_below
         founding = b"" if self._settings.dry_run else await self._new_founding()
         metadata = LeaderCaller(self._runtime, self._identity, self._settings.meta)
         try:
             await self._reach_servers(founding)
+            if known_below:  # so that the leader heals nothing before all have told what they hold
+                await self._tell(metadata, BeginRebuild(FileId(1), Generation(1)))
             names = Names()
             composed = await self._survey(names)
-            if not self._settings.dry_run and self._highest[0]:
-                await self._tell(metadata, BeginRebuild(*self._highest))
+            if not self._settings.dry_run and self.highest[0]:
+                await self._tell(metadata, BeginRebuild(*self.highest))
             await self._recover_all(metadata, names)
             for first in range(0, len(composed), TOGETHER):
                 some = composed[first : first + TOGETHER]
@@ -214,10 +245,61 @@ class Rebuild:
         return self.report
 
     async def _close(self, metadata: LeaderCaller) -> None:
+        await self.close()
+        await metadata.stop()
+
+    async def close(self) -> None:
+        """:meth:`run` does this by itself."""
         for server in self._servers:
             server.close()
         await self._pool.stop()
-        await metadata.stop()
+
+    # ---- backups of the metadata, which are read while there is none
+
+    async def find_backups(self) -> list[Candidate]:
+        """The oldest first.  Raises DFSError."""
+        await self._reach_servers(b"")
+        backups = []
+        async for candidate in self._candidates(counting=True):
+            if candidate.part == BACKUP_PART and not candidate.rival:
+                backups.append(candidate)
+            elif candidate.copies > 1 and not candidate.rival:
+                self.copies[candidate.file_id] = candidate.copies
+        return backups
+
+    @property
+    def founding(self) -> bytes:
+        """Of the chunk servers; b"" if none has registered yet."""
+        return max(server.founding for server in self._servers)
+
+    async def answers(self, name: str, address: str) -> bool:
+        """Whether a further chunk server of the same cluster is there."""
+        server = Server(self._runtime, self._identity, address, min(5.0, self._settings.patience))
+        with suppress(DFSError):
+            await server.page(bytes(12))
+        server.close()
+        return (server.name, server.founding) == (name, self.founding)
+
+    async def read(self, backup: Candidate) -> AsyncIterator[bytes]:
+        """The chunks of a whole backup.  Raises BadBackup."""
+        for chunk in backup.chunks:
+            yield await self._read_chunk(backup.file_id, chunk)
+
+    async def _read_chunk(self, file_id: FileId, chunk: CommittedChunk) -> bytes:
+        shards: dict[int, dict[int, bytes]] = {}  # by the number of data shards, and by position
+        for server, held in self._backups.get((file_id, chunk.index), ()):
+            if held.generation != chunk.generation or not (is_shard(held.index) or held.sha256 == chunk.sha256):
+                continue
+            with suppress(DFSError):  # another replica may do
+                data = await self._read(server, held)
+                if not is_shard(held.index):
+                    return data
+                found = shards.setdefault(data_of(held.index), {})
+                found[position_of(held.index)] = data
+                if len(found) == data_of(held.index):
+                    decoded: bytes = await self._runtime.threads.run(_decoded, found, chunk.length)
+                    return decoded
+        raise BadBackup("has a chunk that cannot be read")
 
     # ---- who is there
 
@@ -281,7 +363,9 @@ class Rebuild:
             names.note(candidate)
             if candidate.whole and not candidate.rival:
                 digests[candidate.file_id] = candidate.digest
+        self.whole = digests
         composed = list(compositions(self._recipes, digests))
+        composed = [each for each in composed if any(file.content >= self._known_below for file in each.files)]
         for each in composed:
             for file in each.files:
                 names.note(file.candidate)
@@ -332,7 +416,7 @@ class Rebuild:
             histories.add(index, replicas)
             if counting:
                 highest = max(replica.held.generation for replica in replicas)
-                self._highest = (max(file_id, self._highest[0]), max(highest, self._highest[1]))
+                self.highest = (max(file_id, self.highest[0]), max(highest, self.highest[1]))
         if histories is not None:
             for candidate in histories.finish():
                 yield candidate
@@ -351,6 +435,9 @@ class Rebuild:
                 found = [(cursor.server, replica) for cursor in left for replica in cursor.take(position)]
                 for server, replica in found if counting else ():
                     await self._read_recipe(server, replica)
+                    if _is_of_backup(replica):
+                        chunk = replica.held.file_id, chunk_of(replica.held.index)
+                        self._backups.setdefault(chunk, []).append((server, replica.held))
                 yield FileId(position[0]), position[1], [replica for _, replica in found]
         if counting:
             self.report.unreadable = sum(cursor.unreadable for cursor in cursors)
@@ -360,6 +447,10 @@ class Rebuild:
     async def _recover_all(self, metadata: LeaderCaller, names: Names) -> None:
         batch: list[Candidate] = []
         async for candidate in self._candidates():
+            if candidate.part == BACKUP_PART:
+                await self._recover_backup(metadata, candidate)
+            if candidate.part == BACKUP_PART or candidate.file_id < self._known_below:
+                continue
             if candidate.file_id in self._recipes and candidate.file_id not in self._nameless:
                 continue  # a recipe of a former state, or of a file that is not whole
             if self._shown.get(candidate.file_id) == candidate.size and names.name_of(candidate)[1]:
@@ -369,6 +460,12 @@ class Rebuild:
                 await self._recover_some(metadata, names, batch)
                 batch = []
         await self._recover_some(metadata, names, batch)
+
+    async def _recover_backup(self, metadata: LeaderCaller, candidate: Candidate) -> None:
+        """It is no user's file, so it is not reported.  The metadata keeps it until it has made newer ones."""
+        if candidate.whole and not candidate.rival and not self._settings.dry_run:
+            with suppress(FileExists, FileNotFound, BadRequest, UnknownRequest):
+                await self._record(metadata, candidate, candidate.name)
 
     async def _recover_some(self, metadata: LeaderCaller, names: Names, batch: Sequence[Candidate]) -> None:
         work = (self._recover(metadata, names, candidate) for candidate in batch)
@@ -459,6 +556,7 @@ class Rebuild:
                 candidate.chunks[first : first + step],
                 candidate.properties,
                 tuple(shards[index] for index in range(first, first + step) if index in shards),
+                candidate.part == BACKUP_PART,
             )
             answer = await self._tell(metadata, part)
             new = new or (isinstance(answer, Recovered) and answer.new)

@@ -90,6 +90,7 @@ class Candidate:
     part: PartKey | None = None  # it is not the file of that name, but a part or a recipe of it
     properties: Properties | None = None  # as far as its labels keep them
     shards: tuple[FoundShards, ...] = ()
+    copies: int = 1  # as many as were found, up to the default
 
     @property
     def is_recipe(self) -> bool:
@@ -204,6 +205,7 @@ class Assembly:
             part=part,
             properties=self._properties,
             shards=tuple(self._found) if whole else (),
+            copies=min(self._copies, DEFAULT_COPIES),
         )
 
     def _count(self, label: Label) -> int | None:

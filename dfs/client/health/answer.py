@@ -11,7 +11,7 @@ from attrs import frozen
 from dfs.client.health.layout import Layout
 from dfs.client.health.words import joined
 from dfs.client.mirrors import MirrorStatus
-from dfs.protocol.messages import Census, ProblemKind, Redundancy, SpaceUse
+from dfs.protocol.messages import Backups, Census, ProblemKind, Redundancy, SpaceUse
 from dfs.protocol.redundancy import Scheme
 
 STARTS = ("serve", "cluster")
@@ -162,6 +162,7 @@ class Health:
     :ivar space: what holds the space.
     :ivar census: all chunks, by how safe they are.
     :ivar healing: the pieces that are missing, and how fast they are made.
+    :ivar backups: of the metadata, with the age of the newest.
     """
 
     verdict: Verdict
@@ -181,6 +182,7 @@ class Health:
     healing: Redundancy | None = None
     space: SpaceUse | None = None
     mirrors: tuple[MirrorStatus, ...] = ()
+    backups: Backups | None = None
 
     @property
     def counted_ago(self) -> float:

@@ -38,6 +38,7 @@ def judge(facts: Facts) -> Health:
         healing=facts.healing,
         space=facts.space,
         mirrors=facts.mirrors,
+        backups=facts.backups,
     )
     return evolve(health, verdict=verdict(facts, health), advice=tuple(further_advice(facts, health)))
 

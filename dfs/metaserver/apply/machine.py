@@ -22,6 +22,7 @@ from zope.interface import implementer
 from dfs.codec.compile import Malformed
 from dfs.kv.errors import StoreCorrupt
 from dfs.kv.interfaces import IKeyValueStore
+from dfs.kv.state_hash import updated
 from dfs.metaserver.apply.answers import encode_answer
 from dfs.metaserver.apply.checkpoints import Checkpoints
 from dfs.metaserver.apply.files.names import check_fence
@@ -29,13 +30,13 @@ from dfs.metaserver.apply.sessions import MAX_SESSIONS, Sessions
 from dfs.metaserver.apply.table import RULES, SLIGHT, decode_command
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.accounts import read_accounts
+from dfs.metaserver.tables.backups import Changes
 from dfs.metaserver.tables.overlay import Overlay
 from dfs.metaserver.tables.raft_snapshot import IStoreFolder, Sink, Source
 from dfs.metaserver.tables.recent import Recent
 from dfs.metaserver.tables.records import Head
-from dfs.metaserver.tables.state_hash import updated
 from dfs.metaserver.tables.transaction import MAX_EVENTS, Event, Transaction
-from dfs.protocol.errors import Advice, BadRequest, DFSError
+from dfs.protocol.errors import Advice, BadRequest, Busy, DFSError
 from dfs.raft.errors import WrongCluster
 from dfs.raft.interfaces import Command, ISnapshotSink, ISnapshotSource, IStateMachine, SnapshotMark
 
@@ -44,6 +45,9 @@ MAX_STEP_MS = 5_000
 MAX_CHANGES = 4096
 """Changed keys after which a batch ends.  An entry of a few bytes may rewrite hundreds of the largest records, and the
 store refuses a batch above dfs.kv.interfaces.MAX_BATCH."""
+
+MAX_IMAGES = 250_000
+"""Records that may change before a backup has read them.  It holds their former values in memory, and then gives up."""
 
 
 @implementer(IStateMachine)
@@ -64,6 +68,7 @@ class MetadataMachine:
         self._adopt(folder.open())
         self._durable = self._head.index
         self._source: Source | None = None
+        self._backup: Source | None = None
         self._sink: Sink | None = None
 
     def _adopt(self, store: IKeyValueStore) -> None:
@@ -73,6 +78,7 @@ class MetadataMachine:
         self._store = store
         self.recent = Recent()
         self._head = head
+        self.changes = Changes(head.index)
         self.accounts = read_accounts(store)
 
     @property
@@ -135,6 +141,9 @@ class MetadataMachine:
         self._store.apply(batch)
         self._head = state.head
         self.recent.note(batch.changes)
+        self.changes.note(state.head.index, overlay, batch.changes)
+        if self._backup is not None and self._backup.image_count > MAX_IMAGES:
+            self._close_backup()
         if any(key.startswith((schema.USERS.letter, schema.ACCESS.letter)) for key in batch.changes):
             self.accounts = read_accounts(self._store)
         self._note(state)
@@ -191,10 +200,25 @@ class MetadataMachine:
         return index
 
     def open_snapshot(self) -> ISnapshotSource:
+        self._close_backup()
         if self._source is not None:
             self._source.close()
         self._source = Source(self._store.snapshot(), self._cluster_id, self._head, self.state_hash())
         return self._source
+
+    def open_backup(self) -> Source:
+        """The same stream for a backup.  The store has one view at a time, and a member that catches up comes first: so
+        this raises Busy, and the stream may be closed before its end."""
+        if self._source is not None and self._source.is_open:
+            raise Busy("the leader is sending its tables to another metadata server")
+        self._close_backup()
+        self._backup = Source(self._store.snapshot(), self._cluster_id, self._head, self.state_hash())
+        return self._backup
+
+    def _close_backup(self) -> None:
+        if self._backup is not None:
+            self._backup.close()
+            self._backup = None
 
     def receive_snapshot(self) -> ISnapshotSink:
         if self._sink is not None:
@@ -204,6 +228,7 @@ class MetadataMachine:
 
     def _installed(self, store: IKeyValueStore) -> SnapshotMark:
         """The folder has switched to ``store``."""
+        self._close_backup()
         self._adopt(store)
         self.checkpoints.forget()
         self._durable = self._head.index
@@ -213,6 +238,7 @@ class MetadataMachine:
         return self.applied()
 
     def close(self) -> None:
+        self._close_backup()
         if self._source is not None:
             self._source.close()
         if self._sink is not None:

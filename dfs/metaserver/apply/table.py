@@ -27,6 +27,7 @@ from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.chunks import batches, chunks, garbage, shards, stripes, trims
 from dfs.metaserver.apply.cluster import clock, events, founding, nodes, notify, rebuild, space, users
 from dfs.metaserver.apply.files import (
+    backups,
     commit,
     extents,
     files,
@@ -159,6 +160,7 @@ COMMANDS: dict[int, Row] = {
     210: Row(c.LabelDisks, 6, nodes.label),
     211: Row(m.EraseOlderVersion, 6, trash.erase_older_version),
     215: Row(c.LowerQuorum, 6, uploads.lower_quorum),
+    230: Row(m.KeepBackup, 6, backups.keep),
 }
 
 FORMS: Forms = {

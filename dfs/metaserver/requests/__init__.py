@@ -20,6 +20,7 @@
     notify.py           targets of notifications, and the gateway that sends them
     nodes.py            operators: chunk servers, rebalancing, redundancy, events
     members.py          operators: metadata members
+    backups.py          operators: backups of the metadata
     machines.py         invitations, and the certificate authority
     users.py            operators: users, their keys, protection; signing keys for gateways
     at_rest.py          operators: only encrypted disks are admitted

@@ -21,6 +21,7 @@ from dfs.metaserver.cluster.raft_transport import RaftTransport
 from dfs.metaserver.database import not_leader, translate
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.requests.at_rest import AtRestRequests
+from dfs.metaserver.requests.backups import BackupRequests
 from dfs.metaserver.requests.chunk_servers import ChunkServerRequests
 from dfs.metaserver.requests.damage import DamageRequests
 from dfs.metaserver.requests.explain import ExplainRequests
@@ -80,6 +81,7 @@ class MetaService:
             self._space,
             ChunkServerRequests(services, self.leading, self._leader, lambda: status.cluster_time_ms),
             AtRestRequests(services, self.leading),
+            BackupRequests(services, self.leading),
             DamageRequests(services, self.leading, self._leader),
             ExplainRequests(services, self.leading),
             FileRequests(services, self.leading, self._leader),
@@ -122,8 +124,9 @@ class MetaService:
         return Done()
 
     async def begin_rebuild(self, request: m.BeginRebuild) -> Done:
-        self.leading()
-        await self.services.database.propose(request, Changed)
+        leader = self.leading()
+        if not (await self.services.database.propose(request, Changed)).count:  # chunks may be recorded at no node
+            leader.inventories.recovered(self.services.seconds())
         return Done()
 
     async def recover_file(self, request: m.RecoverFile) -> m.Recovered:

@@ -22,5 +22,5 @@
     recent        records that were lately written or read, for lookups on the reactor
     transaction   typed reading and writing for the rules of dfs.metaserver.apply
     raft_snapshot the whole as a stream, and its replacement
-    state_hash    a hash of all records that is updated with each change
+    backups       which backups of the whole there are, and when the next is due
 """

@@ -54,6 +54,12 @@ class Policies:
 
     def of_file(self, file_id: int, file: FileRecord) -> Policy | None:
         """None if its chunks stay as they are."""
+        policy, rebuild = self._followed(file_id, file), self._state.get(schema.REBUILD)
+        if policy is None or rebuild is None or not rebuild.keeps_redundancy or file_id > rebuild.file_id:
+            return policy
+        return None if policy.scheme.parity < scheme_of(self._state, file_id, file).parity else policy
+
+    def _followed(self, file_id: int, file: FileRecord) -> Policy | None:
         if (record := self._state.get(schema.FOLLOWED, file_id)) is None:
             return self.of_folder(top_folder(file.name)).policy
         folders = [folder for folder in record.folders if self._exists(folder)] or record.folders

@@ -13,6 +13,7 @@ from attrs import frozen
 from dfs.kv.interfaces import IKeyValueStore, prefix_end
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.records import (
+    UNENDING_MS,
     ChunkRecord,
     ExtentList,
     ExtentRecord,
@@ -314,8 +315,12 @@ def deleted_files(store: IKeyValueStore, token: bytes, limit: int) -> TrashPage:
 
 
 def next_in_trash(store: IKeyValueStore, limit: int) -> list[tuple[int, FileRecord]]:
-    """The files that end next, stand-ins among them, with their ids."""
-    return [(file_id, readable_file(store, file_id)) for file_id, _ in schema.WAITING.page(store, limit)]
+    """The files that end next, stand-ins among them, with their ids.  Those that a restore has spared never do."""
+    table = schema.WAITING
+    pairs = store.scan(table.letter, table.prefix(UNENDING_MS), limit)
+    if len(pairs) < limit:
+        pairs += store.scan(table.prefix(UNENDING_MS + 1), prefix_end(table.letter), limit - len(pairs))
+    return [(file_id := schema.file_id_of(key), readable_file(store, file_id)) for key, _ in pairs]
 
 
 def check_limit(limit: int) -> None:

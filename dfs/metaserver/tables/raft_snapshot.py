@@ -28,10 +28,10 @@ from dfs.codec.compile import Codec, Malformed
 from dfs.codec.fields import U64, Bytes16, Bytes32
 from dfs.kv.errors import BadStream
 from dfs.kv.interfaces import IKeyValueStore, IStoreSnapshot, scan_all
+from dfs.kv.state_hash import MODULUS, record_hash
 from dfs.kv.stream import SnapshotLoader, SnapshotWriter
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.records import Head
-from dfs.metaserver.tables.state_hash import MODULUS, record_hash
 from dfs.raft.interfaces import ISnapshotSink, ISnapshotSource, SnapshotMark
 
 
@@ -74,6 +74,7 @@ class Source:
 
     def __init__(self, snapshot: IStoreSnapshot, cluster_id: bytes, head: Head, state_hash: bytes) -> None:
         self.mark = SnapshotMark(head.index, head.term)
+        self.is_open = True
         self._snapshot = snapshot
         header = stream_head_codec.encode(StreamHead(cluster_id, head.index, head.term, state_hash))
         self._writer = SnapshotWriter(snapshot, header)
@@ -81,7 +82,14 @@ class Source:
     def read(self, limit: int) -> bytes:
         return self._writer.read(limit)
 
+    @property
+    def image_count(self) -> int:
+        """How many former values it holds in memory."""
+        count: int = self._snapshot.image_count
+        return count
+
     def close(self) -> None:
+        self.is_open = False
         self._snapshot.close()
 
 

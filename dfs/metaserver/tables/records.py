@@ -15,7 +15,7 @@ from attrs import define, fields, frozen
 from dfs.codec.fields import U8, U16, U32, U64, AtMost, Blob, Bytes16, Bytes32, Raw, Since, Text
 from dfs.codec.record import record
 from dfs.protocol.limits import Sentence
-from dfs.protocol.messages import Expiry, FolderRename, FolderSettings
+from dfs.protocol.messages import Expiry, FolderRename, FolderSettings, KeepBackup
 from dfs.protocol.messages.folders import PastUsage
 from dfs.protocol.messages.history import MAX_SNAPSHOTS, Snapshot
 from dfs.protocol.messages.notify import MAX_TARGETS, NotifyTarget
@@ -28,6 +28,7 @@ MAX_NODES_OF_A_CHUNK = 64  # replicas and tried targets together
 KEPT = (1 << 64) - 1  # the ends_ms of content that other files show
 HELD = KEPT - 1  # that of a file which a version, a window or a snapshot holds
 NEVER = (1 << 64) - 1  # above every stamp
+UNENDING_MS = 100 * 365 * 86_400_000  # the cluster time of an end that waits for a person, after a restore
 MAX_CLOCKS = 1024  # rows of CLOCKS; the oldest makes room
 RANGE_IDS = 1024  # ids that a leader reserves at once
 MAX_FOLLOWED = 8  # top folders that are recorded for shared bytes
@@ -438,10 +439,31 @@ class NumberRecord:
 @frozen
 class RebuildRecord:
     """This namespace was rebuilt from chunk servers: all that they held is at or below these, all that was issued since
-    is above."""
+    is above.
+
+    :ivar known_below: if it began with a backup, that knew all about the files with lower ids.  Otherwise 0.
+    :ivar stamp: the last one of that backup.
+    :ivar keeps_redundancy: nobody has set a redundancy since, so the policies may be older than those that the
+        recovered files followed.  These files are converted to no weaker scheme.
+    """
 
     file_id: U64
     generation: U64
+    known_below: Annotated[U64, Since(6)] = 0
+    stamp: Annotated[U64, Since(6)] = 0
+    keeps_redundancy: Annotated[bool, Since(6)] = False
+
+
+@frozen
+class BackupRecord:
+    """A backup of the metadata.  It is ``checked`` once it was read back.  One that a rebuild found is kept without."""
+
+    checked: KeepBackup | None
+    is_recovered: bool = False
+
+    @property
+    def counts(self) -> bool:
+        return self.checked is not None or self.is_recovered
 
 
 class DesiredState(enum.IntEnum):

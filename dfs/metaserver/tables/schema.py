@@ -70,6 +70,7 @@ MEMBERS = Table(b"P", "n", r.MemberRecord)  # name of a metadata member, or of a
 EVENTS = Table(b"E", "Q", r.EventRecord)  # sequence
 EVENTS_AND_BALANCE = Table(b"O", "", r.EventsAndBalance)
 SPACE = Table(b"%", "", r.SpaceRecord)
+BACKUPS = Table(b"^", "Q", r.BackupRecord)  # file id
 REBUILD = Table(b"B", "", r.RebuildRecord)
 DELETED = Table(b"Z", "Q", r.NumberRecord)  # file id: it was recovered and then deleted, so it is never recovered again
 

@@ -23,6 +23,7 @@
     public    what everyone may do in a bucket
     keys      tickets for chunk servers; the rotation of the cluster's key
     explain   why a chunk lies where it lies
+    backups   the tables as a file on the chunk servers
     rebuild   a namespace from chunk servers alone
     recipes   what chunk servers keep of composed files, for a rebuild
     removal   the order to take one healthy replica away, and when it is obeyed
@@ -35,6 +36,7 @@ Requests are imperative, answers are nouns.  Times are cluster time in milliseco
 specification.
 """
 
+from dfs.protocol.messages.backups import *
 from dfs.protocol.messages.batches import *
 from dfs.protocol.messages.chunks import *
 from dfs.protocol.messages.explain import *

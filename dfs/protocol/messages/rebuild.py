@@ -96,6 +96,7 @@ class RecoverFile:
     chunks: Annotated[tuple[CommittedChunk, ...], AtMost(MAX_RECOVERED)]
     properties: Annotated[Properties | None, Since(5)] = None
     shards: Annotated[tuple[FoundShards, ...], AtMost(MAX_RECOVERED), Since(5)] = ()
+    is_backup: Annotated[bool, Since(6)] = False  # of the metadata; it gets no name
 
 
 @record

@@ -63,6 +63,11 @@ def on_upload(request: Any) -> list[Need]:
     return [(WRITE, request.file_id)]
 
 
+def to_upload(request: m.CreateUpload) -> list[Need]:
+    """No right allows a backup of the metadata, so only an admin stores one."""
+    return [(m.Right(0) if request.part is not None and not request.part.owner else WRITE, request.name)]
+
+
 def to_move(source: Subject, target: str, replace: bool) -> list[Need]:
     """It needs READ too: otherwise a user could move a file to where they may read it."""
     return [(READ, source), (DELETE, source), (WRITE, target), *([(DELETE, target)] if replace else [])]

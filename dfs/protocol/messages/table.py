@@ -43,6 +43,7 @@ from dfs.protocol.messages.rights import (
     past_lock,
     to_move,
     to_publish,
+    to_upload,
 )
 from dfs.protocol.messages.users import PIECE_LENGTH
 from dfs.protocol.values import Purpose, Role
@@ -99,7 +100,7 @@ def _inner(request: Any) -> Iterable[Need]:
 
 REQUESTS: dict[int, Entry] = {
     # uploads
-    0x01: _client(m.CreateUpload, m.UploadGranted, changes(lambda r: [(WRITE, r.name)])),
+    0x01: _client(m.CreateUpload, m.UploadGranted, changes(to_upload)),
     0x0E: _client(m.CreateUploads, m.UploadsGranted, changes(lambda r: [(WRITE, upload.name) for upload in r.uploads])),
     0x7B: _client(
         m.ReserveUploads, m.UploadsGranted, changes(lambda r: [(WRITE, upload.name) for upload in r.uploads])
@@ -218,6 +219,11 @@ REQUESTS: dict[int, Entry] = {
     0x7F: _client(m.GetNotifications, m.Notifications, Rights(rank=Rank.ADMIN, login=True)),
     0x3B: _client(m.PollNotifications, m.Notifications, Rights(rank=Rank.GATEWAY, login=True)),
     0x3F: _client(m.PollWithoutLeader, m.Notifications, Rights(rank=Rank.GATEWAY, login=True)),
+    # backups of the metadata
+    0x9C: _client(m.GetBackups, m.Backups, ADMIN_READ),
+    0x9D: _client(m.OpenTables, m.TablesOpened, KEY_CHANGE),
+    0x9E: _client(m.ReadTables, m.TablesPiece, Rights(rank=Rank.ADMIN, login=True)),
+    0x9F: _client(m.KeepBackup, m.Done, KEY_CHANGE),
     # users
     0x66: _client(m.GetAccess, m.Access, Rights(rank=Rank.GUEST)),
     0x67: _client(m.ListUsers, m.AccountPage, ADMIN_READ),
@@ -357,6 +363,9 @@ ANSWERS: dict[int, type[Any]] = {
     0x160: m.Notifications,
     0x16A: m.Trends,
     0x170: m.Safety,
+    0x1C0: m.Backups,
+    0x1C1: m.TablesOpened,
+    0x1C2: m.TablesPiece,
 }
 
 TABLE = REQUESTS | {code: Entry(cls) for code, cls in ANSWERS.items()}

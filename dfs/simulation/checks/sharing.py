@@ -30,6 +30,7 @@ def sharing_problem(store: IKeyValueStore) -> str:
     uploads, parts = dict(_table(store, b"p", schema.MULTIPARTS.codec)), list(_table(store, b"z", schema.PARTS.codec))
     references = Counter(row.content for _, row in _table(store, b"X", schema.EXTENTS.codec))
     references.update(part.content for _, part in parts if not part.extents)
+    references.update(file_id for file_id, _ in _table(store, b"^", schema.BACKUPS.codec))
     holders = Counter(file.extents for file in files.values() if file.extents)
     holders.update(part.extents for _, part in parts if part.extents)
     holders.update(upload.assembly.extents for upload in uploads.values() if upload.assembly)

@@ -25,6 +25,7 @@ from dfs.metaserver.apply.chunks.trims import stays, take_off
 from dfs.metaserver.apply.commands import AdoptScheme, BeginPieces, PlacedPiece, SetCopies, SwitchScheme
 from dfs.metaserver.apply.files import settings
 from dfs.metaserver.tables.records import ChunkRecord
+from dfs.metaserver.tables.schema import REBUILD
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.messages import Done, SetPolicy
 from dfs.protocol.redundancy import Scheme, is_piece_of, is_shard
@@ -35,6 +36,9 @@ def set_policy(state: Transaction, command: SetPolicy) -> Done:
     if command.policy is not None:
         command.policy.scheme.check()
     settings.change(state, command.folder, policy=command.policy)
+    rebuild = state.get(REBUILD)
+    if rebuild is not None and rebuild.keeps_redundancy and not (command.policy and command.policy.automatic):
+        state.put(REBUILD, evolve(rebuild, keeps_redundancy=False))
     return Done()
 
 

@@ -10,6 +10,9 @@ taken for something new, and what is issued from now on is never taken for somet
 
 A file that was recovered, in part or whole, and then deleted is remembered for good: a server that comes late cannot
 bring it back with a second run (S36).  Of what this namespace issued since, it knows best itself.
+
+A rebuild also completes tables that came from a backup (dfs.metaserver.restored_folder).  It leaves the files alone
+that the backup knew of, and a newer file takes its name from one of those.
 """
 
 from __future__ import annotations
@@ -28,6 +31,7 @@ from dfs.metaserver.tables.records import ChunkRecord, FileRecord, FileState, Re
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest, FileExists, FileNotFound, Forbidden
 from dfs.protocol.messages import (
+    BACKUP_PART,
     BeginRebuild,
     CommittedChunk,
     FoundShards,
@@ -37,7 +41,7 @@ from dfs.protocol.messages import (
     RecoverRecipe,
 )
 from dfs.protocol.redundancy import is_piece_of, is_shard, piece_length
-from dfs.protocol.values import LOST, NO_DIGEST, check_name, check_properties
+from dfs.protocol.values import ANYTHING, LOST, NO_DIGEST, check_name, check_properties
 
 NOBODY = Operation(bytes(16), 0, 0)
 
@@ -80,6 +84,8 @@ def recover(state: Transaction, command: RecoverFile) -> Changed:
     file_id, head = command.file_id, state.head
     if rebuild.file_id < file_id <= head.incarnation << 48 | max(head.file_counter, head.reserved):
         return Changed(0)
+    if file_id < rebuild.known_below and not command.is_backup:
+        return Changed(0)
     _check(command, rebuild)
     if state.has(schema.DELETED, file_id) or state.garbage(file_id) is not None:
         raise FileNotFound(f"{quoted(command.name)} was deleted since it was recovered")
@@ -88,14 +94,23 @@ def recover(state: Transaction, command: RecoverFile) -> Changed:
         if (done.size, done.digest) != (command.size, command.digest):
             raise FileExists(f"{quoted(done.name)} was recovered from other chunks before")
         return Changed(0)
-    if state.name(command.name) is not None:
-        raise FileExists(f"{quoted(command.name)} belongs to another file")
+    if not command.is_backup:
+        _check_free(state, command.name, file_id)
     upload, new = _put_chunks(state, command)
     if command.first_index + len(command.chunks) < command.count:
         return Changed(new)
     fields = (file_id, RECOVERED, command.size, command.count, command.digest, command.created_ms)
-    commit.publish(state, CommitFile(NOBODY, *fields, command.properties), upload)
+    upload = evolve(upload, replaces=ANYTHING, part=BACKUP_PART if command.is_backup else None)
+    commit.publish(state, CommitFile(NOBODY, *fields, command.properties), upload, bool(rebuild.known_below))
     return Changed(new + 1)
+
+
+def _check_free(state: Transaction, name: str, file_id: int) -> None:
+    """Raises FileExists, unless nothing has the name but an older file that had it in the backup."""
+    if (there := state.named_file(name)) is not None:
+        rebuild = _begun(state)
+        if not rebuild.known_below or there[0] > file_id or there[1].since > rebuild.stamp:
+            raise FileExists(f"{quoted(name)} belongs to another file")
 
 
 def _begun(state: Transaction) -> RebuildRecord:
@@ -184,9 +199,15 @@ def recover_recipe(state: Transaction, command: RecoverRecipe) -> Changed:
     recipe, info = command.recipe, command.recipe.file
     if max(command.content, recipe.extents, info.file_id) > _begun(state).file_id:
         return Changed(0)  # this namespace made it
+    if command.content < (known_below := _begun(state).known_below):
+        return Changed(0)
     if state.has(schema.ENDED_LISTS, recipe.extents) or (command.name and state.has(schema.DELETED, info.file_id)):
         raise FileNotFound(f"{quoted(info.name)} was deleted since it was recovered")
     if command.name and state.file(info.file_id) is not None:
+        is_loose = state.has(schema.FILES, command.content) and not state.has(schema.REFERENCES, command.content)
+        if known_below and is_loose:
+            extents.hold_recipe(state, info.file_id, 0, command.content)  # the file is in the backup, and this is not
+            _hide(state, command.content)
         return Changed(0)
     _content(state, command.content)
     added = _put_rows(state, recipe)
@@ -235,11 +256,11 @@ def _put_composed(state: Transaction, recipe: Recipe, name: str) -> None:
     last = state.extent(recipe.extents, max(0, recipe.count - 1))
     if last is None or last.end != info.size or state.upload(info.file_id) is not None:
         raise BadRequest(f"the parts of {quoted(name)} do not give its size")
-    if state.name(name) is not None:
-        raise FileExists(f"{quoted(name)} belongs to another file")
+    _check_free(state, name, info.file_id)
     stored = files.Stored(info.size, info.digest, info.replication, info.chunk_size, 0, RECOVERED, recipe.extents)
     extents.hold(state, recipe.extents, 1)
-    names.link(state, info.file_id, files.new_file(evolve(info, name=name), stored, info.created_ms))
+    file = files.new_file(evolve(info, name=name), stored, info.created_ms)
+    names.link(state, info.file_id, file, is_restoring=bool(_begun(state).known_below))
 
 
 def _hide(state: Transaction, file_id: int) -> None:

@@ -9,4 +9,5 @@
     mirrors                           how far a copy in another place is
     quota settings                    what holds for a top folder
     following                         whose redundancy moved and shared bytes have
+    backups                           which backups of the metadata are kept
 """

@@ -8,15 +8,16 @@ from __future__ import annotations
 from attrs import evolve
 
 from dfs.metaserver.apply.commands import CommitFile
-from dfs.metaserver.apply.files import extents, names
+from dfs.metaserver.apply.files import backups, extents, names
 from dfs.metaserver.apply.files.files import Stored, changed_bytes, new_file, take_name, with_copies_of
-from dfs.metaserver.apply.files.uploads import check_version, named_file, writer
+from dfs.metaserver.apply.files.uploads import RECOVERED, check_version, named_file, writer
 from dfs.metaserver.tables.queries import describe
 from dfs.metaserver.tables.quoting import quoted
 from dfs.metaserver.tables.records import KEPT, FileRecord, FileState, PartRecord, UploadRecord
 from dfs.metaserver.tables.schema import MULTIPARTS
 from dfs.metaserver.tables.transaction import Transaction, UploadCommitted
 from dfs.protocol.errors import BadRequest, FileExists
+from dfs.protocol.messages.backups import BACKUP_PART
 from dfs.protocol.messages.files import FileInfo
 from dfs.protocol.values import APPEND, NOTHING, FileSpec, PartKey, check_properties
 
@@ -33,8 +34,11 @@ def commit(state: Transaction, command: CommitFile) -> FileInfo:
     return publish(state, command, writer(state, command.file_id, command.epoch))
 
 
-def publish(state: Transaction, command: CommitFile, upload: UploadRecord) -> FileInfo:
-    """The upload becomes a file, if it is whole and may have its name.  What had the name ends in the same entry."""
+def publish(state: Transaction, command: CommitFile, upload: UploadRecord, is_restoring: bool = False) -> FileInfo:
+    """The upload becomes a file, if it is whole and may have its name.  What had the name ends in the same entry.
+
+    :param is_restoring: see :func:`dfs.metaserver.apply.files.names.link`.
+    """
     _check_whole(state, command, upload)
     if command.properties is not None:
         check_properties(command.properties)
@@ -49,7 +53,8 @@ def publish(state: Transaction, command: CommitFile, upload: UploadRecord) -> Fi
             )
         if upload.replaces == APPEND:
             return _append(state, command, upload)
-    return describe(command.file_id, names.link(state, command.file_id, _end_upload(state, command, upload)))
+    file = _end_upload(state, command, upload)
+    return describe(command.file_id, names.link(state, command.file_id, file, is_restoring=is_restoring))
 
 
 def _end_upload(state: Transaction, command: CommitFile, upload: UploadRecord) -> FileRecord:
@@ -75,7 +80,9 @@ def _keep_part(state: Transaction, command: CommitFile, upload: UploadRecord, ke
         upload = evolve(upload, spec=evolve(upload.spec or FileSpec(), copies=owner.spec.copies))
     content = _keep_content(state, command, upload)
     part = PartRecord(command.file_id, command.file_id, 0, 0, command.size, command.wall_ms, upload.properties)
-    if key.number:
+    if key == BACKUP_PART:
+        backups.stored(state, command.file_id, upload.epoch == RECOVERED)
+    elif key.number:
         extents.keep_part(state, upload.name, key, part)
     else:
         extents.keep_recipe(state, upload.name, key, command.file_id)

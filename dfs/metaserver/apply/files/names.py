@@ -30,20 +30,26 @@ def check_fence(state: Transaction, fence: int) -> None:
         raise Fenced("the file that allowed this writer to make changes was deleted or replaced")
 
 
-def link(state: Transaction, file_id: int, file: FileRecord, checks_quota: bool = True) -> FileRecord:
+def link(
+    state: Transaction, file_id: int, file: FileRecord, checks_quota: bool = True, is_restoring: bool = False
+) -> FileRecord:
     """The file takes its name, and is stored as it is returned.  A file that had the name joins the past.
 
-    Raises QuotaExceeded, Fenced, and BadRequest for a lock that the folder does not allow."""
+    Raises QuotaExceeded, Fenced, and BadRequest for a lock that the folder does not allow.
+
+    :param is_restoring: the file is newer than the backup that these tables came from.  It fitted the quota then, and
+        the file that had the name may have been renamed instead of replaced, so that one is spared.
+    """
     if file.spec is not None and file.spec.fence:
         check_fence(state, file.spec.fence)
         file = evolve(file, spec=evolve(file.spec, fence=None))
     if (former := state.named_file(file.name)) is not None:
         _take_name(state, former[1])
-        past.keep(state, *former, versions.outlives(state, former[1]))
+        past.keep(state, *former, versions.outlives(state, former[1]), is_restoring)
         file = _changed(state, file, former[1].last_change_ms + 1)
     if state.has_level(5):
         file = locks.begin(state, versions.begin(state, file))
-    return _give_name(state, file_id, file, checks_quota)
+    return _give_name(state, file_id, file, checks_quota and not is_restoring)
 
 
 def unlink(state: Transaction, file_id: int, file: FileRecord) -> Version:

@@ -8,6 +8,9 @@ It has one holder at a time.  They are tried in this order, and when one lets go
 4. *snapshot*: it had its name at the moment of a snapshot.
 
 A file that ends raises its folder's floor to its ``until``.  So every moment from the floor on is exact.
+
+Tables that came from a backup do not know which files were restored since.  So what had no name in the backup is
+*spared*: when its holder lets go, it waits in the trash until a person empties that.
 """
 
 from __future__ import annotations
@@ -22,6 +25,7 @@ from dfs.metaserver.apply.files.uploads import new_id
 from dfs.metaserver.tables.records import (
     HELD,
     NEVER,
+    UNENDING_MS,
     FileRecord,
     FileState,
     FolderRecord,
@@ -29,7 +33,7 @@ from dfs.metaserver.tables.records import (
     NumberRecord,
     VersionRecord,
 )
-from dfs.metaserver.tables.schema import FORMER, IN_SNAPSHOT, IN_WINDOW, NULL_VERSIONS, VERSIONS, WAITING
+from dfs.metaserver.tables.schema import FORMER, IN_SNAPSHOT, IN_WINDOW, NULL_VERSIONS, REBUILD, VERSIONS, WAITING
 from dfs.metaserver.tables.table import MARK
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest
@@ -47,9 +51,10 @@ def check_countable(state: Transaction, size: int) -> None:
         raise BadRequest("the files would show more bytes than can be counted", hint="delete some copies")
 
 
-def keep(state: Transaction, file_id: int, file: FileRecord, is_version: bool) -> None:
+def keep(state: Transaction, file_id: int, file: FileRecord, is_version: bool, is_spared: bool = False) -> None:
     """The file has just lost its name."""
-    _place(state, file_id, _judge(state, _closed(state, file), is_version, wants_trash=True))
+    file = _judge(state, _closed(state, file), is_version, wants_trash=True)
+    _place(state, file_id, _spared(file) if is_spared and not is_version else file)
 
 
 def let_go(state: Transaction, file_id: int, file: FileRecord) -> None:
@@ -57,7 +62,24 @@ def let_go(state: Transaction, file_id: int, file: FileRecord) -> None:
     _hold(state, file_id, file, -1)
     if was_version := file.past.holder is Holder.VERSION:
         file = evolve(file, history=evolve(file.past, is_stand_in=False))
-    _place(state, file_id, _judge(state, file, False, was_version))
+    judged = _judge(state, file, False, was_version)
+    if judged.state is FileState.LIVE and file.past.holder in (Holder.WINDOW, Holder.SNAPSHOT):
+        rebuild = state.get(REBUILD)
+        judged = _spared(file) if rebuild is not None and file.past.until <= rebuild.stamp else judged
+    _place(state, file_id, judged)
+
+
+def spare_in_trash(state: Transaction, file_id: int) -> None:
+    """A stand-in is left alone.  The file that it stands in for has the same bytes, and is kept for longer."""
+    file = state.file(file_id)
+    if file is not None and not file.past.is_stand_in:
+        _hold(state, file_id, file, -1)
+        _place(state, file_id, _spared(file))
+
+
+def _spared(file: FileRecord) -> FileRecord:
+    history = file.history and evolve(file.past, holder=Holder.TRASH, snapshot=0, is_stand_in=False)
+    return evolve(file, ends_ms=UNENDING_MS, history=history)
 
 
 def purge_early(state: Transaction, file_id: int, file: FileRecord) -> None:

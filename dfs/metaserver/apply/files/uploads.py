@@ -46,6 +46,7 @@ from dfs.protocol.errors import (
     UploadGone,
 )
 from dfs.protocol.messages import AbortUpload, CommittedChunk, Done, NewUpload, Placement, Placements, UploadGranted
+from dfs.protocol.messages.backups import BACKUP_PART
 from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import (
     ANYTHING,
@@ -57,6 +58,7 @@ from dfs.protocol.values import (
     PIECE,
     Generation,
     NodeNumber,
+    PartKey,
     Target,
     check_name,
     check_properties,
@@ -150,13 +152,18 @@ def open_multipart(state: Transaction, name: str, upload_id: int) -> MultipartRe
     return record
 
 
+def is_backup(state: Transaction, part: PartKey) -> bool:
+    """Before level 6 it is a part of a multipart upload that does not exist."""
+    return part == BACKUP_PART and state.has_level(6)
+
+
 def create(state: Transaction, command: CreateUpload) -> UploadGranted:
     check_name(command.name)
     check_shape(command.size, command.chunk_size, command.replication, command.quorum)
     check_new(state, command)
     file_id = new_id(state)
     upload = enter(state, file_id, command, command, command.wall_ms)
-    if command.part is not None and command.part.number:
+    if command.part is not None and command.part.number and not is_backup(state, command.part):
         open_multipart(state, command.name, command.part.owner)
     return granted(file_id, upload, allocate_range(state, file_id, upload, 0, command.placements, command.striped))
 

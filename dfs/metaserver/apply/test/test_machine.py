@@ -8,12 +8,12 @@ from zope.interface.verify import verifyObject
 from dfs.kv.errors import StoreCorrupt
 from dfs.kv.interfaces import Batch, scan_all
 from dfs.kv.memory import MemoryStore
+from dfs.kv.state_hash import EMPTY, updated
 from dfs.metaserver.apply import commands, table
 from dfs.metaserver.apply.answers import decode_answer
 from dfs.metaserver.apply.machine import MAX_STEP_MS, MetadataMachine
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.records import Head
-from dfs.metaserver.tables.state_hash import EMPTY, updated
 from dfs.metaserver.tables.transaction import FileEnded, NodeChanged, ShortChunk, UploadBegan
 from dfs.metaserver.test.bench import CHUNK, CLUSTER, Bench
 from dfs.metaserver.test.memory_folder import MemoryFolder

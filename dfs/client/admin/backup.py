@@ -1,0 +1,89 @@
+"""Backs the metadata up onto the chunk servers (doc/adr/metadata-backup.md).
+
+The leader's tables are streamed into an upload, which is then read back.  Memory holds a few chunks, and threads
+compress, encrypt and hash.
+"""
+
+from __future__ import annotations
+
+from collections.abc import AsyncIterator
+
+from dfs.client.admin.nodes import Operator
+from dfs.client.context import Context
+from dfs.client.download.download import download_to_stream
+from dfs.client.progress import Meter
+from dfs.client.upload.begin import UploadOptions
+from dfs.client.upload.sources import from_iterator
+from dfs.client.upload.upload import upload_stream
+from dfs.disk.marks import Fullness
+from dfs.protocol import messages as m
+from dfs.protocol.backup_file import BLOCK, BackupHead, seal_block
+from dfs.protocol.errors import ClusterFull, InternalError
+from dfs.protocol.values import CHUNK_SIZE, NodeState
+
+PARALLEL = 2  # chunks in flight
+
+
+class MetadataBackups:
+    """The cluster's backups of its own metadata.  Every call may raise DFSError."""
+
+    def __init__(self, context: Context) -> None:
+        self._context = context
+
+    async def state(self) -> m.Backups:
+        """How many there are, how old the newest is, and whether another one is due."""
+        return await self._context.ask(m.GetBackups(), m.Backups)
+
+    async def make(self) -> m.Backups:
+        """Store one now, as an admin.  It counts once it was read back and had the state hash of the tables."""
+        context, reader = self._context, self._context.runtime.entropy(16)
+        await self._check_room()
+        copies, spec = await context.policies.copies(m.BACKUP_NAME, None)
+        opened = await context.ask(m.OpenTables(reader), m.TablesOpened)
+        stored: list[m.FileInfo] = []
+        options = UploadOptions(
+            m.BACKUP_NAME, CHUNK_SIZE, copies, PARALLEL, False, part=m.BACKUP_PART, spec=spec, committed=stored.append
+        )
+        await upload_stream(context, from_iterator(self._sealed(reader, opened), CHUNK_SIZE), options, None)
+        length = await self._read_back(stored[0], opened)
+        await context.ask(m.KeepBackup(stored[0].file_id, opened.moment, length), m.Done)
+        return await self.state()
+
+    async def _check_room(self) -> None:
+        """A backup takes no space that would end the trash early, or that uploads need."""
+        size, policy = (await self.state()).size, await self._context.policies.of(m.BACKUP_NAME)
+        alive = [node for node in await Operator(self._context).nodes() if node.state is NodeState.ALIVE]
+        roomy = sum(node.fullness < Fullness.YIELDING and node.free > 2 * size for node in alive)
+        if roomy < min(len(alive), policy.scheme.pieces if policy else len(alive)):
+            raise ClusterFull("the disks are too full for a backup of the metadata", "delete files, or add a disk")
+
+    async def _sealed(self, reader: bytes, opened: m.TablesOpened) -> AsyncIterator[bytes]:
+        context, head = self._context, BackupHead(opened.moment.key_number, opened.moment.wall_ms, opened.salt)
+        yield head.encode()
+        block, offset, number = bytearray(), 0, 0
+        while True:
+            piece = (await context.ask(m.ReadTables(reader, offset), m.TablesPiece)).data
+            offset += len(piece)
+            block += piece
+            if not piece or len(block) + m.TABLES_PIECE > BLOCK:
+                yield await context.runtime.threads.run(seal_block, head, opened.key, number, bytes(block))
+                block, number = bytearray(), number + 1
+            if not piece:
+                return
+
+    async def _read_back(self, info: m.FileInfo, opened: m.TablesOpened) -> int:
+        """Returns the length of the snapshot stream."""
+        from dfs.client.admin.backup_check import BackupCheck  # here, because it delays every command
+
+        runtime, check = self._context.runtime, BackupCheck(opened)
+
+        async def take(piece: bytearray) -> None:
+            await runtime.threads.run(check.receive, piece)
+
+        try:
+            await download_to_stream(self._context, info, take, PARALLEL, Meter(runtime.reactor.seconds, None, None))
+            check.finish()
+        except ValueError as error:
+            hint = "try again; if it fails again, look at `dfs status` and the leader's disk"
+            raise InternalError(f"the new backup of the metadata failed its check: {error}", hint) from error
+        return check.length

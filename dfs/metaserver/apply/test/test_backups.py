@@ -1,0 +1,68 @@
+"""When a backup of the metadata is due, and how it shares the tables with Raft."""
+
+from __future__ import annotations
+
+from attrs import evolve
+from twisted.trial.unittest import SynchronousTestCase
+
+from dfs.kv.interfaces import Batch
+from dfs.metaserver.apply import commands, machine
+from dfs.metaserver.tables import backups, schema
+from dfs.metaserver.tables.backups import HOUR_MS, HOURLY_LENGTH, Changes
+from dfs.metaserver.tables.records import BackupRecord
+from dfs.metaserver.test.bench import Bench
+from dfs.protocol.errors import Busy
+from dfs.protocol.messages import KeepBackup, TablesMoment
+
+
+class BackupTests(SynchronousTestCase):
+    def setUp(self) -> None:
+        self.bench = Bench()
+        self.bench.upgrade()
+        self.bench.nodes(3)
+
+    def is_due(self, time_ms: int, changed: int = 0, key_number: int = 0) -> bool:
+        store, head = self.bench.machine.store, evolve(self.bench.machine.head, time_ms=time_ms)
+        store.apply(Batch({schema.HEAD.letter: schema.HEAD.codec.encode(head)}))
+        return backups.describe(store, Changes(changed), 0, key_number).is_due
+
+    def back_up(self, length: int) -> None:
+        file_id = self.bench.store_file(f"backup of {length}").file_id
+        row = BackupRecord(KeepBackup(file_id, TablesMoment(100, 0, 0, 0), length))
+        self.bench.machine.store.apply(Batch({schema.BACKUPS.key(file_id): schema.BACKUPS.codec.encode(row)}))
+
+    def test_first(self) -> None:
+        """The first backup waits for an hour, and for a file."""
+        self.assertFalse(self.is_due(HOUR_MS))
+        self.bench.store_file("a")
+        self.assertEqual([self.is_due(HOUR_MS - 1), self.is_due(HOUR_MS)], [False, True])
+
+    def test_interval(self) -> None:
+        """A change is backed up hourly, and less often in long tables.  Without one no backup is ever due."""
+        self.back_up(1000)
+        self.assertEqual([self.is_due(HOUR_MS - 1, 101), self.is_due(HOUR_MS, 101)], [False, True])
+        self.assertFalse(self.is_due(1000 * HOUR_MS, 100))
+        self.back_up(5 * HOURLY_LENGTH)
+        self.assertEqual([self.is_due(4 * HOUR_MS, 101), self.is_due(5 * HOUR_MS, 101)], [False, True])
+
+    def test_new_key(self) -> None:
+        """A rotation of the cluster's key makes a backup due within a minute."""
+        self.back_up(1000)
+        self.assertTrue(self.is_due(60_000, key_number=1))
+
+    def test_raft_comes_first(self) -> None:
+        """A snapshot for a member ends a backup's stream, and no backup begins until that snapshot is closed."""
+        backup, snapshot = self.bench.machine.open_backup(), self.bench.machine.open_snapshot()
+        self.assertFalse(backup.is_open)
+        self.assertRaises(Busy, self.bench.machine.open_backup)
+        snapshot.close()
+        self.assertTrue(self.bench.machine.open_backup().is_open)
+
+    def test_bounded_memory(self) -> None:
+        """A backup that is not read is given up once too many records have changed."""
+        self.patch(machine, "MAX_IMAGES", 5)
+        backup = self.bench.machine.open_backup()
+        self.bench.do(commands.AdvanceTime())
+        self.assertTrue(backup.is_open)
+        self.bench.store_file("a", 3)
+        self.assertFalse(backup.is_open)

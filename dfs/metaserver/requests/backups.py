@@ -1,0 +1,89 @@
+"""Requests of the client that backs the metadata up; see dfs.protocol.messages.backups."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from attrs import define
+
+from dfs.kv.interfaces import IKeyValueStore
+from dfs.metaserver.apply.answers import Changed
+from dfs.metaserver.leader.leader import Leader
+from dfs.metaserver.services import Services
+from dfs.metaserver.tables import backups
+from dfs.metaserver.tables.raft_snapshot import Source
+from dfs.protocol import messages as m
+from dfs.protocol.backup_file import backup_key
+from dfs.protocol.errors import Busy, PreconditionFailed
+
+LEVEL = 6
+GIVE_UP = 10.0  # seconds without a read, after which another reader may take over
+
+
+@define
+class _Reading:
+    """``last`` is the piece that ends at ``offset``."""
+
+    reader: bytes
+    source: Source
+    heard: float
+    offset: int = 0
+    last: bytes | None = None
+
+
+class BackupRequests:
+    """Only the thread of the tables touches the reading.
+
+    :param leading: the present leadership; raises NotLeader or Unavailable.
+    """
+
+    def __init__(self, services: Services, leading: Callable[[], Leader]) -> None:
+        self._services, self._database, self._leading = services, services.database, leading
+        self._reading: _Reading | None = None
+
+    async def backups(self, request: m.GetBackups) -> m.Backups:
+        self._leading()
+        services = self._services
+        wall_ms, key_number = services.wall_ms(), services.keys.current
+        return await self._database.look(
+            lambda store: backups.describe(store, services.machine.changes, wall_ms, key_number)
+        )
+
+    async def open(self, request: m.OpenTables) -> m.TablesOpened:
+        await self._leading().feature_level.require(LEVEL)
+        services = self._services
+        index, time_ms, state_hash = await self._database.read(self._open, request.reader, services.seconds())
+        number, salt = services.keys.current, services.runtime.entropy(16)
+        moment = m.TablesMoment(index, time_ms, services.wall_ms(), number)
+        return m.TablesOpened(moment, state_hash, salt, backup_key(services.keys.secrets[number], salt))
+
+    def _open(self, store: IKeyValueStore, reader: bytes, now: float) -> tuple[int, int, bytes]:
+        machine, other = self._services.machine, self._reading
+        if other is not None and other.reader != reader and other.source.is_open and now - other.heard < GIVE_UP:
+            raise Busy("another backup of the metadata is under way")
+        self._reading = _Reading(reader, machine.open_backup(), now)
+        return machine.head.index, machine.head.time_ms, machine.state_hash()
+
+    async def read(self, request: m.ReadTables) -> m.TablesPiece:
+        self._leading()
+        return m.TablesPiece(await self._database.look(self._read, request, self._services.seconds()))
+
+    def _read(self, store: IKeyValueStore, request: m.ReadTables, now: float) -> bytes:
+        reading = self._reading
+        if reading is not None and reading.reader == request.reader:
+            reading.heard = now
+            if request.offset == reading.offset and reading.source.is_open:
+                reading.last = reading.source.read(m.TABLES_PIECE)
+                reading.offset += len(reading.last)
+                if not reading.last:
+                    reading.source.close()
+            if reading.last is not None and request.offset == reading.offset - len(reading.last):
+                return reading.last
+        raise PreconditionFailed(
+            "the backup was given up, because the leader changed or needed its tables for something else", "try again"
+        )
+
+    async def keep(self, request: m.KeepBackup) -> m.Done:
+        self._leading()
+        await self._database.propose(request, Changed)
+        return m.Done()

@@ -1,0 +1,84 @@
+"""Which backups of the metadata there are, and when the next one is due."""
+
+from __future__ import annotations
+
+from attrs import define
+
+from dfs.kv.interfaces import IKeyValueStore
+from dfs.metaserver.tables import queries, schema
+from dfs.metaserver.tables.overlay import Overlay
+from dfs.metaserver.tables.records import ExpiryRecord, FileRecord, FileState, FolderRecord
+from dfs.protocol.messages import Backups
+
+MOST_ROWS = 256
+HOUR_MS = 3_600_000
+HOURLY_LENGTH = 100 << 20
+"""Tables that are n times as long are backed up every n hours, and at least daily."""
+URGENCY = 60
+
+_SEEN_BY_USERS = frozenset(
+    table.letter
+    for table in (
+        schema.NAMES, schema.USAGE, schema.FOLDERS, schema.VERSIONS, schema.SNAPSHOTS, schema.ACCESS,
+        schema.NOTIFY_TARGETS,
+    )
+)  # fmt: skip
+
+
+@define
+class Changes:
+    """The last log index that changed something which a recovery would miss.  It is no part of the replicated state, so
+    a member that starts assumes a change.
+
+    :ivar urgent: the same for users, and for the redundancy of folders.  Restored tables would let a revoked key in,
+        and take copies away that were added since.
+    """
+
+    index: int
+    urgent: int = 0
+
+    def note(self, index: int, overlay: Overlay, keys: dict[bytes, bytes | None]) -> None:
+        """A batch that ends at ``index`` has changed these keys."""
+        for key in keys:
+            letter = key[:1]
+            if letter == schema.USERS.letter or (letter == schema.FOLDERS.letter and _has_new_policy(overlay, key)):
+                self.index = self.urgent = index
+            elif self.index != index and (letter in _SEEN_BY_USERS or _is_change(overlay, key)):
+                self.index = index
+
+
+def _has_new_policy(overlay: Overlay, key: bytes) -> bool:
+    raw, after = overlay.originals[key], overlay.read(key, schema.FOLDERS.codec) or FolderRecord()
+    return after.settings.policy != (schema.FOLDERS.codec.decode(raw) if raw else FolderRecord()).settings.policy
+
+
+def _is_change(overlay: Overlay, key: bytes) -> bool:
+    """A lock or a tag changes only the file's record.  That of an expiry rule also changes with each look."""
+    record = overlay.changes.get(key)
+    if key[:1] == schema.EXPIRY.letter:
+        raw = overlay.originals[key]
+        former = schema.EXPIRY.codec.decode(raw).expiry if raw else None
+        return not isinstance(record, ExpiryRecord) or record.expiry != former
+    return isinstance(record, FileRecord) and record.state is not FileState.CONTENT
+
+
+def describe(store: IKeyValueStore, changes: Changes, wall_ms: int, key_number: int) -> Backups:
+    """The first backup is due once the cluster holds a chunk, and has run for an hour or was rebuilt.
+
+    :param key_number: of the cluster's present key.  A backup is of no use once its key is retired.
+    """
+    head, rows = queries.head(store), schema.BACKUPS.page(store, MOST_ROWS)
+    assert head is not None
+    files = {file_id: queries.readable_file(store, file_id) for file_id, _ in rows}
+    has_files = head.chunks > sum(file.count for file in files.values())
+    count, checked = sum(row.counts for _, row in rows), [row.checked for _, row in rows if row.checked]
+    if not checked:
+        is_time = head.time_ms >= HOUR_MS or schema.REBUILD.get(store) is not None
+        return Backups(count, None, 0, False, has_files and is_time, has_files)
+    newest = checked[-1]
+    moment = newest.moment
+    is_urgent = changes.urgent > moment.index or moment.key_number != key_number
+    is_current = changes.index <= moment.index and not is_urgent
+    interval = HOUR_MS * min(24, max(1, newest.length / HOURLY_LENGTH)) / (URGENCY if is_urgent else 1)
+    is_due = not is_current and head.time_ms - moment.time_ms >= interval
+    return Backups(count, max(0, wall_ms - moment.wall_ms), files[newest.file_id].size, is_current, is_due, has_files)

@@ -1,0 +1,93 @@
+"""Backups of the metadata, which a client stores on the chunk servers (doc/adr/metadata-backup.md)."""
+
+from __future__ import annotations
+
+from typing import Annotated
+
+from dfs.codec.fields import U32, U64, Blob, Bytes16, Bytes32
+from dfs.codec.record import record
+from dfs.protocol.values import FileId, PartKey
+
+BACKUP_PART = PartKey(0, 1)
+"""A backup is uploaded as this part.  No multipart upload has the id 0."""
+
+BACKUP_NAME = "(metadata backup)"
+"""For its labels and for `dfs fsck`.  It never takes this name, so a file may have it too."""
+
+TABLES_PIECE = 60_000
+
+
+@record
+class OpenTables:
+    """Begin to read the leader's tables as they are now.  Busy while somebody else reads them."""
+
+    reader: Bytes16
+
+
+@record
+class TablesMoment:
+    """The log index, cluster time and wall time of some tables, and the cluster key that their backup needs."""
+
+    index: U64
+    time_ms: U64
+    wall_ms: U64
+    key_number: U32
+
+
+@record
+class TablesOpened:
+    """``key`` encrypts the backup.  It follows from the cluster's key and ``salt``."""
+
+    moment: TablesMoment
+    state_hash: Bytes32
+    salt: Bytes16
+    key: Bytes32
+
+
+@record
+class ReadTables:
+    """The next piece of the snapshot stream, or the last one again.  PreconditionFailed once the leader has given this
+    reader up."""
+
+    reader: Bytes16
+    offset: U64
+
+
+@record
+class TablesPiece:
+    """Empty at the end."""
+
+    data: Annotated[bytes, Blob(TABLES_PIECE)]
+
+
+@record
+class KeepBackup:
+    """This backup was read back and has the state hash, so it counts now.  The oldest ones end.
+
+    ``length`` is that of the snapshot stream."""
+
+    file_id: FileId
+    moment: TablesMoment
+    length: U64
+
+
+@record
+class GetBackups:
+    """The leader answers with Backups."""
+
+
+@record
+class Backups:
+    """:ivar count: of the backups that are kept.
+    :ivar age_ms: of the newest one that was read back, by the wall clock.  None if there is none.
+    :ivar size: its bytes.
+    :ivar is_current: names, users and settings are known to be as it has them.
+    :ivar has_files: some chunks are not those of backups.
+    """
+
+    count: U32
+    age_ms: U64 | None
+    size: U64
+    is_current: bool
+    is_due: bool
+    has_files: bool

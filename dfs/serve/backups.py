@@ -1,0 +1,43 @@
+"""Makes the backups of the metadata when they are due."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from twisted.internet.defer import Deferred
+from twisted.python.failure import Failure
+
+from dfs.client.api import connect
+from dfs.protocol.messages import Backups
+from dfs.protocol.security.logins import Login
+from dfs.runtime.interfaces import Runtime
+
+RETRY_AFTER = 600.0  # seconds
+
+
+class BackupSchedule:
+    """A backup runs beside the steward's rounds and with a client of its own, so that it delays no repair."""
+
+    def __init__(self, runtime: Runtime, tell: Callable[[str], None]) -> None:
+        self._runtime, self._tell = runtime, tell
+        self._running: Deferred[None] | None = None
+        self._not_before = 0.0
+        self._told = ""
+
+    def tend(self, login: Login, state: Backups) -> None:
+        """Call it on the leader's machine only, with admin's login."""
+        if state.is_due and self._runtime.reactor.seconds() >= self._not_before:
+            self._not_before = float("inf")
+            self._running = Deferred.fromCoroutine(self._make(login)).addErrback(self._failed)
+
+    async def _make(self, login: Login) -> None:
+        async with connect(login.meta, runtime=self._runtime, login=login) as client:
+            if (await client.backups.state()).is_due:  # the caller's answer may be older than the last backup
+                await client.backups.make()
+        self._not_before, self._told = 0.0, ""
+
+    def _failed(self, failure: Failure) -> None:
+        self._not_before = self._runtime.reactor.seconds() + RETRY_AFTER
+        if (sentence := f"the metadata was not backed up: {failure.getErrorMessage()}") != self._told:
+            self._told = sentence
+            self._tell(sentence)
