@@ -18,6 +18,7 @@
     membership.py    members of the metadata cluster come and go (S24 to S32, R56, R57)
     upgrades.py      two releases beside each other (S39)
     rebuilding.py    all metadata is lost for good (S16, S28)
+    restoring.py     the metadata is backed up, lost, and restored (S16, S28)
     small_files.py   small files under reserved ids (S15, S16, S26)
     history.py       undo, snapshots, versions and locks (S52 to S55)
     mirrors.py       the snapshots, lag and alarms of a mirror (S56)
@@ -55,6 +56,7 @@ from dfs.simulation.scenarios import (
     obstacles,
     rebuilding,
     replicas,
+    restoring,
     scrubbing,
     small_files,
     upgrades,
@@ -77,6 +79,7 @@ ALL: tuple[Scenario, ...] = (
     *membership.SCENARIOS,
     *upgrades.SCENARIOS,
     *rebuilding.SCENARIOS,
+    *restoring.SCENARIOS,
     *clients.SCENARIOS,
     *keys.SCENARIOS,
     *small_files.SCENARIOS,
