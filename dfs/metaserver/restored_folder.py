@@ -24,7 +24,7 @@ from dfs.kv.interfaces import IKeyValueStore, prefix_end
 from dfs.kv.state_hash import updated
 from dfs.metaserver.apply.chunks.chunks import wanted
 from dfs.metaserver.apply.cluster import founding
-from dfs.metaserver.apply.commands import SkipIds
+from dfs.metaserver.apply.cluster.rebuild import draw_skip
 from dfs.metaserver.apply.files import past
 from dfs.metaserver.apply.files.uploads import LEAP
 from dfs.metaserver.apply.machine import MetadataMachine
@@ -101,7 +101,7 @@ class RestoredFolder:
         """The addresses that the backup has, by name."""
         return {node.name: node.address for _, node in schema.NODES.page(self._machine.store, NODE_LEAP)}
 
-    def finish(self, member: str, held: Held, after_epoch: int, entropy: Callable[[int], bytes]) -> Restored:
+    def finish(self, member: str, held: Held, epoch: int, entropy: Callable[[int], bytes]) -> Restored:
         """Make the folder that of the only voter.  All of it is durable when this returns."""
         store = self._machine.store
         tables = _Tables(store, self._machine.head)
@@ -118,7 +118,7 @@ class RestoredFolder:
         log, identity = f"{self._path}/raft", Identity(member, self._cluster_id, entropy(16), b"")
         with closing(open_storage(self._disk, log, identity)) as storage:
             storage.write(evolve(start, reset_configuration=encode_configuration(alone)))
-        epoch = go_on_alone(self._disk, log, member, encode_command(0, SkipIds()), after_epoch)
+        epoch = go_on_alone(self._disk, log, member, encode_command(0, draw_skip(entropy)), epoch)
         return Restored(epoch, known_below, head.incarnation << 48 | head.file_counter, multiparts, expiring)
 
     def close(self) -> None:

@@ -15,6 +15,7 @@ The command is :mod:`dfs.cli.serve`.  See doc/adr/serve.md.
     recover     goes on from a surviving metadata member
 
     backups     has the metadata backed up when that is due
+    new_member  runs a restore on this machine's disks
     restore     brings the metadata back from a backup when no member is left
     admission   whether an empty folder is a new disk (pure)
     members     where metadata members belong (pure)

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import json
 import time
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager, closing, suppress
 from datetime import datetime
 from itertools import islice
@@ -20,18 +20,19 @@ from dfs.client.admin.status import ask_all, leader_of
 from dfs.client.concurrency import pause
 from dfs.client.errors import DFSError
 from dfs.codec.compile import Malformed
-from dfs.disk.errors import DiskError
+from dfs.disk.errors import DiskError, NotFound
 from dfs.metaserver.apply.cluster.rebuild import draw_skip
 from dfs.metaserver.apply.table import NotUnderstood, decode_command, encode_command
 from dfs.metaserver.tables.transaction import MOST_MS
 from dfs.protocol.messages import Status
-from dfs.raft.errors import RaftError
+from dfs.raft.errors import RaftError, StorageCorrupt
 from dfs.raft.survivor import LogEnd, epoch_of, go_on_alone, last_commands, log_end, next_epoch
 from dfs.runtime.address import Address
 from dfs.runtime.errors import CommandFailed, DeadlineExceeded
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.local_cluster import disk_of, member_name
 from dfs.runtime.timeout import deadline
+from dfs.serve import new_member
 from dfs.serve.contents import RECOVER_FILE
 from dfs.serve.disk import IN_USE, Disk
 from dfs.serve.machine import Machine
@@ -90,7 +91,7 @@ async def answer_requests(machine: Machine, servers: Servers, runtime: Runtime, 
         with suppress(OSError, DeadlineExceeded):  # the command that asked says that it got no answer
             if await deadline(disk.lane.run(_take_request, disk.path), TIMEOUT, runtime.reactor):
                 try:
-                    answer = (await go_on(machine, servers, runtime), "", 0)
+                    answer = (await go_on(machine, servers, runtime, tell), "", 0)
                     tell(answer[0])
                 except CommandFailed as failure:
                     answer = (failure.message, failure.hint, failure.exit_code)
@@ -111,8 +112,12 @@ def _write_answer(path: str, answer: tuple[str, str, int]) -> None:
     new.rename(Path(path, ANSWER_FILE))
 
 
-async def go_on(machine: Machine, servers: Servers, runtime: Runtime) -> str:
-    """Make this machine's best member the only one. Returns what may be missing. Raises CommandFailed."""
+async def go_on(machine: Machine, servers: Servers, runtime: Runtime, tell: Callable[[str], None]) -> str:
+    """Make this machine's best member the only one, or restore one. Returns what may be missing.
+
+    Raises CommandFailed."""
+    if outcome := await new_member.finish(machine, servers, runtime, tell):
+        return outcome
     try:
         views = await ask_all(runtime, list(machine.addresses), via=machine.login)
     except DFSError:
@@ -126,9 +131,11 @@ async def go_on(machine: Machine, servers: Servers, runtime: Runtime) -> str:
     async with _members_stopped(servers, runtime):
         were_all_here = all(map(machine.is_local, machine.notes.members))
         outcome = await _go_on(machine, [view for view in views if not machine.is_local(view.node)], runtime)
-        if not were_all_here:
+        if not outcome:
+            await new_member.make(machine, runtime, tell)
+        if not (were_all_here and outcome):
             servers.restart_others()
-        return outcome
+    return outcome or await new_member.finish(machine, servers, runtime, tell)
 
 
 async def go_on_by_itself(machine: Machine, servers: Servers, runtime: Runtime, member: str) -> str:
@@ -136,9 +143,9 @@ async def go_on_by_itself(machine: Machine, servers: Servers, runtime: Runtime, 
     epoch = machine.notes.epoch
     lost = [known.path for name in machine.notes.members if (known := _other_disk(machine, name, member))]
     async with _members_stopped(servers, runtime):
-        survivors, reasons = await _survivors(machine, runtime, only=member)
+        survivors, errors = await _survivors(machine, runtime, only=member)
         if not survivors or epoch != machine.notes.epoch:
-            raise CommandFailed("; ".join(reasons) or f"the disk of {member} has changed meanwhile")
+            raise CommandFailed("; ".join(_unusable(errors)) or f"the disk of {member} has changed meanwhile")
         await _make_only_member(machine, survivors[0], runtime, continues=epoch)
     return (
         f"the metadata on {', '.join(lost)} does not answer, so the cluster goes on from that on "
@@ -174,9 +181,9 @@ class Survivor:
     written: float | None
 
 
-async def _survivors(machine: Machine, runtime: Runtime, only: str = "") -> tuple[list[Survivor], list[str]]:
-    """Also those of earlier histories. Returns why the other members are unusable, too."""
-    survivors, reasons = [], []
+async def _survivors(machine: Machine, runtime: Runtime, only: str = "") -> tuple[list[Survivor], dict[str, Exception]]:
+    """Also those of earlier histories. Returns why the other members are unusable too, by path."""
+    survivors, errors = [], dict[str, Exception]()
     for disk, record in machine.in_use():
         folder = disk.contents.folder if disk.contents and disk.is_present and not disk.problem else None
         if record.member and only in ("", record.member) and folder is not None:
@@ -184,19 +191,34 @@ async def _survivors(machine: Machine, runtime: Runtime, only: str = "") -> tupl
                 end, written = await deadline(disk.lane.run(_inspect, folder), TIMEOUT, runtime.reactor)
                 survivors.append(Survivor(record.member, disk, folder, end, written))
             except (RaftError, DiskError, DeadlineExceeded) as error:
-                reasons.append(f"the member on {disk.path} is unusable: {error}")
-    return survivors, reasons
+                errors[disk.path] = error
+    return survivors, errors
+
+
+def _unusable(errors: Mapping[str, Exception]) -> list[str]:
+    return [f"the member on {path} is unusable: {error}" for path, error in errors.items()]
+
+
+def _refuse_restore(machine: Machine, others: list[Status], errors: Mapping[str, Exception]) -> None:
+    """Raises CommandFailed if a member may be left somewhere."""
+    answering = [disk_of(view.node) for view in others if view.applied]
+    may_open = {path: error for path, error in errors.items() if not isinstance(error, NotFound | StorageCorrupt)}
+    reasons = [f"run this on the machine of {name}, whose member answers" for name in answering] + _unusable(may_open)
+    if doubts := new_member.doubts(machine):
+        reasons += [*doubts, "to restore a backup instead, stop `dfs serve` and run this without those folders"]
+    if reasons:
+        raise CommandFailed("no metadata member has survived on these disks", "; ".join(reasons), 3)
 
 
 async def _go_on(machine: Machine, others: list[Status], runtime: Runtime) -> str:
+    """Returns "" if no member is left."""
     epoch = machine.notes.epoch
-    survivors, reasons = await _survivors(machine, runtime)
+    survivors, errors = await _survivors(machine, runtime)
     if epoch != machine.notes.epoch:
         raise CommandFailed("a disk with later metadata has appeared just now", NOT_NEEDED, 2)
-    reasons[:0] = [f"run this on the machine of {disk_of(view.node)}, whose member answers" for view in others]
     if not survivors:
-        hint = "; ".join(reasons) or "if no member is left anywhere, see `dfs rebuild` in doc/recovery.md"
-        raise CommandFailed("no metadata member has survived on these disks", hint, 3)
+        _refuse_restore(machine, others, errors)
+        return ""
     best = max(survivors, key=lambda each: (each.end.term, each.end.index))
     voters = best.end.configuration.voters
     is_outdated = epoch_of(best.end.term) < max(epoch, machine.served_epoch)

@@ -14,7 +14,6 @@ import json
 from collections.abc import Callable, Sequence
 from contextlib import closing
 from datetime import UTC, datetime
-from itertools import chain, count
 from posixpath import dirname
 
 from attrs import asdict, frozen
@@ -79,7 +78,7 @@ class Progress:
 
 
 async def prepare(
-    runtime: Runtime, cluster: Cluster, place: Place, member: str, after_epoch: int, tell: Callable[[str], None]
+    runtime: Runtime, cluster: Cluster, place: Place, member: str, epoch: int, tell: Callable[[str], None]
 ) -> int:
     """Step 1.  Returns the epoch of the new history.  Raises CommandFailed."""
     search = Rebuild(runtime, Settings(cluster.key, (), cluster.chunk_servers, True, False, PATIENCE), lambda _: None)
@@ -95,12 +94,12 @@ async def prepare(
             more = [known[name] for name in absent if await search.answers(name, known[name])]
             if not more:
                 held = Held(search.founding, *search.highest, search.copies)
-                done: Restored = await place.lane.run(folder.finish, member, held, after_epoch, runtime.entropy)
+                done: Restored = await place.lane.run(folder.finish, member, held, epoch, runtime.entropy)
         finally:
             await place.lane.run(folder.close)
         if more:  # they may have a newer backup, and higher ids
             wider = Cluster(cluster.key, (*cluster.chunk_servers, *more))
-            return await prepare(runtime, wider, place, member, after_epoch, tell)
+            return await prepare(runtime, wider, place, member, epoch, tell)
         progress = Progress(
             wall_ms, cluster.chunk_servers, absent, done.known_below, done.last_id, done.multiparts, done.expiring
         )
@@ -159,15 +158,6 @@ def _write_progress(place: Place, progress: Progress) -> None:
         file.pwrite([json.dumps(asdict(progress)).encode()], 0)
         file.sync()
     place.disk.sync_folder(place.draft)
-
-
-def set_aside(place: Place, name: str) -> None:
-    """Rename what is left of a former member to ``name``, with a number if that is taken.  Blocks; raises DiskError."""
-    if place.disk.exists(place.folder):
-        parent = dirname(place.folder)
-        paths = chain([f"{parent}/{name}"], (f"{parent}/{name}.{number}" for number in count(2)))
-        place.disk.rename(place.folder, next(path for path in paths if not place.disk.exists(path)))
-        place.disk.sync_folder(parent)
 
 
 def install(place: Place) -> None:

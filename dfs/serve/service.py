@@ -14,7 +14,7 @@ from dfs.client.errors import DFSError
 from dfs.runtime.errors import CommandFailed
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.local_cluster import disk_of
-from dfs.serve import recover
+from dfs.serve import new_member, recover
 from dfs.serve.machine import Machine
 from dfs.serve.servers import Servers
 from dfs.serve.steward import Steward, View
@@ -97,7 +97,9 @@ class Service:
         machine, servers, steward = self._machine, self._servers, self._steward
         is_growing = bool(machine.new_disks())  # S3 then waits a moment, so that it stores with the new redundancy
         if must_recover:
-            self._tell(await recover.go_on(machine, servers, self._runtime))
+            self._tell(await recover.go_on(machine, servers, self._runtime, self._tell))
+        elif outcome := await new_member.finish(machine, servers, self._runtime, self._tell):
+            self._tell(outcome)
         while not self._is_stopping:
             await recover.answer_requests(machine, servers, self._runtime, self._tell)
             try:

@@ -27,6 +27,7 @@ from dfs.runtime.address import Address, parse_address
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.local_cluster import disk_of
 from dfs.serve import members as plan
+from dfs.serve.backups import BackupSchedule
 from dfs.serve.copies import is_too_strict, next_scheme
 from dfs.serve.disk import Disk
 from dfs.serve.machine import Machine
@@ -82,6 +83,7 @@ class Steward:
         self._pair: tuple[int, frozenset[str]] = 0, frozenset()  # an epoch and its only two members, if both are here
         self._led_at = runtime.reactor.seconds()
         self._has_grown = False
+        self._backups = BackupSchedule(runtime, tell)
 
     async def round(self) -> None:
         """Raises DFSError, after which the next round goes on."""
@@ -212,6 +214,9 @@ class Steward:
             is_busy |= await self._move_members(client, nodes, members)
         if self._has_grown and not is_busy:
             await self._spread(client, nodes)
+        if machine.is_local(members.leader or "") and not is_adding:
+            with suppress(UnknownRequest):
+                self._backups.tend(machine.login, await client.backups.state())
         return View(nodes, members, scheme, is_adding, not is_busy)
 
     def has_joined(self) -> None:
@@ -238,6 +243,8 @@ class Steward:
         coding = await client.folders.coding()
         policy = next((each.policy for each in coding.policies if not each.folder), None)
         is_empty = not any(node.chunks for node in nodes.values())
+        with suppress(UnknownRequest):  # backups of the metadata are not files, and restored files are at no node yet
+            is_empty = not (await client.backups.state()).has_files
         is_whole = all(node.state is NodeState.ALIVE for node in nodes.values())
         for each in coding.policies if may_change and is_whole else ():
             if each.policy and not each.policy.automatic and is_too_strict(each.policy, coding.machines):

@@ -145,6 +145,15 @@ class RecoveryTests(SynchronousTestCase):
         reported = [each.subject for each in problems if each.kind is ProblemKind.METADATA_SET_ASIDE]
         self.assertEqual(reported, [f"{nas.host.ip}:{path}/{SET_ASIDE}" for path in (ONE, TWO)])
 
+    def test_members_are_only_unmounted(self):
+        """No backup is restored while a named folder may hold a member, because it would win over that member (S70)."""
+        nas = self.machine(4)
+        self.boot(nas, "/mnt/4")
+        self.recover(nas)
+        self.assertEqual(nas.refusals, ["no metadata member has survived on these disks"])
+        self.finish()
+        self.assertEqual(self.kept(nas), [])
+
     def test_time_of_the_last_change(self):
         """A member that has been away for long does not give the time of its new start (S71)."""
         nas = self.machine(3)

@@ -1,0 +1,97 @@
+"""`dfs serve --recover` with no member left: the steps of :mod:`dfs.serve.restore` on this machine's disks."""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import suppress
+
+from attrs import evolve
+
+from dfs.client.api import connect
+from dfs.disk.errors import DiskError
+from dfs.raft.survivor import next_epoch
+from dfs.runtime.address import Address
+from dfs.runtime.errors import CommandFailed, DeadlineExceeded
+from dfs.runtime.interfaces import Runtime
+from dfs.runtime.local_cluster import member_name
+from dfs.runtime.timeout import deadline
+from dfs.serve import restore
+from dfs.serve.disk import HANGS_AFTER, Disk
+from dfs.serve.machine import Machine
+from dfs.serve.record import METADATA, DiskRecord
+from dfs.serve.servers import Servers
+
+
+def _sound_disks(machine: Machine) -> list[tuple[Disk, DiskRecord]]:
+    return [(disk, record) for disk, record in machine.in_use() if disk.is_present and not disk.problem]
+
+
+def _place(disk: Disk) -> restore.Place:
+    assert disk.contents is not None and disk.contents.folder is not None
+    return restore.Place(disk.contents.folder.files, disk.lane, f"{disk.contents.folder.root}/{METADATA}")
+
+
+def _cluster(machine: Machine) -> restore.Cluster:
+    addresses = tuple(str(Address(machine.host, record.port)) for _, record in _sound_disks(machine))
+    return restore.Cluster(machine.key, addresses, not all(map(machine.is_local, machine.notes.members)))
+
+
+def doubts(machine: Machine) -> list[str]:
+    """The named folders in which a member may still lie.  A restored history would win over it when it returns, so
+    the owner must give each of them up first."""
+    return [
+        f"{disk.path} {complaint}" for disk in machine.disks if not disk.is_present or disk.problem
+        if (complaint := machine.complaint(disk)) and not (disk.contents and disk.contents.record)
+    ]  # fmt: skip
+
+
+async def make(machine: Machine, runtime: Runtime, tell: Callable[[str], None]) -> None:
+    """Make the only member, while no member runs.  Raises CommandFailed."""
+    if not (disks := _sound_disks(machine)):
+        raise CommandFailed("none of these disks can be used", "name the disks that are left", 3)
+    tell("no metadata member has survived on these disks; looking for a backup on the chunk servers")
+    if away := sorted({*machine.notes.disks} - {record.name for _, record in disks}):
+        tell(f"this goes on without {', '.join(away)}; a member that returns with one of those disks is set aside")
+    disk, record = min(disks, key=lambda each: (each[0].contents and each[0].contents.is_full, not each[1].member))
+    name, place, former = member_name(record.name, record.member_number + 1), _place(disk), machine.notes.epoch
+    epoch = next_epoch(max(former, machine.served_epoch), runtime.wall_time(), runtime.random.random())
+    epoch = await restore.prepare(runtime, _cluster(machine), place, name, epoch, tell)
+    if disk.record is None or machine.notes.epoch != former:
+        raise CommandFailed("the disks have changed just now", restore.AGAIN)
+    port = disk.record.member_port  # other machines know that one
+    disk.record = evolve(disk.record, member_port=0, sets_member_aside=True)
+    await _saved(machine, disk)
+    machine.add_member(disk)
+    disk.record = evolve(disk.record, member_port=port or disk.record.member_port, member_epoch=epoch)
+    members = {name: str(Address(machine.host, disk.record.member_port))}
+    machine.note(epoch=epoch, members=members, is_founding=False, continues=None)
+    await _saved(machine, disk)  # before the member gets its folder, which would otherwise be set aside
+    try:
+        await disk.lane.run(restore.install, place)
+    except DiskError as error:
+        raise CommandFailed(f"the recovery failed: {error}", f"check the disk; {restore.AGAIN}") from error
+    await machine.remember_epoch()
+
+
+async def _saved(machine: Machine, disk: Disk) -> None:
+    await machine.saved()
+    if disk.record is None or disk.saved != disk.record:
+        raise CommandFailed(f"the recovery failed: {disk.path} {disk.problem or 'is slow'}", restore.AGAIN)
+
+
+async def finish(machine: Machine, servers: Servers, runtime: Runtime, tell: Callable[[str], None]) -> str:
+    """Returns what may be missing, or "" if no restore is unfinished.  Raises CommandFailed."""
+    for disk, record in _sound_disks(machine):
+        if list(machine.notes.members) != [record.member] or not machine.has_current_member(record):
+            continue
+        place, is_unfinished = _place(disk), False
+        with suppress(DiskError, DeadlineExceeded):  # its member will not start either, and say why
+            is_unfinished = await deadline(disk.lane.run(restore.is_unfinished, place), HANGS_AFTER, runtime.reactor)
+        if is_unfinished:
+            servers.has_members = True
+            client = connect(machine.addresses, runtime=runtime, login=machine.login)
+            try:
+                return await restore.finish(runtime, _cluster(machine), place, machine.addresses, client, tell)
+            finally:
+                await client.close()
+    return ""
