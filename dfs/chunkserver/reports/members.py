@@ -62,6 +62,7 @@ class Reporters:
         self._names: dict[str, str] = {}  # who was found at an address
         self._strangers: set[str] = set()  # metadata servers that turned us away
         self._started = False
+        self._ticks = 0
         self._asking: Deferred[None] | None = None
         self._ticker = Ticker(status.runtime.reactor, SECOND, self._tick, f"members for {identity.name}")
         for address in addresses:
@@ -98,7 +99,9 @@ class Reporters:
     # ---- who they are
 
     def _tick(self, _ticks: int) -> None:
-        if self._asking is None and self._status.number:
+        """A server that stays unregistered asks too, because its flags may name only followers."""
+        self._ticks += 1
+        if self._asking is None and (self._status.number or self._ticks > INTERVAL):
             asking = self._leader.call(GetMembers(True), TIMEOUT, TIMEOUT).addCallbacks(self._told, self._not_told)
             self._asking = asking
             asking.addBoth(self._asked)  # type: ignore[unused-awaitable]

@@ -111,6 +111,15 @@ async def all_founders_go(env: Environment) -> None:
     await env.cluster.wait_ready()
 
 
+async def flags_name_a_follower(env: Environment) -> None:
+    """A chunk server is started with an old list of members, of which only a follower is left."""
+    follower, cluster = (await env.followers())[0].name, env.cluster
+    peers, cluster.peers = cluster.peers, {follower: cluster.peers[follower]}
+    cluster.add_chunk_server("chunk-4").start()
+    cluster.peers = peers
+    await cluster.wait_ready(15.0)
+
+
 async def dead_member_is_replaced(env: Environment) -> None:
     """A member's machine is lost with its disk.  A wiped folder under its name is not listened to and does not vote;
     the member is removed, its name is used up, another one takes its place by a snapshot, and one more may fail."""
@@ -306,6 +315,7 @@ async def one_key_two_clusters(env: Environment) -> None:
 SCENARIOS = (
     Scenario("S24", "the metadata cluster grows and shrinks", grow_and_shrink, ClusterSettings(meta_nodes=1)),
     Scenario("S24", "every founder is replaced", all_founders_go),
+    Scenario("S24", "the flags name only a follower", flags_name_a_follower),
     Scenario("S24", "a planned restart of leaders", planned_restart),
     Scenario("S25", "reads of any member", reads_of_any_member),
     Scenario("S28", "one key, two clusters", one_key_two_clusters, ClusterSettings(chunk_servers=3)),

@@ -59,3 +59,7 @@ class MembershipScenarios(ScenarioCase):
         """With one of three dead no live member can be removed, and one that was let in and never came can; an
         operator's repeated command changes nothing (R54, R56)."""
         self.play("R56", "a removal that would stop the cluster")
+
+    def test_flags_name_a_follower(self) -> None:
+        """A chunk server finds the leader all the same, and registers (S24)."""
+        self.play("S24", "the flags name only a follower")
