@@ -6,7 +6,8 @@ The chunk servers know more than the backup.  So its tables lose all that the lo
   counted on that is gone, and no order to trim is left;
 - uploads and open ranges of ids.  They would expire, and take the files along that they have become since;
 - the ends of the trash, of open multipart uploads, and of files by expiry rules;
-- numbers of copies that are lower than those found.
+- numbers of copies that are lower than those found;
+- the right of mirrors to write.  Their targets may hold the only copy of newer files.
 
 Garbage stays, because a file that has ended never returns.  Everything here blocks, and memory holds one page.
 """
@@ -37,6 +38,7 @@ from dfs.metaserver.tables.records import UNENDING_MS, Head, MemberRecord, Rebui
 from dfs.metaserver.tables.table import Table
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.messages.folders import Expiry
+from dfs.protocol.messages.mirrors import RESTORED
 from dfs.protocol.redundancy import is_shard
 from dfs.raft.config import FEATURE_LEVEL
 from dfs.raft.core.types import HardState, SnapshotMark
@@ -75,6 +77,7 @@ class Restored:
     :ivar last_id: files with higher ids were stored after the restore.
     :ivar multiparts: how many open ones no longer end by themselves.
     :ivar expiring: the top folders whose expiry rules were turned off.
+    :ivar mirrors: the names of those that now wait for an admin.
     """
 
     epoch: int
@@ -82,6 +85,7 @@ class Restored:
     last_id: int
     multiparts: int
     expiring: tuple[str, ...]
+    mirrors: tuple[str, ...]
 
 
 class RestoredFolder:
@@ -109,6 +113,7 @@ class RestoredFolder:
         _keep_copies(tables, held.copies)
         _forget_places(tables)
         multiparts, expiring = _stop_ends(tables)
+        mirrors = tuple(_stop_mirrors(tables))
         _begin_history(tables.state, held, known_below, entropy)
         tables.write()
         store.sync()
@@ -119,7 +124,8 @@ class RestoredFolder:
         with closing(open_storage(self._disk, log, identity)) as storage:
             storage.write(evolve(start, reset_configuration=encode_configuration(alone)))
         epoch = go_on_alone(self._disk, log, member, encode_command(0, draw_skip(entropy)), epoch)
-        return Restored(epoch, known_below, head.incarnation << 48 | head.file_counter, multiparts, expiring)
+        last_id = head.incarnation << 48 | head.file_counter
+        return Restored(epoch, known_below, last_id, multiparts, expiring, mirrors)
 
     def close(self) -> None:
         self._machine.close()
@@ -198,6 +204,13 @@ def _stop_ends(tables: _Tables) -> tuple[int, tuple[str, ...]]:
             tables.state.put(schema.EXPIRY, folder, evolve(record, expiry=Expiry(rules)))
             expiring.append(folder)
     return multiparts, tuple(expiring)
+
+
+def _stop_mirrors(tables: _Tables) -> Iterator[str]:
+    for (name,) in tables.keys(schema.MIRRORS):
+        if (mirror := tables.state.get(schema.MIRRORS, name)) is not None:
+            tables.state.put(schema.MIRRORS, name, evolve(mirror, doubted=RESTORED))
+            yield name
 
 
 def _begin_history(state: Transaction, held: Held, known_below: int, entropy: Callable[[int], bytes]) -> None:

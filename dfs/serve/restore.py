@@ -75,6 +75,7 @@ class Progress:
     last_id: int
     multiparts: int
     expiring: Sequence[str]
+    mirrors: Sequence[str]
 
 
 async def prepare(
@@ -101,8 +102,9 @@ async def prepare(
             wider = Cluster(cluster.key, (*cluster.chunk_servers, *more))
             return await prepare(runtime, wider, place, member, epoch, tell)
         progress = Progress(
-            wall_ms, cluster.chunk_servers, absent, done.known_below, done.last_id, done.multiparts, done.expiring
-        )
+            wall_ms, cluster.chunk_servers, absent, done.known_below, done.last_id, done.multiparts, done.expiring,
+            done.mirrors,
+        )  # fmt: skip
         await place.lane.run(_write_progress, place, progress)
     except DFSError as error:
         raise CommandFailed(f"the recovery failed: {error.message}", AGAIN) from error
@@ -241,6 +243,9 @@ def _outcome(progress: Progress, absent: Sequence[str], gone: int, has_apart: bo
         said.append(f"Files whose name another one has are under {LOST}/.")
     if progress.expiring:
         said.append(f"The expiry rules of {', '.join(progress.expiring)} are turned off; set them again.")
+    if progress.mirrors:
+        names = ", ".join(progress.mirrors)
+        said.append(f"Mirrors that wait for `dfs mirror confirm`, because their targets may have newer files: {names}.")
     if progress.multiparts:
         said.append(f"Multipart uploads that were open, and now stay until they are aborted: {progress.multiparts}.")
     if absent:

@@ -17,6 +17,7 @@ from dfs.cli.sync.compare import BATCH, Change, Step, stored_listing
 from dfs.client.api import Client
 from dfs.client.errors import FileNotFound, HistoryGone
 from dfs.protocol.messages import Mirror, MirrorStep
+from dfs.protocol.messages.mirrors import RESTORED
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.settings import Settings
 
@@ -84,6 +85,9 @@ async def check(options: argparse.Namespace, settings: Settings, runtime: Runtim
         mirror = (await client.mirrors.find(options.name)).mirror
         if not mirror.position:
             raise CommandFailed(f"the mirror {mirror.name} has not finished a round yet", "run `dfs mirror run` first")
+        if options.repair and mirror.doubted == RESTORED:
+            message = "the metadata was restored, so a repair could replace newer files at the target"
+            raise CommandFailed(message, f"fetch what you miss from there, then run `dfs mirror confirm {mirror.name}`")
         async with open_place(setup, options.target, options.target_login) as place:
             cluster, _ = await check_apart(client, mirror, place, Journal(bar, options.json, False))
             if (state := await place.load()) is None:

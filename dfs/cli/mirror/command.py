@@ -19,6 +19,7 @@ from dfs.cli.sync.command import BUCKET, S3, S3_FLAGS, SCHEME, service_flags
 from dfs.client.api import Client
 from dfs.client.folders import under
 from dfs.client.mirrors import ALARM_AFTER
+from dfs.protocol.messages.mirrors import RESTORED
 
 INTERVAL = 10.0
 AGAIN = "run the same command again to continue"
@@ -51,7 +52,10 @@ async def remove(client: Client, options: argparse.Namespace) -> int:
 
 
 async def confirm(client: Client, options: argparse.Namespace) -> int:
+    is_restored = (await client.mirrors.find(options.name)).mirror.doubted == RESTORED
     await client.mirrors.confirm(options.name, always=options.always)
+    if is_restored:
+        return shared.report(options, f"the mirror {options.name} begins anew with a first round", name=options.name)
     what = "all deletes from now on" if options.always else "the deletes in its next round"
     return shared.report(options, f"the mirror {options.name} carries out {what}", name=options.name)
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.records import FolderRecord
-from dfs.protocol.messages.mirrors import MAX_MIRRORS, Mirror, MirrorLag
+from dfs.protocol.messages.mirrors import MAX_MIRRORS, RESTORED, Mirror, MirrorLag
 
 
 def list_mirrors(store: IKeyValueStore, wall_ms: int) -> list[MirrorLag]:
@@ -17,6 +17,8 @@ def list_mirrors(store: IKeyValueStore, wall_ms: int) -> list[MirrorLag]:
 def _oldest_change_ms(store: IKeyValueStore, mirror: Mirror) -> int | None:
     """Where the feed does not reach back to the position, the time of the position stands for it."""
     folder = mirror.folder
+    if mirror.doubted == RESTORED:
+        return mirror.position_ms
     if not mirror.position or mirror.position < (schema.FOLDERS.get(store, folder) or FolderRecord()).feed_from:
         return mirror.position_ms
     rows = schema.FEED.page(store, 1, folder + "\0", start=(folder, mirror.position + 1))

@@ -17,6 +17,7 @@ from dfs.protocol.values import Name
 
 MAX_MIRRORS = 100
 MAX_MIRROR_TEXT = 1024
+RESTORED = (1 << 64) - 1
 
 MirrorName = Annotated[str, Text(64)]
 
@@ -41,7 +42,8 @@ class Mirror:
         ``added``.
     :ivar round: the snapshot of the round that is under way, or 0.  The folder had ``round_files`` files then.
     :ivar runner: a random number of the process that runs it.
-    :ivar doubted: the stamp until which a second process may have written to the target.
+    :ivar doubted: the stamp until which a second process may have written to the target.  RESTORED if the
+        tables came from a backup: the target may be newer than they are, so the mirror waits for an admin.
     :ivar confirmed: the stamp at which an admin confirmed the deletes that are held, or 0.
     """
 
@@ -82,7 +84,9 @@ class RemoveMirror:
 
 @record
 class ConfirmDeletes:
-    """The deletes that a mirror holds back are meant.  With ``always`` it never holds any back again."""
+    """The deletes that a mirror holds back are meant.  With ``always`` it never holds any back again.
+
+    A mirror that waits after a restore begins anew instead."""
 
     operation: Operation
     name: MirrorName

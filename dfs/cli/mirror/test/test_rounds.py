@@ -5,6 +5,7 @@ import json
 from collections import Counter
 from contextlib import redirect_stderr, redirect_stdout
 from functools import partial
+from types import SimpleNamespace
 
 from twisted.internet.defer import CancelledError, Deferred, succeed
 from twisted.trial.unittest import SynchronousTestCase
@@ -27,6 +28,7 @@ from dfs.protocol.values import ETAG, TAG, Properties
 from dfs.runtime.options import SHARED
 from dfs.runtime.settings import resolve
 from dfs.simulation.cluster.cluster import ClusterSettings, SimulatedCluster
+from dfs.simulation.scenarios.restoring import restored
 from dfs.simulation.world.host import World
 
 RUN = "run m dfs:b --from reader --interval 1"
@@ -136,6 +138,34 @@ class RoundTests(MirrorCase):
         self.patch(Context, "_ask", lambda *given: asked.update([type(given[1]).__name__]) or ask(*given))
         self.assertEqual((self.round()["bytes"], asked["ListChanges"], asked["ListFiles"]), (0, 1, 0))
         self.assert_mirrored()
+
+    def test_restored_source(self):
+        """After a restore of the metadata the target may be newer than the source.  It stays as it is until an admin
+        confirms, and then the mirror compares everything and deletes nothing."""
+        self.round()
+        self.do(self.fs.folders.set_redundancy("", "1"))
+        self.do(self.fs.backups.make())
+        self.world.run(120.0)
+        self.put("draft", content=b"newer")
+        self.do(self.fs.rename("a/draft", "a/old", replace=True))
+        self.round()
+        before = self.tree("b/")
+        env = SimpleNamespace(cluster=self.cluster, durability=SimpleNamespace(stop=lambda: None))
+        said = self.do(restored(env, "meta-9"))
+        self.fs = self.do(self.client(self.cluster.login).__aenter__())
+        self.world.run(10.0)
+        self.delete("gone")
+        (refusal,) = self.world.run_until(self.begin(f"{RUN} --once").addBoth(lambda outcome: [outcome]), 300)
+        self.assertEqual(self.tree("b/"), before)
+        self.assertIn("dfs mirror confirm", refusal.value.hint)
+        self.assertRaises(CommandFailed, self.mirror, f"{CHECK} --repair")
+        self.assertEqual(self.tree("b/"), before)
+        self.assertIn("Mirrors that wait", said[-1])
+        self.assertIn("dfs mirror confirm m", "".join(self.do(self.fs.monitor.status())["alarms"]))
+        self.mirror("confirm m")
+        self.assertTrue(self.round()["compared_all"])
+        self.assertEqual(self.tree("b/"), self.tree("a/") | {"gone": b"gone"})
+        self.assertEqual(len(self.do(self.fs.history.snapshots("a"))), 1)
 
     def test_killed_and_gap(self):
         """A round that was cut short goes on after a gap in the feed, and leaves no file that the source has lost."""

@@ -17,7 +17,7 @@ from dfs.metaserver.tables.schema import MIRRORS
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, FileExists, FileNotFound, PreconditionFailed
-from dfs.protocol.messages.mirrors import MAX_MIRRORS, Mirror, MirrorStep
+from dfs.protocol.messages.mirrors import MAX_MIRRORS, RESTORED, Mirror, MirrorStep
 
 NAME = re.compile(r"[A-Za-z0-9][\w.-]*", re.ASCII)
 
@@ -50,6 +50,8 @@ def remove(state: Transaction, command: m.RemoveMirror) -> Mirror:
 def confirm(state: Transaction, command: m.ConfirmDeletes) -> Mirror:
     """Nothing is confirmed in advance by accident: it would still hold on the day of a mistake."""
     mirror = _named(state, command.name)
+    if mirror.doubted == RESTORED:
+        return _begin_anew(state, mirror)
     if not command.always and not mirror.report.held_deletes:
         raise BadRequest(f"the mirror {mirror.name} holds no deletes back", hint="there is nothing to confirm")
     mirror = evolve(mirror, confirmed=NEVER if command.always else state.stamp())
@@ -57,10 +59,25 @@ def confirm(state: Transaction, command: m.ConfirmDeletes) -> Mirror:
     return mirror
 
 
+def _begin_anew(state: Transaction, mirror: Mirror) -> Mirror:
+    """The stamps that the target has recorded are those of the lost history.  Another ``added`` makes them void."""
+    _release(state, mirror, mirror.position)
+    _release(state, mirror, mirror.round)
+    new = Mirror(mirror.name, mirror.folder, mirror.user, mirror.alarm_ms, state.stamp(), position_ms=state.wall_ms())
+    new = evolve(new, confirmed=NEVER if mirror.confirmed == NEVER else 0)
+    state.put(MIRRORS, new.name, new)
+    return new
+
+
 def move(state: Transaction, command: m.MoveMirror) -> Mirror:
     mirror, step = _named(state, command.name), command.step
     if mirror.folder != command.folder:  # the user's rights were checked for the folder of the command
         raise PreconditionFailed(f"the mirror {mirror.name} is one of another folder now", hint="start it again")
+    if mirror.doubted == RESTORED and step is not MirrorStep.REPORT:
+        raise PreconditionFailed(
+            f"the mirror {mirror.name} waits, because the metadata was restored and its target may have newer files",
+            hint=f"fetch what you miss from the target, then run `dfs mirror confirm {mirror.name}`",
+        )
     if step in (MirrorStep.RENEW, MirrorStep.FINISH) and (command.runner != mirror.runner or not mirror.round):
         raise PreconditionFailed(f"another process has taken over the mirror {mirror.name}", hint="run only one")
     if step is MirrorStep.RENEW or (step is MirrorStep.BEGIN and not mirror.round):
