@@ -80,9 +80,12 @@ async def _saved(machine: Machine, disk: Disk) -> None:
 
 
 async def finish(machine: Machine, servers: Servers, runtime: Runtime, tell: Callable[[str], None]) -> str:
-    """Returns what may be missing, or "" if no restore is unfinished.  Raises CommandFailed."""
+    """Returns what may be missing, or "" if no restore is unfinished.  Raises CommandFailed.
+
+    The cluster may have gained members while it was unfinished.  Then a failure is only told, because it must not stand
+    in the way of a start, or of a recovery from the loss of those members."""
     for disk, record in _sound_disks(machine):
-        if list(machine.notes.members) != [record.member] or not machine.has_current_member(record):
+        if not machine.notes.epoch or not machine.has_current_member(record):
             continue
         place, is_unfinished = _place(disk), False
         with suppress(DiskError, DeadlineExceeded):  # its member will not start either, and say why
@@ -92,6 +95,10 @@ async def finish(machine: Machine, servers: Servers, runtime: Runtime, tell: Cal
             client = connect(machine.addresses, runtime=runtime, login=machine.login)
             try:
                 return await restore.finish(runtime, _cluster(machine), place, machine.addresses, client, tell)
+            except CommandFailed as failure:
+                if list(machine.notes.members) == [record.member]:
+                    raise
+                tell(f"files that are newer than the restored backup are still missing: {failure.message}")
             finally:
                 await client.close()
     return ""

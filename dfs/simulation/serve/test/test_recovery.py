@@ -1,10 +1,14 @@
 """Lost members, recoveries, and disks that return (S69 to S71)."""
 
+from functools import partial
+
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.protocol.messages import ProblemKind
+from dfs.serve import restore
 from dfs.serve.contents import SET_ASIDE
+from dfs.serve.record import METADATA
 from dfs.simulation.checks.logs import LogCheck
 from dfs.simulation.serve.drives import ROOT
 from dfs.simulation.serve.hunt import Hunt, run_hunt
@@ -44,6 +48,13 @@ class RecoveryTests(SynchronousTestCase):
                 return (await client.stat(list(self.owner.ledger.files)[-1])).file_id
 
         return self.do(file_id())
+
+    def ask(self, work):
+        async def asking():
+            async with self.owner.client() as client:
+                return await work(client)
+
+        return self.do(asking())
 
     def is_serving(self):
         return self.do(self.owner.health()) is not None
@@ -153,6 +164,34 @@ class RecoveryTests(SynchronousTestCase):
         self.assertEqual(nas.refusals, ["no metadata member has survived on these disks"])
         self.finish()
         self.assertEqual(self.kept(nas), [])
+
+    def test_restore_is_finished_late(self):
+        """A restore is cut short, and the next boot mounts its disk late.  `--recover` still adds the newer files,
+        though the cluster has more members by then."""
+        self.patch(restore, "Place", partial(restore.Place, engine="memory"))
+        nas = self.machine(3)
+        self.ask(lambda client: client.backups.make())
+        self.store()
+        nas.kill()
+        for drive in nas.drives.values():
+            drive.files.remove_tree(f"{ROOT}/{METADATA}")
+
+        def unfinished():
+            mark = f"{ROOT}/{METADATA}/{restore.UNFINISHED}"
+            return [path for path, drive in nas.drives.items() if drive.files.exists(mark)]
+
+        nas.start(recover=True)
+        self.world.run_until(unfinished, 60.0)
+        self.wait(0.05)
+        (late,) = unfinished()
+        self.boot(nas, *(path for path in nas.drives if path != late))
+        nas.mount(late)
+        self.wait()
+        nas.start(recover=True)
+        self.wait()
+        self.assertEqual(nas.refusals, [])
+        self.assertEqual(self.ask(self.owner.read_all), {"files/0": b"content", "files/1": b"content"})
+        self.assertEqual(unfinished(), [])
 
     def test_time_of_the_last_change(self):
         """A member that has been away for long does not give the time of its new start (S71)."""
