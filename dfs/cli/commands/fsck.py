@@ -20,6 +20,8 @@ from dfs.client.admin.fsck import CORRUPT, Report
 from dfs.client.admin.status import bad_disks
 from dfs.client.api import Client
 from dfs.client.errors import DFSError
+from dfs.client.health import Advice
+from dfs.protocol.messages.backups import BACKUP_NAME, BACKUPS_KEPT
 from dfs.runtime.units import format_size
 
 PARALLEL = 4
@@ -65,9 +67,18 @@ async def fsck(client: Client, options: argparse.Namespace) -> int:
     else:
         past = {file_id: finding.name for file_id, finding in unreadable.items() if finding.is_past}
         shared = [SHARED] * any(finding.is_shared for finding in unreadable.values())
-        last = closing(report, options.prefix, options.repair, is_all_past=0 < len(past) == len(unreadable))
-        print(*map(disk_line, disks), last, *shared, *await _erasing(client, past, options), sep="\n")
+        backups = {file_id for file_id, finding in unreadable.items() if finding.name == BACKUP_NAME}
+        is_all_past = 0 < len(past.keys() | backups) == len(unreadable)
+        last = closing(report, options.prefix, options.repair, is_all_past)
+        todo = [*await _erasing(client, past, options), *(_replacing_backups(options) if backups else ())]
+        print(*map(disk_line, disks), last, *shared, *todo, sep="\n")
     return report.exit_code
+
+
+def _replacing_backups(options: argparse.Namespace) -> list[str]:
+    text = f"a backup of the metadata cannot be read; it counts until there are {BACKUPS_KEPT} newer ones"
+    todo = Advice(text, commands=(("dfs", "meta", "backup"),) * BACKUPS_KEPT)
+    return [f"next: {text}", *(f"          {line}" for line in todo.lines(cluster_flags(options)))]
 
 
 async def _erasing(client: Client, names: Mapping[int, str], options: argparse.Namespace) -> list[str]:

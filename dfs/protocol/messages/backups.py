@@ -14,6 +14,7 @@ BACKUP_PART = PartKey(0, 1)
 BACKUP_NAME = "(metadata backup)"
 """For its labels and for `dfs fsck`.  It never takes this name, so a file may have it too."""
 
+BACKUPS_KEPT = 3
 TABLES_PIECE = 60_000
 
 

@@ -5,6 +5,7 @@ from attrs import evolve
 from dfs.cli.test import test_history
 from dfs.metaserver.apply.files.past import MAX_CHAIN
 from dfs.metaserver.requests import purging
+from dfs.protocol.messages import BACKUP_NAME
 from dfs.protocol.messages.folders import Locking
 from dfs.protocol.values import Properties
 from dfs.simulation.cluster.cluster import ClusterSettings
@@ -51,6 +52,15 @@ class ErasingTests(test_history.HistoryCase):
             self.store(name)
             self.dfs(f"rm {name}")
         self.assertEqual(self.cure("rm"), ["rm " + " ".join(f"--id {each['file_id']}" for each in self.frail)])
+
+    def test_backup_of_the_metadata(self):
+        """A lost backup is no file that a user could erase.  Newer ones take its place."""
+        self.cluster.run(self.fs.folders.set_redundancy("", "1"))
+        self.dfs("meta backup")
+        self.frail, nodes = [], self.cluster.run(self.fs.operator.nodes())
+        self.cluster.chunks[next(each.name for each in nodes if each.chunks)].kill()
+        self.cure("meta", "meta", "meta")
+        self.assertIn(f"lost: {BACKUP_NAME}", self.said)
 
     def test_snapshots(self):
         """Only the snapshots that show the file are deleted."""

@@ -9,9 +9,8 @@ from dfs.metaserver.tables.backups import MOST_ROWS
 from dfs.metaserver.tables.records import BackupRecord
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import FileNotFound
-from dfs.protocol.messages import KeepBackup
+from dfs.protocol.messages.backups import BACKUPS_KEPT, KeepBackup
 
-KEPT = 3
 UNCHECKED = 2
 """Backups that may wait to be read back.  So repeated failures neither fill the disks nor displace good backups."""
 
@@ -28,7 +27,7 @@ def keep(state: Transaction, command: KeepBackup) -> Changed:
         raise FileNotFound("a newer backup has taken the place of this one")
     state.put(schema.BACKUPS, command.file_id, BackupRecord(command))
     _end(state, [each for each in _ids(state, counting=False) if each < command.file_id])
-    _end(state, _ids(state, counting=True)[:-KEPT])
+    _end(state, _ids(state, counting=True)[:-BACKUPS_KEPT])
     return Changed(1)
 
 
