@@ -97,6 +97,14 @@ def mirror_line(mirror: dict[str, Any]) -> str:
     return printable(f"{mirror['name']} ({where}): " + "; ".join(filter(None, (*parts, mirror["problem"]))))
 
 
+def backup_lines(health: Health) -> list[str]:
+    """Nothing while there is no backup of the metadata."""
+    if (backups := health.backups) is None or backups.age_ms is None:
+        return []
+    current = "; nothing has changed since" * backups.is_current
+    return [f"backup  of the metadata, {rounded(backups.age_ms / 1000)} old{current}"]
+
+
 def leader_line(document: dict[str, Any]) -> str:
     """Who leads; one that others name and that cannot be reached from here is no election."""
     leads = document["leader"]
@@ -195,6 +203,7 @@ def show(health: Health, document: dict[str, Any], cluster: Sequence[str] = ()) 
     if room := stored(health, document):
         lines += _labelled("stored", [room])
     lines += [f"repair  {repair(document)}", *(f"mirror  {mirror_line(each)}" for each in document.get("mirrors", ()))]
+    lines += backup_lines(health)
     lines += [f"waiting {sentence}" for sentence in (health.healing.paused if health.healing else ())]
     if document.get("protected") is not None:
         lines.append(f"access  protected; you are {document['user']}" if document["protected"] else f"access  {OPEN}")

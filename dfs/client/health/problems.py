@@ -15,7 +15,7 @@ from dfs.client.health.facts import Facts
 from dfs.client.health.layout import Disk, Member, Starter, host_of
 from dfs.client.health.room import has_one_disk_left, has_too_few_disks, is_full
 from dfs.client.health.survival import awaited, lost_files
-from dfs.client.health.words import DAY, count, joined, rounded, sentence_of, without_figures
+from dfs.client.health.words import DAY, HOUR, count, joined, rounded, sentence_of, without_figures
 from dfs.disk.probe import DiskState
 from dfs.protocol.messages import Alarm, Remedy
 from dfs.protocol.messages import ProblemKind as Kind
@@ -62,7 +62,7 @@ class _Finder:
         space = [*self._too_few_disks(), *self._full()]
         is_explained = bool(space) or any(problem.disks for problem in hardware)
         found = [*self._unreadable(), *space, *hardware, *self._trash(), *self._stuck(is_explained)]
-        found += self._other_alarms()
+        found += [*(() if space else self._backup()), *self._other_alarms()]
         return sorted(found, key=lambda problem: problem.tone is not Tone.MISSING)
 
     def _take(self, subject: str, *kinds: Kind) -> str:
@@ -243,6 +243,15 @@ class _Finder:
             yield Problem(Kind.TRASH, "", Tone.DOUBT, summary, effect, advice.make_room(self._facts))
 
     # ---- the rest
+
+    def _backup(self) -> Iterator[Problem]:
+        """Only `dfs serve` makes them by itself.  In an hour it has tried six times."""
+        backups = self._facts.backups
+        if backups is not None and backups.due_ms >= 1000 * HOUR and self._layout.starter is Starter.SERVE:
+            age = "" if backups.age_ms is None else f"The newest backup is {rounded(backups.age_ms / 1000)} old."
+            effect = joined(age, "If all metadata members are lost, renames, users and settings may be lost with them.")
+            todo = (Advice("Make one now, and see why it fails.", commands=(("dfs", "meta", "backup"),)),)
+            yield Problem(Kind.METADATA_BACKUP, "", Tone.DOUBT, "The backup of the metadata is overdue.", effect, todo)
 
     def _other_alarms(self) -> Iterator[Problem]:
         layout = self._layout

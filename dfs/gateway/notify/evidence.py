@@ -69,6 +69,8 @@ class Evidence:
             case ProblemKind.HEALING | ProblemKind.CONVERSION:
                 is_hidden = any(each.disks or each.kind in OF_SPACE for each in health.problems)
                 return not is_hidden and health.healing is not None and not health.healing.chunks
+            case ProblemKind.METADATA_BACKUP:
+                return health.backups is not None and not health.backups.is_due
             case ProblemKind.MACHINE:
                 return _machine_answers(health, problem.subject)
             case ProblemKind.GATEWAY:

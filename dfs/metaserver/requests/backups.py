@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Callable
+from weakref import ref
 
-from attrs import define
+from attrs import define, evolve
 
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.apply.answers import Changed
@@ -40,14 +41,20 @@ class BackupRequests:
     def __init__(self, services: Services, leading: Callable[[], Leader]) -> None:
         self._services, self._database, self._leading = services, services.database, leading
         self._reading: _Reading | None = None
+        self._due: tuple[ref[Leader], float] | None = None  # who first said so, and when
 
     async def backups(self, request: m.GetBackups) -> m.Backups:
-        self._leading()
-        services = self._services
+        leader, services = self._leading(), self._services
         wall_ms, key_number = services.wall_ms(), services.keys.current
-        return await self._database.look(
+        found = await self._database.look(
             lambda store: backups.describe(store, services.machine.changes, wall_ms, key_number)
         )
+        if not found.is_due:
+            self._due = None
+            return found
+        if self._due is None or self._due[0]() is not leader:
+            self._due = ref(leader), services.seconds()
+        return evolve(found, due_ms=int(1000 * (services.seconds() - self._due[1])))
 
     async def open(self, request: m.OpenTables) -> m.TablesOpened:
         await self._leading().feature_level.require(LEVEL)

@@ -84,6 +84,7 @@ class Backups:
     :ivar size: its bytes.
     :ivar is_current: names, users and settings are known to be as it has them.
     :ivar has_files: some chunks are not those of backups.
+    :ivar due_ms: for how long this leader has said that one is due.
     """
 
     count: U32
@@ -92,3 +93,4 @@ class Backups:
     is_current: bool
     is_due: bool
     has_files: bool
+    due_ms: U64 = 0

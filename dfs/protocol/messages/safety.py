@@ -31,6 +31,7 @@ class ProblemKind(enum.StrEnum):
     FULL = "full"  # none
     TOO_FEW_DISKS = "too-few-disks"  # none
     TRASH = "trash"  # none
+    METADATA_BACKUP = "metadata-backup"  # none
     # Raised by metadata servers.
     METADATA_DISK = "metadata-disk"  # the member
     METADATA_SPACE = "metadata-space"  # the member

@@ -126,7 +126,9 @@ async def only_changes_count(env: Environment) -> None:
     check(not state.is_current and not state.is_due, f"after a tag the backups are {state}")
     await files.folders.set_redundancy("d", "2")
     check((await files.backups.state()).is_due, "a new redundancy waits for an hour")
-    await files.backups.make()
+    await env.sleep(10.0)
+    check(10_000 <= (await files.backups.state()).due_ms < 12_000, "it is not known for how long a backup is due")
+    check(not (await files.backups.make()).due_ms, "a backup is still due after it was made")
     await files.delete("d/f")
     check(not (await files.backups.state()).is_current, "a delete is no change")
 

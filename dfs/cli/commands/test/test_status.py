@@ -100,6 +100,13 @@ class StatusTests(SynchronousTestCase):
         health = judge(evolve(given, layout=evolve(given.layout, disks=disks)))
         self.assertRegex(show(health, self.look().document()), "^.* was replaced.*\nNothing needs you now.\n")
 
+    def test_age_of_the_backup(self) -> None:
+        """The text tells how old the backup of the metadata is, and nothing where none is expected."""
+        self.assertNotIn("backup", self.shown(self.look()))
+        files = self.cluster.run(self.cluster.client().enter())
+        self.cluster.run(files.backups.make())
+        self.assertRegex(self.shown(self.look()), r"\nbackup  of the metadata, \d+ s old; nothing has changed since\n")
+
     def test_stopped(self) -> None:
         """The first hint is to start `dfs serve`, and it is the only one if a disk has told the addresses."""
         for node in self.cluster.meta.values():

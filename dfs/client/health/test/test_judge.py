@@ -9,7 +9,7 @@ from dfs.client.health.layout import Starter
 from dfs.client.health.room import fitting
 from dfs.client.health.survival import limits_of_promise, metadata_sentence, of_scheme, promise
 from dfs.client.health.test.clusters import CODED, COPIES, ONE, SHARDS, SINGLE, THREE, TWO, facts, served
-from dfs.protocol.messages import Alarm, Coding, LostFiles, SpaceSample
+from dfs.protocol.messages import Alarm, Backups, Coding, LostFiles, SpaceSample
 from dfs.protocol.messages.space import FilledDisk, Remedy, SpaceUse
 from dfs.protocol.redundancy import PACKING, Scheme
 
@@ -575,3 +575,16 @@ class AdviceTests(SynchronousTestCase):
             hosts = "".join(host * disks for host, disks in zip("ab", machines, strict=False))
             given = evolve(served(hosts=hosts, scheme=present, coding=Coding(machines, 0, False, "", ())), bytes=stored)
             self.assertEqual("".join(each.text for each in judge(given).advice if each.commands), said)
+
+
+class BackupTests(SynchronousTestCase):
+    def test_overdue(self):
+        """A backup that has been due for an hour is a problem, but only where `dfs serve` should have made it.  Its age
+        alone is none, and full disks explain it."""
+        late = Backups(1, 7_200_000, 100, False, True, True, 3_600_000)
+        self.assertEqual(identities(served(backups=late)), [("metadata-backup", "")])
+        self.assertIn("dfs meta backup", commands(served(backups=late)))
+        self.assertEqual(identities(served(backups=evolve(late, age_ms=None))), [("metadata-backup", "")])
+        self.assertEqual(identities(served(backups=evolve(late, due_ms=3_599_999))), [])
+        self.assertEqual(identities(facts(backups=late)), [])
+        self.assertEqual(identities(served(*["full"] * 4, backups=late)), [("full", "")])

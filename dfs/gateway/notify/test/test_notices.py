@@ -13,7 +13,7 @@ from dfs.gateway.notify import delivery
 from dfs.gateway.notify.evidence import Evidence
 from dfs.gateway.notify.notices import CALM, SETTLE, Notice, Problems
 from dfs.gateway.notify.test.receiver import Receiver
-from dfs.protocol.messages import Alarm, NotifyTarget, SpaceUse
+from dfs.protocol.messages import Alarm, Backups, NotifyTarget, SpaceUse
 
 HOSTILE = delivery.document(Notice("began", "<!channel> $(touch x) & `id`", "mirror", "m"), "c1", "nas:9000", 0)
 FAILED = Problem(
@@ -119,6 +119,13 @@ class ProblemTests(SynchronousTestCase):
                 for given in unknown:
                     self.assertNotIn(("ended", kind), [each[:2] for each in self.judged(given)])
                 self.assertIn(("ended", kind), [each[:2] for each in self.judged(served())])
+
+    def test_backup_must_be_made(self):
+        """A new leader has not waited long for the backup of the metadata.  That is no all-clear."""
+        due, made = Backups(0, None, 0, False, True, True), Backups(1, 0, 100, True, False, True)
+        states = (evolve(due, due_ms=3_600_000), due, None, made)
+        told = [[each[0] for each in self.judged(served(backups=state))] for state in states]
+        self.assertEqual(told, [["began"], [], [], ["ended"]])
 
     def test_room_beside_a_dead_disk(self):
         """Full disks that have room again get their all-clear, although another disk is dead."""
