@@ -56,7 +56,7 @@ class Reporters:
         leader: LeaderCaller,
         refused: Callable[[str], None],
     ) -> None:
-        self._status, self._identity, self._leader, self._refused = status, identity, leader, refused
+        self._status, self._identity, self._leader, self._on_refusal = status, identity, leader, refused
         self._given = addresses
         self._contacts: dict[str, _Contact] = {}
         self._names: dict[str, str] = {}  # who was found at an address
@@ -159,6 +159,10 @@ class Reporters:
         self._names.pop(address, None)
         contact.reporter.stop()
         contact.link.stopService()
+
+    def _refused(self, sentence: str) -> None:
+        self._ticker.stop()
+        self._on_refusal(sentence)
 
     def _turned_away(self, address: str, error: DFSError) -> None:
         """A metadata server refuses our connection.  If all do and none ever accepted us, key or addresses are wrong.
