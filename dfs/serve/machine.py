@@ -15,6 +15,7 @@ from attrs import evolve, frozen
 from dfs.client.concurrency import pause
 from dfs.client.logins import ADMIN_FILE, path_of
 from dfs.disk.keys import WARNING, DiskKeys
+from dfs.kv.engines import AUTO
 from dfs.protocol.limits import MAX_SENTENCE
 from dfs.protocol.messages.safety import MAX_LABEL, MAX_LABELS, DiskLabel, ReportDisks, UnusedFolder, nothing_mounted
 from dfs.protocol.security import sealing
@@ -53,6 +54,7 @@ class ServeOptions:
 
     :ivar hints: addresses of members on other machines, for when those have moved.
     :ivar disk_keys: new disks are encrypted with these, and the cluster's key is sealed on all disks.
+    :ivar store: the engine of the tables of a member that is restored.
     """
 
     paths: tuple[str, ...]
@@ -61,6 +63,7 @@ class ServeOptions:
     any_folder: bool = False
     hints: tuple[str, ...] = ()
     disk_keys: DiskKeys | None = None
+    store: str = AUTO
 
 
 def host_name() -> str:

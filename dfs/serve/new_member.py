@@ -26,9 +26,10 @@ def _sound_disks(machine: Machine) -> list[tuple[Disk, DiskRecord]]:
     return [(disk, record) for disk, record in machine.in_use() if disk.is_present and not disk.problem]
 
 
-def _place(disk: Disk) -> restore.Place:
+def _place(machine: Machine, disk: Disk) -> restore.Place:
     assert disk.contents is not None and disk.contents.folder is not None
-    return restore.Place(disk.contents.folder.files, disk.lane, f"{disk.contents.folder.root}/{METADATA}")
+    folder = disk.contents.folder
+    return restore.Place(folder.files, disk.lane, f"{folder.root}/{METADATA}", machine.options.store)
 
 
 def _cluster(machine: Machine) -> restore.Cluster:
@@ -53,7 +54,8 @@ async def make(machine: Machine, runtime: Runtime, tell: Callable[[str], None]) 
     if away := sorted({*machine.notes.disks} - {record.name for _, record in disks}):
         tell(f"this goes on without {', '.join(away)}; a member that returns with one of those disks is set aside")
     disk, record = min(disks, key=lambda each: (each[0].contents and each[0].contents.is_full, not each[1].member))
-    name, place, former = member_name(record.name, record.member_number + 1), _place(disk), machine.notes.epoch
+    name, place = member_name(record.name, record.member_number + 1), _place(machine, disk)
+    former = machine.notes.epoch
     epoch = next_epoch(max(former, machine.served_epoch), runtime.wall_time(), runtime.random.random())
     epoch = await restore.prepare(runtime, _cluster(machine), place, name, epoch, tell)
     if disk.record is None or machine.notes.epoch != former:
@@ -87,7 +89,7 @@ async def finish(machine: Machine, servers: Servers, runtime: Runtime, tell: Cal
     for disk, record in _sound_disks(machine):
         if not machine.notes.epoch or not machine.has_current_member(record):
             continue
-        place, is_unfinished = _place(disk), False
+        place, is_unfinished = _place(machine, disk), False
         with suppress(DiskError, DeadlineExceeded):  # its member will not start either, and say why
             is_unfinished = await deadline(disk.lane.run(restore.is_unfinished, place), HANGS_AFTER, runtime.reactor)
         if is_unfinished:

@@ -98,9 +98,12 @@ class Service:
         is_growing = bool(machine.new_disks())  # S3 then waits a moment, so that it stores with the new redundancy
         if must_recover:
             self._tell(await recover.go_on(machine, servers, self._runtime, self._tell))
-        elif outcome := await new_member.finish(machine, servers, self._runtime, self._tell):
-            self._tell(outcome)
+        seen: set[str] = set()
         while not self._is_stopping:
+            present = {record.name for disk, record in machine.in_use() if disk.is_present}
+            if present - seen and (outcome := await new_member.finish(machine, servers, self._runtime, self._tell)):
+                self._tell(outcome)  # of a restore that was interrupted; its disk may be mounted late
+            seen |= present
             await recover.answer_requests(machine, servers, self._runtime, self._tell)
             try:
                 await steward.round()

@@ -30,7 +30,7 @@ from dfs.runtime.address import Address, parse_address, parse_addresses
 from dfs.runtime.errors import SettingError
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.local_cluster import KEY_FILE
-from dfs.runtime.options import DEAD_AFTER, DISK_KEY_FILE, LOG_FORMAT, PROTECT, REPLICATION, TRASH
+from dfs.runtime.options import DEAD_AFTER, DISK_KEY_FILE, LOG_FORMAT, PROTECT, REPLICATION, STORE, TRASH
 from dfs.runtime.owners import check_owner
 from dfs.runtime.settings import Settings
 from dfs.runtime.supervisor import stop_signals
@@ -228,7 +228,8 @@ async def _serve(options: argparse.Namespace, settings: Settings, runtime: Runti
         raise CommandFailed(f"--address {options.address}: {reason}", "name an address of this machine", 2)
     hints = tuple(map(str, parse_addresses(options.meta or "")))
     address, name = options.address or "", options.name or ""
-    given = ServeOptions(tuple(options.names), address, name, options.any_folder, hints, options.disk_keys)
+    paths = tuple(options.names)
+    given = ServeOptions(paths, address, name, options.any_folder, hints, options.disk_keys, settings[STORE])
     machine = Machine(given, runtime, tell)
     first = from_environment(os.environ)
     if options.install:

@@ -71,7 +71,7 @@ class ServedMachine:
         self.kill()
         self.host.restart()
         self.system.mounts = {path: files for path, files in self.system.mounts.items() if not files.is_shut_down}
-        options = ServeOptions(tuple(self.drives), name=self.name)
+        options = ServeOptions(tuple(self.drives), name=self.name, store="memory")
         self.state = state = Machine(options, self.host.runtime, self._tell, self.system)
         serving = Deferred.fromCoroutine(self._serve(state, recover, is_new, invitation))
         serving.addBoth(self._ended, state)  # type: ignore[unused-awaitable]

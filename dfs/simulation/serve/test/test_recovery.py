@@ -1,6 +1,5 @@
 """Lost members, recoveries, and disks that return (S69 to S71)."""
 
-from functools import partial
 
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
@@ -166,9 +165,7 @@ class RecoveryTests(SynchronousTestCase):
         self.assertEqual(self.kept(nas), [])
 
     def test_restore_is_finished_late(self):
-        """A restore is cut short, and the next boot mounts its disk late.  `--recover` still adds the newer files,
-        though the cluster has more members by then."""
-        self.patch(restore, "Place", partial(restore.Place, engine="memory"))
+        """A restore is cut short, and the next boot mounts its disk late.  The newer files are added then."""
         nas = self.machine(3)
         self.ask(lambda client: client.backups.make())
         self.store()
@@ -187,9 +184,6 @@ class RecoveryTests(SynchronousTestCase):
         self.boot(nas, *(path for path in nas.drives if path != late))
         nas.mount(late)
         self.wait()
-        nas.start(recover=True)
-        self.wait()
-        self.assertEqual(nas.refusals, [])
         self.assertEqual(self.ask(self.owner.read_all), {"files/0": b"content", "files/1": b"content"})
         self.assertEqual(unfinished(), [])
 
