@@ -16,7 +16,7 @@ from collections.abc import Generator
 from attrs import evolve, frozen
 
 from dfs.disk.interfaces import IDisk
-from dfs.raft.codec import encode_entry
+from dfs.raft.codec import MAX_CONFIGURATION, encode_entry
 from dfs.raft.core.types import HardState
 from dfs.raft.errors import StorageCorrupt
 from dfs.raft.membership import Configuration, decode_configuration, encode_configuration, fits
@@ -103,7 +103,7 @@ def go_on_alone(disk: IDisk, folder: str, name: str, command: bytes, epoch: int 
         former = end.configuration
         removed = tuple(sorted({*former.removed, *former.members} - {name}))
         alone = evolve(former, voters=(name,), learners=(), contacts=(), removed=removed)
-        if not fits(alone):
+        if not fits(alone) or len(encode_configuration(alone)) > MAX_CONFIGURATION // 2:  # new members need room too
             alone = evolve(alone, removed=())
         term, checksum = max(epoch, end.epoch + 1) * EPOCH, storage.view().last_checksum
         entries: list[Entry] = []

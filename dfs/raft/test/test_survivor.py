@@ -3,7 +3,7 @@
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.raft.errors import StorageCorrupt
-from dfs.raft.membership import AddLearner, Promote
+from dfs.raft.membership import AddLearner, Promote, fits, with_learner
 from dfs.raft.survivor import EPOCH, epoch_of, go_on_alone, log_end, next_epoch
 from dfs.raft.test.shells import Cluster, Member
 
@@ -48,6 +48,15 @@ class SurvivorTests(SynchronousTestCase):
         self.assertEqual((epoch_of(end.term), end.configuration.removed), (8, ("a", "b", "c")))
         self.start_survivor()
         self.cluster.propose(b"later")
+
+    def test_again_and_again(self):
+        """The names that are used up never leave it without room for new members."""
+        self.lose_majority()
+        disk = self.survivor.host.disk
+        for number in range(100):
+            go_on_alone(disk, "/raft", f"{number:040}", b"")
+            alone = log_end(disk, "/raft").configuration
+            self.assertTrue(fits(with_learner(alone, "d" * 40, "d:1")), number)
 
     def test_no_log(self):
         """A folder without a log is refused, and no member is founded in it."""
