@@ -31,7 +31,7 @@ from dfs.serve import network
 from dfs.serve.admission import MISSING, UNMOUNTED, Surroundings, objection, replaced_by
 from dfs.serve.contents import NO_KEY, SET_ASIDE, FolderContents
 from dfs.serve.disk import HANGS_AFTER, IN_USE, Disk
-from dfs.serve.record import KEY_FILES, DiskRecord, KnownDisk, Notes
+from dfs.serve.record import KEY_FILES, UNKNOWN_EPOCH, DiskRecord, KnownDisk, Notes
 from dfs.serve.system import ISystem, RealSystem
 
 POLL = 0.02
@@ -337,8 +337,8 @@ class Machine:
         is_kept = disk.record.member_epoch not in (self.notes.epoch, self.notes.continues)
         if is_kept:
             self._tell(
-                f"the metadata on {disk.path} is no longer used. The cluster was once recovered and may lack some of "
-                f"it, so it is kept there as {SET_ASIDE}, with a number if that name is taken"
+                f"the metadata on {disk.path} is no longer used. The cluster may lack some of it, so it is kept there "
+                f"as {SET_ASIDE}, with a number if that name is taken"
             )
         disk.record = evolve(disk.record, member_port=0, sets_member_aside=is_kept)
 
@@ -358,6 +358,8 @@ class Machine:
     def retire(self, disk: Disk) -> None:
         """The cluster has forgotten this disk."""
         assert disk.record is not None
+        if disk.record.member in self.notes.members:  # the notes are stale, so they may have missed a recovery too
+            disk.record = evolve(disk.record, member_epoch=UNKNOWN_EPOCH)
         if disk.record.member:
             self.drop_member(disk)
         disk.record = evolve(disk.record, is_retired=True)

@@ -33,6 +33,7 @@ KEY_FILES = KEY_FILE, f"{KEY_FILE}.copy"
 CHUNKS = "chunks"
 METADATA = "metadata"
 MAX_FILE = 1 << 20
+UNKNOWN_EPOCH = -1
 KEEP = (
     "if `dfs status` says that no file is lost without this disk, erase it and it is filled again; "
     "otherwise keep it as it is, and see doc/recovery.md"
@@ -84,7 +85,7 @@ class DiskRecord:
     :ivar is_retired: the cluster has forgotten this disk.
     :ivar sets_member_aside: a folder of metadata that belongs to no member is renamed and not deleted. It is False
         only from the removal of a member until its folder is gone, because a crash may come in between.
-    :ivar member_epoch: the latest in which its member is known to have belonged to the cluster.
+    :ivar member_epoch: the latest in which its member is known to have belonged to the cluster, or UNKNOWN_EPOCH.
     """
 
     cluster: str
@@ -123,6 +124,8 @@ def decode(content: bytes) -> DiskRecord:
         if (version := fields.pop("version")) not in (1, VERSION):
             raise ValueError(f"has version {version}: upgrade dfs on this machine")
         notes = fields.pop("notes")
+        if version == 1 and notes["epoch"]:  # two recoveries could get the same epoch then
+            fields["member_epoch"] = UNKNOWN_EPOCH
         disks = {name: KnownDisk(**each) for name, each in notes.pop("disks").items()}
         return DiskRecord(notes=Notes(disks, **notes), **fields)
     except (json.JSONDecodeError, UnicodeDecodeError, KeyError, TypeError, AttributeError):

@@ -292,6 +292,25 @@ class MachineTests(SynchronousTestCase):
         self.run_for(1)
         self.assertEqual(os.listdir(Path(self.a, SET_ASIDE)), ["raft"])
 
+    def test_retired_before_it_knows_of_a_recovery(self):
+        """A machine that returns may hear of its disk's removal first.  A member that it still lists is kept."""
+        machine = self.start(self.a, self.b)
+        Path(self.a, "metadata/raft").mkdir(parents=True)
+        machine.retire(machine.disks[0])
+        self.run_for(1)
+        self.assertEqual([each.parent.name for each in Path(self.a).glob("metadata*/raft")], [SET_ASIDE])
+
+    def test_recovered_in_the_first_format(self):
+        """That format does not tell which history the member has, so it is not taken for one before any recovery."""
+        machine = self.start(self.a, self.b)
+        Path(self.a, "metadata/raft").mkdir(parents=True)
+        recovered = record.decode(FIRST_FORMAT.replace(b'"epoch": 0', b'"epoch": 1'))
+        machine.disks[0].record = evolve(machine.disks[0].record, member_epoch=recovered.member_epoch)
+        machine.note(epoch=7, continues=0)
+        machine.drop_member(machine.disks[0])
+        self.run_for(1)
+        self.assertEqual([each.parent.name for each in Path(self.a).glob("metadata*/raft")], [SET_ASIDE])
+
     def test_leaves_and_returns(self):
         """A disk that is gone is let go and never made anew; when it returns it is the same disk."""
         self.start(self.a, self.b)
