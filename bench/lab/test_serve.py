@@ -163,6 +163,23 @@ class StoryTests(ServeCase):
         self.verify(traffic, 1)
         self.assertNotIn("Traceback", "".join(each.errors for each in self.served))
 
+    def test_one_of_two_disks_hangs(self) -> None:
+        """Its member still answers, but can store nothing.  The other goes on, and both are used again later (S69)."""
+        self.environment["DFS_DEAD_AFTER"] = "8"
+        other, hanging = disks = [self.disk(f"disk{number}") for number in (1, 2)]
+        self.dir = str(other.path)
+        self.serving(self.boot(1, disks))
+        traffic = Traffic(self.s3(f"http://{address(1)}:9000"), pause=0.2)
+        self.addCleanup(traffic.stop)
+        self.until(lambda: len(traffic.stored) > 10, "some objects")
+        hanging.freeze()
+        self.addCleanup(hanging.thaw)
+        count = len(traffic.stored)
+        self.until(lambda: len(traffic.stored) > count + 3, "further objects", 180)
+        hanging.thaw()
+        self.until(lambda: "Every file survives the loss of any one disk" in str(self.status()), "two copies", 120)
+        self.verify(traffic, 1)
+
     def remount(self, disk: LoopDisk, path: Path) -> None:
         disk.unmount()
         path.mkdir(exist_ok=True)

@@ -101,7 +101,8 @@ class Steward:
             if status["leader"] is None or client is not await self._connect():
                 self.view = None
                 return
-            self.wait_for_leader()
+            if not self.has_pair or len(_able(status)) != 1:  # a member on a hanging disk keeps its leader in office
+                self.wait_for_leader()
             self.view = await self._work(client)
         except DFSError:
             self.view = None
@@ -113,9 +114,9 @@ class Steward:
         The cluster had just two members when it was last seen with a leader, both on this machine, and no change of
         members was under way.  So each has every acknowledged change, and the other can do nothing without this one.
         A new start cannot know that: the other may have gone on alone meanwhile."""
-        if self.status is None or self.status["leader"] is not None or not self.has_pair:
+        if self.status is None or not self.has_pair:
             return ""
-        answering = [each["name"] for each in self.status["meta"] if each["role"] != "unreachable"]
+        answering = _able(self.status)
         is_due = self._runtime.reactor.seconds() - self._led_at > self._dead_after
         return answering[0] if is_due and len(answering) == 1 and answering[0] in self._pair[1] else ""
 
@@ -343,6 +344,12 @@ class Steward:
             self._servers.dismissed.discard(name)
             if disk.record is not None and disk.record.member == name:
                 self._machine.drop_member(disk)
+
+
+def _able(status: dict[str, Any]) -> list[str]:
+    """The members that answer, and whose disks have not failed."""
+    answering = [each for each in status["meta"] if each["role"] != "unreachable"]
+    return [each["name"] for each in answering if not each["disk"] or each["disk"]["state"] != "failed"]
 
 
 def _has_reported(node: NodeInfo) -> bool:
