@@ -145,7 +145,7 @@ class Machine:
     def has_current_member(self, record: DiskRecord) -> bool:
         """Whether the disk has a member of the latest history.  That of another one must not run."""
         belongs = record.member_epoch == self.notes.epoch or record.member in self.notes.members
-        return bool(record.member) and belongs and not self.is_behind
+        return bool(record.member) and belongs and not self.is_behind and record.recovery is None
 
     @property
     def login(self) -> Login:
@@ -340,7 +340,7 @@ class Machine:
                 f"the metadata on {disk.path} is no longer used. The cluster may lack some of it, so it is kept there "
                 f"as {SET_ASIDE}, with a number if that name is taken"
             )
-        disk.record = evolve(disk.record, member_port=0, sets_member_aside=is_kept)
+        disk.record = evolve(disk.record, member_port=0, sets_member_aside=is_kept, recovery=None)
 
     def follow_recovery(self, epoch: int, members: Mapping[str, str], continues: int | None = None) -> None:
         """The cluster went on from a survivor.  Our members of other histories stop.  Their folders stay as they are
@@ -351,7 +351,8 @@ class Machine:
 
     async def remember_epoch(self) -> None:
         """So that a start with only the disks that have missed a recovery does not serve their old state."""
-        if (epoch := self.notes.epoch) > self.served_epoch:
+        epoch = max((disk.saved.notes.epoch for disk in self.disks if disk.saved), default=0)
+        if epoch > self.served_epoch:
             await self._runtime.threads.run(self._system.remember_epoch, self.cluster, epoch)
             self.served_epoch = max(self.served_epoch, epoch)
 

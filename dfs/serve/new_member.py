@@ -61,7 +61,7 @@ async def make(machine: Machine, runtime: Runtime, tell: Callable[[str], None]) 
     if disk.record is None or machine.notes.epoch != former:
         raise CommandFailed("the disks have changed just now", restore.AGAIN)
     port = disk.record.member_port  # other machines know that one
-    disk.record = evolve(disk.record, member_port=0, sets_member_aside=True)
+    disk.record = evolve(disk.record, member_port=0, sets_member_aside=True, recovery=None)
     await _saved(machine, disk)
     machine.add_member(disk)
     disk.record = evolve(disk.record, member_port=port or disk.record.member_port, member_epoch=epoch)

@@ -74,6 +74,14 @@ class Notes:
 
 
 @frozen
+class Recovery:
+    """It was decided that a disk's member goes on alone.  The fields are those that the notes get then."""
+
+    epoch: int
+    continues: int | None
+
+
+@frozen
 class DiskRecord:
     """One disk.
 
@@ -86,6 +94,7 @@ class DiskRecord:
     :ivar sets_member_aside: a folder of metadata that belongs to no member is renamed and not deleted. It is False
         only from the removal of a member until its folder is gone, because a crash may come in between.
     :ivar member_epoch: the latest in which its member is known to have belonged to the cluster, or UNKNOWN_EPOCH.
+    :ivar recovery: is saved before the member's log is changed, so that a start can finish it.
     """
 
     cluster: str
@@ -97,6 +106,7 @@ class DiskRecord:
     is_retired: bool = False
     sets_member_aside: bool = True
     member_epoch: int = 0
+    recovery: Recovery | None = None
 
     @property
     def member(self) -> str:
@@ -126,6 +136,8 @@ def decode(content: bytes) -> DiskRecord:
         notes = fields.pop("notes")
         if version == 1 and notes["epoch"]:  # two recoveries could get the same epoch then
             fields["member_epoch"] = UNKNOWN_EPOCH
+        if recovery := fields.get("recovery"):
+            fields["recovery"] = Recovery(**recovery)
         disks = {name: KnownDisk(**each) for name, each in notes.pop("disks").items()}
         return DiskRecord(notes=Notes(disks, **notes), **fields)
     except (json.JSONDecodeError, UnicodeDecodeError, KeyError, TypeError, AttributeError):

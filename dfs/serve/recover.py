@@ -36,7 +36,7 @@ from dfs.serve import new_member
 from dfs.serve.contents import RECOVER_FILE
 from dfs.serve.disk import IN_USE, Disk
 from dfs.serve.machine import Machine
-from dfs.serve.record import METADATA, KnownDisk
+from dfs.serve.record import METADATA, KnownDisk, Recovery
 from dfs.serve.servers import Servers
 from dfs.serve.system import Folder
 
@@ -44,6 +44,7 @@ ANSWER_FILE = "recover.answer"
 TIMEOUT = 60.0
 POLL = 0.1
 SEARCHED = 2000  # entries at the end of a log, for one with a wall time
+AGAIN = "check the disk, then run this command again"
 NOT_NEEDED = "nothing was changed; leave out --recover"
 
 
@@ -265,22 +266,48 @@ async def _make_only_member(
 
     :param continues: the epoch of which the survivor has every change, so that no id has to be skipped.
     """
-    disk, files, log = survivor.disk, survivor.folder.files, f"{survivor.folder.root}/{METADATA}/raft"
-    if (record := disk.record) is None or record.member != survivor.name:
+    disk = survivor.disk
+    if disk.record is None or disk.record.member != survivor.name:
         raise CommandFailed(f"{disk.path} has gone just now", "mount it, then run this command again")
-    former, number = machine.notes.epoch, record.member_number + 1
-    name = member_name(record.name, number)
-    command = encode_command(0, draw_skip(runtime.entropy)) if continues is None else b""
-    known = max(former, machine.served_epoch, survivor.end.epoch)
-    epoch = next_epoch(known, runtime.wall_time(), runtime.random.random())
+    known = max(machine.notes.epoch, machine.served_epoch, survivor.end.epoch)
+    before = disk.record.recovery
+    recovery = Recovery(next_epoch(known, runtime.wall_time(), runtime.random.random()), continues)
+    disk.record = evolve(disk.record, recovery=recovery)
+    await machine.saved()
+    if disk.saved is None or disk.saved.recovery != recovery:
+        disk.record = disk.record and evolve(disk.record, recovery=before)
+        raise CommandFailed(f"the recovery failed: {disk.path} {disk.problem or 'is slow'}", AGAIN)
+    await _carry_out(machine, disk, survivor.folder, recovery, runtime)
+
+
+async def _carry_out(machine: Machine, disk: Disk, folder: Folder, recovery: Recovery, runtime: Runtime) -> None:
+    """It may be repeated after a crash at any step."""
+    assert disk.saved is not None
+    former, number = machine.notes.epoch, disk.saved.member_number + 1
+    name, log = member_name(disk.saved.name, number), f"{folder.root}/{METADATA}/raft"
+    command = encode_command(0, draw_skip(runtime.entropy)) if recovery.continues is None else b""
     try:
-        epoch = await disk.lane.run(go_on_alone, files, log, name, command, epoch)
+        epoch = await disk.lane.run(go_on_alone, folder.files, log, name, command, recovery.epoch)
     except (RaftError, DiskError) as error:
-        raise CommandFailed(f"the recovery failed: {error}", "check the disk, then run this command again") from error
+        raise CommandFailed(f"the recovery failed: {error}", AGAIN) from error
     if disk.record is None or machine.notes.epoch != former:
         raise CommandFailed("the disks have changed just now", "see `dfs status`, then run this command again")
-    disk.record = evolve(disk.record, member_number=number, member_epoch=epoch)
+    disk.record = evolve(disk.record, member_number=number, member_epoch=epoch, recovery=None)
     members = {name: str(Address(machine.host, disk.record.member_port))}
-    machine.note(epoch=epoch, members=members, is_founding=False, continues=continues)
+    machine.note(epoch=epoch, members=members, is_founding=False, continues=recovery.continues)
     await machine.saved()
     await machine.remember_epoch()
+
+
+async def resume(machine: Machine, runtime: Runtime) -> str:
+    """Finish a recovery that was interrupted, unless a later one is known.  Its member does not run meanwhile.
+
+    Returns what to tell the owner, or "" if there was none. Raises CommandFailed."""
+    for disk, record in machine.in_use():
+        folder = disk.contents.folder if disk.contents and disk.is_present else None
+        recovery = record.recovery if disk.saved and disk.saved.recovery == record.recovery else None
+        if folder and recovery and recovery.epoch >= max(machine.notes.epoch, machine.served_epoch):
+            await _carry_out(machine, disk, folder, recovery, runtime)
+            lost = "" if recovery.continues is not None else "; changes that it had missed are missing"
+            return f"an interrupted recovery is finished: the cluster goes on from the metadata on {disk.path}{lost}"
+    return ""

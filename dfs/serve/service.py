@@ -45,7 +45,7 @@ class Service:
         self._steward = Steward(machine, servers, runtime, dead_after, tell)
         self._is_stopping = False
         self._is_announced = False
-        self._trouble = ""
+        self._trouble = self._outcome = ""  # what was last told of each
         self._worked_at = self._begun = self._settled_at = runtime.reactor.seconds()
 
     async def run(self, signals: Sequence[int], is_new: bool, must_recover: bool, announcer: IAnnouncer) -> int:
@@ -124,12 +124,19 @@ class Service:
             await pause(self._runtime.reactor, self._interval())
 
     async def _go_on_alone(self) -> None:
-        if (member := self._steward.lone_survivor()) and not self._is_stopping:
-            self._steward.wait_for_leader()
-            try:
-                self._tell(await recover.go_on_by_itself(self._machine, self._servers, self._runtime, member))
-            except CommandFailed as failure:
-                self._tell(f"the cluster cannot go on with one disk: {failure.message}")
+        """Where that needs nobody's decision."""
+        machine, servers = self._machine, self._servers
+        try:
+            if outcome := await recover.resume(machine, self._runtime):
+                servers.restart_others()
+            elif (member := self._steward.lone_survivor()) and not self._is_stopping:
+                self._steward.wait_for_leader()
+                outcome = await recover.go_on_by_itself(machine, servers, self._runtime, member)
+        except CommandFailed as failure:
+            outcome = f"the cluster cannot go on with one member: {failure.message}"
+        if outcome and outcome != self._outcome:
+            self._tell(outcome)
+        self._outcome = outcome or ("" if self._steward.view else self._outcome)
 
     def _age(self) -> float:
         return float(self._runtime.reactor.seconds() - self._begun)

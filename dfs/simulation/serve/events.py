@@ -49,6 +49,7 @@ async def disk_is_replaced(owner: Owner, machine: ServedMachine, dice: Dice) -> 
     """It is lost for good.  A machine keeps a disk that knows the cluster."""
     if len(machine.drives) > 1 and await _may_lose_a_disk(owner):
         machine.pull(path := dice.pick(_mounted(machine)))
+        owner.has_destroyed_a_disk = True
         await owner.sleep(dice.pick([0.0, 2.0, 2 * DEAD_AFTER]))
         machine.plug(path)
 

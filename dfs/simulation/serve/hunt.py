@@ -111,6 +111,8 @@ class Hunt:
             if now - led > 60.0:
                 led = now
                 self.operations["last recovery"] += 1
+                if not owner.has_destroyed_a_disk:
+                    raise AssertionError("every disk is back, but there is no leader")
                 for machine in owner.machines:
                     if await owner.health() is None:
                         await owner.recover(machine)

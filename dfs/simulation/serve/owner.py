@@ -44,6 +44,7 @@ class Owner:
     def __init__(self, world: World) -> None:
         self.world, self.ledger = world, Ledger()
         self.machines: list[ServedMachine] = []
+        self.has_destroyed_a_disk = False
         self._host = world.host("owner")
         self._login: Login | None = None
 

@@ -5,7 +5,7 @@ from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.protocol.messages import ProblemKind
-from dfs.serve import restore
+from dfs.serve import recover, restore
 from dfs.serve.contents import SET_ASIDE
 from dfs.serve.record import METADATA
 from dfs.simulation.checks.logs import LogCheck
@@ -100,6 +100,36 @@ class RecoveryTests(SynchronousTestCase):
         self.assertIn("dfs serve --recover /mnt/1 /mnt/2", nas.told[-1])
         self.finish()
         self.assertEqual(self.kept(nas), [])
+
+    def test_power_cut_while_it_goes_on(self):
+        """The log has its new name, and the record does not.  The next start finishes that, also alone (S69)."""
+        nas, go_on_alone = self.machine(2), recover.go_on_alone
+
+        def cut_short(*arguments):
+            epoch = go_on_alone(*arguments)
+            nas.drives[ONE].files.crash_at(1)
+            return epoch
+
+        patch = self.patch(recover, "go_on_alone", cut_short)
+        nas.pull(TWO)
+        self.wait()
+        patch.restore()
+        self.assertIsNone(nas.state)
+        self.boot(nas, ONE)
+        self.store()
+        self.finish()
+        self.assertEqual(self.kept(nas), [])
+
+    def test_survivor_is_full(self):
+        """It cannot record a recovery, so it makes none, and both members go on when the other disk is back (S69)."""
+        nas = self.machine(2)
+        nas.pull(TWO)
+        for _ in range(400):
+            nas.drives[ONE].files.fill(0)
+            self.wait(0.05)
+        self.assertIn("cannot go on with one member", "".join(nas.told))
+        nas.cut_power()
+        self.finish()
 
     def test_two_of_three_disks_die(self):
         """The third may lack changes, so it waits (S69)."""
