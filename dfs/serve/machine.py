@@ -433,7 +433,19 @@ class Machine:
         self.tell_complaints()
         self._tell_damage()
         for disk in self.disks:
-            disk.tend()
+            if not self._awaits_its_name(disk):
+                disk.tend()
+
+    def _awaits_its_name(self, disk: Disk) -> bool:
+        """A new disk is written after another one has noted its name, which could otherwise be given twice.  Full disks
+        cannot note it, and must not stand in the way."""
+        if disk.record is None or disk.saved is not None or not (disk.contents and disk.contents.is_empty):
+            return False
+        others = [(other, other.saved) for other, _ in self.in_use() if other.saved is not None]
+        name = disk.record.name
+        return bool(others) and not any(
+            name in saved.notes.disks or (other.is_present and other.problem) for other, saved in others
+        )
 
     def tell_complaints(self) -> None:
         """Say what is wrong with each folder, whenever that has changed."""

@@ -131,6 +131,18 @@ class RecoveryTests(SynchronousTestCase):
         nas.cut_power()
         self.finish()
 
+    def test_disk_fails_while_another_gets_its_name(self):
+        """The new disk is not written, so the next new disk may have that name (S71)."""
+        nas = self.machine(1)
+        nas.plug()
+        nas.start()
+        self.world.run_until(lambda: len(nas.state.in_use()) == 2)
+        nas.pull(ONE)
+        self.wait()
+        nas.plug()
+        self.boot(nas, ONE, THREE)
+        self.finish()
+
     def test_two_of_three_disks_die(self):
         """The third may lack changes, so it waits (S69)."""
         nas = self.machine(3)
