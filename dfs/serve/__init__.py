@@ -9,6 +9,7 @@ The command is :mod:`dfs.cli.serve`.  See doc/adr/serve.md.
     contents    what a named folder holds
     disk        one named folder, watched from a thread of its own
     machine     the disks of this machine and what they know together
+    labels      what it tells the cluster about them
     servers     which servers run, with which flags
     steward     keeps the cluster in step with the disks
     joining     a new machine joins a cluster

@@ -16,8 +16,6 @@ from dfs.client.concurrency import pause
 from dfs.client.logins import ADMIN_FILE, path_of
 from dfs.disk.keys import WARNING, DiskKeys
 from dfs.kv.engines import AUTO
-from dfs.protocol.limits import MAX_SENTENCE
-from dfs.protocol.messages.safety import MAX_LABEL, MAX_LABELS, DiskLabel, ReportDisks, UnusedFolder, nothing_mounted
 from dfs.protocol.security import sealing
 from dfs.protocol.security.keys import key_file_text, new_cluster_key
 from dfs.protocol.security.logins import Login, admin_login
@@ -45,7 +43,6 @@ RELEASE_AFTER = 45.0
 """Seconds for which the servers of a failed disk keep running, so that they can report what happened."""
 
 MAX_NAME = 16
-KEPT = "holds metadata that a recovery went on without, so it may have changes that the cluster lacks"
 
 
 @frozen
@@ -69,16 +66,6 @@ class ServeOptions:
 def host_name() -> str:
     """This machine's name, as far as it suits a disk's name."""
     return re.sub(r"[^a-z0-9-]", "", socket.gethostname().lower().partition(".")[0])[:MAX_NAME].strip("-") or "disk"
-
-
-def _text(text: str, most: int = MAX_LABEL) -> str:
-    """Cut to fit a message.  Bytes of a path that are not UTF-8 are escaped."""
-    return text.encode(errors="backslashreplace")[:most].decode(errors="ignore")
-
-
-def _unused(path: str, complaint: str) -> str:
-    """A running cluster is not told of --any-folder, which would fill the system's disk in the place of a lost one."""
-    return nothing_mounted(path) if complaint in (MISSING, UNMOUNTED) else f"{path} {complaint}"
 
 
 @lru_cache(8)
@@ -159,30 +146,8 @@ class Machine:
         here = {disk.record.name for disk in self.disks if disk.record is not None}
         return {name: known for name, known in self.notes.disks.items() if name not in here}
 
-    def report(self) -> ReportDisks:
-        """What the cluster needs to name these disks, and to tell of the folders that are not used."""
-        present = [
-            DiskLabel(record.name, *map(_text, (seen.path, seen.file_system.device, *seen.hardware, self.name)))
-            for disk, record in self.in_use()
-            if (seen := disk.contents) is not None and disk.is_present
-        ]
-        absent = [DiskLabel(name, _text(known.path), machine=self.name) for name, known in self.absent().items()]
-        unused = [
-            UnusedFolder(_text(seen.path), _text(_unused(seen.path, complaint), MAX_SENTENCE))
-            for disk in self.disks
-            if (seen := disk.contents) is not None and disk.saved is None and (complaint := self.complaint(disk))
-            if not (seen.record and seen.record.is_retired) and not self._is_unplugged(disk)
-        ]
-        unused += [
-            UnusedFolder(_text(path), _text(f"{path} {KEPT}", MAX_SENTENCE), is_set_aside=True)
-            for disk, _ in self.in_use()
-            if (seen := disk.contents) is not None
-            for path in (f"{seen.path}/{name}" for name in seen.set_aside)
-        ]
-        host = str(Address(self.host, 0)).rpartition(":")[0]  # as in an address, where IPv6 has brackets
-        return ReportDisks(host, tuple(present[:MAX_LABELS]), tuple(absent[:MAX_LABELS]), tuple(unused[:MAX_LABELS]))
-
-    def _is_unplugged(self, disk: Disk) -> bool:
+    def is_unplugged(self, disk: Disk) -> bool:
+        """Whether its disk was retired and has been taken away."""
         return disk.path in self._retired and self.complaint(disk) in (MISSING, UNMOUNTED)
 
     def is_local(self, member: str) -> bool:
@@ -450,7 +415,7 @@ class Machine:
     def tell_complaints(self) -> None:
         """Say what is wrong with each folder, whenever that has changed."""
         for disk in self.disks:
-            complaint = self.complaint(disk) if (disk.contents or disk.problem) and not self._is_unplugged(disk) else ""
+            complaint = self.complaint(disk) if (disk.contents or disk.problem) and not self.is_unplugged(disk) else ""
             if complaint != self._told.get(disk.path, "") and (complaint or disk.is_present):
                 self._told[disk.path] = complaint
                 self._tell(f"{disk.path} {complaint or 'is in use'}")

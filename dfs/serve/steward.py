@@ -26,6 +26,7 @@ from dfs.raft.survivor import epoch_of
 from dfs.runtime.address import Address, parse_address
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.local_cluster import disk_of
+from dfs.serve import labels
 from dfs.serve import members as plan
 from dfs.serve.backups import BackupSchedule
 from dfs.serve.copies import is_too_strict, next_scheme
@@ -205,7 +206,7 @@ class Steward:
         elsewhere = [node for node in nodes.values() if host_of(node.address) != machine.host]
         is_busy |= any(node.state is NodeState.ALIVE and not _has_reported(node) for node in elsewhere)
         with suppress(UnknownRequest):  # the leader is not upgraded yet
-            await client.monitor.report_disks(machine.report())
+            await client.monitor.report_disks(labels.report(machine))
         try:
             await self._forget_disks(client, listed, nodes)
             scheme = await self._choose_scheme(client, nodes, may_change=not is_adding)

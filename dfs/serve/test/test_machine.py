@@ -23,7 +23,7 @@ from dfs.cli.serve.invite import parse_invitation
 from dfs.cli.serve.retire import meant
 from dfs.disk.keys import DiskKeys
 from dfs.runtime.local_cluster import KEY_FILE
-from dfs.serve import record
+from dfs.serve import labels, record
 from dfs.serve.contents import NO_KEY, SET_ASIDE, look
 from dfs.serve.disk import Disk
 from dfs.serve.machine import RELEASE_AFTER, Machine, ServeOptions
@@ -225,7 +225,7 @@ class MachineTests(SynchronousTestCase):
         Path(self.b, "disk.json").write_bytes(record.encode(moved))
         machine = self.start(self.b, self.a)
         self.assertEqual((self.names(), "far-2" in machine.notes.disks), ({self.a: "nas-1", self.b: "far-1"}, False))
-        self.assertEqual({label.machine for label in machine.report().present}, {"nas"})
+        self.assertEqual({label.machine for label in labels.report(machine).present}, {"nas"})
 
     def recovered_elsewhere(self, members):
         """The second disk knows of a later history, and is mounted only after the start."""
@@ -252,7 +252,7 @@ class MachineTests(SynchronousTestCase):
         self.run_for(1)
         kept = [os.listdir(Path(self.a, name)) for name in (SET_ASIDE, f"{SET_ASIDE}.2")]
         self.assertEqual((kept, os.listdir(Path(self.b, "metadata"))), ([["older"], ["old"]], ["new"]))
-        reported = [each.path for each in self.machine.report().unused if each.is_set_aside]
+        reported = [each.path for each in labels.report(self.machine).unused if each.is_set_aside]
         self.assertEqual(reported, [f"{self.a}/{SET_ASIDE}", f"{self.a}/{SET_ASIDE}.2"])
 
     def test_later_epoch_without_a_member(self):
@@ -331,7 +331,7 @@ class MachineTests(SynchronousTestCase):
         self.assertTrue(is_open())
         machine.retire(machine.disks[1])
         self.run_for(2)
-        self.assertEqual((is_open(), list(self.names()), machine.report().unused), (False, [self.a], ()))
+        self.assertEqual((is_open(), list(self.names()), labels.report(machine).unused), (False, [self.a], ()))
         self.assertIn("unplug it", self.told[-1])
 
     def test_member_of_a_disk_that_is_not_seen(self):

@@ -1,0 +1,45 @@
+"""What a machine tells the cluster about its disks and folders."""
+
+from __future__ import annotations
+
+from dfs.protocol.limits import MAX_SENTENCE
+from dfs.protocol.messages.safety import MAX_LABEL, MAX_LABELS, DiskLabel, ReportDisks, UnusedFolder, nothing_mounted
+from dfs.runtime.address import Address
+from dfs.serve.admission import MISSING, UNMOUNTED
+from dfs.serve.machine import Machine
+
+KEPT = "holds metadata that a recovery went on without, so it may have changes that the cluster lacks"
+
+
+def report(machine: Machine) -> ReportDisks:
+    """What the cluster needs to name these disks, and to tell of the folders that are not used."""
+    present = [
+        DiskLabel(record.name, *map(_text, (seen.path, seen.file_system.device, *seen.hardware, machine.name)))
+        for disk, record in machine.in_use()
+        if (seen := disk.contents) is not None and disk.is_present
+    ]
+    absent = [DiskLabel(name, _text(known.path), machine=machine.name) for name, known in machine.absent().items()]
+    unused = [
+        UnusedFolder(_text(seen.path), _text(_unused(seen.path, complaint), MAX_SENTENCE))
+        for disk in machine.disks
+        if (seen := disk.contents) is not None and disk.saved is None and (complaint := machine.complaint(disk))
+        if not (seen.record and seen.record.is_retired) and not machine.is_unplugged(disk)
+    ]
+    unused += [
+        UnusedFolder(_text(path), _text(f"{path} {KEPT}", MAX_SENTENCE), is_set_aside=True)
+        for disk, _ in machine.in_use()
+        if (seen := disk.contents) is not None
+        for path in (f"{seen.path}/{name}" for name in seen.set_aside)
+    ]
+    host = str(Address(machine.host, 0)).rpartition(":")[0]  # as in an address, where IPv6 has brackets
+    return ReportDisks(host, tuple(present[:MAX_LABELS]), tuple(absent[:MAX_LABELS]), tuple(unused[:MAX_LABELS]))
+
+
+def _text(text: str, most: int = MAX_LABEL) -> str:
+    """Cut to fit a message.  Bytes of a path that are not UTF-8 are escaped."""
+    return text.encode(errors="backslashreplace")[:most].decode(errors="ignore")
+
+
+def _unused(path: str, complaint: str) -> str:
+    """A running cluster is not told of --any-folder, which would fill the system's disk in the place of a lost one."""
+    return nothing_mounted(path) if complaint in (MISSING, UNMOUNTED) else f"{path} {complaint}"
