@@ -331,13 +331,15 @@ class Roster:
         elif entry.trouble and state is NodeState.ALIVE:
             state = NodeState.SUSPECT
         marks, left = self.marks(entry), entry.available - entry.promised_bytes
+        # A chunk of any length needs room for a usual one, so less than that is promised without taking room away.
+        for_uploads = left + entry.promised_bytes % CHUNK_SIZE
         return NodeView(
             number=number,
             rack=self.place(number),
             state=state,
             total=entry.total,
             free=max(0, left - marks.healing),
-            room=max(0, left - marks.uploads),
+            room=max(0, for_uploads - marks.uploads),
             streams=entry.streams + entry.promised,
             settled=settled,
             clients=entry.clients,

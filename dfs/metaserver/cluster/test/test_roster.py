@@ -5,7 +5,9 @@ from __future__ import annotations
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.metaserver.cluster.roster import Roster
+from dfs.metaserver.placement.policy import has_room
 from dfs.metaserver.tables.records import NodeRecord, Standing
+from dfs.protocol.values import CHUNK_SIZE, NodeState
 
 
 class NameTests(SynchronousTestCase):
@@ -31,3 +33,16 @@ class PlaceTests(SynchronousTestCase):
         roster.changed.clear()
         roster.forget(2)
         self.assertEqual((roster.place(1), roster.changed), ("r", {1, 2}))
+
+
+class RoomTests(SynchronousTestCase):
+    def test_last_room(self):
+        """With just room for one chunk, a small file does not make the next wait for a heartbeat.  A chunk does."""
+        roster = Roster(1.0)
+        roster.recorded(1, NodeRecord("a", "h:1", "", bytes(16), 1, 0, 0, 0, 0))
+        entry = roster.entry(1)
+        entry.total = 1 << 30
+        entry.available = roster.marks(entry).uploads + CHUNK_SIZE + 1000
+        for length, is_left in ((60_000, True), (CHUNK_SIZE, False)):
+            roster.promise((1,), length)
+            self.assertEqual(has_room(roster.view(1, NodeState.ALIVE), CHUNK_SIZE, is_upload=True), is_left)
