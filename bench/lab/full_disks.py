@@ -235,6 +235,12 @@ class FullDisksCase(ServeCase):
                 return False
         return True
 
+    def situation(self) -> str:
+        """With the end of the first few replicas, where their footers name their files."""
+        found = [path for disk in self.loops for path in disk.path.glob("chunks/chunks/**/*") if path.is_file()]
+        footers = [f"{path}: {path.read_bytes()[-200:]!r}" for path in found[:4] if len(found) < 8]
+        return "\n".join([super().situation(), *footers])  # type: ignore[no-untyped-call, unused-ignore]
+
     # ---- the ways
 
     def one_put(self) -> None:
