@@ -162,7 +162,7 @@ class Steward:
         Returns whether the status is of the time before a recovery, and so says nothing."""
         machine, epoch = self._machine, epoch_of(status["term"])
         if epoch > machine.notes.epoch:
-            machine.follow_recovery(epoch, {member["name"]: member["address"] for member in status["meta"]})
+            machine.follow_recovery(epoch, _addresses(status))
         self._epoch = epoch
         if is_old := epoch < machine.notes.epoch or machine.is_behind:
             status["leader"] = None
@@ -171,7 +171,7 @@ class Steward:
     def _follow_members(self, status: dict[str, Any]) -> None:
         """A member is where the chunk server of its disk has last registered."""
         machine, former = self._machine, self._machine.notes.members
-        listed = {member["name"]: member["address"] for member in status["meta"]} if status["leader"] else former
+        listed = _addresses(status) if status["leader"] else former
         hosts = {each["name"]: host_of(each["address"]) for each in status["chunk_servers"] if each["state"] == "alive"}
         members = {}
         for name, address in listed.items():
@@ -345,6 +345,11 @@ class Steward:
             self._servers.dismissed.discard(name)
             if disk.record is not None and disk.record.member == name:
                 self._machine.drop_member(disk)
+
+
+def _addresses(status: dict[str, Any]) -> dict[str, str]:
+    """A member that is catching up may name former members, whose address it lacks."""
+    return {member["name"]: member["address"] for member in status["meta"] if member["address"]}
 
 
 def _able(status: dict[str, Any]) -> list[str]:

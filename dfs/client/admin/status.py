@@ -96,9 +96,9 @@ async def ask_all(
             f"{START_SERVE}; else check --meta or DFS_META, this machine's own network, and that the servers run"
             " (`dfs cluster status` for a local cluster)",
         )
-    known = {view.node for view in views}
+    known = {view.node for view in views}  # a server that joins may name former members, whose address it lacks
     named = {member.address for view in views for member in view.members if member.name not in known}
-    return views + await _ask_each(runtime, sorted(named.difference(addresses)), problems, via)
+    return views + await _ask_each(runtime, sorted(named - {*addresses, ""}), problems, via)
 
 
 async def _ask_each(

@@ -4,7 +4,8 @@
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.protocol.messages import ProblemKind
+from dfs.metaserver.requests import status
+from dfs.protocol.messages import MetaMember, ProblemKind
 from dfs.serve import recover, restore
 from dfs.serve.contents import SET_ASIDE
 from dfs.serve.record import METADATA
@@ -151,6 +152,14 @@ class RecoveryTests(SynchronousTestCase):
         self.wait()
         self.assertFalse(self.is_serving())
         self.finish()
+
+    def test_member_without_an_address(self):
+        """A member that is catching up names such a one.  That ends neither `dfs status` nor `dfs serve`."""
+        nas, members = self.machine(2), status.StatusRequests._members
+        former = MetaMember("gone-1.m1", "", None)
+        self.patch(status.StatusRequests, "_members", lambda *arguments: (*members(*arguments), former))
+        self.wait()
+        self.assertEqual((nas.defects, self.is_serving()), ([], True))
 
     def test_one_of_two_machines_dies(self):
         """Somebody may recover on the other machine, so neither goes on by itself (S69)."""
