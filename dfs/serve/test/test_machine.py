@@ -237,7 +237,7 @@ class MachineTests(SynchronousTestCase):
         machine = self.start(self.a, self.b)
         os.rename(self.c, self.b)
         self.run_for(2)
-        self.assertEqual((machine.notes.epoch, list(machine.notes.members)), (1, list(members)))
+        self.assertEqual((machine.notes.epoch, machine.notes.members, machine.recoveries_followed), (1, members, 1))
         return [machine.has_current_member(disk.saved) for disk in machine.disks]
 
     def test_survivor_is_mounted_last(self):
@@ -247,7 +247,8 @@ class MachineTests(SynchronousTestCase):
         self.run_for(1)
         for folder in (Path(self.a, "metadata/old"), Path(self.a, SET_ASIDE, "older"), Path(self.b, "metadata/new")):
             folder.mkdir(parents=True)
-        self.assertEqual(self.recovered_elsewhere({"nas-2.m1": "127.0.0.1:7002"}), [False, True])
+        members = {"nas-2.m1": f"127.0.0.1:{machine.disks[1].saved.member_port}"}
+        self.assertEqual(self.recovered_elsewhere(members), [False, True])
         self.machine.drop_member(self.machine.disks[0])
         self.run_for(1)
         kept = [os.listdir(Path(self.a, name)) for name in (SET_ASIDE, f"{SET_ASIDE}.2")]
