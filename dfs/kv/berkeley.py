@@ -17,8 +17,11 @@ log is replayed from there.
 
 The store's reserve lies behind the last page of the tables and behind the end of the engine's log.  Log files that the
 engine has not begun yet are made empty, with all of their space allocated.  Its recovery would delete them, so they are
-called ``spare.N`` meanwhile.  The engine shortens the tables whenever their last page becomes free, which gives their
-reserve away.  The store takes it again at once.
+called ``spare.N`` meanwhile.
+
+The engine shortens the tables whenever their last page becomes free, which would give their reserve away.  So a batch
+that makes them longer ends by putting a record of ours, the *pin*, on the new last page.  Tables of layout 1 have no
+pin until they grow.  If the engine shortens those, the store takes the reserve again at once.
 
 ==========  =====  ======================================================================
 record      bytes  layout
@@ -26,8 +29,9 @@ record      bytes  layout
 any key     4      CRC-32C of key and value
 \\           n      value
 empty key   4      CRC-32C of what follows
-\\           1      version of the layout, 1
+\\           1      version of the layout, 2
 \\           8      how many keys there are, kept in each transaction
+the pin     2052   like any record.  Its key is ``KEYS_END`` and a number, and its value is zeros
 ==========  =====  ======================================================================
 
 Pages are 4 KiB, the block of the usual file systems: a larger page could be torn by a
@@ -55,7 +59,7 @@ from dfs.disk.preallocation import preallocate, take_back
 from dfs.kv import binding
 from dfs.kv.errors import StoreCorrupt
 from dfs.kv.guard import Guard, check_batch
-from dfs.kv.interfaces import Batch, IKeyValueStore
+from dfs.kv.interfaces import KEYS_END, Batch, IKeyValueStore
 from dfs.kv.snapshot import Pair, SnapshotSlot, StoreSnapshot
 from dfs.kv.sync_witness import SyncWitness
 
@@ -67,13 +71,14 @@ LOG_FILE = 16 << 20  # shorter on a small disk
 SPARE = "spare."
 LOG_BUFFER = 1 << 20
 CHECKPOINT_EVERY = 32 << 20  # bytes of keys and values; fewer on a small disk, which has no room for so many logs
-LAYOUT = 1
+LAYOUT = 2
 RUINED = "a page or the log fails its checks, and the engine cannot recover what it held"
 
 _CRC = Struct("!I")
 _META = Struct("!BQ")
 _META_KEY = b""
 _FIRST_KEY = b"\x00"
+_PIN = bytes(PAGE // 2)  # too long for a leaf, so the engine gives it a page of its own
 _ENVIRONMENT = bdb.DB_CREATE | bdb.DB_INIT_MPOOL | bdb.DB_INIT_TXN | bdb.DB_INIT_LOG | bdb.DB_PRIVATE | bdb.DB_RECOVER
 
 
@@ -175,7 +180,7 @@ class BerkeleyStore:
         stored = self._db.get(_META_KEY)
         if stored is not None:
             layout, count = _META.unpack(unseal(_META_KEY, stored))
-            if layout != LAYOUT:
+            if not 1 <= layout <= LAYOUT:
                 raise StoreCorrupt(f"{TABLES}: layout {layout} is not known to this version")
             return int(count)
         with closing(self._db.cursor()) as cursor:
@@ -185,7 +190,7 @@ class BerkeleyStore:
 
     def get(self, key: bytes) -> bytes | None:
         self._guard.check()
-        return self._get(key) if key else None
+        return self._get(key) if _FIRST_KEY <= key < KEYS_END else None
 
     def _get(self, key: bytes) -> bytes | None:
         try:
@@ -200,16 +205,17 @@ class BerkeleyStore:
             return list(islice(pairs, max(limit, 0)))
 
     def _walk(self, start: bytes, end: bytes | None = None) -> Generator[Pair, None, None]:
+        end = KEYS_END if end is None else min(end, KEYS_END)
         with self._failing(), closing(self._db.cursor()) as cursor:
             pair = cursor.set_range(max(start, _FIRST_KEY))
-            while pair is not None and (end is None or pair[0] < end):
+            while pair is not None and pair[0] < end:
                 yield pair[0], unseal(*pair)
                 pair = cursor.next()
 
     def _walk_down(self, start: bytes, end: bytes | None) -> Generator[Pair, None, None]:
-        first = max(start, _FIRST_KEY)
+        first, end = max(start, _FIRST_KEY), KEYS_END if end is None else min(end, KEYS_END)
         with self._failing(), closing(self._db.cursor()) as cursor:
-            above = None if end is None else cursor.set_range(max(end, _FIRST_KEY))
+            above = cursor.set_range(max(end, _FIRST_KEY))
             pair = cursor.last() if above is None else cursor.prev()
             while pair is not None and pair[0] >= first:
                 yield pair[0], unseal(*pair)
@@ -232,7 +238,7 @@ class BerkeleyStore:
 
     def _commit(self, batch: Batch) -> int:
         """One transaction with the count in it; the new count."""
-        database, count = self._db, self._count
+        database, count, pages = self._db, self._count, self._pages()
         transaction = self._environment.txn_begin()
         try:
             for key, value in batch.changes.items():
@@ -244,13 +250,36 @@ class BerkeleyStore:
                     database.put(key, seal(key, value), transaction)
                 elif existed:
                     database.delete(key, transaction)
-            if count != self._count or self._count == 0:
+            has_grown = self._pages() > pages
+            if has_grown or count != self._count or self._count == 0:
                 database.put(_META_KEY, seal(_META_KEY, _META.pack(LAYOUT, count)), transaction)
+            if has_grown:
+                self._pin_last_page(transaction)
         except BaseException:
             transaction.abort()
             raise
         transaction.commit(bdb.DB_TXN_NOSYNC)
         return count
+
+    def _pages(self) -> int:
+        """The length of the tables, with the pages that are only in the cache."""
+        return int(self._db.stat(flags=bdb.DB_FAST_STAT)["pagecnt"])
+
+    def _pin_last_page(self, transaction: Any) -> None:
+        """Add pins until one lies on a new last page, and delete all others.  Those before it only use up the pages
+        that this batch has freed: the engine makes no new page while one is free."""
+        pages = self._pages()
+        for number in count_from(pages):
+            pin = KEYS_END + number.to_bytes(8)
+            self._db.put(pin, seal(pin, _PIN), transaction)
+            if self._pages() > pages:
+                break
+        with closing(self._db.cursor(transaction)) as cursor:
+            pair = cursor.set_range(KEYS_END)
+            while pair is not None:
+                if pair[0] != pin:
+                    cursor.delete()
+                pair = cursor.next()
 
     def _follow_log(self) -> None:
         """Once the engine has begun another log file: make its name durable before pages count on what is in it.
@@ -292,7 +321,7 @@ class BerkeleyStore:
     def reserve(self, length: int) -> None:
         self._guard.check()
         try:
-            used = self._db.stat(flags=bdb.DB_FAST_STAT)["pagecnt"] * PAGE  # with the pages that are only in the cache
+            used = self._pages() * PAGE
             number, offset = self._log_end()
         except bdb.DBError as error:
             raise self._guard.fail(_told(error)) from error

@@ -15,7 +15,7 @@ from dfs.disk import failed_sync
 from dfs.disk.errors import SyncFailed
 from dfs.disk.interfaces import IDisk
 from dfs.kv.errors import LimitExceeded, StoreClosed, StoreCorrupt, StoreError, StoreFailed
-from dfs.kv.interfaces import MAX_BATCH, MAX_KEY, MAX_VALUE, Batch
+from dfs.kv.interfaces import KEYS_END, MAX_BATCH, MAX_KEY, MAX_VALUE, Batch
 
 
 @define
@@ -50,6 +50,8 @@ def check_batch(batch: Batch) -> int:
     for key, value in batch.changes.items():
         if not 0 < len(key) <= MAX_KEY:
             raise LimitExceeded(f"a key has {len(key)} bytes; 1 to {MAX_KEY} are allowed")
+        if key >= KEYS_END:
+            raise LimitExceeded(f"a key may not begin with {KEYS_END.hex()}")
         total += len(key)
         if value is not None:
             if len(value) > MAX_VALUE:

@@ -12,6 +12,7 @@ from attrs import define, field
 from zope.interface import Attribute, Interface
 
 MAX_KEY = 8192
+KEYS_END = b"\xff" * 8  # every key is less; an engine may keep records of its own from here on
 MAX_VALUE = 1 << 20
 MAX_BATCH = 128 << 20  # keys and values of one batch together
 

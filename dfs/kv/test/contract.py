@@ -147,6 +147,7 @@ class StoreContract:
         key, value = b"k" * MAX_KEY, b"v" * MAX_VALUE
         store.apply(Batch({key: value, b"small": b""}))
         bad: list[dict[bytes, bytes | None]] = [{b"": b"1"}, {key + b"k": b"1"}, {b"x": value + b"v"}, {b"": None}]
+        bad.append({b"\xff" * 8: b"1"})
         bad.append({b"%d" % i: value for i in range(MAX_BATCH // MAX_VALUE)})
         for changes in bad:
             with self.assertRaises(LimitExceeded):

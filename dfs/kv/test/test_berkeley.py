@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import random
 import shutil
 import subprocess
 import sys
@@ -189,8 +190,9 @@ class BerkeleyStoreTests(StoreContract, SynchronousTestCase):
         self.assertEqual(self.opened(self.copied()).count(), index + 1)
 
     def test_tables_are_shortened(self) -> None:
-        """The engine does that when their last pages become free.  Their reserve stays."""
+        """The engine does that to tables without a pin, when their last pages become free.  Their reserve stays."""
         store = self.opened()
+        self.patch(store, "_pin_last_page", lambda transaction: None)
         store.apply(Batch({b"large": b"v" * 100_000}))
         store.close()
         store, path = self.opened(), f"{self.base}/tables.db"
@@ -200,6 +202,28 @@ class BerkeleyStoreTests(StoreContract, SynchronousTestCase):
         after = self.disk.stat(path)
         self.assertLess(after.length, before.length)
         self.assertGreaterEqual(after.allocated, before.allocated)
+
+    def test_last_page_is_pinned(self) -> None:
+        """Tables never become shorter, not in a recovery either, so no other program gets at their reserve."""
+        draw, model, longest = random.Random(1), {}, 0
+        store = open_engine(BERKELEYDB, self.disk, self.base, cache=SMALL_CACHE)
+        self.stores.append(store)
+        for number in range(600):
+            keys = [b"%03d" % draw.randrange(20 + number // 3) for _ in range(draw.choice((1, 1, 30)))]
+            changes = {key: draw.choice((None, b"v" * draw.choice((50, 900, 8000, 30_000)))) for key in keys}
+            store.apply(Batch(changes))
+            model.update(changes)
+            if number % 7 == 0:
+                store._checkpoint()
+            self.assertGreaterEqual(store.length(), longest)
+            longest = store.length()
+            if number % 50 == 48:
+                store.sync()
+                self.assertGreaterEqual(self.opened(self.copied()).length(), longest)
+        self.assertEqual(self.pairs(store), sorted(pair for pair in model.items() if pair[1] is not None))
+        store.apply(Batch(dict.fromkeys(model)))
+        self.assertGreaterEqual(store.length(), longest)
+        self.assertEqual((store.scan(b""), store.scan(b"", reverse=True), store.count()), ([], [], 0))
 
     def test_value_of_another_key(self) -> None:
         """A record whose bytes are whole but belong to another key is seen by our own checksum (R31)."""
