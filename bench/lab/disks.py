@@ -26,15 +26,19 @@ def run(*words: str | Path) -> str:
 
 
 class LoopDisk:
-    """A new file system, mounted at ``path`` until ``cleanup`` ends.  Raises NotPermitted."""
+    """A new file system, mounted at ``path`` until ``cleanup`` ends.  Raises NotPermitted.
+
+    :param kind: its type, and any options for mkfs.
+    """
 
     def __init__(self, folder: Path, name: str, cleanup: ExitStack, size: int = SIZE, kind: str = "ext4") -> None:
         self.path, self.image = folder / name, folder / f"{name}.img"
         self.path.mkdir()
         self.image.touch()
         os.truncate(self.image, size)
+        kind, *options = kind.split()
         try:
-            run(f"mkfs.{kind}", "-q", *(("-m", "0") if kind == "ext4" else ()), self.image)
+            run(f"mkfs.{kind}", "-q", *options, *(("-m", "0") if kind == "ext4" else ()), self.image)
             self._attach()
         except (OSError, subprocess.CalledProcessError) as error:
             raise NotPermitted(f"a loop device needs root, losetup and mkfs.{kind}: {error}") from error

@@ -34,23 +34,26 @@ class FullDiskTests(full_disks.FullDisksCase):
         self.kind = "xfs"
         self.story(1, "semidbm", [self.runaway_program], sizes=(400,))
 
-    def test_btrfs(self) -> None:
-        """It copies on write, so the member needs its ballast."""
-        self.kind = "btrfs"
-        self.story(1, "berkeleydb", [self.foreign_file], sizes=(600,))
+    def test_no_allocation_in_advance(self) -> None:
+        """As on ZFS, the member has only a ballast that it has written."""
+        self.kind = "ext3 -m 0"
+        self.story(1, "semidbm", [self.foreign_file])
 
-    def test_btrfs_without_copies_on_write(self) -> None:
-        """With `chattr +C`, the reserve holds against a runaway program as on ext4."""
+    def test_btrfs(self) -> None:
+        """The member has it write in place, so the reserve holds against a runaway program as on ext4."""
         self.kind = "btrfs"
-        self.plug(600)
-        subprocess.run(["chattr", "+C", self.loops[0].path], check=True)
-        self.story(1, "semidbm", [self.runaway_program], sizes=())
+        self.story(1, "semidbm", [self.runaway_program], sizes=(600,))
+
+    def test_btrfs_with_two_copies(self) -> None:
+        """It goes on copying on write, so the member needs its ballast."""
+        self.kind = "btrfs --data dup"
+        self.story(1, "berkeleydb", [self.foreign_file], sizes=(1200,))
 
     def test_btrfs_cannot_be_written(self) -> None:
-        """Otherwise a runaway program leaves the member nothing to start with.  The owner is told to make room, not to
-        recover, and then the service goes on by itself."""
-        self.kind = "btrfs"
-        self.build(1, "semidbm", sizes=(600,))
+        """With two copies a runaway program leaves the member nothing to start with.  The owner is told to make room,
+        not to recover, and then the service goes on by itself."""
+        self.kind = "btrfs --data dup"
+        self.build(1, "semidbm", sizes=(1200,))
         self.put("kept", 3 << 20)
         self.power_off(self.running)
         (disk,) = self.loops

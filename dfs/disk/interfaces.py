@@ -147,6 +147,10 @@ class IDisk(Interface):
     def space(path: str) -> Space:
         """Total and free bytes of the file system that holds ``path``."""
 
+    def write_in_place(path: str) -> None:
+        """Ask a file system that copies on write to overwrite the future files of this folder in place, so that they
+        can change on a full disk.  It is only a wish.  Such files must carry checksums of their own."""
+
     def boot_id() -> str:
         """Which start of the machine this is, for a file's name: what the kernel remembers, it forgot when this
         changed.  "" where the system does not tell."""

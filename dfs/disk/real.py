@@ -32,6 +32,7 @@ from typing import Any
 
 from zope.interface import implementer
 
+from dfs.disk import btrfs
 from dfs.disk.errors import DiskError, DiskFull, Exists, Locked, NotFound, ReadOnly, SyncFailed
 from dfs.disk.interfaces import FileStat, IDisk, IDiskFile, IDiskLock, IFilePassing, Space
 
@@ -419,6 +420,15 @@ class RealDisk:
     def space(self, path: str) -> Space:
         with translated(path):
             return space_of(os.statvfs(path))
+
+    def write_in_place(self, path: str) -> None:
+        with suppress(OSError):  # it is no btrfs, or the folder is compressed or another user's, or the disk is full
+            descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+            try:
+                if btrfs.keeps_one_copy(descriptor):
+                    btrfs.stop_copying(descriptor)
+            finally:
+                os.close(descriptor)
 
     def boot_id(self) -> str:
         try:

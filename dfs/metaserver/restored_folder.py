@@ -97,6 +97,7 @@ class RestoredFolder:
         self._disk, self._path, self._cluster_id = disk, path, cluster_id
         disk.remove_tree(path)
         disk.make_folders(path)
+        disk.write_in_place(path)
         self._machine = MetadataMachine(open_tables(disk, f"{path}/tables", engine), cluster_id)
 
     def receive(self) -> ISnapshotSink:

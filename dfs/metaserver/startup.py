@@ -81,6 +81,7 @@ def lock_folder(disk: IDisk, folder: str) -> IDiskLock:
     """Make the data folder if it is new, and keep other processes off.  On a full disk, make room for the start.
     Blocks; raises DiskError."""
     disk.make_folders(folder)
+    disk.write_in_place(folder)
     lock = disk.lock(f"{folder}/LOCK")
     try:
         ballast.before_start(disk, folder)

@@ -103,6 +103,9 @@ class FaultyDisk:
         if operation in self.faults:
             raise self.faults[operation]
 
+    def write_in_place(self, path: str) -> None:
+        self._disk.write_in_place(path)
+
     def boot_id(self) -> str:
         return self._disk.boot_id()
 

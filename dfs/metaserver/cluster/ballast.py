@@ -5,15 +5,18 @@ and any write on a file system that copies on write.  A program that is still wr
 the member waits until that program has met the end of the disk.  It takes the ballast again from space that comes back,
 long before uploads may use that.
 
+ZFS, ext3 and some others cannot allocate space in advance.  There the ballast is the whole reserve, and it is written.
+
 Everything here but :func:`wanted` blocks.
 """
 
 from __future__ import annotations
 
 from contextlib import closing, suppress
+from hashlib import shake_128
 
 from dfs.disk.errors import DiskFull, NotFound
-from dfs.disk.interfaces import IDisk, Space
+from dfs.disk.interfaces import IDisk, IDiskFile, Space
 from dfs.disk.marks import LOG_MARK, MIB, Marks
 from dfs.disk.preallocation import release
 
@@ -22,6 +25,10 @@ FORMER_NAME = "raft/reserve"  # of format version 3 and before
 
 FALLING = 256 << 10
 """A disk that has lost so many bytes since the last look is being filled, and will be full within seconds."""
+
+MOST_WRITTEN = 64 * MIB
+WRITTEN_AT_ONCE = 4 * MIB
+"""Requests wait while the ballast is written, so it grows by only so much at each look."""
 
 
 def wanted(marks: Marks, held: int, space: Space, before: int) -> int:
@@ -37,11 +44,12 @@ def wanted(marks: Marks, held: int, space: Space, before: int) -> int:
 
 
 def held(disk: IDisk, folder: str) -> int:
-    """The length of the ballast.  It is 0 on a file system that cannot reserve space."""
+    """The length of the ballast.  ZFS counts the blocks of a file only some seconds after they were written."""
     try:
-        return disk.stat(f"{folder}/{NAME}").allocated
+        found = disk.stat(f"{folder}/{NAME}")
     except NotFound:
         return 0
+    return max(found.allocated, found.length)
 
 
 def resize(disk: IDisk, folder: str, length: int) -> None:
@@ -51,6 +59,15 @@ def resize(disk: IDisk, folder: str, length: int) -> None:
             release(file, 0)
         if length:
             file.allocate(length)
+            if held(disk, folder) < length - MIB:
+                _write(file, min(length, MOST_WRITTEN))
+
+
+def _write(file: IDiskFile, length: int) -> None:
+    """Append bytes that can be neither compressed nor deduplicated, up to that length."""
+    start = file.size()
+    if (more := min(length - start, WRITTEN_AT_ONCE)) > 0:
+        file.pwrite([shake_128(f"{file.path} {start}".encode()).digest(more)], start)
 
 
 def before_start(disk: IDisk, folder: str) -> None:

@@ -515,6 +515,9 @@ class SimulatedDisk:
         self._find(path)
         return Space(self.capacity, self.free)
 
+    def write_in_place(self, path: str) -> None:
+        """It always does."""
+
     def boot_id(self) -> str:
         return str(self.boot)
 

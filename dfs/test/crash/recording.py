@@ -255,6 +255,9 @@ class RecordingDisk:
     def space(self, path: str) -> Space:
         return self._disk.space(path)
 
+    def write_in_place(self, path: str) -> None:
+        self._disk.write_in_place(path)
+
     def boot_id(self) -> str:
         return self._disk.boot_id()
 

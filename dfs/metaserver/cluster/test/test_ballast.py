@@ -1,5 +1,7 @@
 """When a member gives its ballast back, and when it takes it again."""
 
+import zlib
+
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.disk.interfaces import Space
@@ -45,3 +47,19 @@ class BallastTests(SynchronousTestCase):
         disk.fill(0)
         ballast.before_start(disk, "/data")
         self.assertEqual(disk.free, WHOLE)
+
+    def test_written_where_nothing_can_be_allocated(self):
+        """It grows in steps up to a limit, cannot be compressed, and is given back as a whole."""
+        disk = SimulatedDisk(TOTAL)
+        disk.make_folders("/data")
+        file = disk.open("/data/ballast", create=True)
+        self.patch(type(file), "allocate", lambda file, length: None)
+        self.patch(ballast, "MOST_WRITTEN", 10 * MIB)
+        lengths = []
+        for _ in range(4):
+            ballast.resize(disk, "/data", 100 * MIB)
+            lengths.append(ballast.held(disk, "/data") // MIB)
+        self.assertEqual((lengths, disk.used), ([4, 8, 10, 10], 10 * MIB))
+        self.assertGreater(len(zlib.compress(file.pread(MIB, 0))), MIB)
+        ballast.resize(disk, "/data", 0)
+        self.assertEqual(disk.used, 0)

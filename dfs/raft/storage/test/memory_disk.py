@@ -135,6 +135,9 @@ class MemoryDisk:
     def space(self, path: str) -> Space:
         return Space(1 << 30, 0 if self.full else self.free)
 
+    def write_in_place(self, path: str) -> None:
+        """It always does."""
+
     def boot_id(self) -> str:
         return "1"
 

@@ -1,0 +1,40 @@
+"""Let btrfs write the files of a folder in place, as ``chattr +C`` does (doc/adr/disk-space.md).
+
+btrfs keeps no checksums of such files.  So it is left alone where it has a second copy, because it needs the checksums
+to tell which copy is sound.  Everything here blocks.
+"""
+
+from __future__ import annotations
+
+import fcntl
+from struct import Struct, calcsize
+
+# linux/btrfs.h, linux/btrfs_tree.h and linux/fs.h
+SPACE_INFO = 0xC0109414
+GET_FLAGS = 0x80006601 | calcsize("l") << 16
+SET_FLAGS = 0x40006602 | calcsize("l") << 16
+NO_COW = 0x800000
+DATA = 1
+REDUNDANT = 0x7F0  # RAID 1, DUP, RAID 10, 5, 6, 1C3 and 1C4
+
+SLOTS = 32
+"""More than there are kinds of block groups."""
+
+_HEADER = Struct("=QQ")  # slots offered, slots filled
+_GROUP = Struct("=QQQ")  # kind, bytes allotted, bytes used
+_FLAGS = Struct("=I4x")
+
+
+def keeps_one_copy(descriptor: int) -> bool:
+    """Whether the btrfs of this open folder keeps one copy of its data.  Raises OSError, also if it is no btrfs."""
+    answer = fcntl.ioctl(descriptor, SPACE_INFO, _HEADER.pack(SLOTS, 0) + bytes(SLOTS * _GROUP.size))
+    groups = list(_GROUP.iter_unpack(answer[_HEADER.size :]))[: _HEADER.unpack_from(answer)[1]]
+    kinds = [kind for kind, _, _ in groups if kind & DATA]
+    return bool(kinds) and not any(kind & REDUNDANT for kind in kinds)
+
+
+def stop_copying(descriptor: int) -> None:
+    """Files and folders that are made in this open folder from now on are written in place.  Raises OSError."""
+    (flags,) = _FLAGS.unpack(fcntl.ioctl(descriptor, GET_FLAGS, bytes(_FLAGS.size)))
+    if not flags & NO_COW:
+        fcntl.ioctl(descriptor, SET_FLAGS, _FLAGS.pack(flags | NO_COW))
