@@ -53,10 +53,10 @@ def wait(ready: Callable[[], bool], what: str) -> None:
 
 
 class Processes:
-    """Use with ``with``; the folder goes with it."""
+    """Use with ``with``.  The folder goes with it, unless the caller has named it."""
 
-    def __init__(self, label: str) -> None:
-        self.folder = tempfile.mkdtemp(prefix=f"dfs-peer-{label}-")
+    def __init__(self, label: str, folder: str = "") -> None:
+        self.folder, self._is_kept = folder or tempfile.mkdtemp(prefix=f"dfs-peer-{label}-"), bool(folder)
         self._running: dict[str, subprocess.Popen[bytes]] = {}
 
     def __enter__(self) -> Processes:
@@ -65,9 +65,9 @@ class Processes:
     def __exit__(
         self, kind: type[BaseException] | None, error: BaseException | None, trace: TracebackType | None
     ) -> None:
-        for name in reversed(list(self._running)):
-            self.stop(name)
-        shutil.rmtree(self.folder, ignore_errors=True)
+        self.stop_all()
+        if not self._is_kept:
+            shutil.rmtree(self.folder, ignore_errors=True)
 
     def path(self, *parts: str) -> str:
         """A folder of theirs, made."""
@@ -103,6 +103,10 @@ class Processes:
             process.kill()
             process.wait()
 
+    def stop_all(self) -> None:
+        for name in reversed(list(self._running)):
+            self.stop(name)
+
     def log(self, name: str) -> str:
         """What it has said, for an error message."""
         with open(os.path.join(self.folder, f"{name}.out"), encoding="utf-8", errors="replace") as file:
@@ -130,8 +134,8 @@ class Peer:
 
     name = ""
 
-    def __init__(self) -> None:
-        self.processes = Processes(self.name.lower())
+    def __init__(self, folder: str = "") -> None:
+        self.processes = Processes(self.name.lower(), folder)
 
     def __enter__(self) -> Self:
         try:

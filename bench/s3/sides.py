@@ -39,13 +39,14 @@ class Side(Peer):
     """A running S3 service with the bucket BUCKET.
 
     :param machines: how many disks each machine has.
+    :param folder: for the disks, which are then kept.
     """
 
     port = 9000
     keys = ("bench", "bench-secret")
 
-    def __init__(self, machines: Sequence[int]) -> None:
-        super().__init__()
+    def __init__(self, machines: Sequence[int], folder: str = "") -> None:
+        super().__init__(folder)
         draw = Random()
         network = f"127.{draw.randrange(1, 255)}.{draw.randrange(256)}"
         self.hosts = [f"{network}.{number + 1}" for number in range(len(machines))]
@@ -141,10 +142,10 @@ class Dfs(Side):
 
     name = "dfs"
 
-    def __init__(self, machines: Sequence[int], members: int = VOTERS) -> None:
-        super().__init__(machines)
+    def __init__(self, machines: Sequence[int], members: int = VOTERS, folder: str = "") -> None:
+        super().__init__(machines, folder)
         self._members = members
-        self._serve = [sys.executable, "-c", f"from dfs.cli.serve import members; members.VOTERS = {members}; {MAIN}"]
+        self._serve = [sys.executable, "-c", f"from dfs.serve import members; members.VOTERS = {members}; {MAIN}"]
         if members == VOTERS:
             self._serve[-1] = MAIN
 
@@ -189,8 +190,8 @@ class Minio(Side):
 
     name = "MinIO"
 
-    def __init__(self, machines: Sequence[int], program: str) -> None:
-        super().__init__(machines)
+    def __init__(self, machines: Sequence[int], program: str, folder: str = "") -> None:
+        super().__init__(machines, folder)
         self._program, self._ports = program, free_ports(len(machines))
         self.port = self._ports[0]
         if len(machines) > 1:

@@ -1,0 +1,3 @@
+from bench.scale.objects import main
+
+main()

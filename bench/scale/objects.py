@@ -1,0 +1,182 @@
+"""Store up to a million objects through S3, in `dfs serve` and in MinIO.  Prints the table of doc/limits.md.
+
+Each service gets one *store* of four disks for each size.  The stores are filled first, with names in random order, and
+any failed request ends the run.  Then they are started in turn, round after round, so that a change in the speed of the
+machine hits all alike.  Run it with a plain install to measure what happens without Berkeley DB.
+
+A million objects take about an hour for each service, and MinIO needs 32 GB and 8 million inodes for them.  With
+--folder the stores are kept, and another run goes on where this one ended.
+"""
+
+from __future__ import annotations
+
+import argparse
+import hashlib
+import json
+import os
+import re
+import shutil
+import signal
+import subprocess
+import sys
+import tempfile
+import time
+from collections import defaultdict
+from contextlib import ExitStack, closing
+from html import unescape
+from http.client import HTTPConnection
+from pathlib import Path
+from random import Random
+from statistics import median
+
+from botocore.config import Config
+from botocore.session import Session
+
+from bench.s3.minio import Samples, Workload, run
+from bench.s3.sides import BUCKET, Dfs, Minio, Side
+
+DISKS = 4
+FOLDERS = 1000
+BODY = Random(0).randbytes(1024)
+FILLING = Workload("1 KiB", len(BODY), 5000, 64, {})
+MEASURING = Workload("1 KiB", len(BODY), 2000, 16, {})
+
+PUT, GET = "PUT a second, 16 at once", "GET a second, 16 at once"
+FULL, DELIMITED = "full listing, names a second", "listing of 1,000 folders, ms"
+START, MEMORY, FILL_MEMORY = "time to start, s", "memory, MiB", "most memory while it was filled, MiB"
+METADATA = "disk for metadata, MiB"
+
+
+def key_of(number: int) -> str:
+    digest = hashlib.sha256(str(number).encode()).hexdigest()
+    return f"old/{int(digest[:8], 16) % FOLDERS:03}/{digest[8:28]}.jpg"
+
+
+def taken(*words: str | Path) -> float:
+    """What `du` says, in MiB."""
+    lines = subprocess.run(["du", "-scB1", *words], capture_output=True, text=True, check=True).stdout.splitlines()
+    return int(lines[-1].split()[0]) / (1 << 20)
+
+
+class Store:
+    """One service that holds ``size`` objects.
+
+    :ivar figures: by row, a value for each round.
+    """
+
+    def __init__(self, side: Side, size: int) -> None:
+        self.side, self.size = side, size
+        self.title = f"{side.name}, {size:,} objects"
+        self.figures: dict[str, list[float]] = defaultdict(list)
+        self._progress = Path(side.processes.folder, "progress.json")
+
+    def fill(self) -> None:
+        side, stored, memory = self.side, 0, 0.0
+        if self._progress.exists():
+            stored, memory, keys, side.hosts = json.loads(self._progress.read_text())
+            side.keys = tuple(keys)
+        if stored < self.size:
+            side.start_again() if stored else side.begin()
+        while stored < self.size:
+            numbers, samples = range(stored, min(self.size, stored + FILLING.count)), Samples()
+            run(side, FILLING, "PUT", [f"{BUCKET}/{key_of(number)}" for number in numbers], BODY, samples)
+            stored, memory = numbers.stop, max(memory, now := side.memory())
+            self._progress.write_text(json.dumps([stored, memory, side.keys, side.hosts]))
+            print(f"{self.title}: {stored:,} stored, {samples.rates[0]:.0f} a second, {now:.0f} MiB", file=sys.stderr)
+        self.figures[FILL_MEMORY].append(memory)
+        side.processes.stop_all()
+
+    def measure(self, turn: int, requests: int) -> None:
+        """One round.  The first is not counted for the rates, and also lists everything."""
+        os.sync()
+        began = time.monotonic()
+        self.side.start_again()
+        found = {START: time.monotonic() - began}
+        draw = Random()
+        new = [f"new/{draw.getrandbits(80):020x}" for _ in range(requests)]
+        old = [key_of(draw.randrange(self.size)) for _ in range(requests)]
+        for row, method, keys in ((PUT, "PUT", new), (GET, "GET", old)):
+            run(self.side, MEASURING, method, [f"{BUCKET}/{key}" for key in keys], BODY, samples := Samples())
+            found[row] = samples.rates[0]
+        folders = len({key_of(number)[:8] for number in range(min(self.size, 100 * FOLDERS))})
+        found[DELIMITED] = 1000 * self._list(folders, rb"<CommonPrefixes>", Delimiter="/")
+        if not turn:
+            found = {FULL: self.size / self._list(self.size, rb"<Key>"), METADATA: self._metadata()}
+        found[MEMORY] = self.side.memory()
+        self.side.stop()
+        for row, value in found.items():
+            self.figures[row].append(value)
+
+    def _list(self, expected: int, tag: bytes, **asked: str) -> float:
+        """The seconds for all pages, without those for signing.  Raises RuntimeError if a name is missing."""
+        side, seconds, count = self.side, 0.0, 0
+        signer = Session().create_client(
+            "s3", "us-east-1", endpoint_url=side.url, config=Config(signature_version="s3v4"),
+            aws_access_key_id=side.keys[0], aws_secret_access_key=side.keys[1],
+        )  # fmt: skip
+        with closing(HTTPConnection(side.hosts[0], side.port, timeout=600)) as connection:
+            while True:
+                link = signer.generate_presigned_url("list_objects_v2", {"Bucket": BUCKET, "Prefix": "old/", **asked})
+                began = time.monotonic()
+                connection.request("GET", link.removeprefix(side.url))
+                page = connection.getresponse().read()
+                seconds, count = seconds + time.monotonic() - began, count + page.count(tag)
+                if not (token := re.search(rb"<NextContinuationToken>([^<]+)", page)):
+                    break
+                asked["ContinuationToken"] = unescape(token[1].decode())
+        if count != expected:
+            raise RuntimeError(f"{self.title}: a listing had {count} of {expected} entries: {page[-300:]!r}")
+        return seconds
+
+    def _metadata(self) -> float:
+        """MinIO keeps a small object inside its metadata, and the same on each disk.  Reserves are left out."""
+        disks = [Path(disk) for disk in self.side.disks[0]]
+        if isinstance(self.side, Minio):
+            return DISKS * taken(disks[0])
+        return taken("--apparent-size", *(disk / "metadata" for disk in disks if (disk / "metadata").exists()))
+
+
+def table(stores: list[Store]) -> str:
+    """Medians, but for the memory, which is the most of any round."""
+    lines = [f"| | {' | '.join(store.title for store in stores)} |", "|---" * (1 + len(stores)) + "|"]
+    for row in (PUT, GET, FULL, DELIMITED, START, MEMORY, FILL_MEMORY, METADATA):
+        values = [(max if row == MEMORY else median)(store.figures[row]) for store in stores]
+        lines.append(f"| {row} | {' | '.join(f'{value:,.{int(value < 20)}f}' for value in values)} |")
+    return "\n".join(lines)
+
+
+def _options(words: list[str] | None) -> argparse.Namespace:
+    parser = argparse.ArgumentParser(prog="python -m bench.scale", description=__doc__)
+    parser.add_argument("--minio", default="minio", help="the program; conda-forge has it as minio-server")
+    parser.add_argument("--sizes", type=int, nargs="+", default=[100_000, 1_000_000], help="numbers of objects")
+    parser.add_argument("--only", choices=("dfs", "minio"), help="leave the other service out")
+    parser.add_argument("--folder", help="keep the stores here")
+    parser.add_argument("--rounds", type=int, default=5, help="0 only fills the stores")
+    parser.add_argument("--requests", type=int, default=MEASURING.count, help="PUTs and GETs in each round")
+    options = parser.parse_args(words)
+    if options.rounds < 0 or min(options.requests, *options.sizes) < 1:
+        parser.error("--sizes and --requests must be positive, and --rounds must not be negative")
+    if options.only != "dfs" and not shutil.which(options.minio):
+        parser.error(f"{options.minio} was not found: install MinIO, and name it with --minio")
+    return options
+
+
+def main(words: list[str] | None = None) -> None:
+    options = _options(words)
+    signal.signal(signal.SIGTERM, signal.default_int_handler)  # so that `timeout` leaves no server behind
+    program, stores = os.path.abspath(shutil.which(options.minio) or ""), []
+    with ExitStack() as stack:
+        top = os.path.abspath(options.folder or stack.enter_context(tempfile.TemporaryDirectory(prefix="dfs-scale-")))
+        for name in [options.only] if options.only else ["dfs", "minio"]:
+            for size in options.sizes:
+                folder = f"{top}/{name}-{size}"
+                side = Dfs((DISKS,), folder=folder) if name == "dfs" else Minio((DISKS,), program, folder)
+                stack.callback(side.end)
+                stores.append(Store(side, size))
+                stores[-1].fill()
+        if options.rounds:
+            for turn in range(options.rounds + 1):
+                print(f"round {turn} of {options.rounds}", file=sys.stderr)
+                for store in stores:
+                    store.measure(turn, options.requests)
+            print(table(stores))
