@@ -5,6 +5,8 @@
     cluster.py         the servers on them, and their client
     case.py            the base of tests that run `dfs serve` on these hosts
     disks.py           a local cluster with one server on a loop device, and what can happen to that disk
+    spinning.py        an emulated spinning disk, with its knobs and counters
+    spinning.c         the drive under it
     full_disks.py      `dfs serve` on small loop devices, and the ways to fill them
     transfer.py        one timed transfer, by dfs or by a plain socket, run on a host
     __main__.py        `python -m bench.lab`: the table of figures
@@ -12,5 +14,6 @@
     test_disks.py      `make lab`: disks that are shut down, unmounted, read-only, frozen or full
     test_full_disks.py  `make lab`: full disks never stop a cluster
     test_install.py    `make lab`: `dfs serve --install` under a real systemd, in a container
+    test_spinning.py   `make lab`: the emulated disk itself
     test_stolen_disk.py  `make lab`: a search of the raw image of a plain and an encrypted disk
 """

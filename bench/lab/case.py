@@ -11,6 +11,7 @@ from twisted.trial.unittest import SkipTest
 
 from bench.lab.disks import LoopDisk
 from bench.lab.network import Network, NotPermitted
+from bench.lab.spinning import SpinningDisk
 from dfs.test.functional.served import ServeCase
 
 CLIENT = 5
@@ -50,6 +51,12 @@ class LabCase(ServeCase):
     def disk(self, name: str) -> LoopDisk:
         try:
             return LoopDisk(Path(self.folder), name, self.cleanup, SIZE)
+        except NotPermitted as error:
+            raise SkipTest(str(error)) from None
+
+    def spinning_disk(self, name: str, size: int = SIZE) -> SpinningDisk:
+        try:
+            return SpinningDisk(Path(self.folder), name, self.cleanup, size)
         except NotPermitted as error:
             raise SkipTest(str(error)) from None
 

@@ -18,6 +18,7 @@ from bench.lab.network import NotPermitted
 SIZE = 600 << 20
 EXT4_IOC_SHUTDOWN = 0x8004587D
 NO_LOG_FLUSH = 2
+EXT4_OPTIONS = ("-m", "0", "-E", "lazy_itable_init=0")  # or the kernel writes to an idle disk for minutes
 
 
 def run(*words: str | Path) -> str:
@@ -38,7 +39,7 @@ class LoopDisk:
         os.truncate(self.image, size)
         kind, *options = kind.split()
         try:
-            run(f"mkfs.{kind}", "-q", *options, *(("-m", "0") if kind == "ext4" else ()), self.image)
+            run(f"mkfs.{kind}", "-q", *options, *(EXT4_OPTIONS if kind == "ext4" else ()), self.image)
             self._attach()
         except (OSError, subprocess.CalledProcessError) as error:
             raise NotPermitted(f"a loop device needs root, losetup and mkfs.{kind}: {error}") from error

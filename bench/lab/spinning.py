@@ -1,0 +1,142 @@
+"""Emulated spinning disks: ext4 on a loop device over ``spinning.c``.  Needs root, a C compiler and FUSE.
+
+    disk = SpinningDisk(folder, "disk1", cleanup, size=4 << 30)      # serve `disk.path`
+    disk.set(seek=0, rate=0)                                         # fill it quickly
+    disk.set()                                                       # 10 ms a seek and 180 MB/s again
+    disk.drop_cache()
+    before = disk.counts()
+    ...
+    seeks = (disk.counts() - before).read_seeks
+"""
+
+from __future__ import annotations
+
+import ctypes
+import mmap
+import os
+import shutil
+import subprocess
+from contextlib import ExitStack, suppress
+from pathlib import Path
+
+import attrs
+
+from bench.lab.disks import SIZE, LoopDisk, run
+from bench.lab.network import NotPermitted
+
+MICROSECONDS = 1_000_000
+KNOBS = ("seek", "rate", "stall_every", "next_stall", "spin_down_after", "spin_up")
+
+
+@attrs.frozen
+class Counts:
+    """What a disk has done.  Subtract two of them for the time between.
+
+    :ivar write_extents: runs of adjacent writes between two flushes.
+    :ivar busy: seconds spent on seeks and transfers, without stalls and spin-ups.
+    """
+
+    reads: int
+    read_seeks: int
+    writes: int
+    write_extents: int
+    flushes: int
+    bytes_read: int
+    bytes_written: int
+    busy: float
+    stalls: int
+    spin_ups: int
+
+    def __sub__(self, earlier: Counts) -> Counts:
+        return Counts(*(now - then for now, then in zip(attrs.astuple(self), attrs.astuple(earlier), strict=True)))
+
+    @property
+    def requests(self) -> int:
+        """Each of them would wake a sleeping disk."""
+        return self.reads + self.writes + self.flushes
+
+
+class Panel(ctypes.Structure):
+    """`struct panel` of spinning.c."""
+
+    _fields_ = [(name, ctypes.c_int64) for name in (*KNOBS, *attrs.fields_dict(Counts))]
+
+
+class SpinningDisk(LoopDisk):
+    """Begins with the defaults of :meth:`set`.  Raises NotPermitted."""
+
+    def __init__(self, folder: Path, name: str, cleanup: ExitStack, size: int = SIZE, kind: str = "ext4") -> None:
+        self._program = folder / "spinning"
+        if not self._program.exists():
+            if not shutil.which("cc"):
+                raise NotPermitted("a spinning disk needs a C compiler")
+            run("cc", "-O2", "-o", self._program, Path(__file__).with_name("spinning.c"))
+        self._drive, self._panel_file = folder / f"{name}.drive", folder / f"{name}.panel"
+        self._drive.touch()
+        self._panel_file.write_bytes(bytes(ctypes.sizeof(Panel)))
+        with self._panel_file.open("r+b") as file:
+            self._panel = Panel.from_buffer(mmap.mmap(file.fileno(), 0))
+        super().__init__(folder, name, cleanup, size, kind)
+        self.set()
+
+    def set(
+        self,
+        seek: float = 0.010,
+        rate: int = 180_000_000,
+        stall_every: float = 0,
+        spin_down_after: float = 0,
+        spin_up: float = 12,
+    ) -> None:
+        """Set all knobs; those that are not given return to their defaults.
+
+        :param rate: bytes a second, or 0 for no limit.
+        :param stall_every: the mean time from one stall to the next, or 0.  A stall holds a flush for 2 to 8 s.
+        :param spin_down_after: after so long without a request, the next one waits for ``spin_up``.  0 is never.
+        """
+        self._panel.rate = rate
+        times = {"seek": seek, "stall_every": stall_every, "spin_down_after": spin_down_after, "spin_up": spin_up}
+        for knob, seconds in times.items():
+            setattr(self._panel, knob, round(seconds * MICROSECONDS))
+
+    def stall(self, seconds: float) -> None:
+        """The next flush, and all that comes behind it, waits so long."""
+        self._panel.next_stall = round(seconds * MICROSECONDS)
+
+    def counts(self) -> Counts:
+        counted = {name: getattr(self._panel, name) for name in attrs.fields_dict(Counts)}
+        return Counts(**counted | {"busy": counted["busy"] / MICROSECONDS})
+
+    def drop_cache(self) -> None:
+        """Write back and forget the cached contents of its files.  The caches of other disks stay."""
+        run("sync", "--file-system", self.path)
+        for path in (*filter(Path.is_file, self.path.rglob("*")), Path(self.device)):
+            with suppress(FileNotFoundError), path.open("rb") as file:
+                os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
+
+    def _attach(self) -> None:
+        # A real drive does not wait for the host's processors.
+        words: list[str | Path] = ["nice", "-n", "-20", self._program, self.image, self._drive, self._panel_file]
+        self._process = subprocess.Popen(words, stdout=subprocess.PIPE)
+        assert self._process.stdout
+        with self._process.stdout as output:
+            if not output.readline():
+                self._process.wait()
+                raise NotPermitted("a spinning disk needs root and FUSE")
+        try:
+            self.device = run("losetup", "--find", "--show", self._drive)
+        except (OSError, subprocess.CalledProcessError):
+            self._stop_drive()
+            raise
+
+    def _detach(self) -> None:
+        if self.device:
+            super()._detach()
+            self._stop_drive()
+
+    def _stop_drive(self) -> None:
+        run("umount", "--lazy", self._drive)
+        try:
+            self._process.wait(10)
+        except subprocess.TimeoutExpired:  # a file is still open on it, and sees the disk fail
+            self._process.kill()
+            self._process.wait()
