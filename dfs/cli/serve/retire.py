@@ -105,16 +105,18 @@ async def retire(client: Client, options: argparse.Namespace, reactor: Any) -> i
     while leaving and not options.dry_run:
         seats = {disk_of(member.name) for member in (await client.membership.members()).members}
         dead = dead - {node.name for node in leaving} | {node.name for node in leaving if node.state is NodeState.DEAD}
+        refusal = ""
         for node in leaving:
             if node.state in STAYING:
                 await client.operator.change(f"{node.name}/{node.node}", NodeChange.DRAIN)
             elif not node.removing and (
                 node.state is NodeState.DEAD or (node.state is NodeState.DRAINED and node.name not in seats)
             ):
-                await _remove(client, node, reactor)
+                refusal = await _remove(client, node) or refusal
         if reactor.seconds() - told > TELL_EVERY and not options.json:
             told, left = reactor.seconds(), sum(node.left_bytes for node in leaving)
-            print(f"{format_size(left)} left; `dfs status` shows what the move waits for", file=sys.stderr)
+            why = refusal or "`dfs status` shows what the move waits for"
+            print(f"{format_size(left)} left; {why}", file=sys.stderr)
         await pause(reactor, POLL)
         leaving = [node for node in await client.operator.nodes() if node.name in names]
     document = {"disks": sorted(names), "bytes": size, "retired": not options.dry_run}
@@ -168,21 +170,19 @@ def _is_let_go(path: str) -> bool:
     return True
 
 
-async def _remove(client: Client, node: NodeInfo, reactor: Any) -> None:
-    """Since it was listed, a dead disk may have come back, or a drained one may have got a late chunk.  The next round
-    drains it.  The listing may not show that yet, or not any more, so only a refusal that lasts is an error."""
-    for is_last in (False, False, True):
-        try:
-            await client.operator.change(f"{node.name}/{node.node}", NodeChange.REMOVE)
-            return
-        except FileNotFound:  # it is removed already, as when the request was sent again to a new leader
-            return
-        except BadRequest:
-            if all((each.node, each.state) != (node.node, node.state) for each in await client.operator.nodes()):
-                return
-            if is_last:
-                raise
-        await pause(reactor, POLL)
+async def _remove(client: Client, node: NodeInfo) -> str:
+    """Returns why the disk cannot be removed now, or "".
+
+    A refusal means that its state has changed since it was listed, so the next round decides again.  A dead disk may
+    have come back.  A drained one is drained anew whenever one of its chunks loses a replica elsewhere, which the
+    removal of another disk causes.  A second listing cannot confirm that, because listings lag behind the tables."""
+    try:
+        await client.operator.change(f"{node.name}/{node.node}", NodeChange.REMOVE)
+    except FileNotFound:  # it is removed already, as when the request was sent again to a new leader
+        pass
+    except BadRequest as refusal:
+        return refusal.message
+    return ""
 
 
 async def _reported_nodes(client: Client, reactor: Any) -> Sequence[NodeInfo]:

@@ -13,9 +13,14 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.cli.errors import CommandFailed
 from dfs.cli.serve import retire
-from dfs.protocol.errors import BadRequest, FileNotFound
+from dfs.metaserver.apply.commands import ForgetReplicas, RemoveNode
+from dfs.metaserver.database import Database
+from dfs.protocol.errors import BadRequest, FileNotFound, Forbidden
+from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import NodeState
 from dfs.serve import network
+from dfs.simulation.serve.owner import Owner
+from dfs.simulation.world.host import World
 
 
 def answering(answer):
@@ -67,31 +72,78 @@ class HeartbeatTests(SynchronousTestCase):
 
 
 class RemovalTests(SynchronousTestCase):
-    def remove(self, state_now, error=BadRequest, seconds=60):
+    def setUp(self):
+        self.patch(sys, "stdout", io.StringIO())
+        self.patch(sys, "stderr", io.StringIO())
+
+    def retire(self, error, seconds):
+        """A drained disk, whose removal is answered with that error for so long."""
         clock = Clock()
+        nodes = [
+            SimpleNamespace(name=f"nas-{number}", node=number, state=each, removing=False, bytes=0, total=9, free=9)
+            for number, each in enumerate([NodeState.DRAINED] + [NodeState.ALIVE] * 3, 1)
+        ]
+        nodes[0].left_bytes = 0
 
-        async def refuse(name, change):
-            if clock.seconds() < seconds:
-                raise error("nas-1 cannot be removed")
+        async def change(name, change):
+            if clock.seconds() >= seconds:
+                del nodes[0]
+            if clock.seconds() <= seconds:
+                raise error("nas-1 is draining")
 
-        listed, now = (SimpleNamespace(name="nas-1", node=1, state=state) for state in (NodeState.DEAD, state_now))
-        client = SimpleNamespace(operator=SimpleNamespace(change=refuse, nodes=answering([now])))
-        removal = Deferred.fromCoroutine(retire._remove(client, listed, clock))
-        clock.pump([retire.POLL] * 4)
-        return removal
+        client = SimpleNamespace(
+            monitor=SimpleNamespace(status=answering({"chunk_servers": [{"name": "nas-1"}]})),
+            operator=SimpleNamespace(nodes=answering(nodes), change=change),
+            membership=SimpleNamespace(members=answering(SimpleNamespace(members=()))),
+            folders=SimpleNamespace(coding=answering(SimpleNamespace(policies=()))),
+        )
+        options = SimpleNamespace(names=["nas-1"], dry_run=False, json=False)
+        retiring = Deferred.fromCoroutine(retire.retire(client, options, clock))
+        clock.pump([retire.POLL] * 60)
+        return retiring
 
-    def test_disk_came_back(self):
-        """A refusal ends the command only if the disk is still as it was listed."""
-        self.successResultOf(self.remove(NodeState.DRAINING))
-        self.failureResultOf(self.remove(NodeState.DEAD), BadRequest)
-
-    def test_brief_refusal(self):
-        """A refusal that the listing does not explain is no failure if it passes."""
-        self.successResultOf(self.remove(NodeState.DEAD, seconds=0.7))
+    def test_refused_again_and_again(self):
+        """The command asks until the disk is removed, and meanwhile says why it waits."""
+        self.assertEqual(self.successResultOf(self.retire(BadRequest, 15.0)), 0)
+        self.assertEqual(sys.stderr.getvalue(), "0 B left; nas-1 is draining\n")
 
     def test_disk_is_gone_already(self):
         """A removal that is sent again, because the leader changed, is no failure."""
-        self.successResultOf(self.remove(NodeState.DEAD, FileNotFound))
+        self.assertEqual(self.successResultOf(self.retire(FileNotFound, 0.0)), 0)
+
+    def test_other_error(self):
+        """It ends the command."""
+        self.failureResultOf(self.retire(Forbidden, 15.0), Forbidden)
+
+    def test_two_disks(self):
+        """The removal of one sends the other back to draining, just after the leader has found that one drained."""
+        world, propose, forgotten = World(1), Database.propose, Deferred()
+        owner, removals = Owner(world), []
+
+        async def in_this_order(database, command, answer):
+            if isinstance(command, RemoveNode):
+                removals.append(command.node)
+                if len(removals) == 2:
+                    await forgotten
+            result = await propose(database, command, answer)
+            if isinstance(command, ForgetReplicas) and not forgotten.called:
+                forgotten.callback(None)
+            return result
+
+        async def retiring():
+            await owner.add_machine(5)
+            async with owner.client() as client:
+                await client.folders.set_redundancy("", Scheme.copies(3))
+                for _ in range(12):
+                    await owner.store(owner.machines[0], b"content")
+                options = SimpleNamespace(names=["nasa-4", "nasa-5"], dry_run=False, json=False)
+                await retire.retire(client, options, world.clock)
+                return len(await client.operator.nodes())
+
+        self.patch(Database, "propose", in_this_order)
+        self.patch(retire, "_is_here", lambda server: False)
+        self.assertEqual(world.run_until(Deferred.fromCoroutine(retiring()), 200.0), 3)
+        self.assertEqual(removals[2:], [removals[1]])
 
 
 class KeyTests(SynchronousTestCase):
