@@ -61,20 +61,28 @@ def _open(disk: IDisk, folder: str) -> LogStorage:
     return open_storage(disk, folder, identities.Identity("", b"", b"", b""))
 
 
-def _end_of(storage: LogStorage) -> LogEnd:
+def _end_of(storage: LogStorage, is_interrupted: bool = False) -> LogEnd:
     view = storage.view()
-    payload = view.configurations[-1].payload if view.configurations else storage.configuration
+    runs, index = list(view.runs), view.last_index
+    while is_interrupted and runs and runs[-1][1] and not runs[-1][1] % EPOCH:  # an election raises the term first
+        index = runs.pop()[0] - 1
+    configurations = [entry for entry in view.configurations if entry.index <= index]
+    payload = configurations[-1].payload if configurations else storage.configuration
     if not (payload := payload or storage.identity.configuration):
         raise StorageCorrupt("this member has not received anything yet")
-    term = view.runs[-1][1] if view.runs else view.boundary.term
-    return LogEnd(term, view.last_index, decode_configuration(payload), epoch_of(storage.hard_state.term))
+    term = runs[-1][1] if runs else view.boundary.term
+    return LogEnd(term, index, decode_configuration(payload), epoch_of(storage.hard_state.term))
 
 
-def log_end(disk: IDisk, folder: str) -> LogEnd:
-    """Of a stopped member. Raises RaftError, DiskError."""
+def log_end(disk: IDisk, folder: str, is_interrupted: bool = False) -> LogEnd:
+    """Of a stopped member. Raises RaftError, DiskError.
+
+    :param is_interrupted: a recovery was begun on it and not finished.  What :func:`go_on_alone` has appended is then
+        left out, because its term is the highest although it holds no change.
+    """
     storage = _open(disk, folder)
     try:
-        return _end_of(storage)
+        return _end_of(storage, is_interrupted)
     finally:
         storage.close()
 

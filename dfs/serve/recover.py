@@ -189,7 +189,8 @@ async def _survivors(machine: Machine, runtime: Runtime, only: str = "") -> tupl
         folder = disk.contents.folder if disk.contents and disk.is_present and not disk.problem else None
         if record.member and only in ("", record.member) and folder is not None:
             try:
-                end, written = await deadline(disk.lane.run(_inspect, folder), TIMEOUT, runtime.reactor)
+                work = disk.lane.run(_inspect, folder, record.recovery is not None)
+                end, written = await deadline(work, TIMEOUT, runtime.reactor)
                 survivors.append(Survivor(record.member, disk, folder, end, written))
             except (RaftError, DiskError, DeadlineExceeded) as error:
                 errors[disk.path] = error
@@ -232,6 +233,7 @@ async def _go_on(machine: Machine, others: list[Status], runtime: Runtime) -> st
     for view in others:
         if view.applied > best.end.index or is_outdated:
             raise CommandFailed(f"the member on {disk_of(view.node)} knows more", "run this command on its machine", 2)
+    has_gone_on = is_outdated and (epoch_of(best.end.term) < epoch or machine.served_epoch not in _interrupted(machine))
     await _make_only_member(machine, best, runtime)
     lost = ", ".join(disk_of(each) for each in voters if disk_of(each) != disk_of(best.name))
     done = f"the cluster goes on from the metadata on {best.disk.path}{f', without that on {lost}' * bool(lost)}."
@@ -242,17 +244,22 @@ async def _go_on(machine: Machine, others: list[Status], runtime: Runtime) -> st
     if best.name in voters and len(voters) <= 2 and not is_outdated:
         return f"{done} It has every change, unless the cluster has gone on without this disk since then."
     return (
-        f"{done} Changes from about then on {'are' if is_outdated else 'may be'} missing: uploads, deletions, renames, "
+        f"{done} Changes from about then on {'are' if has_gone_on else 'may be'} missing: uploads, deletions, renames, "
         "and changes of users and keys. `dfs fsck` names the files whose bytes were on the lost disks only."
     )
 
 
-def _inspect(folder: Folder) -> tuple[LogEnd, float | None]:
+def _interrupted(machine: Machine) -> list[int]:
+    """The epochs of the recoveries that were begun on these disks and not finished."""
+    return [record.recovery.epoch for _, record in machine.in_use() if record.recovery]
+
+
+def _inspect(folder: Folder, is_interrupted: bool) -> tuple[LogEnd, float | None]:
     """The end of the disk's log, and the time of its last entry that has one.  The time of the log's file would be that
     of the member's last start."""
     files, log = folder.files, f"{folder.root}/{METADATA}/raft"
     files.stat(f"{folder.root}/{METADATA}/tables/STORE")
-    end = log_end(files, log)
+    end = log_end(files, log, is_interrupted)
     with closing(last_commands(files, log)) as payloads, suppress(NotUnderstood, Malformed):
         for payload in islice(payloads, SEARCHED):
             if 0 < (wall_ms := getattr(decode_command(payload)[1], "wall_ms", 0)) < MOST_MS:
@@ -270,7 +277,7 @@ async def _make_only_member(
     disk = survivor.disk
     if disk.record is None or disk.record.member != survivor.name:
         raise CommandFailed(f"{disk.path} has gone just now", "mount it, then run this command again")
-    known = max(machine.notes.epoch, machine.served_epoch, survivor.end.epoch)
+    known = max(machine.notes.epoch, machine.served_epoch, survivor.end.epoch, *_interrupted(machine))
     before = disk.record.recovery
     recovery = Recovery(next_epoch(known, runtime.wall_time(), runtime.random.random()), continues)
     disk.record = evolve(disk.record, recovery=recovery)

@@ -1,5 +1,6 @@
 """One member goes on alone."""
 
+from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.raft.errors import StorageCorrupt
@@ -48,6 +49,16 @@ class SurvivorTests(SynchronousTestCase):
         self.assertEqual((epoch_of(end.term), end.configuration.removed), (8, ("a", "b", "c")))
         self.start_survivor()
         self.cluster.propose(b"later")
+
+    def test_interrupted(self):
+        """The end of the log as it was before can still be told, compacted or not, also after several attempts."""
+        for settings in ({}, {"trailing_entries": 0, "sync_interval": 0.2}):
+            self.lose_majority(**settings)
+            disk = self.survivor.host.disk
+            before = log_end(disk, "/raft")
+            for epoch in (1, 2):
+                go_on_alone(disk, "/raft", "s", b"skip")
+                self.assertEqual(log_end(disk, "/raft", is_interrupted=True), evolve(before, epoch=epoch))
 
     def test_again_and_again(self):
         """The names that are used up never leave it without room for new members."""

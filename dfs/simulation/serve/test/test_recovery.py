@@ -273,12 +273,14 @@ class RecoveryTests(SynchronousTestCase):
         self.finish()
         self.assertEqual([record_of(drive).member_number for drive in nas.drives.values()], [2, 2, 2])
 
-    def failed_on_the_third(self):
+    def failed_on_the_third(self, has_changed_log=False):
         """Then the other two have taken a file."""
-        nas = self.machine(3)
+        nas, go_on_alone = self.machine(3), recover.go_on_alone
         self.boot(nas, THREE)
 
         def fail(*arguments):
+            if has_changed_log:
+                go_on_alone(*arguments)
             raise DiskError(THREE, "Input/output error")
 
         patch = self.patch(recover, "go_on_alone", fail)
@@ -324,6 +326,27 @@ class RecoveryTests(SynchronousTestCase):
         self.recover(nas)
         self.assertEqual(len(self.ask(self.owner.read_all)), 2)
         self.finish()
+
+    def test_second_recovery_beside_the_majority(self):
+        """The entries that a failed recovery has written do not outweigh members that can go on (S70)."""
+        nas = self.failed_on_the_third(has_changed_log=True)
+        nas.kill()
+        nas.mount(THREE)
+        self.recover(nas)
+        self.assertEqual(len(self.ask(self.owner.read_all)), 2)
+        self.assertEqual(nas.refusals[-1], "the cluster needs no recovery: 2 of 3 members are there")
+        self.finish()
+
+    def test_second_recovery_beside_a_later_member(self):
+        """Nor do they outweigh one member that has more changes.  Its history is the later one, whatever the clock
+        says (S70)."""
+        nas = self.failed_on_the_third(has_changed_log=True)
+        failed = record_of(nas.drives[THREE]).recovery.epoch
+        nas.host.wall_offset = -3600.0
+        self.boot(nas, ONE, THREE)
+        self.recover(nas)
+        self.assertEqual(len(self.ask(self.owner.read_all)), 2)
+        self.assertGreater(nas.state.notes.epoch, failed)
 
     def killed_once_it_counts(self, nas, path):
         """`--recover` is killed as soon as that disk has the new history."""
