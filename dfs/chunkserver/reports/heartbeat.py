@@ -52,6 +52,7 @@ from dfs.protocol.messages.health import DISK_LEVEL, disk_info
 from dfs.protocol.messages.space import SPACE_LEVEL
 from dfs.protocol.security.ring_store import RingStore
 from dfs.protocol.values import NodeNumber
+from dfs.raft.survivor import epoch_of
 from dfs.runtime.interfaces import Runtime
 
 _log = Logger()
@@ -305,6 +306,8 @@ class Reporter:
         if answer.leads:
             if answer.next_ms:
                 status.interval = answer.next_ms / 1000
+            if epoch_of(answer.term) > epoch_of(status.term):
+                status.store.ended.forget()
             status.term, status.leader_level = max(status.term, answer.term), connection.peer.level
             status.store.disk.room.tables = answer.tables
             status.jobs.taken(beat.results)

@@ -28,6 +28,10 @@ class EndedFiles:
         if len(self._orders) > MOST:
             self._orders.popitem(last=False)
 
+    def forget(self) -> None:
+        """The metadata was recovered, and may have lost the ends of these files.  Repair then sends their pieces."""
+        self._orders.clear()
+
     def covers(self, file_id: FileId, generation: Generation) -> bool:
         order = self._orders.get(file_id)
         return order is not None and may_delete(order[0], generation) and self._clock.seconds() < order[1]

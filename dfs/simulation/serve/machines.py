@@ -37,6 +37,7 @@ class ServedMachine:
         self.drives: dict[str, Drive] = {}
         self.state: Machine | None = None
         self.is_announced = False
+        self.servers: Servers | None = None  # of the latest start
         self.told: list[str] = []
         self.refusals: list[str] = []
         self.defects: list[Failure] = []
@@ -89,7 +90,7 @@ class ServedMachine:
             await state.wait_for_disks()
         await state.saved()
         doors = GatewayAddresses(Address(self.host.ip, 9000), None)
-        servers = Servers(state, doors, self.launcher, self.launcher, runtime, self._tell)
+        self.servers = servers = Servers(state, doors, self.launcher, self.launcher, runtime, self._tell)
         await Service(state, servers, runtime, DEAD_AFTER, self._tell).run((), is_new, recover, self)
 
     def _ended(self, outcome: Failure | None, state: Machine) -> None:

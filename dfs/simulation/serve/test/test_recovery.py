@@ -9,6 +9,7 @@ from dfs.disk.errors import DiskError
 from dfs.metaserver.requests import status
 from dfs.protocol.errors import HistoryGone
 from dfs.protocol.messages import MetaMember, ProblemKind
+from dfs.protocol.redundancy import Scheme
 from dfs.serve import recover, restore
 from dfs.serve.contents import SET_ASIDE
 from dfs.serve.disk import Disk
@@ -383,6 +384,30 @@ class RecoveryTests(SynchronousTestCase):
         lane.run = lambda work, *arguments: Deferred() if work is recover.go_on_alone else run(work, *arguments)
         self.wait(recover.TIMEOUT + 30.0)
         self.assertEqual(nas.refusals, ["the recovery failed: /mnt/3 does not answer"])
+
+    def test_lost_delete(self):
+        """The running `dfs serve` recovers, and a file is back.  A server that deleted it takes a copy again (S70)."""
+        nas = self.machine(4)
+        self.ask(lambda client: client.folders.set_redundancy("", Scheme.copies(4)))
+        self.store()
+        self.wait()
+
+        def held():
+            return {node.name: node.chunks for node in self.ask(lambda client: client.operator.nodes())}["nasa-4"]
+
+        before = held()
+        nas.pull(THREE)
+        self.ask(lambda client: client.delete("files/1"))
+        self.ask(lambda client: client.history.empty_trash())
+        self.wait(DEAD_AFTER / 2)
+        nas.pull(ONE)
+        nas.pull(TWO)
+        self.wait(60.0)
+        nas.mount(THREE)
+        self.wait()
+        self.do(recover.go_on(nas.state, nas.servers, nas.host.runtime, nas.told.append))
+        self.wait()
+        self.assertEqual(held(), before)
 
     def test_new_disk_in_each_history(self):
         """They get different names, so both are used when the histories meet (S71)."""
