@@ -370,11 +370,17 @@ class AllCombinations(FullDisksCase):
     def test_1_semidbm(self) -> None:
         self.both(1, "semidbm")
 
+    def test_1_sqlite(self) -> None:
+        self.both(1, "sqlite")
+
     def test_1_berkeleydb(self) -> None:
         self.both(1, "berkeleydb")
 
     def test_2_semidbm(self) -> None:
         self.both(2, "semidbm")
+
+    def test_2_sqlite(self) -> None:
+        self.both(2, "sqlite")
 
     def test_2_berkeleydb(self) -> None:
         self.both(2, "berkeleydb")
@@ -382,11 +388,17 @@ class AllCombinations(FullDisksCase):
     def test_4_semidbm(self) -> None:
         self.both(4, "semidbm")
 
+    def test_4_sqlite(self) -> None:
+        self.both(4, "sqlite")
+
     def test_4_berkeleydb(self) -> None:
         self.both(4, "berkeleydb")
 
     def test_6_semidbm(self) -> None:
         self.both(6, "semidbm")
+
+    def test_6_sqlite(self) -> None:
+        self.both(6, "sqlite")
 
     def test_6_berkeleydb(self) -> None:
         self.both(6, "berkeleydb")

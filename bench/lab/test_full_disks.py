@@ -21,6 +21,9 @@ class FullDiskTests(full_disks.FullDisksCase):
     def test_one_disk(self) -> None:
         self.story(1, "berkeleydb", [self.small_objects, self.foreign_file, self.runaway_program, self.new_disk])
 
+    def test_sqlite(self) -> None:
+        self.story(1, "sqlite", [self.foreign_file, self.runaway_program])
+
     def test_two_disks(self) -> None:
         self.story(2, "semidbm", [self.one_put, self.conversion, self.versions])
 

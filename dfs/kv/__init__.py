@@ -1,12 +1,12 @@
-"""An ordered key-value store under the metadata tables: three engines, one contract.
+"""An ordered key-value store under the metadata tables: four engines, one contract.
 
 ::
 
-    folder.StoreFolder --> engines --> berkeley | semidbm_store | memory      (IKeyValueStore)
-     (marker file,                        |              \\       /
-      switch)                             |            batch_file             (records, torn tails)
-        |                                 |               |
-    convert                        sync_witness         IDisk
+    folder.StoreFolder --> engines --> berkeley | sqlite_store | semidbm_store | memory      (IKeyValueStore)
+     (marker file,                        |            |                \\       /
+      switch)                             |         blocks              batch_file          (records, torn tails)
+        |                                 |            |                    |
+    convert                        sync_witness   sqlite_file             IDisk
         |
      stream  (snapshot bytes)
 

@@ -11,18 +11,20 @@ from dfs.kv.interfaces import IKeyValueStore
 
 BERKELEYDB = "berkeleydb"
 SEMIDBM = "semidbm"
+SQLITE = "sqlite"
 MEMORY = "memory"
 AUTO = "auto"
-ENGINES = (BERKELEYDB, SEMIDBM, MEMORY)
+ENGINES = (BERKELEYDB, SQLITE, SEMIDBM, MEMORY)
 CACHE = 64 << 20  # bytes of page cache, where the engine has one
+_OPTIONAL = {BERKELEYDB: "dfs.kv.berkeley", SQLITE: "dfs.kv.sqlite_store"}
 
 
 def is_installed(engine: str) -> bool:
-    """False only for berkeleydb where its extra is not installed."""
-    if engine != BERKELEYDB:
+    """False for berkeleydb without its extra, and for sqlite in a Python that was built without it."""
+    if engine not in _OPTIONAL:
         return engine in ENGINES
     try:
-        import_module("dfs.kv.berkeley")
+        import_module(_OPTIONAL[engine])
     except ImportError:
         return False
     return True
@@ -45,6 +47,12 @@ def open_engine(engine: str, disk: IDisk, folder: str, cache: int = CACHE) -> IK
         from dfs.kv.semidbm_store import SemidbmStore
 
         return SemidbmStore(disk, folder)
+    if engine == SQLITE:
+        if not is_installed(SQLITE):
+            raise WrongStore(f"{folder}: needs the module sqlite3 with SQLite 3.24 or newer, which this Python lacks")
+        from dfs.kv.sqlite_store import SqliteStore
+
+        return SqliteStore(disk, folder, cache)
     if engine != BERKELEYDB:
         raise WrongStore(f"there is no store engine {engine!r}; there are {', '.join(ENGINES)}")
     try:

@@ -48,7 +48,7 @@ class IStoreSnapshot(Interface):
 class IKeyValueStore(Interface):
     """One contract test runs against every provider (dfs.kv.test.contract)."""
 
-    engine = Attribute("'berkeleydb', 'semidbm' or 'memory'.")
+    engine = Attribute("'berkeleydb', 'sqlite', 'semidbm' or 'memory'.")
     reserved = Attribute("How many bytes it can still write on a disk without free space.  Any thread may read this.")
 
     def get(key: bytes) -> bytes | None:

@@ -40,7 +40,7 @@ class MetaConfig:
     :ivar advertise: where others reach us, "" where ``peers`` says it.
     :ivar listen: an endpoint description, as in ``tcp:7000:interface=127.0.0.1``.
     :ivar folder: absolute; holds ``raft`` and ``tables``.
-    :ivar store: the engine of the tables: auto, berkeleydb, semidbm, memory.
+    :ivar store: the engine of the tables: auto, berkeleydb, sqlite, semidbm, memory.
     :ivar lowers_quorum: the write quorum falls to the number of disks that are not dead.
     :ivar tick: of Raft; the other times of Raft are in ticks.
     :ivar versions: of the protocol, the lowest and the highest that it speaks: what the release knows.

@@ -185,7 +185,7 @@ LEASE: Setting[float] = Setting(
 )
 STORE: Setting[str] = Setting(
     "DFS_STORE",
-    one_of("auto", "berkeleydb", "semidbm"),
+    one_of("auto", "berkeleydb", "sqlite", "semidbm"),
     "auto",
     "Storage engine of the metadata; auto uses Berkeley DB if it is installed.",
 )

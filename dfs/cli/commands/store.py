@@ -93,7 +93,8 @@ def sentence_of(found: FoundReplica) -> str:
 
 def _convert_flags(parser: Parser) -> None:
     parser.add_argument("--data", required=True, metavar="DIR", help="the stopped metadata server's folder")
-    parser.add_argument("--to", required=True, choices=("berkeleydb", "semidbm"), help="the new storage engine")
+    engines = "berkeleydb", "sqlite", "semidbm"
+    parser.add_argument("--to", required=True, choices=engines, help="the new storage engine")
 
 
 def _replicas_flags(parser: Parser) -> None:

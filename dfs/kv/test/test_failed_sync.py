@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import errno
 import os
+import sqlite3
 from typing import Any
 
 from twisted.trial.unittest import SkipTest, SynchronousTestCase
 
 from dfs.disk.errors import DiskError, DiskFull, SyncFailed
 from dfs.disk.real import RealDisk, RealFile
-from dfs.kv.engines import BERKELEYDB, MEMORY, SEMIDBM, is_installed
+from dfs.kv.engines import BERKELEYDB, MEMORY, SEMIDBM, SQLITE, is_installed
 from dfs.kv.errors import StoreFailed
 from dfs.kv.interfaces import Batch, IKeyValueStore
 from dfs.kv.test.opened import OpenedStore
@@ -106,12 +107,34 @@ class SuspicionTests(SynchronousTestCase):
             names = os.listdir(f"{folder}/tables-000001")
             self.assertEqual(any(name.startswith("sync-failed.") for name in names), marked)
 
+    def test_sqlite(self) -> None:
+        """So is a failed sync that SQLite reports, or one of ours before SQLite opens its files; a full disk is not."""
+        for code, marked in ((sqlite3.SQLITE_IOERR_FSYNC, True), (sqlite3.SQLITE_FULL, False)):
+            folder, error = self.folder(SQLITE), sqlite3.OperationalError("no")
+            error.sqlite_errorcode = code
+            opened = OpenedStore(SQLITE, folder)
+            opened.store._file._db = _Failing(error)
+            self.assertRaises(StoreFailed, self.change, opened.store)
+            opened.close()
+            names = os.listdir(f"{folder}/tables-000001")
+            self.assertEqual(any(name.startswith("sync-failed.") for name in names), marked)
+
+        def fail(file: RealFile) -> None:
+            raise SyncFailed(file.path, "no sync")
+
+        patched = self.patch(RealFile, "sync", fail)
+        self.assertRaises(StoreFailed, OpenedStore, "auto", folder)
+        patched.restore()
+        self.assertIn("reboot", str(self.assertRaises(StoreFailed, OpenedStore, "auto", folder)))
+
 
 class _Failing:
-    """An environment that cannot write."""
+    """An engine that cannot write."""
 
     def __init__(self, error: Exception) -> None:
         self._error = error
 
-    def log_flush(self) -> None:
+    def log_flush(self, *_: object) -> None:
         raise self._error
+
+    execute = log_flush

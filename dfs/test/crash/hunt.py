@@ -27,6 +27,7 @@ from dfs.test.crash.volume import Volume
 
 SUBJECTS: tuple[Subject, ...] = (
     Tables("berkeleydb", traced=True, torn_pages=4096),
+    Tables("sqlite", traced=True),
     Tables("semidbm"),
     Chunks(),
     Segments(),

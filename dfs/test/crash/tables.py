@@ -124,6 +124,10 @@ class Tables:
 
             changes += [(berkeley, "LOG_FILE", 80 << 10), (berkeley, "LOG_BUFFER", 16 << 10)]
             changes += [(berkeley, "CHECKPOINT_EVERY", 12 << 10)]
+        if self.engine == "sqlite":
+            from dfs.kv import sqlite_store
+
+            changes += [(sqlite_store, "COMMIT_EVERY", 14 << 10)]
         former = [(module, name, getattr(module, name)) for module, name, _ in changes]
         try:
             for module, name, value in changes:

@@ -52,3 +52,7 @@ class InjectTests(SynchronousTestCase):
     def test_berkeleydb(self) -> None:
         """S21 S31 R33: Berkeley DB's store stops at the first error and opens with whole batches."""
         self.survives("berkeleydb")
+
+    def test_sqlite(self) -> None:
+        """S21 S31 R33: so does SQLite's."""
+        self.survives("sqlite")

@@ -68,7 +68,14 @@ class SampleTests(Sample):
             raise SkipTest("berkeleydb is not installed")
         if not strace.works():
             raise SkipTest(strace.NOT_HERE)
-        (subject,) = (subject for subject in SUBJECTS if subject.traced)
+        (subject,) = (subject for subject in SUBJECTS if subject.name == "berkeleydb")
+        self.tried(subject, 40, 40)
+
+    def test_sqlite(self) -> None:
+        """R31 R33: so does SQLite, also with torn pages."""
+        if not strace.works():
+            raise SkipTest(strace.NOT_HERE)
+        (subject,) = (subject for subject in SUBJECTS if subject.name == "sqlite")
         self.tried(subject, 40, 40)
 
 

@@ -1,0 +1,182 @@
+"""The SQLite database that holds the blocks (:mod:`dfs.kv.blocks`), and the space that is reserved for it.
+
+It uses a rollback journal that is never deleted, and not a write-ahead log.  SQLite deletes that log when it closes and
+truncates the database at each checkpoint, and both would give the reserve away.
+
+The reserve lies in the journal, and in the database: its free pages, and allocated zeros after its last page.  These
+count in the file's length, because a rollback truncates the file to the length that it had before.
+
+Closing any descriptor of the database drops SQLite's POSIX lock, which keeps an operator's ``sqlite3`` from rolling a
+running commit back.  So our own descriptor stays open for as long as SQLite's.
+"""
+
+from __future__ import annotations
+
+import sqlite3
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, closing, contextmanager
+from errno import EIO
+
+from dfs.disk.errors import SyncFailed
+from dfs.disk.interfaces import IDisk
+from dfs.disk.preallocation import LEAST, preallocate
+from dfs.kv.blocks import Block, decode_block
+from dfs.kv.errors import StoreCorrupt, StoreFailed
+
+if sqlite3.sqlite_version_info < (3, 24):
+    raise ImportError("SQLite is older than 3.24")
+
+TABLES = "tables.sqlite"
+PAGE = 4096
+LAYOUT = 1
+ROWS = 16  # of one statement: each statement gives the interpreter lock away, and may wait long for it
+
+_PRAGMAS = (
+    "locking_mode = EXCLUSIVE",  # first: in this mode the recovery keeps the journal
+    "synchronous = FULL",
+    f"page_size = {PAGE}",
+    "auto_vacuum = NONE",
+    "journal_mode = PERSIST",
+    "journal_size_limit = -1",
+    "mmap_size = 0",  # a bad sector must be an error and not a signal
+    "cell_size_check = ON",
+    "secure_delete = ON",  # or a damaged pointer could lead to a former version of a block
+    "temp_store = MEMORY",
+)
+_SCHEMA = "CREATE TABLE blocks (id INTEGER PRIMARY KEY, low BLOB UNIQUE, content BLOB)"
+_SELECT = "SELECT id, low, content FROM blocks {} ORDER BY low DESC LIMIT 1"
+_AT, _BELOW, _LAST = map(_SELECT.format, ("WHERE low <= ?", "WHERE low < ?", ""))
+_FAILED_SYNC = sqlite3.SQLITE_IOERR_FSYNC, sqlite3.SQLITE_IOERR_DIR_FSYNC
+_NOT_DAMAGE = sqlite3.SQLITE_IOERR, sqlite3.SQLITE_FULL, sqlite3.SQLITE_BUSY, sqlite3.SQLITE_CANTOPEN
+
+
+class SqliteFile:
+    """Everything here blocks, and raises StoreCorrupt, StoreFailed or DiskError.
+
+    :param first: the block with which a new database begins.
+    :param cache: bytes of SQLite's page cache.
+    :ivar used: bytes of the pages in use.
+    :ivar reserved: how much a commit can write on a disk without free space.
+    """
+
+    def __init__(self, disk: IDisk, folder: str, first: Block, cache: int) -> None:
+        self._disk, self._path = disk, f"{folder}/{TABLES}"
+        self._journal = f"{self._path}-journal"
+        self.used = self.reserved = 0
+        with ExitStack() as stack, self._translated():
+            self._file = stack.enter_context(closing(disk.open(self._path, create=True)))
+            self._settle(folder)
+            self._db = sqlite3.connect(self._path, isolation_level=None, check_same_thread=False)
+            stack.callback(self._db.close)
+            for pragma in (*_PRAGMAS, f"cache_size = {-(cache >> 10)}"):
+                self._db.execute(f"PRAGMA {pragma}").fetchall()
+            if self._disk.stat(self._path).length <= PAGE and not self._number("user_version"):
+                self._create(first)
+            if (layout := self._number("user_version")) != LAYOUT:
+                raise StoreCorrupt(f"layout {layout} is not known to this version")
+            if self._db.execute("SELECT sql FROM sqlite_master").fetchall() != [(_SCHEMA,), (None,)]:
+                raise StoreCorrupt("its schema has changed")
+            self._lock()
+            disk.open(self._journal, create=True).close()
+            disk.sync_folder(folder)  # SQLite ignores a failure of this
+            self._measure()
+            self._opened = stack.pop_all()
+
+    def _settle(self, folder: str) -> None:
+        """Make durable what a killed process left in the page cache, because SQLite takes it for durable."""
+        self._file.sync()
+        if self._disk.exists(self._journal):
+            with closing(self._disk.open(self._journal)) as journal:
+                journal.sync()
+        self._disk.sync_folder(folder)
+
+    def _create(self, first: Block) -> None:
+        self._db.execute("BEGIN")
+        self._db.execute(_SCHEMA)
+        self._db.execute(f"PRAGMA user_version = {LAYOUT}")
+        self._put([first])
+        self._db.execute("COMMIT")
+
+    def _lock(self) -> None:
+        """Take the lock anew.  Only then does SQLite look at the length of the file."""
+        self._db.executescript("PRAGMA locking_mode = NORMAL; PRAGMA user_version")
+        self._db.executescript("PRAGMA locking_mode = EXCLUSIVE; BEGIN EXCLUSIVE; COMMIT")
+
+    def _number(self, pragma: str) -> int:
+        return int(self._db.execute(f"PRAGMA {pragma}").fetchone()[0])
+
+    @contextmanager
+    def _translated(self) -> Iterator[None]:
+        """Our statements never change, so an error that is not the system's comes from what the file holds."""
+        try:
+            yield
+        except (sqlite3.Error, UnicodeDecodeError, StoreCorrupt) as error:
+            code = getattr(error, "sqlite_errorcode", 0)
+            if code in _FAILED_SYNC:
+                raise SyncFailed(self._path, f"sync failed: {error}", EIO) from error
+            if code & 0xFF in _NOT_DAMAGE:
+                raise StoreFailed(f"{self._path}: {error}") from error
+            raise StoreCorrupt(f"{self._path} is damaged: {error}") from error
+
+    def block_at(self, key: bytes) -> Block:
+        """The block that covers the key."""
+        with self._translated():
+            block = self._select(_AT, key)
+            if block is None or key < block.low or (block.high is not None and block.high <= key):
+                raise StoreCorrupt(f"the block of key {key[:64].hex()} is missing")
+            return block
+
+    def block_below(self, end: bytes | None) -> Block:
+        """The block that covers the keys just below ``end``, or the last one."""
+        with self._translated():
+            block = self._select(_LAST) if end is None else self._select(_BELOW, end)
+            if block is None or not block.reaches(end):
+                raise StoreCorrupt(f"the block below key {(end or b'')[:64].hex()} is missing")
+            return block
+
+    def _select(self, query: str, *keys: bytes) -> Block | None:
+        rows = self._db.execute(query, keys).fetchall()
+        return decode_block(*rows[0]) if rows else None
+
+    def commit(self, blocks: Sequence[Block], removed: Sequence[int]) -> None:
+        """Delete rows and write blocks, all or none.  Durable when it returns."""
+        with self._translated():
+            self._db.execute("BEGIN")
+            for at in range(0, len(removed), ROWS):
+                rows = removed[at : at + ROWS]
+                query = f"DELETE FROM blocks WHERE id IN ({','.join('?' * len(rows))})"
+                if self._db.execute(query, rows).rowcount != len(rows):
+                    raise StoreCorrupt("a block that is to be deleted is missing")
+            for at in range(0, len(blocks), ROWS):
+                self._put(blocks[at : at + ROWS])
+            self._db.execute("COMMIT")
+            self._measure()
+
+    def _put(self, blocks: Sequence[Block]) -> None:
+        self._db.execute(
+            f"INSERT OR FAIL INTO blocks VALUES {','.join(['(?,?,?)'] * len(blocks))} "
+            "ON CONFLICT (id) DO UPDATE SET content = excluded.content",
+            [column for block in blocks for column in (block.row, block.low, block.encode())],
+        )
+
+    def _measure(self) -> None:
+        self.used = (self._number("page_count") - self._number("freelist_count")) * PAGE
+        journal, room = self._disk.stat(self._journal), self._disk.stat(self._path).allocated - self.used
+        can_allocate = journal.allocated >= journal.length + LEAST  # free pages are of no use on ZFS, which cannot
+        self.reserved = max(0, min(journal.allocated, room)) if can_allocate else 0
+
+    def reserve(self, length: int) -> None:
+        """Raise ``reserved`` to ``length``, if the disk has room."""
+        with closing(self._disk.open(self._journal)) as journal:
+            preallocate(self._disk, journal, max(length, journal.size() + 2 * LEAST))
+        wanted = self.used + length + -length % PAGE
+        with self._translated():
+            if preallocate(self._disk, self._file, wanted) >= wanted > self._file.size():
+                self._file.truncate(wanted)
+                self._lock()
+            self._measure()
+
+    def close(self) -> None:
+        """An unfinished commit is rolled back."""
+        with self._translated():
+            self._opened.close()
