@@ -10,7 +10,7 @@ from collections.abc import Callable
 
 from twisted.logger import Logger
 
-from dfs.chunkserver.store.index import LAST, POSITION, ReplicaIndex
+from dfs.chunkserver.store.index import FIRST, LAST, ReplicaIndex
 from dfs.chunkserver.store.numbers import Numbers
 from dfs.protocol.errors import Disconnected
 from dfs.protocol.interfaces import IConnection
@@ -29,8 +29,6 @@ RANGES = 64
 """Ranges in one comparison: metadata looks at as many thousand records before it answers."""
 
 CALL_TIMEOUT = 30.0
-
-FIRST = b"\0" * POSITION.size
 
 
 class InventoryReport:

@@ -33,6 +33,7 @@ POSITION = struct.Struct(">QI")  # of a page: file id, index
 WIDTH = RECORD.size
 _KEYS = struct.Struct(f">QIQ{WIDTH - KEY.size}x")
 BLOCK_RECORDS = 512
+FIRST = b"\0" * POSITION.size  # no replica has it
 LAST = b"\xff" * POSITION.size  # above every position
 
 
@@ -144,6 +145,12 @@ class ReplicaIndex:
                 return replicas, _position(replicas[-1])
             replicas.append(held)
         return replicas, upto
+
+    def count_above(self, after: bytes) -> int:
+        """How many replicas lie above a position."""
+        low = after + b"\xff" * 8
+        position = self._block_of(low)
+        return (sum(map(len, self._blocks[position:])) - _search(self._blocks[position], low)) // WIDTH
 
     def ranges(self, after: bytes, limit: int, size: int) -> list[RangeDigest]:
         """Digests of at most ``limit`` ranges that follow one another above position ``after`` (b"" is the start), of

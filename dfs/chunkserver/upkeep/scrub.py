@@ -3,36 +3,36 @@
 One replica at a time, a megabyte at a time.  A bad replica takes the way of every other that was read wrongly
 (dfs.chunkserver.store.damage): looked at again, set aside, reported.
 
-The order is that of the adds, newest first, and the index is ordered by chunk; so the next BATCH replicas are found by
-one walk over the index, in slices, which is also when what is left of the pass is summed up.
-
-A *pass* verifies every replica that was there when it began, the most recently written first: numbers of adds only
-rise at a node, so the pass goes down from the number at its beginning, and one number says what is left.  What is
-written meanwhile is first in the next pass.  A pass begins one period after the one before.
+A *pass* verifies every replica that was there when it began, in the order of the index, so one position says what is
+left.  What is written meanwhile belongs to the next pass, which begins one period after this one began.  Between two
+passes the scrub neither reads nor writes, so that the disk can spin down.
 
 The pace: always fast enough to end within the period, as long as that is below MAX_RATE.  While clients or copies use
-the disk no faster than that; else at IDLE_RATE, so that a quiet hour buys a quiet pass.  Time counts while the server
-runs.
+the disk no faster than that; else at IDLE_RATE, so that the pass ends early.  Seeks count as the bytes that the disk
+could have read meanwhile.  Within a pass time counts while the server runs; between passes it counts always.
 
 The file ``scrub`` has two slots of 512 bytes, written in turn and in place, each with a checksum.  It is not synced:
-what a crash takes away is read once more.  Slot (52 bytes, the rest zero)::
+what a crash takes away is read once more.  Slot (64 bytes, the rest zero)::
 
     offset size
-       0     1   version, 1
+       0     1   version, 2
        1     3   magic, "DFV"
        4     4   zero
        8     8   number of the pass, from 1
-      16     8   number of the last add when the pass began
-      24     8   adds up to this number, inclusive, are left
-      32     8   milliseconds of the pass so far
-      40     8   bytes verified in the pass
-      48     4   CRC-32C of bytes 0 to 47
+      16     8   number of the last add that belongs to the pass
+      24    12   file id and index up to which it has come; 12 x ff when it is done
+      36     8   milliseconds of the pass so far
+      44     8   bytes verified in the pass
+      52     8   when the slot was written, in milliseconds since 1970
+      60     4   CRC-32C of bytes 0 to 59
+
+Version 1 went down by the numbers of adds.  It has the highest number that is left (8) at offset 24, then milliseconds,
+bytes and the CRC-32C.
 """
 
 from __future__ import annotations
 
 import hashlib
-import heapq
 import struct
 from collections.abc import Callable
 
@@ -43,22 +43,21 @@ from twisted.internet.interfaces import IDelayedCall
 from twisted.logger import Logger
 
 from dfs.chunkserver.files.reader import READ, Digest, WantedRange
+from dfs.chunkserver.files.segment_format import Place
 from dfs.chunkserver.store.handles import ReadHandle
+from dfs.chunkserver.store.index import FIRST, LAST, POSITION
 from dfs.chunkserver.store.store import ChunkStore
 from dfs.disk.errors import NotFound
 from dfs.disk.interfaces import IDisk
 from dfs.protocol.errors import DFSError, DiskFailed, ReplicaCorrupt, ReplicaNotFound
 from dfs.protocol.messages import HeldReplica
-from dfs.protocol.values import ChunkRef, FileId, Generation
+from dfs.protocol.values import ChunkRef
 from dfs.runtime.interfaces import Runtime
 
 _log = Logger()
 
-BATCH = 4096
-"""Replicas chosen by one walk over the index."""
-
-SLICE = 2048
-"""Records of the index looked at in one turn of the reactor."""
+BATCH = 512
+"""Replicas taken from the index in one turn of the reactor."""
 
 STEP = 1.0
 """Longest wait in seconds before the pace is asked for anew."""
@@ -66,19 +65,25 @@ STEP = 1.0
 SAVE_INTERVAL = 60.0
 
 WAIT = 60.0
-"""Longest wait in seconds between two passes, and the wait after a disk's error."""
+"""Seconds to wait after a disk's error."""
 
-
-VERSION = 1
+VERSION = 2
 MAGIC = b"DFV"
 SLOT = 512
-_SLOT = struct.Struct(">B3s4xQQQQQ")
+_SLOT = struct.Struct(">B3s4xQQ12sQQQ")
+_SLOT_1 = struct.Struct(">B3s4xQQQQQ")
 
-IDLE_RATE = 8 << 20
+IDLE_RATE = 32 << 20
 """Bytes/s while nobody else uses the disk."""
 
 MAX_RATE = 64 << 20
 """Bytes/s at most, also where the period is too short for what there is."""
+
+SEEK = 1 << 20
+"""Bytes that a spinning disk reads in the time of one seek, about."""
+
+NEAR = 256 << 10
+"""What a packed replica costs that needs no seek.  It bounds the CPU time that tiny replicas take."""
 
 MARGIN = 0.9
 """Of the period: the pass aims at its end a little before."""
@@ -86,22 +91,30 @@ MARGIN = 0.9
 
 @frozen
 class ScrubPass:
-    """``top``: adds above it belong to the next pass.  ``left``: adds up to it are still to be verified, 0 when the
-    pass is done.  ``elapsed`` in seconds, ``done`` in bytes."""
+    """``top``: adds above it belong to the next pass.  ``after``: the position up to which all is verified, LAST when
+    the pass is done.  ``elapsed`` in seconds, ``done`` in bytes.  ``saved_ms``: the wall time of its last save."""
 
     number: int
     top: int
-    left: int
-    elapsed: float
-    done: int
+    after: bytes = FIRST
+    elapsed: float = 0.0
+    done: int = 0
+    saved_ms: int = 0
 
-    def verified(self, number: int, length: int) -> ScrubPass:
-        """The replica of that add was verified, or is gone: all above it too."""
-        return evolve(self, left=number - 1, done=self.done + length)
+    def resumed(self, now_ms: int) -> ScrubPass:
+        """The rest after a pass is never saved, so the wall clock tells how long it has lasted."""
+        if self.after != LAST or not self.saved_ms:
+            return self
+        return evolve(self, elapsed=self.elapsed + max(0, now_ms - self.saved_ms) / 1000)
 
-    def next(self, top: int) -> ScrubPass:
-        """The pass after this one."""
-        return ScrubPass(self.number + 1, top, top, 0.0, 0)
+
+def seek_cost(place: Place | None, former: Place | None) -> int:
+    """What it costs to reach a replica from the packed one that was read before, in bytes.  A file takes one seek for
+    its inode and one for its bytes."""
+    if place is None:
+        return 2 * SEEK
+    is_near = former is not None and former.segment == place.segment and abs(place.offset - former.offset) <= SEEK
+    return NEAR if is_near else SEEK
 
 
 def rate(remaining: int, elapsed: float, period: float, busy: bool) -> float:
@@ -112,17 +125,24 @@ def rate(remaining: int, elapsed: float, period: float, busy: bool) -> float:
 
 def encode_slot(state: ScrubPass) -> bytes:
     """One slot's 512 bytes."""
-    body = _SLOT.pack(VERSION, MAGIC, state.number, state.top, state.left, round(state.elapsed * 1000), state.done)
+    elapsed_ms = round(state.elapsed * 1000)
+    body = _SLOT.pack(VERSION, MAGIC, state.number, state.top, state.after, elapsed_ms, state.done, state.saved_ms)
     return (body + crc32c(body).to_bytes(4, "big")).ljust(SLOT, b"\0")
 
 
 def decode_slot(content: bytes) -> ScrubPass | None:
     """The pass in a slot, or None if it is no valid slot."""
-    body = content[: _SLOT.size]
-    if len(content) < SLOT or crc32c(body).to_bytes(4, "big") != content[_SLOT.size : _SLOT.size + 4]:
+    layout = {bytes([1]) + MAGIC: _SLOT_1, bytes([VERSION]) + MAGIC: _SLOT}.get(content[:4])
+    if layout is None or len(content) < SLOT:
         return None
-    version, magic, number, top, left, elapsed_ms, done = _SLOT.unpack(body)
-    return ScrubPass(number, top, left, elapsed_ms / 1000, done) if (version, magic) == (VERSION, MAGIC) else None
+    body = content[: layout.size]
+    if crc32c(body).to_bytes(4, "big") != content[layout.size : layout.size + 4]:
+        return None
+    if layout is _SLOT_1:
+        _, _, number, _, left, elapsed_ms, done = layout.unpack(body)
+        return ScrubPass(number, left, FIRST if left else LAST, elapsed_ms / 1000, done)
+    _, _, number, top, after, elapsed_ms, done, saved_ms = layout.unpack(body)
+    return ScrubPass(number, top, after, elapsed_ms / 1000, done, saved_ms)
 
 
 def load(disk: IDisk, path: str) -> tuple[ScrubPass | None, int]:
@@ -135,8 +155,8 @@ def load(disk: IDisk, path: str) -> tuple[ScrubPass | None, int]:
         slots = [decode_slot(file.pread(SLOT, offset)) for offset in (0, SLOT)]
     finally:
         file.close()
-    found = [(state.number, state.elapsed, at) for at, state in enumerate(slots) if state is not None]
-    newest = max(found)[2] if found else 1
+    found = [(state.number, state.after, state.elapsed, at) for at, state in enumerate(slots) if state is not None]
+    newest = max(found)[-1] if found else 1
     return slots[newest], 1 - newest
 
 
@@ -158,10 +178,11 @@ class Scrubber:
     def __init__(self, runtime: Runtime, store: ChunkStore, period: float, busy: Callable[[], bool]) -> None:
         self.state: ScrubPass | None = None
         self._store, self._period, self._busy = store, period, busy
-        self._clock = runtime.reactor
+        self._clock, self._wall_time = runtime.reactor, runtime.wall_time
         self._path = store.disk.layout.scrub
         self._slot = 0
-        self._remaining = 0
+        self._remaining = self._seeks = 0  # bytes that are left of the pass, and the cost of its seeks; estimates
+        self._place: Place | None = None  # of the packed replica that was read last
         self._counted = self._saved = 0.0
         self._running = False
         self._task: Deferred[None] | None = None
@@ -192,8 +213,9 @@ class Scrubber:
         except DFSError as error:
             _log.warn("the scrub cannot read its saved position, so it starts from the beginning: {error}", error=error)
             loaded = None
-        self.state = loaded or ScrubPass(0, 0, 0, self._period, 0).next(self._store.numbers.as_of)
+        self.state = loaded.resumed(self._now_ms()) if loaded else ScrubPass(1, self._store.numbers.as_of)
         self._counted = self._saved = self._clock.seconds()
+        self._estimate()
         while self._running:
             try:
                 await self._round()
@@ -208,30 +230,46 @@ class Scrubber:
     async def _round(self) -> None:
         """One batch, or a wait for the next pass."""
         state = self._count()
-        batch = await self._choose(state.left)
-        if not self._running:
+        if state.after == LAST:
+            await self._wait(max(0.0, self._period - state.elapsed))
+            if self._running:
+                self.state = ScrubPass(state.number + 1, self._store.numbers.as_of)
+                self._counted = self._clock.seconds()
+                self._estimate()
             return
-        if not batch:
-            if state.left:
-                _log.info("scrub: pass {number} is done, {bytes} bytes verified", number=state.number, bytes=state.done)
-                self.state = state = evolve(state, left=0)
-                await self._save()
-            if state.elapsed >= self._period:
-                self.state = state.next(self._store.numbers.as_of)
-                return
-            await self._wait(min(WAIT, self._period - state.elapsed))
-            await self._save_if_due()
-            return
-        for held in batch:
-            if not self._running:
-                return
+        batch, upto = self._store.index.page(b"" if state.after == FIRST else state.after, BATCH)
+        ends = [POSITION.pack(held.file_id, held.index) for held in batch]
+        for at, held in enumerate(batch):
+            if held.number > state.top:
+                continue
             await self._scrub(held)
             if not self._running:
                 return
-            state = self._count()
-            self.state = state.verified(held.number, held.length)
+            now = self._count()
+            is_last = ends[at + 1 : at + 2] != [ends[at]]  # of the generations of its chunk
+            self.state = evolve(now, after=ends[at] if is_last else now.after, done=now.done + held.length)
             self._remaining = max(0, self._remaining - held.length)
-            await self._save_if_due()
+            if self._clock.seconds() - self._saved >= SAVE_INTERVAL:
+                await self._save()
+                self._estimate()
+        self.state = state = evolve(self._count(), after=upto)
+        if upto == LAST:
+            _log.info("scrub: pass {number} is done, {bytes} bytes verified", number=state.number, bytes=state.done)
+            self._estimate()
+            await self._save()
+        else:
+            await self._wait(0.0)
+
+    def _estimate(self) -> None:
+        """What is left of the pass, without a look at the replicas."""
+        assert self.state is not None
+        index = self._store.index
+        share = index.count_above(self.state.after) / max(1, len(index))
+        self._remaining = max(index.bytes - self.state.done, round(index.bytes * share)) if share else 0
+        self._seeks = round(share * (index.files * 2 * SEEK + (len(index) - index.files) * SEEK))
+
+    def _now_ms(self) -> int:
+        return max(0, int(self._wall_time() * 1000))
 
     def _count(self) -> ScrubPass:
         """Add the time since the last call to the pass."""
@@ -241,37 +279,17 @@ class Scrubber:
         self._counted = now
         return self.state
 
-    async def _choose(self, highest: int) -> list[HeldReplica]:
-        """The newest replicas at or below a number, newest first; sums up what is left on the way."""
-        chosen: list[tuple[int, int, int, int]] = []
-        remaining, after = 0, b""
-        while self._running and highest and after != b"\xff" * 12:
-            replicas, after = self._store.index.page(after, SLICE)
-            for held in replicas:
-                if held.number > highest:
-                    continue
-                remaining += held.length
-                one = (held.number, held.file_id, held.index, held.generation)
-                if len(chosen) < BATCH:
-                    heapq.heappush(chosen, one)
-                elif one > chosen[0]:
-                    heapq.heapreplace(chosen, one)
-            await self._wait(0.0)
-        self._remaining = remaining
-        refs = (ChunkRef(FileId(file_id), at, Generation(made)) for _, file_id, at, made in sorted(chosen)[::-1])
-        found = [held for held in map(self._store.index.get, refs) if held is not None]
-        return found if found or not chosen else await self._choose(highest)  # all of them were deleted meanwhile
-
     async def _scrub(self, held: HeldReplica) -> None:
         """Verify one replica.  What is bad was told when this returns; what is deleted meanwhile is no matter."""
         ref = ChunkRef(held.file_id, held.index, held.generation)
         if self._store.index.get(ref) != held:
             return
-        digest = hashlib.sha256()
+        digest, place = hashlib.sha256(), self._store.index.place(ref)
+        cost, self._place = seek_cost(place, self._place), place
         try:
             reading = await self._store.open_reader(ref, WantedRange(0, held.length, digest, from_disk=True))
             try:
-                await self._read(ref, reading, digest)
+                await self._read(ref, reading, digest, cost)
             finally:
                 reading.close()
         except (ReplicaCorrupt, ReplicaNotFound):
@@ -279,14 +297,16 @@ class Scrubber:
         except DiskFailed as error:
             _log.warn("the scrub skips {ref}: {error}", ref=ref, error=error)
             await self._wait(STEP)
+        finally:
+            self._seeks = max(0, self._seeks - max(cost, SEEK))
 
-    async def _read(self, ref: ChunkRef, reading: ReadHandle, digest: Digest) -> None:
+    async def _read(self, ref: ChunkRef, reading: ReadHandle, digest: Digest, cost: int) -> None:
         length = reading.footer.length
-        for offset in range(0, length, READ):
+        for offset in range(0, max(1, length), READ):
             if not self._running:
                 return
             await reading.read(offset, READ, digest)
-            await self._pay(min(READ, length - offset))
+            await self._pay(min(READ, length - offset) + (0 if offset else cost))
         if self._running and digest.digest() != reading.footer.sha256:
             await self._store.damage.look_again(ref, "the bytes on disk do not match the SHA-256 of the footer")
 
@@ -294,21 +314,18 @@ class Scrubber:
         """Wait as long as ``length`` bytes take at the present pace, which may change meanwhile."""
         debt = float(length)
         while debt > 0 and self._running:
-            speed = rate(self._remaining, self._count().elapsed, self._period, self._busy())
+            speed = rate(self._remaining + self._seeks, self._count().elapsed, self._period, self._busy())
             before = self._clock.seconds()
             await self._wait(min(debt / speed, STEP))
             debt -= max(1.0, speed * (self._clock.seconds() - before))
-
-    async def _save_if_due(self) -> None:
-        if self._clock.seconds() - self._saved >= SAVE_INTERVAL:
-            await self._save()
 
     async def _save(self) -> None:
         """Now and then, and at the end; a cursor that cannot be written costs a second reading and no more."""
         self._saved, slot = self._clock.seconds(), self._slot
         self._slot = 1 - slot
+        state = evolve(self._count(), saved_ms=self._now_ms())
         try:
-            await self._store.disk.run(save, self._store.disk.files, self._path, self._count(), slot)
+            await self._store.disk.run(save, self._store.disk.files, self._path, state, slot)
         except DFSError as error:
             _log.warn("the position of the scrub cannot be saved: {error}", error=error)
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from attrs import evolve
+from crc32c import crc32c
 from hypothesis import given
 from hypothesis import strategies as st
 from twisted.internet.defer import Deferred
@@ -10,7 +11,9 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.chunkserver.files import footer as footers
 from dfs.chunkserver.files.reader import WantedRange, read_footer
+from dfs.chunkserver.files.segment_format import Place
 from dfs.chunkserver.store.damage import Damage
+from dfs.chunkserver.store.index import FIRST, LAST, POSITION
 from dfs.chunkserver.test.fakes import content_of
 from dfs.chunkserver.test.storecase import StoreCase
 from dfs.chunkserver.upkeep import scrub
@@ -42,10 +45,10 @@ class PaceTests(SynchronousTestCase):
 
 
 class CursorTests(SynchronousTestCase):
-    @given(U64, U64, U64, st.integers(0, 2**50), U64, st.integers(0, 52 * 8 - 1))
-    def test_slot(self, number: int, top: int, left: int, elapsed_ms: int, done: int, bit: int) -> None:
+    @given(U64, U64, st.binary(min_size=12, max_size=12), st.integers(0, 2**50), U64, st.integers(0, 64 * 8 - 1))
+    def test_slot(self, number: int, top: int, after: bytes, elapsed_ms: int, done: int, bit: int) -> None:
         """A pass comes back from its slot as it was; a slot with any flipped bit is no slot."""
-        state = ScrubPass(number, top, left, elapsed_ms / 1000, done)
+        state = ScrubPass(number, top, after, elapsed_ms / 1000, done, top)
         slot = scrub.encode_slot(state)
         self.assertEqual(scrub.decode_slot(slot), state)
         spoiled = bytearray(slot)
@@ -53,18 +56,26 @@ class CursorTests(SynchronousTestCase):
         self.assertIsNone(scrub.decode_slot(bytes(spoiled)))
 
     def test_golden(self) -> None:
-        """The bytes of version 1."""
-        slot = scrub.encode_slot(ScrubPass(2, 300, 40, 5.5, 6))
-        golden = "01444656000000000000000000000002000000000000012c0000000000000028000000000000157c0000000000000006"
-        self.assertEqual(slot[:48].hex(), golden)
-        self.assertEqual((len(slot), slot[52:]), (SLOT, bytes(SLOT - 52)))
+        """The bytes of version 2."""
+        slot = scrub.encode_slot(ScrubPass(2, 300, POSITION.pack(40, 1), 5.5, 6, 7))
+        golden = "0244465600000000 0000000000000002 000000000000012c 000000000000002800000001 000000000000157c"
+        self.assertEqual(slot[:60], bytes.fromhex(golden + "0000000000000006 0000000000000007"))
+        self.assertEqual((len(slot), slot[64:]), (SLOT, bytes(SLOT - 64)))
+
+    def test_version_1(self) -> None:
+        """A pass that an older release began goes on with the adds that it had left."""
+        body = bytes.fromhex(
+            "01444656000000000000000000000002000000000000012c0000000000000028000000000000157c0000000000000006"
+        )
+        slot = (body + crc32c(body).to_bytes(4, "big")).ljust(SLOT, b"\0")
+        self.assertEqual(scrub.decode_slot(slot), ScrubPass(2, 40, FIRST, 5.5, 6))
 
     def test_torn_write(self) -> None:
         """S09: slots are written in turn, so a torn one leaves the one before it."""
         disk = SimulatedDisk()
         disk.make_folders("/d")
         self.assertEqual(scrub.load(disk, "/d/scrub"), (None, 0))
-        first, second = ScrubPass(1, 9, 5, 1.0, 10), ScrubPass(1, 9, 4, 2.0, 20)
+        first, second = ScrubPass(1, 9, FIRST, 1.0, 10), ScrubPass(1, 9, LAST, 2.0, 20)
         scrub.save(disk, "/d/scrub", first, 0)
         scrub.save(disk, "/d/scrub", second, 1)
         self.assertEqual(scrub.load(disk, "/d/scrub"), (second, 0))
@@ -109,34 +120,31 @@ class ScrubTests(StoreCase):
         self.pump(10)
         self.assertEqual(forgotten, [(self.layout.path(ref(1)), 3 * PIECE + 5)])
 
-    def test_newest_first(self) -> None:
-        """S11: a pass reads every replica once, the most recently written first, and the next one comes a period
-        later."""
+    def test_key_order(self) -> None:
+        """S11: a pass reads every replica once, in the order of the index, and the next one comes a period later."""
         self.patch(scrub, "BATCH", 3)
-        self.patch(scrub, "SLICE", 2)
         order = [3, 0, 6, 1, 5, 2, 4]
         for index in order:
             self.put(ref(index))
         scrubber = self.scrubber()
         self.pump(60)
-        self.assertEqual(self.seen, order[::-1])
+        self.assertEqual(self.seen, sorted(order))
         self.assertEqual(scrubber.progress, (7 * (3 * PIECE + 5),) * 2)
         self.pump(PERIOD - 70, 5.0)
         self.assertEqual(len(self.seen), 7)
         self.pump(80)
-        self.assertEqual(self.seen, order[::-1] * 2)
+        self.assertEqual(self.seen, sorted(order) * 2)
         self.stop(scrubber)
 
     def test_no_pass_ends_early(self) -> None:
         """S11: a pass that is stopped while it chooses what is next, or whose choice is deleted meanwhile, is not done:
         what it has not read would wait for the next one."""
-        self.patch(scrub, "BATCH", 1)
-        self.patch(scrub, "SLICE", 2)
+        self.patch(scrub, "BATCH", 2)
         for index in range(7)[::-1]:
             self.put(ref(index))
         scrubber = self.scrubber()
         self.assertIsNotNone(scrubber.state)  # so it chooses
-        self.successResultOf(Deferred.fromCoroutine(self.store.delete(ref(0))))
+        self.successResultOf(Deferred.fromCoroutine(self.store.delete(ref(1))))
         for _ in range(100):
             self.pump(0.25 * (len(self.seen) < 4))
         self.stop(scrubber)
@@ -144,7 +152,7 @@ class ScrubTests(StoreCase):
         scrubber = self.scrubber()
         self.pump(60)
         self.stop(scrubber)
-        self.assertEqual(sorted({*self.seen}), [1, 2, 3, 4, 5, 6])
+        self.assertEqual(sorted({*self.seen}), [0, 2, 3, 4, 5, 6])
 
     def test_goes_on_after_a_restart(self) -> None:
         """S11: a restart in the middle of a pass goes on where it stood; replicas that are new wait for the next
@@ -166,6 +174,58 @@ class ScrubTests(StoreCase):
         self.assertEqual(sorted({*first, *self.seen}), list(range(20)))
         self.assertLessEqual(len(first) + len(self.seen), 21)
 
+    def test_linear(self) -> None:
+        """A pass takes each replica from the index once."""
+        self.patch(scrub, "BATCH", 2)
+        for index in range(12):
+            self.put(ref(index), b"x")
+        scrubber, taken = self.scrubber(), list[int]()
+        page = self.store.index.page
+
+        def counted(after: bytes, limit: int) -> object:
+            found = page(after, limit)
+            taken.extend(held.index for held in found[0])
+            return found
+
+        self.patch(self.store.index, "page", counted)
+        self.pump(30)
+        self.assertEqual((self.seen, taken), (list(range(12)), list(range(2, 12))))
+        self.stop(scrubber)
+
+    def test_rests(self) -> None:
+        """Between two passes the scrub does not touch the disk.  The rest counts although the process is killed."""
+        self.runtime = evolve(self.runtime, wall_time=lambda: 1e9 + self.clock.seconds())
+        self.put(ref(0))
+        killed = self.scrubber()
+        self.pump(10)
+        calls: list[object] = []
+
+        def never_ends(*call: object) -> Deferred[None]:
+            calls.append(call)
+            return Deferred()
+
+        self.patch(self.store.disk, "run", never_ends)
+        self.pump(PERIOD - 100, 5.0)
+        self.assertEqual((calls, self.seen), ([], [0]))
+        Deferred.fromCoroutine(killed.stop())  # its last save never reaches the disk
+        scrubber = self.scrubber()
+        self.pump(80, 5.0)
+        self.assertEqual(self.seen, [0])
+        self.pump(20)
+        self.assertEqual(self.seen, [0, 0])
+        self.stop(scrubber)
+
+    def test_seeks(self) -> None:
+        """Tiny files are paced by their seeks.  A packed replica beside the one before costs none."""
+        for index in range(40):
+            self.put(ref(index), b"x")
+        scrubber = self.scrubber()
+        self.pump(1, 1 / 256)
+        self.assertLessEqual(len(self.seen), 1 + IDLE_RATE // (2 * scrub.SEEK))
+        self.stop(scrubber)
+        costs = [scrub.seek_cost(Place(1, 8192), former) for former in (Place(1, 4096), Place(2, 4096), None)]
+        self.assertEqual(costs, [scrub.NEAR, scrub.SEEK, scrub.SEEK])
+
     def test_finds_rot(self) -> None:
         """S11: rot and a vanished file are found without any reader, told with the offset of the bad piece, and the
         pass goes on."""
@@ -176,8 +236,8 @@ class ScrubTests(StoreCase):
         self.disk.unlink(self.layout.path(ref(1)))
         self.pump(60)
         told = [(damage.replica.index, damage.kind, damage.offset) for damage in self.told]
-        self.assertEqual(told, [(2, DamageKind.CORRUPT, 2 * PIECE), (1, DamageKind.MISSING, None)])
-        self.assertEqual(self.seen, [3, 2, 1, 0])
+        self.assertEqual(told, [(1, DamageKind.MISSING, None), (2, DamageKind.CORRUPT, 2 * PIECE)])
+        self.assertEqual(self.seen, [0, 1, 2, 3])
         self.stop(scrubber)
         self.flushLoggedErrors()
 
@@ -222,6 +282,6 @@ class ScrubTests(StoreCase):
         del self.disk.faults["pread"]
         self.assertEqual((self.told, len(self.store.index)), ([], 3))
         self.pump(PERIOD + 100, 5.0)
-        self.assertEqual(self.seen[-3:], [2, 1, 0])
+        self.assertEqual(self.seen[-3:], [0, 1, 2])
         self.stop(scrubber)
         self.flushLoggedErrors()
