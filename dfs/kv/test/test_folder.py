@@ -75,7 +75,7 @@ class StoreFolderTests(SynchronousTestCase):
             OpenedStore(BERKELEYDB, self.path)
         self.assertIn("dfs store convert --data DIR --to berkeleydb", str(caught.exception))
         self.assertEqual(self.content(), pairs)
-        self.assertRaises(WrongStore, OpenedStore, "sqlite", self.path + "-new")
+        self.assertRaises(WrongStore, OpenedStore, "lmdb", self.path + "-new")
 
     def test_locked(self) -> None:
         """A folder in use is refused until its store is closed."""

@@ -99,7 +99,7 @@ class ResolveTests(SynchronousTestCase):
             ({"environment": {"DFS_DEAD_AFTER": "0"}}, "DFS_DEAD_AFTER: '0' must be more than 0"),
             ({"environment": {"DFS_CHUNK_SIZE": "1GiB"}}, "must be from 64.0 KiB to 64.0 MiB"),
             ({"flags": {"chunk_size": "5MB"}}, "--chunk-size: '5MB' is not a multiple of 64.0 KiB"),
-            ({"file_text": 'store = "sqlite"', "file_name": "x.toml"}, "store in x.toml: 'sqlite' must be one of auto"),
+            ({"file_text": 'store = "lmdb"', "file_name": "x.toml"}, "store in x.toml: 'lmdb' must be one of auto"),
             ({"environment": {"DFS_META": "nowhere"}}, "DFS_META: 'nowhere' is not an address"),
         ]
         for places, sentence in cases:
