@@ -111,13 +111,18 @@ class Folders:
         self._context, self._upload = context, upload
 
     async def page(self, prefix: str, *, delimiter: str = "/", after: str = "", limit: int = PAGE) -> FilePage:
-        """At most ``limit`` files and folders whose names are greater than ``after``; markers are among the files."""
+        """At most ``limit`` files and folders whose names are greater than ``after``; markers are among the files.
+
+        Only the last page is shorter.  A server with slow tables ends its pages early, and those are joined."""
         token = after.encode()
         if delimiter and after.startswith(prefix) and (cut := after.find(delimiter, len(prefix))) >= 0:
             token = after[: cut + len(delimiter)].encode() + b"\xff"  # behind all names of that folder
+        page = FilePage((), token)
         while True:
-            page = await self._context.read(ListFiles(prefix, token, limit, delimiter, properties=True), FilePage)
-            if page.files or page.folders or not (token := page.token):  # a page of the past may be empty
+            left = limit - len(page.files) - len(page.folders)
+            part = await self._context.read(ListFiles(prefix, page.token, left, delimiter, properties=True), FilePage)
+            page = FilePage(page.files + part.files, part.token, page.folders + part.folders)
+            if not part.token or len(part.files) + len(part.folders) >= left:
                 return page
 
     async def exists(self, folder: str) -> bool:

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Callable
 from typing import Any, TypeVar
 
+from attrs import evolve
+
 from dfs.client.context import Context
 from dfs.client.folders import PAGE, under
 from dfs.client.names import check_name
@@ -36,8 +38,16 @@ class Versions:
     async def page(
         self, prefix: str, *, delimiter: str = "", after: str = "", after_id: int | None = None, limit: int = PAGE
     ) -> VersionPage:
-        """At most ``limit`` versions and folders, behind the version ``after_id`` of the name ``after``."""
-        return await self._context.ask(m.ListVersions(prefix, delimiter, after, after_id, limit), VersionPage)
+        """At most ``limit`` versions and folders, behind the version ``after_id`` of the name ``after``.  Only the
+        last page is shorter."""
+        page = VersionPage((), (), True, after, after_id)
+        while True:
+            left = limit - len(page.versions) - len(page.folders)
+            request = m.ListVersions(prefix, delimiter, page.after, page.after_id, left)
+            part = await self._context.ask(request, VersionPage)
+            page = evolve(part, versions=page.versions + part.versions, folders=page.folders + part.folders)
+            if not part.more or len(part.versions) + len(part.folders) >= left:
+                return page
 
     async def list(self, prefix: str = "") -> AsyncIterator[Version]:
         """All versions and delete markers of the names with this prefix, by name and the newest first."""

@@ -45,6 +45,7 @@ class MetaConfig:
     :ivar tick: of Raft; the other times of Raft are in ticks.
     :ivar versions: of the protocol, the lowest and the highest that it speaks: what the release knows.
     :ivar jobs_per_answer: jobs that ride on one heartbeat answer at most.
+    :ivar page_time: after which a page of a listing ends, so that other requests get their turn.
     """
 
     node: str
@@ -73,6 +74,7 @@ class MetaConfig:
     node_move_rate: int = from_setting(options.NODE_MOVE_RATE)
     settle_after: float = from_setting(options.SETTLE_AFTER)
     jobs_per_answer: int = 64
+    page_time: float = 0.05
     probe_interval: float = from_setting(options.PROBE_INTERVAL)
     tick: float = 0.05
     election_ticks: int = 10

@@ -14,6 +14,7 @@ from dfs.metaserver.cluster.peers import Peers
 from dfs.metaserver.cluster.roster import Roster
 from dfs.metaserver.config import MetaConfig
 from dfs.metaserver.database import Database
+from dfs.metaserver.tables.paging import TimeLimit
 from dfs.protocol.security.keys import KeyRing
 from dfs.runtime.interfaces import Runtime
 
@@ -35,6 +36,10 @@ class Services:
     keys: KeyRing
     disk_space: DiskSpace
     own_disk: OwnDisk
+
+    @property
+    def page_time(self) -> TimeLimit:
+        return TimeLimit(self.config.page_time, self.runtime.reactor.seconds)
 
     def seconds(self) -> float:
         """Monotonic."""

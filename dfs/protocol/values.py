@@ -50,7 +50,7 @@ something else the new file does not appear.  With APPEND the new bytes come beh
 Position = Annotated[bytes, Raw(12)]  # of a chunk: file id u64, index u32
 
 
-@frozen
+@record
 class OwnProperty:
     """A key and a value of the user's own."""
 
@@ -72,7 +72,10 @@ class Properties:
 
     def get(self, key: str) -> str:
         """The value of an own key, "" where there is none."""
-        return next((each.value for each in self.own if each.key == key), "")
+        for each in self.own:  # three times as quick as a generator, and a listing asks for each file
+            if each.key == key:
+                return each.value
+        return ""
 
     def changed(self, values: Mapping[str, str | None]) -> Properties:
         """With these own keys set, or removed where the value is None."""

@@ -6,6 +6,7 @@ import json
 import re
 import time
 from collections.abc import AsyncIterator
+from functools import lru_cache
 from typing import Any
 from xml.etree.ElementTree import Element, ParseError, TreeBuilder, XMLParser
 
@@ -28,6 +29,8 @@ class Markup(str):
 
 
 def escape(text: str) -> str:
+    if _SPECIAL.search(text) is None:
+        return text
     return _SPECIAL.sub(lambda found: _ENTITIES.get(found[0]) or f"&#{ord(found[0])};", text)
 
 
@@ -36,6 +39,9 @@ def element(tag: str, value: Any) -> str:
     if value is None:
         return ""
     if isinstance(value, list):
+        if {*map(type, value)} == {Markup}:  # the objects of a listing
+            start, end = f"<{tag}>", f"</{tag.partition(' ')[0]}>"
+            return start + (end + start).join(value) + end
         return "".join([element(tag, each) for each in value])
     if isinstance(value, dict):
         value = "".join([element(*child) for child in value.items()])
@@ -54,7 +60,18 @@ def answer(
 
 def timestamp(wall_ms: int) -> str:
     """In whole seconds, so that a listing and Last-Modified agree."""
-    return time.strftime("%Y-%m-%dT%H:%M:%S.000Z", time.gmtime(wall_ms // 1000))
+    hour, second = divmod(wall_ms // 1000, 3600)
+    return _hour(hour) + _within_hour(second)
+
+
+@lru_cache(4096)
+def _hour(hour: int) -> str:
+    return time.strftime("%Y-%m-%dT%H:", time.gmtime(hour * 3600))
+
+
+@lru_cache(3600)
+def _within_hour(second: int) -> str:
+    return f"{second // 60:02}:{second % 60:02}.000Z"
 
 
 def exact_timestamp(wall_ms: int) -> str:

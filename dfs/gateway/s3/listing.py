@@ -18,13 +18,18 @@ from dfs.protocol.messages import FileInfo, FilePage
 from dfs.protocol.messages.history import VersionPage
 
 OWNED = element("Owner", OWNER)
+_is_plain = re.compile(r"[A-Za-z0-9_.~/-]*").fullmatch  # what `quote` leaves as it is
 
 
 def encoder(call: Call) -> Callable[[str], str]:
     """How the client wants keys written."""
     if call.query.get("encoding-type") not in (None, "", "url"):
         raise S3Error("InvalidArgument", "the only encoding-type is url")
-    return quote if call.query.get("encoding-type") else str
+    return _quoted if call.query.get("encoding-type") else str
+
+
+def _quoted(key: str) -> str:
+    return key if _is_plain(key) else quote(key)
 
 
 def _object(key: str, modified: str, info: FileInfo | None, more: str) -> Markup:
@@ -37,7 +42,7 @@ def _object(key: str, modified: str, info: FileInfo | None, more: str) -> Markup
 
 def _common(call: Call, folders: tuple[str, ...], is_truncated: bool) -> dict[str, Any]:
     """The elements that all listings have."""
-    encode = encoder(call)
+    encode, cut = encoder(call), len(call.folder)
     return {
         "Name": call.bucket,
         "Prefix": encode(call.query.get("prefix", "")),
@@ -46,7 +51,7 @@ def _common(call: Call, folders: tuple[str, ...], is_truncated: bool) -> dict[st
         "EncodingType": call.query.get("encoding-type"),
         "IsTruncated": is_truncated,
         "Contents": None,  # this keeps its place in the order
-        "CommonPrefixes": [{"Prefix": encode(folder.removeprefix(call.folder))} for folder in folders],
+        "CommonPrefixes": [Markup(f"<Prefix>{escape(encode(each[cut:]))}</Prefix>") for each in folders],
     }
 
 

@@ -532,6 +532,11 @@ class CountNames:
 
 
 @frozen
+class CopyFiles:
+    """The next step of copying the records of files into the rows of their names."""
+
+
+@frozen
 class SetExpiry(messages.SetExpiry):
     """The request, and when it came."""
 

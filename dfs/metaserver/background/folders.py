@@ -4,10 +4,13 @@ from __future__ import annotations
 
 from typing import Any
 
+from twisted.internet.task import deferLater
+
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import (
     ContinueRename,
+    CopyFiles,
     CountNames,
     TendHistory,
 )
@@ -27,6 +30,18 @@ async def count_names(leader: Leader) -> bool:
     if not leader.feature_level.allows(CountNames()) or await database.look(folders.is_counted):
         return False
     await database.propose(CountNames(), Changed)
+    return True
+
+
+async def copy_files(leader: Leader) -> bool:
+    """The names that older releases have stored get the copy that listings read.  After each step it rests as long as
+    the step took, so that cold tables have time for other requests."""
+    services = leader.services
+    if not leader.feature_level.allows(CopyFiles()) or await services.database.look(folders.is_copied):
+        return False
+    begun = services.seconds()
+    await services.database.propose(CopyFiles(), Changed)
+    await deferLater(services.runtime.reactor, services.seconds() - begun)
     return True
 
 

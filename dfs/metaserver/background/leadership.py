@@ -68,6 +68,7 @@ JOBS: dict[str, tuple[float, Round]] = {
     "reserved ids": (5.0, housekeeping.close_ranges),
     "deleted files": (1.0, housekeeping.purge_trash),
     "usage": (10.0, folders.count_names),
+    "rows of names": (10.0, folders.copy_files),
     "folder renames": (10.0, folders.continue_renames),
     "expired files": (10.0, expiry.expire_files),
     "history": (5.0, folders.tend_history),

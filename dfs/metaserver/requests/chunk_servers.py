@@ -242,7 +242,7 @@ def _known(store: IKeyValueStore, incarnation: bytes) -> _Known | None:
     raw = store.get(schema.INCARNATIONS.key(incarnation))
     if raw is None:
         return None
-    number = schema.NAMES.codec.decode(raw).number
+    number = schema.INCARNATIONS.codec.decode(raw).number
     record = queries.node(store, number)
     return None if record is None else _Known(number, record)
 

@@ -42,7 +42,7 @@ class FileRequests:
 
     def list_files(self, request: m.ListFiles, user: m.User) -> Awaitable[FilePage]:
         self._leading()
-        return self._database.read(within, user, history.list_files, request)
+        return self._database.read(within, user, history.list_files, request, self._services.page_time)
 
     def list_extents(self, request: m.ListExtents) -> Awaitable[m.ExtentPage]:
         self._leading()
@@ -77,7 +77,7 @@ class FileRequests:
         return m.FileAt(*await self._read_at(request.at_least, history.get_file, request.request))
 
     async def list_files_at(self, request: m.ListFilesAt, user: m.User) -> m.FilePageAt:
-        arguments = user, history.list_files, request.request
+        arguments = user, history.list_files, request.request, self._services.page_time
         return m.FilePageAt(*await self._read_at(request.at_least, within, *arguments))
 
     async def list_chunks_at(self, request: m.ListChunksAt) -> m.ChunkPageAt:

@@ -37,7 +37,7 @@ class HistoryRequests:
 
     async def versions(self, request: m.ListVersions, user: m.User) -> m.VersionPage:
         self._leading()
-        return await self._database.read(within, user, history.list_versions, request)
+        return await self._database.read(within, user, history.list_versions, request, self._services.page_time)
 
     async def changes(self, request: m.ListChanges, user: m.User) -> m.ChangePage:
         self._leading()

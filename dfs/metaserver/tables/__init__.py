@@ -5,7 +5,9 @@
     schema        every table, declared once
     table         what a table is: its keys, and reading it
     records       what the rows hold, and its bytes
+    name_row      the row of a name, with a copy of its file's record
     queries       reading for requests and for the leader
+    paging        when a page of a listing ends
     folders       reading settings, usage and renames
     expiry        reading rules of expiry; which files are too old
     multipart     reading multipart uploads, parts and recipes

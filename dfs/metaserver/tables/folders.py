@@ -42,6 +42,11 @@ def is_counted(store: IKeyValueStore) -> bool:
     return store.get(schema.COUNTED.letter) == schema.ALL_COUNTED
 
 
+def is_copied(store: IKeyValueStore) -> bool:
+    """Whether no name is left that an older release has stored without a copy of its file."""
+    return store.get(schema.COPIED.letter) == schema.ALL_COUNTED
+
+
 def list_usage(store: IKeyValueStore, prefix: str, token: bytes) -> UsagePage:
     """Raises Unavailable until the files of an older version are counted."""
     if not is_counted(store):

@@ -16,7 +16,8 @@ from attrs import evolve
 from dfs.kv.interfaces import IKeyValueStore, prefix_end
 from dfs.metaserver.tables import clock, queries, schema
 from dfs.metaserver.tables.clock import wall_time
-from dfs.metaserver.tables.queries import AFTER_ALL, MAX_PAGE, PAGE_BYTES, ROW_BYTES, describe
+from dfs.metaserver.tables.paging import NO_LIMIT, PAGE_BYTES, PageRoom, TimeLimit
+from dfs.metaserver.tables.queries import AFTER_ALL, MAX_PAGE, ROW_BYTES, describe
 from dfs.metaserver.tables.quoting import quoted
 from dfs.metaserver.tables.records import NEVER, FileRecord, FolderRecord, Head, VersionRecord
 from dfs.metaserver.tables.table import Record, Table
@@ -114,11 +115,11 @@ def _last_file(store: IKeyValueStore, name: str) -> tuple[int, FileRecord] | Non
 
 
 def _file_at(store: IKeyValueStore, name: str, when: When) -> tuple[int, FileRecord] | None:
-    file_id, stamp = queries.named(store, name), when.stamp
+    present, stamp = queries.named_file(store, name), when.stamp
     if when.is_deleted:
-        return _last_file(store, name) if file_id is None else None
-    if file_id is not None and (file := queries.readable_file(store, file_id)).since <= stamp:
-        return file_id, file
+        return _last_file(store, name) if present is None else None
+    if present is not None and present[1].since <= stamp:
+        return present
     for _, row in schema.FORMER.page(store, 1, name + "\0", start=(name, min(stamp + 1, NEVER))):
         if (file := queries.readable_file(store, row.number)).since <= stamp:
             return row.number, file
@@ -168,27 +169,27 @@ def _folder_of(name: str, prefix: str, delimiter: str) -> str:
     return name[: cut + len(delimiter)] if cut >= 0 else ""
 
 
-def list_files(store: IKeyValueStore, request: m.ListFiles) -> m.FilePage:
+def list_files(store: IKeyValueStore, request: m.ListFiles, time: TimeLimit = NO_LIMIT) -> m.FilePage:
     """See ListFiles.  Raises HistoryGone, BadRequest."""
     prefix, token, when = request.prefix, request.token, request.when
     if when is None:
-        return queries.list_files(store, prefix, token, request.limit, request.delimiter, request.properties)
+        return queries.list_files(store, prefix, token, request.limit, request.delimiter, request.properties, time)
     if when.version_id is not None:
         raise BadRequest("a version id belongs to one name, so no listing can have one")
     queries.check_limit(request.limit)
     _check_exact(store, when)
     files: list[m.FileInfo] = []
     folders: list[str] = []
-    names, size = _Names(store, schema.FORMER, prefix), 0
-    for _ in range(MAX_NAMES):
+    names, room = _Names(store, schema.FORMER, prefix), PageRoom(request.limit, time)
+    for looked in range(MAX_NAMES):
         if (name := names.after(token)) is None:
             return m.FilePage(tuple(files), b"", tuple(folders))
-        if len(files) + len(folders) == request.limit or size > PAGE_BYTES:
+        if room.is_full or (looked and not room.count and room.is_late):
             break
         token = name.encode()
         if (found := _file_at(store, name, when)) is None:
             continue
-        size += len(token) + ROW_BYTES + length_of(found[1].properties)
+        room.add(len(token) + ROW_BYTES + length_of(found[1].properties))
         if folder := _folder_of(name, prefix, request.delimiter):
             folders.append(folder)
             token = folder.encode() + AFTER_ALL
@@ -252,29 +253,31 @@ def describe_version(get: Get, name: str, row: VersionRecord, is_latest: bool) -
 def _versions_of(store: IKeyValueStore, name: str, below: int, limit: int) -> Iterator[tuple[m.Version, int]]:
     """Those whose order is below a stamp, the newest first, each with its order."""
     get = getter(store)
-    if (present := _present(get, name)) and present[0] < below:
-        yield describe_version(get, name, present[1], True), present[0]
+    if (present := queries.named_file(store, name)) and (file := present[1]).order < below:
+        yield m.Version(name, file.past.version_id, True, file.last_change_ms, describe(*present, True)), file.order
     newest = [] if present else [key for key, _ in schema.VERSIONS.page(store, 1, name + "\0")]
     for key, row in schema.VERSIONS.page(store, limit, name + "\0", start=(name, NEVER - below + 1)) if below else ():
         yield describe_version(get, name, row, key in newest), NEVER - key
 
 
-def list_versions(store: IKeyValueStore, request: m.ListVersions) -> m.VersionPage:
+def list_versions(store: IKeyValueStore, request: m.ListVersions, time: TimeLimit = NO_LIMIT) -> m.VersionPage:
     """See ListVersions.  Raises BadRequest."""
     queries.check_limit(request.limit)
     versions: list[m.Version] = []
     folders: list[str] = []
-    last, size = (request.after, request.after_id), 0
+    last, room = (request.after, request.after_id), PageRoom(request.limit, time)
     for entry, order in _entries(store, request):
-        if len(versions) + len(folders) == request.limit or size > PAGE_BYTES:
+        if room.is_full:
             return m.VersionPage(tuple(versions), tuple(folders), True, *last)
         if isinstance(entry, str):
             folders.append(entry)
-            last, size = (entry, None), size + len(entry.encode())
+            last = entry, None
+            room.add(len(entry.encode()))
         else:
             versions.append(evolve(entry, stamp=order))
             last = entry.name, order or None  # nothing lies behind a version from before there were stamps
-            size += 2 * len(entry.name.encode()) + ROW_BYTES + (length_of(entry.info.properties) if entry.info else 0)
+            properties = entry.info.properties if entry.info else None
+            room.add(2 * len(entry.name.encode()) + ROW_BYTES + length_of(properties))
     return m.VersionPage(tuple(versions), tuple(folders), False, "", None)
 
 

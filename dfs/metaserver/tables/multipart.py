@@ -9,7 +9,8 @@ from attrs import astuple
 
 from dfs.kv.interfaces import IKeyValueStore, prefix_end
 from dfs.metaserver.tables import queries, schema
-from dfs.metaserver.tables.queries import MAX_PAGE, PAGE_BYTES, ROW_BYTES
+from dfs.metaserver.tables.paging import PAGE_BYTES
+from dfs.metaserver.tables.queries import MAX_PAGE, ROW_BYTES
 from dfs.metaserver.tables.records import FileState, MultipartRecord, PartRecord
 from dfs.protocol import messages as m
 from dfs.protocol.errors import FileNotFound, PreconditionFailed, UploadGone

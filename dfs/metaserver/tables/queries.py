@@ -12,6 +12,9 @@ from attrs import frozen
 
 from dfs.kv.interfaces import IKeyValueStore, prefix_end
 from dfs.metaserver.tables import schema
+from dfs.metaserver.tables.name_row import file_from
+from dfs.metaserver.tables.paging import NO_LIMIT, PageRoom, TimeLimit
+from dfs.metaserver.tables.paging import PAGE_BYTES as PAGE_BYTES
 from dfs.metaserver.tables.records import (
     UNENDING_MS,
     ChunkRecord,
@@ -48,9 +51,10 @@ from dfs.protocol.redundancy import FIRST_SHARD, Scheme, chunk_of, is_shard
 from dfs.protocol.values import FileId, Generation, NodeState, check_name, chunk_id, length_of
 
 MAX_PAGE = 1000
-PAGE_BYTES = 512 << 10  # about where a page ends, well below the largest frame
-LEVEL_SCAN = 64
-"""Names read at once where folders are left out."""
+SCAN = 128
+"""Names that a listing reads at once, about eight pages of the disk."""
+LEVEL_SCAN = 2
+"""The same behind a folder, because the next names may all lie in another one."""
 AFTER_ALL = b"\xff"
 """No name has this byte, which is greater than each that one has: a page after ``reports/`` and this is after all names
 below ``reports/``."""
@@ -128,6 +132,19 @@ def named(store: IKeyValueStore, name: str) -> int | None:
     return None if record is None else record.number
 
 
+def file_in_row(store: IKeyValueStore, name: bytes, value: bytes) -> tuple[int, FileRecord | None]:
+    """The id and the record of the file in a row of NAMES.  Only a row without a copy costs a further read."""
+    row = schema.NAMES.codec.decode(value)
+    return row.number, file_from(name, row.copy) if row.copy else schema.FILES.get(store, row.number)
+
+
+def named_file(store: IKeyValueStore, name: str) -> tuple[int, FileRecord] | None:
+    """The file that has the name, with its id."""
+    value = store.get(schema.NAMES.key(name))
+    file_id, file = (0, None) if value is None else file_in_row(store, name.encode(), value)
+    return None if file is None else (file_id, file)
+
+
 def upload(store: IKeyValueStore, file_id: int) -> UploadRecord | None:
     """An upload in progress."""
     return schema.UPLOADS.get(store, file_id)
@@ -161,22 +178,23 @@ def garbage(store: IKeyValueStore, file_id: int) -> GarbageRecord | None:
 
 def describe(file_id: int, file: FileRecord, with_properties: bool = False) -> FileInfo:
     """For clients; its properties for those that asked for them, as older ones do not know them."""
-    return FileInfo(
-        name=file.name,
-        file_id=FileId(file_id),
-        size=file.size,
-        digest=file.digest,
-        replication=file.replication,
-        chunk_size=file.chunk_size,
-        count=file.count,
-        created_ms=file.created_ms,
-        properties=file.properties if with_properties else None,
-        changed_ms=file.changed_ms,
-        spec=file.spec,
-        version_id=file.past.version_id,
-        origin=file.past.origin,
-        origin_digest=file.past.origin_digest,
-        restored_ms=file.restored_ms,
+    past = file.past
+    return FileInfo(  # by position, which is twice as quick
+        file.name,
+        FileId(file_id),
+        file.size,
+        file.digest,
+        file.replication,
+        file.chunk_size,
+        file.count,
+        file.created_ms,
+        file.properties if with_properties else None,
+        file.changed_ms,
+        file.spec,
+        past.version_id,
+        past.origin,
+        past.origin_digest,
+        file.restored_ms,
     )
 
 
@@ -195,59 +213,42 @@ def get_file(store: IKeyValueStore, name: str | None, file_id: int | None, with_
 
 
 def list_files(
-    store: IKeyValueStore, prefix: str, token: bytes, limit: int, delimiter: str = "", with_properties: bool = False
+    store: IKeyValueStore,
+    prefix: str,
+    token: bytes,
+    limit: int,
+    delimiter: str = "",
+    with_properties: bool = False,
+    time: TimeLimit = NO_LIMIT,
 ) -> FilePage:
-    """In byte order of the names.  A name that is there throughout appears exactly once over all pages.  A page ends
-    at PAGE_BYTES too, so that it can be sent whatever the names are."""
+    """In byte order of the names.  A name that is there throughout appears exactly once over all pages.  A folder costs
+    one scan at most, however many names lie below it."""
     check_limit(limit)
-    if delimiter:
-        return _list_level(store, prefix.encode(), token, limit, delimiter.encode(), with_properties)
-    pairs = schema.NAMES.scan(store, limit + 1, prefix, after=token)
-    files: list[FileInfo] = []
-    taken = size = 0
-    for key, value in pairs[:limit]:
-        size += len(key) + ROW_BYTES
-        if taken and size > PAGE_BYTES:
-            break
-        taken += 1
-        file_id = schema.NAMES.codec.decode(value).number
-        file = schema.FILES.get(store, file_id)
-        if file is not None:
-            files.append(describe(file_id, file, with_properties))
-            size += length_of(file.properties) if with_properties else 0
-    return FilePage(tuple(files), pairs[taken - 1][0][1:] if len(pairs) > taken else b"")
-
-
-def _list_level(
-    store: IKeyValueStore, prefix: bytes, token: bytes, limit: int, delimiter: bytes, with_properties: bool
-) -> FilePage:
-    """One seek for each folder, however many names lie below it."""
-    begin = schema.NAMES.letter + prefix
-    end = prefix_end(begin)
-    at = max(begin, schema.NAMES.letter + token + b"\x00") if token else begin
+    begin, mark, room = schema.NAMES.prefix(prefix), delimiter.encode(), PageRoom(limit, time)
+    end, ahead = prefix_end(begin), LEVEL_SCAN if mark else SCAN
     files: list[FileInfo] = []
     folders: list[str] = []
-    size = 0
-    while pairs := store.scan(at, end, LEVEL_SCAN):
+    while True:
+        at, wanted = max(begin, schema.NAMES.letter + token + b"\0") if token else begin, min(ahead, room.left + 1)
+        pairs, ahead = store.scan(at, end, wanted), min(2 * ahead, SCAN)
         for key, value in pairs:
-            if len(files) + len(folders) == limit or size > PAGE_BYTES:
+            if (name := key[1:]) <= token:  # it lies in the last folder
+                continue
+            if room.is_full:
                 return FilePage(tuple(files), token, tuple(folders))
-            name, cut = key[1:], key.find(delimiter, len(begin))
-            if cut >= 0:
-                folder = key[1 : cut + len(delimiter)]
+            if mark and (cut := key.find(mark, len(begin))) >= 0:
+                folder = key[1 : cut + len(mark)]
                 folders.append(folder.decode())
-                token = folder + AFTER_ALL
-                size += len(folder)
-                break
-            file_id = schema.NAMES.codec.decode(value).number
-            file = schema.FILES.get(store, file_id)
+                room.add(len(folder))
+                token, ahead = folder + AFTER_ALL, LEVEL_SCAN
+                continue
+            token, (file_id, file) = name, file_in_row(store, name, value)
             if file is not None:
                 files.append(describe(file_id, file, with_properties))
-                size += length_of(file.properties) if with_properties else 0
-            token = name
-            size += len(name) + ROW_BYTES
-        at = schema.NAMES.letter + token + b"\x00"
-    return FilePage(tuple(files), b"", tuple(folders))
+                is_long = with_properties and len(value) == 9  # a copy is a quicker measure than the properties
+                room.add(len(name) + ROW_BYTES + (length_of(file.properties) if is_long else len(value)))
+        if len(pairs) < wanted:
+            return FilePage(tuple(files), b"", tuple(folders))
 
 
 def list_extents(store: IKeyValueStore, file_id: int, offset: int, limit: int) -> ExtentPage:

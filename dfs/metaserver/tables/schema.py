@@ -5,6 +5,7 @@ from __future__ import annotations
 import struct
 
 from dfs.metaserver.tables import records as r
+from dfs.metaserver.tables.name_row import NameCodec, NameRow
 from dfs.metaserver.tables.table import Table
 from dfs.protocol.messages.history import Change
 from dfs.protocol.messages.mirrors import Mirror
@@ -14,7 +15,8 @@ from dfs.protocol.redundancy import FIRST_SHARD
 HEAD = Table(b"M", "", r.Head)
 
 # ---- files
-NAMES = Table(b"N", "n", r.NumberRecord)  # name: the id of the file that has it
+NAMES = Table(b"N", "n", NameRow, NameCodec)  # name: the file that has it
+COPIED = Table(b"n", "", bytes)  # the last name whose row was given a copy of its file, or ALL_COUNTED
 FILES = Table(b"F", "Q", r.FileRecord)  # file id
 WAITING = Table(b"W", "QQ", bytes)  # ends_ms, file id: files that lost their name and can still be read
 GARBAGE = Table(b"G", "Q", r.GarbageRecord)  # file id: it has ended, and its chunks are still there

@@ -32,12 +32,13 @@ class Table(Generic[Record]):
     :param parts: a letter for each part of a key.  ``Q`` is a number of 8 bytes, ``I`` one of 4, ``s`` are 16 bytes,
         and ``n`` is a name in UTF-8, with a NUL behind it if another part follows.
     :param record: an attrs class, or ``bytes``.
+    :param codec: with ``encode`` and ``decode``, where the bytes do not follow from the class.
     :ivar key: the key that has these parts.
     """
 
-    def __init__(self, letter: bytes, parts: str, record: type[Record]) -> None:
+    def __init__(self, letter: bytes, parts: str, record: type[Record], codec: object = None) -> None:
         self.letter, self.parts = letter, parts
-        self.codec = cast("Codec[Record]", _Plain) if record is bytes else Codec(record, version=1)
+        self.codec = cast("Codec[Record]", codec or (_Plain if record is bytes else Codec(record, version=1)))
         self.key: Callable[..., bytes] = self.prefix
         if parts == "n":
             self.key = lambda name: letter + name.encode()

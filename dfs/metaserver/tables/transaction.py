@@ -14,6 +14,7 @@ from attrs import evolve, frozen
 
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.tables import schema
+from dfs.metaserver.tables.name_row import NameRow, copy_of
 from dfs.metaserver.tables.overlay import Overlay
 from dfs.metaserver.tables.records import (
     AccessRecord,
@@ -194,7 +195,7 @@ class Transaction:
         start = table.key(*after) + b"\0" if after else begin
         return [table.parse(key) for key in self._overlay.keys(begin, start, limit)]
 
-    file, put_file = _shorthands(schema.FILES)
+    file, _put_file = _shorthands(schema.FILES)
     upload, put_upload = _shorthands(schema.UPLOADS)
     garbage, put_garbage = _shorthands(schema.GARBAGE)
     extent, put_extent = _shorthands(schema.EXTENTS)
@@ -212,7 +213,14 @@ class Transaction:
 
     def name(self, name: str) -> int | None:
         """The id of the file that has the name."""
-        return self.number(schema.NAMES, name)
+        row = self._overlay.read(schema.NAMES.key(name), schema.NAMES.codec)
+        return None if row is None else row.number
+
+    def put_file(self, file_id: int, file: FileRecord | None) -> None:
+        """With its copy in the row of its name, if it has that name."""
+        self._put_file(file_id, file)
+        if file is not None and not file.ends_ms and self.name(file.name) == file_id:
+            self.put(schema.NAMES, file.name, NameRow(file_id, copy_of(file) if self.has_level(6) else b""))
 
     def names(self, prefix: str, after: str, limit: int) -> list[str]:
         """The first names with a prefix; behind ``after``, which has it too, unless that is ""."""

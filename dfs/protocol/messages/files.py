@@ -327,7 +327,7 @@ class ListFiles:
     """Files whose name starts with ``prefix``, in byte order, after ``token`` (b"" at first), at most ``limit``.
 
     With a ``delimiter`` one level of them: names that have it behind the prefix are answered as a folder, once,
-    whatever lies below.  A page of the past may be empty and yet have a token."""
+    whatever lies below.  Any page may be short, and one of the past may be empty and yet have a token."""
 
     prefix: Name
     token: Token

@@ -10,6 +10,7 @@ from attrs import asdict
 
 from dfs.kv.interfaces import IKeyValueStore, scan_all
 from dfs.metaserver.tables import queries, schema
+from dfs.metaserver.tables.name_row import copy_of
 from dfs.metaserver.tables.records import NEVER, FileRecord, FileState, Holder
 from dfs.metaserver.tables.table import Table
 from dfs.protocol.messages.folders import top_folder
@@ -27,9 +28,12 @@ def history_problem(store: IKeyValueStore) -> str:
     held = {holder: {at: file for at, file in past.items() if file.past.holder is holder} for holder in Holder}
     former = {(file.name, file.past.until): file_id for file_id, file in past.items() if file.past.until}
     visible = [file for file in held[Holder.TRASH].values() if not file.past.is_stand_in]
+    names = rows(store, schema.NAMES)
+    copies = {name: row.copy for name, row in names.items() if row.copy}
     assert head is not None
     pairs: dict[str, tuple[object, object]] = {
         "former names": ({key: row.number for key, row in rows(store, schema.FORMER).items()}, former),
+        "the copies in the rows of names": (copies, {name: copy_of(files[names[name].number]) for name in copies}),
         "the trash": (set(rows(store, schema.WAITING)), {(f.ends_ms, at) for at, f in held[Holder.TRASH].items()}),
         "windows": (
             set(rows(store, schema.IN_WINDOW)),

@@ -34,7 +34,7 @@ def sharing_problem(store: IKeyValueStore) -> str:
     holders = Counter(file.extents for file in files.values() if file.extents)
     holders.update(part.extents for _, part in parts if part.extents)
     holders.update(upload.assembly.extents for upload in uploads.values() if upload.assembly)
-    counted = {content: record.number for content, record in _table(store, b"V", schema.NAMES.codec)}
+    counted = {content: record.number for content, record in _table(store, b"V", schema.REFERENCES.codec)}
     held = {number: record.holders for number, record in lists.items() if record.holders}
     nameless = {number for number, file in files.items() if file.ends_ms == records.KEPT}
     problems = {

@@ -77,6 +77,7 @@ class ClusterSettings:
     append_length: int = 256 << 10
     append_window: int = 8
     trailing_entries: int = 10_000
+    page_time: float = 0.05
     sync_interval: float = 2.0
     segment_length: int = 1 << 20
     scrub_period: float = 60.0
@@ -341,6 +342,7 @@ class SimulatedCluster:
                 append_length=settings.append_length,
                 append_window=settings.append_window,
                 trailing_entries=settings.trailing_entries,
+                page_time=settings.page_time,
                 sync_interval=settings.sync_interval,
                 segment_length=settings.segment_length,
                 probe_interval=settings.probe_interval,

@@ -104,6 +104,7 @@ def draw_settings(dice: Dice) -> ClusterSettings:
         meta_nodes=dice.weighted([(1, 1.0), (3, 6.0), (5, 2.0)]),
         chunk_servers=3 + dice.below(5),
         trailing_entries=1 + dice.below(10) if short else 10_000,
+        page_time=0.0 if short else 0.05,
         sync_interval=dice.pick([0.1, 0.5, 2.0]) if short else 2.0,
         segment_length=dice.pick([4096, 16384]) if short else 1 << 20,
         append_window=dice.pick([1, 2, 8]),

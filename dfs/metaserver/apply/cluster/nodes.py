@@ -172,6 +172,8 @@ def pin(state: Transaction, command: PinMember) -> MemberPinned:
     if pinned is None:
         pinned = MemberRecord(command.incarnation)
         state.put(schema.MEMBERS, command.name, pinned)
+        if not state.head.files and state.has_level(6):  # a new cluster has no names to migrate
+            state.put(schema.COPIED, schema.ALL_COUNTED)
     return MemberPinned(pinned.incarnation)
 
 

@@ -9,13 +9,18 @@ from __future__ import annotations
 
 from attrs import evolve
 
+from dfs.metaserver.apply.answers import Changed
+from dfs.metaserver.apply.commands import CopyFiles
 from dfs.metaserver.apply.files import feed, following, locks, past, quota, settings, versions
 from dfs.metaserver.tables.clock import DAY_MS
-from dfs.metaserver.tables.records import KEPT, FileRecord, FileState, History, Holder, NumberRecord
-from dfs.metaserver.tables.schema import NAMES
+from dfs.metaserver.tables.name_row import NameRow
+from dfs.metaserver.tables.records import KEPT, FileRecord, FileState, History, Holder
+from dfs.metaserver.tables.schema import ALL_COUNTED, COPIED, NAMES
 from dfs.metaserver.tables.transaction import MOST_MS, Transaction
 from dfs.protocol.errors import Fenced
 from dfs.protocol.messages.history import ChangeKind, Version
+
+COPY_STEP = 32  # names.  Each may cost a seek, during which the member serves nothing.
 
 
 def is_fenced(state: Transaction, fence: int | None) -> bool:
@@ -134,10 +139,23 @@ def hide(state: Transaction, file_id: int, file: FileRecord, name: str) -> None:
         past.note_gap(state, file.name, state.stamp())
 
 
+def copy_files(state: Transaction, command: CopyFiles) -> Changed:
+    """One step of the migration from versions whose names had no copy of their files."""
+    mark = state.get(COPIED) or b""
+    if mark == ALL_COUNTED or not state.has_level(6):
+        return Changed(0)
+    names = state.names("", mark.decode(), COPY_STEP)
+    state.put(COPIED, names[-1].encode() if len(names) == COPY_STEP else ALL_COUNTED)
+    for name in names:
+        if (found := state.named_file(name)) is not None:
+            state.put_file(*found)
+    return Changed(len(names))
+
+
 def _give_name(state: Transaction, file_id: int, file: FileRecord, checks_quota: bool) -> FileRecord:
     if quota.count(state, file.name, 1, file.size) and file.size and checks_quota:
         quota.check(state, file.name, 0)
-    state.put(NAMES, file.name, NumberRecord(file_id))
+    state.put(NAMES, file.name, NameRow(file_id))
     state.put_file(file_id, file)
     state.head.files += 1
     state.head.file_bytes += file.size

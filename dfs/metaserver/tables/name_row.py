@@ -1,0 +1,60 @@
+"""The row of a name: the id of its file, and a copy of that file's record.
+
+Files lie in the order of their ids.  With the copy a listing reads only rows that lie side by side, instead of one page
+of the disk for each name (doc/adr/listings.md).  Transaction.put_file keeps the copy equal to the record.
+
+======  ======  ===========================================================
+offset  length
+======  ======  ===========================================================
+0       1       version: 1 without a copy, 2 with one
+1       n       the copy: the bytes of the FileRecord that follow its name
+1 + n   8       the file id
+======  ======  ===========================================================
+"""
+
+from __future__ import annotations
+
+from dfs.codec.compile import Codec, Malformed, UnknownVersion
+from dfs.codec.record import record
+from dfs.metaserver.tables.records import FileRecord
+
+MAX_COPY = 640
+"""Bytes.  A longer record is not copied, because it would need a page of its own in either table."""
+
+_FILE = Codec(FileRecord, version=1)
+
+
+@record
+class NameRow:
+    """``copy`` is empty for a long record, and in the rows of older releases until they are migrated."""
+
+    number: int
+    copy: bytes = b""
+
+
+class NameCodec:
+    """See the module."""
+
+    @staticmethod
+    def encode(row: NameRow) -> bytes:
+        return (b"\x02" if row.copy else b"\x01") + row.copy + row.number.to_bytes(8)
+
+    @staticmethod
+    def decode(raw: bytes) -> NameRow:
+        """Raises Malformed."""
+        if len(raw) < 9:
+            raise Malformed("the row of a name is cut")
+        if raw[0] != (1 if len(raw) == 9 else 2):
+            raise UnknownVersion(f"version {raw[0]} of the row of a name, with {len(raw)} bytes")
+        return NameRow(int.from_bytes(raw[-8:]), raw[1:-8])
+
+
+def copy_of(file: FileRecord) -> bytes:
+    """What the row of its name holds of a file."""
+    copy = _FILE.encode(file)[3 + len(file.name.encode()) :]
+    return copy if len(copy) <= MAX_COPY else b""
+
+
+def file_from(name: bytes, copy: bytes) -> FileRecord:
+    """The inverse of :func:`copy_of`."""
+    return _FILE.decode(b"\x01" + len(name).to_bytes(2) + name + copy)

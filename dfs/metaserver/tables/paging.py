@@ -1,0 +1,53 @@
+"""When a page of a listing ends.
+
+One thread serves the tables, so all other requests wait while a page is read.  A page therefore ends after some time,
+too.  Its token says that more follows.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from attrs import frozen
+
+PAGE_BYTES = 512 << 10  # about where a page ends, well below the largest frame
+LEAST = 4
+"""Entries of a page that ends for time.  Released clients take an empty page of the present for the end, and their
+mount also takes one that has only the folder's marker."""
+
+
+@frozen
+class TimeLimit:
+    """How long one page may take.  ``now`` is called on the thread of the tables."""
+
+    seconds: float
+    now: Callable[[], float]
+
+
+NO_LIMIT = TimeLimit(float("inf"), float)
+
+
+class PageRoom:
+    """What is left of a page that begins now.  The caller counts each entry, with its bytes."""
+
+    def __init__(self, limit: int, time: TimeLimit) -> None:
+        self.count = self.size = 0
+        self._limit, self._now, self._end = limit, time.now, time.now() + time.seconds
+
+    def add(self, size: int) -> None:
+        self.count += 1
+        self.size += size
+
+    @property
+    def left(self) -> int:
+        """Entries."""
+        return self._limit - self.count
+
+    @property
+    def is_late(self) -> bool:
+        return self._now() >= self._end
+
+    @property
+    def is_full(self) -> bool:
+        count = self.count
+        return count == self._limit or self.size > PAGE_BYTES or (count >= LEAST and self._now() >= self._end)
