@@ -7,6 +7,7 @@ services:
     hostname: dfs
     # For disks of your own, mount each below, give them to user 900, and name them:
     # command: dfs serve /disk1 /disk2 /disk3
+    # For the metadata on an SSD, mount that too, and add to the command: --metadata /ssd
     ports:
       - "127.0.0.1:9000:9000"  # plain HTTP; "9000:9000" serves other machines too
     volumes:

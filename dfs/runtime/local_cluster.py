@@ -100,6 +100,15 @@ def disk_of(member: str) -> str:
     return disk if number.isdecimal() else ""
 
 
+def metadata_disk_name(machine: str, number: int) -> str:
+    return f"{machine}-ssd{number}"
+
+
+def is_metadata_disk(disk: str) -> bool:
+    """Whether it is that of `dfs serve --metadata`, which has no chunk server."""
+    return disk.rpartition("-")[2].startswith("ssd")
+
+
 def machine_of(disk: str) -> str:
     """The name of the machine on which a disk was first used."""
     return disk.rpartition("-")[0]

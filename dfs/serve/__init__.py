@@ -12,6 +12,7 @@ The command is :mod:`dfs.cli.serve`.  See doc/adr/serve.md.
     labels      what it tells the cluster about them
     servers     which servers run, with which flags
     steward     keeps the cluster in step with the disks
+    metadata_disk  its part in `--metadata`: a disk with a member and no chunks
     joining     a new machine joins a cluster
     recover     goes on from a surviving metadata member
 

@@ -14,6 +14,7 @@ from dfs.chunkserver.errors import RefusedStart
 from dfs.chunkserver.files.encryption import is_encrypted
 from dfs.client.logins import ADMIN_FILE
 from dfs.disk.errors import DiskError
+from dfs.disk.interfaces import Space
 from dfs.disk.keys import DiskKeys, WrongKey
 from dfs.disk.marks import LOG_MARK
 from dfs.protocol.errors import DFSError, Forbidden
@@ -47,7 +48,7 @@ class FolderContents:
     :ivar is_sealed: its cluster key is sealed with a disk key. Without a ``key`` that is not the one that was given.
     :ivar is_plain: its chunk server's folder was formatted without encryption.
     :ivar is_unwritable: it has nothing in it, and this user may not write it.
-    :ivar is_full: too little is free for a member to start.
+    :ivar space: of a disk's file system.
     """
 
     path: str
@@ -62,8 +63,13 @@ class FolderContents:
     is_sealed: bool = False
     is_plain: bool = False
     is_unwritable: bool = False
-    is_full: bool = False
+    space: Space | None = None
     hardware: Hardware = Hardware()
+
+    @property
+    def is_full(self) -> bool:
+        """Whether too little is free for a member to start."""
+        return self.space is not None and self.space.writable < LOG_MARK
 
     @property
     def file_system(self) -> FileSystem:
@@ -123,7 +129,7 @@ def _look_at_disk(
         set_aside=tuple(sorted(name for name in names if name.startswith(SET_ASIDE))),
         is_sealed=any(sealing.sealed_content(f"{root}/{name}", files) for name in sound),
         is_plain=_is_plain(folder),
-        is_full=files.space(root).writable < LOG_MARK,
+        space=files.space(root),
         hardware=system.hardware(folder.file_system.device),
     )
 

@@ -2,19 +2,26 @@
 
 from __future__ import annotations
 
+from collections.abc import Mapping
+from types import MappingProxyType
+
 from dfs.protocol.limits import MAX_SENTENCE
 from dfs.protocol.messages.safety import MAX_LABEL, MAX_LABELS, DiskLabel, ReportDisks, UnusedFolder, nothing_mounted
 from dfs.runtime.address import Address
 from dfs.serve.admission import MISSING, UNMOUNTED
+from dfs.serve.contents import FolderContents
 from dfs.serve.machine import Machine
 
 KEPT = "holds metadata that a recovery went on without, so it may have changes that the cluster lacks"
 
 
-def report(machine: Machine) -> ReportDisks:
-    """What the cluster needs to name these disks, and to tell of the folders that are not used."""
+def report(machine: Machine, too_small: Mapping[str, str] = MappingProxyType({})) -> ReportDisks:
+    """What the cluster needs to name these disks, and to tell of the folders that are not used.
+
+    :param too_small: see MetadataDisks.
+    """
     present = [
-        DiskLabel(record.name, *map(_text, (seen.path, seen.file_system.device, *seen.hardware, machine.name)))
+        _label(record.name, seen, machine.name)
         for disk, record in machine.in_use()
         if (seen := disk.contents) is not None and disk.is_present
     ]
@@ -22,7 +29,8 @@ def report(machine: Machine) -> ReportDisks:
     unused = [
         UnusedFolder(_text(seen.path), _text(_unused(seen.path, complaint), MAX_SENTENCE))
         for disk in machine.disks
-        if (seen := disk.contents) is not None and disk.saved is None and (complaint := machine.complaint(disk))
+        if disk.saved is None or not disk.saved.has_chunks  # otherwise its chunk server tells what is wrong
+        if (seen := disk.contents) is not None and (complaint := machine.complaint(disk))
         if not (seen.record and seen.record.is_retired) and not machine.is_unplugged(disk)
     ]
     unused += [
@@ -31,8 +39,15 @@ def report(machine: Machine) -> ReportDisks:
         if (seen := disk.contents) is not None
         for path in (f"{seen.path}/{name}" for name in seen.set_aside)
     ]
+    unused += [UnusedFolder(_text(path), _text(f"{path} {why}", MAX_SENTENCE)) for path, why in too_small.items()]
     host = str(Address(machine.host, 0)).rpartition(":")[0]  # as in an address, where IPv6 has brackets
     return ReportDisks(host, tuple(present[:MAX_LABELS]), tuple(absent[:MAX_LABELS]), tuple(unused[:MAX_LABELS]))
+
+
+def _label(name: str, seen: FolderContents, machine: str) -> DiskLabel:
+    model, serial, is_rotational = seen.hardware
+    path, drive = _text(seen.path), _text(seen.file_system.device)
+    return DiskLabel(name, path, drive, _text(model), _text(serial), _text(machine), is_rotational)
 
 
 def _text(text: str, most: int = MAX_LABEL) -> str:

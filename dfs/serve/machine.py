@@ -11,6 +11,7 @@ from functools import lru_cache
 from typing import Any
 
 from attrs import evolve, frozen
+from twisted.internet.defer import Deferred
 
 from dfs.client.concurrency import pause
 from dfs.client.logins import ADMIN_FILE, path_of
@@ -23,11 +24,11 @@ from dfs.protocol.security.ring import Ring
 from dfs.runtime.address import Address, parse_address
 from dfs.runtime.errors import CommandFailed
 from dfs.runtime.interfaces import Runtime
-from dfs.runtime.local_cluster import disk_of, machine_of
+from dfs.runtime.local_cluster import disk_of, is_metadata_disk, machine_of, metadata_disk_name
 from dfs.runtime.owners import key_on_disk, open_key, share_a_disk
 from dfs.serve import network
 from dfs.serve.admission import MISSING, UNMOUNTED, Surroundings, objection, replaced_by
-from dfs.serve.contents import NO_KEY, SET_ASIDE, FolderContents
+from dfs.serve.contents import NO_KEY, SET_ASIDE, FolderContents, look
 from dfs.serve.disk import HANGS_AFTER, IN_USE, Disk
 from dfs.serve.record import KEY_FILES, UNKNOWN_EPOCH, DiskRecord, KnownDisk, Notes
 from dfs.serve.system import ISystem, RealSystem
@@ -46,6 +47,9 @@ MAX_NAME = 16
 SKIPPED = range(10, 900)
 """How many numbers the first new disk skips after a recovery, because another history may give the next ones too."""
 
+SSD_NUMBERS = range(1000, 10_000)
+"""That of a metadata disk is drawn, because no list has the numbers of the former ones."""
+
 
 @frozen
 class ServeOptions:
@@ -54,6 +58,7 @@ class ServeOptions:
     :ivar hints: addresses of members on other machines, for when those have moved.
     :ivar disk_keys: new disks are encrypted with these, and the cluster's key is sealed on all disks.
     :ivar store: the engine of the tables of a member that is restored.
+    :ivar metadata: the folder of a metadata disk, or "".  It is not among the ``paths``.
     """
 
     paths: tuple[str, ...]
@@ -63,6 +68,16 @@ class ServeOptions:
     hints: tuple[str, ...] = ()
     disk_keys: DiskKeys | None = None
     store: str = AUTO
+    metadata: str = ""
+
+    @property
+    def folders(self) -> tuple[str, ...]:
+        return (*self.paths, self.metadata) if self.metadata else self.paths
+
+    @property
+    def words(self) -> list[str]:
+        """What names the folders on a command line."""
+        return [*self.paths, *(["--metadata", self.metadata] if self.metadata else [])]
 
 
 def host_name() -> str:
@@ -95,7 +110,7 @@ class Machine:
         keys = options.disk_keys
         self.disks = [
             Disk(path, self._system, runtime, lambda: _secrets(self.key, self.addresses, keys, runtime.entropy), keys)
-            for path in options.paths
+            for path in options.folders
         ]
         self.key = b""
         self.notes = Notes()
@@ -152,6 +167,21 @@ class Machine:
         """Whether its disk was retired and has been taken away."""
         return disk.path in self._retired and self.complaint(disk) in (MISSING, UNMOUNTED)
 
+    def is_named(self, path: str) -> bool:
+        """Whether the command line has this real path."""
+        return any(path in (disk.path, disk.contents and disk.contents.path) for disk in self.disks)
+
+    def left_out(self) -> list[str]:
+        """The paths of this machine's metadata disks that have a member, and that the command line does not name."""
+        seated = set(map(disk_of, self.notes.members))
+        paths = (known.path for name, known in self.absent().items() if is_metadata_disk(name) and name in seated)
+        return [path for path in paths if not self.is_named(path)]
+
+    def look_at(self, path: str) -> Deferred[FolderContents]:
+        """What a folder holds that is not named."""
+        lane = self._runtime.threads.lane(f"disk {path}")
+        return lane.run(look, self._system, path, self._runtime, self.options.disk_keys)
+
     def is_local(self, member: str) -> bool:
         return disk_of(member) in self.notes.disks
 
@@ -182,6 +212,9 @@ class Machine:
         self.name = self.options.name or origin
         self.find_address()
         self._take_up()
+        for path in self.left_out():
+            if len(self.notes.members) > 2:
+                self._tell(f"--metadata {path} is left out, so the metadata moves to the other disks")
         return True
 
     async def wait_for_disks(self) -> None:
@@ -203,11 +236,11 @@ class Machine:
         if keys is None:
             return []
         notes = [] if any(seen.is_sealed for seen in found) else [WARNING.format(path=keys.path)]
-        notes += [key_on_disk(keys.path, path) for path in self.options.paths]
+        notes += [key_on_disk(keys.path, path) for path in self.options.folders]
         saved = os.path.dirname(path_of(b""))
         notes += [
             f"whoever takes the disk of {path} gets admin's login in {saved}: set XDG_CONFIG_HOME to another disk"
-            for path in self.options.paths
+            for path in self.options.folders
             if share_a_disk(saved, path)
         ]
         notes += [
@@ -282,19 +315,28 @@ class Machine:
     def adopt(self, disk: Disk, names: Collection[str]) -> None:
         """Make an empty folder a disk. ``names`` are those of the cluster's disks."""
         assert disk.contents is not None
-        numbers = [name.rpartition("-")[2] for name in (*names, *self.notes.disks) if machine_of(name) == self.name]
-        number = 1 + max((int(each) for each in numbers if each.isdecimal()), default=0)
-        if self.notes.disks and self.notes.named_in not in (self.notes.epoch, self.notes.continues):
-            number += SKIPPED[self.notes.epoch % len(SKIPPED)]
-        name = f"{self.name}-{number}"
-        self.note(named_in=self.notes.epoch)
+        name = self._metadata_name() if disk.path == self.options.metadata else self._data_name(names)
         named = [each.contents.path for each in self.disks if each.contents]
-        if former := replaced_by(disk.contents.path, self.absent(), named):
+        alike = {each: at for each, at in self.absent().items() if is_metadata_disk(each) == is_metadata_disk(name)}
+        if former := replaced_by(disk.contents.path, alike, named):
             self.note(disks={**self.notes.disks, former: evolve(self.notes.disks[former], is_replaced=True)})
             self._tell(f"{disk.path} is a new disk, {name}, in the place of {former}")
         elif self.notes.disks:
             self._tell(f"{disk.path} is a new disk, {name}")
         self._use(disk, DiskRecord(self.cluster, name, 0, self.notes))
+
+    def _data_name(self, names: Collection[str]) -> str:
+        numbers = [name.rpartition("-")[2] for name in (*names, *self.notes.disks) if machine_of(name) == self.name]
+        number = 1 + max((int(each) for each in numbers if each.isdecimal()), default=0)
+        if self.notes.disks and self.notes.named_in not in (self.notes.epoch, self.notes.continues):
+            number += SKIPPED[self.notes.epoch % len(SKIPPED)]
+        self.note(named_in=self.notes.epoch)
+        return f"{self.name}-{number}"
+
+    def _metadata_name(self) -> str:
+        first = int(self._runtime.random.random() * len(SSD_NUMBERS))
+        names = (metadata_disk_name(self.name, number) for number in (*SSD_NUMBERS[first:], *SSD_NUMBERS))
+        return next(name for name in names if name not in self.notes.disks)
 
     def add_member(self, disk: Disk) -> None:
         assert disk.record is not None
@@ -368,7 +410,7 @@ class Machine:
                 self.note(disks={**theirs.disks, **self.notes.disks})
             self.follow_recovery(theirs.epoch, theirs.members, theirs.continues)
         taken = {other.port for _, other in self.in_use()}
-        if not record.port or record.port in taken or not self._is_free(record.port):
+        if record.has_chunks and (not record.port or record.port in taken or not self._is_free(record.port)):
             record = evolve(record, port=self._free_port(network.CHUNK_PORTS, taken))
         is_alone = all(map(self.is_local, self.notes.members))  # so nobody else has to learn a new port
         others = {parse_address(at).port for name, at in self.notes.members.items() if name != record.member}
@@ -376,6 +418,10 @@ class Machine:
         is_taken |= any(other.member_port == record.member_port for _, other in self.in_use())
         if record.member and (is_taken or (is_alone and not self._is_free(record.member_port))):
             record = evolve(record, member_port=self._member_port())
+        if record.has_chunks and disk.path == self.options.metadata:
+            self._tell(f"{disk.path} is a data disk and stays one: give --metadata an empty folder")
+        elif not record.has_chunks and disk.path != self.options.metadata:
+            self._tell(f"{disk.path} is a metadata disk and gets no chunks: name it with --metadata")
         disk.use(record)
         self._retired.discard(disk.path)
         self.note(disks={**self.notes.disks, record.name: KnownDisk(seen.path, seen.file_system.mount)})

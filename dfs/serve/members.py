@@ -2,7 +2,8 @@
 
 There are three voters, or as many as there are disks. Each lies on a disk of its own, and they are spread over as many
 machines as possible. A member is added and has caught up before the one that it replaces is removed.  A member leaves a
-disk that another program has filled, if its machine has a disk with room.
+disk that another program has filled, if its machine has a disk with room.  A metadata disk gets a member in the place
+of a data disk, if the members are then spread as well as before.
 
 Every machine computes the same step from what the leader says. The machine of the disk adds a member; the machine of
 the leader promotes and removes. Raft refuses any step that would cost the majority.
@@ -35,6 +36,7 @@ class Place:
     is_leaving: bool = False
     is_excused: bool = False
     fullness: Fullness = Fullness.ROOMY
+    is_for_metadata: bool = False
 
     @property
     def is_full(self) -> bool:
@@ -89,12 +91,15 @@ def next_step(places: Mapping[str, Place], seats: Collection[Seat], patience: fl
     good = [seat for seat in voters if seat not in leaving and seat not in lost]
     cramped = [seat for seat in good if place_of[seat.name].fullness is Fullness.OVERFULL]
     crowd = Counter(place_of[seat.name].machine for seat in good)
+    slow = [seat for seat in voters if not place_of[seat.name].is_for_metadata]
+    is_whole = len(good) == len(voters) and all(seat.silent_for is None for seat in voters)
 
     if len(voters) > VOTERS:
         worst = max(
             reversed(voters),
             key=lambda seat: (
-                seat not in good, seat.silent_for is not None, crowd[place_of[seat.name].machine], seat in cramped
+                seat not in good, seat.silent_for is not None, crowd[place_of[seat.name].machine], seat in cramped,
+                seat in slow,
             ),
         )
         return Remove(worst.name)
@@ -103,6 +108,10 @@ def next_step(places: Mapping[str, Place], seats: Collection[Seat], patience: fl
             return Remove(seat.name)
         if seat not in lost:  # one that is lost on a live disk keeps its place, or it would be made anew without end
             return Promote(seat.name) if seat.is_caught_up and seat.silent_for is None else Wait()
+
+    for seat in cramped if is_whole and len(voters) > 1 else ():
+        if seat not in slow:  # only its machine knows that it is full, so another one would remove its successor
+            return Remove(seat.name)
 
     taken = {disk_of(seat.name) for seat in seats}
     free = [
@@ -115,21 +124,29 @@ def next_step(places: Mapping[str, Place], seats: Collection[Seat], patience: fl
         useless += [seat for seat in voters if seat not in good and len(voters) == VOTERS and _is_gone(seat, places)]
         useless += [seat for seat in voters if _is_given_up(seat, voters, place_of)]
         return Remove(useless[0].name) if useless and len(voters) > 1 else None
-    best = min(free, key=lambda name: (crowd[places[name].machine], places[name].is_full, in_order(name)))
+    best = min(free, key=lambda name: (crowd[places[name].machine], *_unfitness(places[name]), in_order(name)))
     neighbours = crowd[places[best].machine]
     running = {place.machine for place in places.values() if place.is_alive}
     for seat in (seat for seat in voters if seat not in good):
         is_due = seat in leaving or place_of[seat.name].machine in running or (seat.silent_for or 0) > MACHINE_WAIT
         if is_due or not neighbours:
             return Add(best)
-    is_whole = len(good) == len(voters) and all(seat.silent_for is None for seat in voters)
     if is_whole and (len(voters) < VOTERS or neighbours + 1 < max(crowd.values())):
         return Add(best)
+    for name in sorted(free, key=in_order) if is_whole else ():
+        if places[name].is_for_metadata and not places[name].is_full:
+            then = crowd + Counter([places[name].machine])  # one of the most crowded machines then loses a member
+            if any(then[place_of[seat.name].machine] == max(then.values()) for seat in slow):
+                return Add(name)
     for seat in cramped if is_whole else ():  # it moves within its machine, so that the members stay as far apart
         machine = place_of[seat.name].machine
         if roomy := [name for name in free if places[name].machine == machine and not places[name].is_full]:
             return Add(min(roomy, key=in_order))
     return None
+
+
+def _unfitness(place: Place) -> tuple[bool, bool]:
+    return place.is_full, not place.is_for_metadata
 
 
 def _is_gone(seat: Seat, places: Mapping[str, Place]) -> bool:

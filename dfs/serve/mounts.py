@@ -66,10 +66,11 @@ def _device(number: str, kind: str, source: str, system: str) -> str:
 
 
 class Hardware(NamedTuple):
-    """What is printed on a drive.  Each is "" where the system does not tell it."""
+    """What is printed on a drive, and whether it spins.  Each text is "" where the system does not tell it."""
 
     model: str = ""
     serial: str = ""
+    is_rotational: bool = False
 
 
 def hardware_of(device: str, udev: str = "/run/udev/data") -> Hardware:
@@ -84,7 +85,8 @@ def hardware_of(device: str, udev: str = "/run/udev/data") -> Hardware:
     known = dict(line.removeprefix("E:").partition("=")[::2] for line in lines)
     model = known.get("ID_MODEL", "").replace("_", " ") or _content(f"{device}/device/model")
     serial = known.get("ID_SERIAL_SHORT") or _content(f"{device}/device/serial") or _content(f"{device}/serial")
-    return Hardware(model, serial or _content(f"{device}/device/vpd_pg80", skip=4))  # SCSI's page has a header
+    serial = serial or _content(f"{device}/device/vpd_pg80", skip=4)  # SCSI's page has a header
+    return Hardware(model, serial, _content(f"{device}/queue/rotational") == "1")
 
 
 def _names(folder: str) -> list[str]:

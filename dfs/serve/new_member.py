@@ -33,8 +33,13 @@ def _place(machine: Machine, disk: Disk) -> restore.Place:
 
 
 def _cluster(machine: Machine) -> restore.Cluster:
-    addresses = tuple(str(Address(machine.host, record.port)) for _, record in _sound_disks(machine))
+    addresses = tuple(str(Address(machine.host, record.port)) for _, record in _sound_disks(machine) if record.port)
     return restore.Cluster(machine.key, addresses, not all(map(machine.is_local, machine.notes.members)))
+
+
+def _unfitness(disk: Disk, record: DiskRecord) -> tuple[bool, ...]:
+    """A metadata disk comes first if it had a member.  Otherwise it comes last, because it may be too small."""
+    return bool(disk.contents and disk.contents.is_full), not record.member, record.has_chunks == bool(record.member)
 
 
 def doubts(machine: Machine) -> list[str]:
@@ -48,12 +53,13 @@ def doubts(machine: Machine) -> list[str]:
 
 async def make(machine: Machine, runtime: Runtime, tell: Callable[[str], None]) -> None:
     """Make the only member, while no member runs.  Raises CommandFailed."""
-    if not (disks := _sound_disks(machine)):
+    disks = _sound_disks(machine)
+    if not any(record.has_chunks for _, record in disks):
         raise CommandFailed("none of these disks can be used", "name the disks that are left", 3)
     tell("no metadata member has survived on these disks; looking for a backup on the chunk servers")
     if away := sorted({*machine.notes.disks} - {record.name for _, record in disks}):
         tell(f"this goes on without {', '.join(away)}; a member that returns with one of those disks is set aside")
-    disk, record = min(disks, key=lambda each: (each[0].contents and each[0].contents.is_full, not each[1].member))
+    disk, record = min(disks, key=lambda each: _unfitness(*each))
     name, place = member_name(record.name, record.member_number + 1), _place(machine, disk)
     former = machine.notes.epoch
     epoch = next_epoch(max(former, machine.served_epoch), runtime.wall_time(), runtime.random.random())

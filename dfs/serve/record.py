@@ -6,7 +6,7 @@
     DISK/cluster.key    the cluster's key; sealed if there is a disk key
     DISK/*.copy         a second copy of each of these two, from which a damaged one is mended
     DISK/admin.login    admin's login, with the present addresses of the metadata members; not with a disk key
-    DISK/chunks/        the folder of the disk's chunk server
+    DISK/chunks/        the folder of the disk's chunk server; a metadata disk has none
     DISK/metadata/      the folder of its metadata member, if it has one
 
 The record is written last, so a folder that has one is a whole disk. What takes an IDisk blocks and raises DiskError.
@@ -25,7 +25,7 @@ from attrs import asdict, field, frozen
 from dfs.disk.errors import DiskError, NotFound
 from dfs.disk.interfaces import IDisk
 from dfs.disk.keys import is_sealed
-from dfs.runtime.local_cluster import DISK_FILE, KEY_FILE, member_name
+from dfs.runtime.local_cluster import DISK_FILE, KEY_FILE, is_metadata_disk, member_name
 
 VERSION = 2
 RECORD_FILES = DISK_FILE, f"{DISK_FILE}.copy"
@@ -88,8 +88,9 @@ class DiskRecord:
     """One disk.
 
     :ivar cluster: the cluster's id in hex.
-    :ivar name: of the disk and of its chunk server: the machine's name, a dash and a number.
-    :ivar port: of the chunk server.
+    :ivar name: of the disk and of its chunk server: the machine's name, a dash and a number.  The number of a
+        metadata disk follows "ssd".
+    :ivar port: of the chunk server, or 0.
     :ivar member_number: counts the members that were ever made on this disk.
     :ivar member_port: of its member, or 0 if it has none.
     :ivar is_retired: the cluster has forgotten this disk.
@@ -109,6 +110,10 @@ class DiskRecord:
     sets_member_aside: bool = True
     member_epoch: int = 0
     recovery: Recovery | None = None
+
+    @property
+    def has_chunks(self) -> bool:
+        return not is_metadata_disk(self.name)
 
     @property
     def member(self) -> str:

@@ -7,6 +7,7 @@ and leaves its answer there.
 from __future__ import annotations
 
 import json
+import shlex
 import time
 from collections.abc import AsyncIterator, Callable, Mapping
 from contextlib import asynccontextmanager, closing, suppress
@@ -34,7 +35,7 @@ from dfs.runtime.local_cluster import disk_of, member_name
 from dfs.runtime.timeout import deadline
 from dfs.serve import new_member
 from dfs.serve.contents import RECOVER_FILE
-from dfs.serve.disk import IN_USE, Disk
+from dfs.serve.disk import HANGS_AFTER, IN_USE, Disk
 from dfs.serve.machine import Machine
 from dfs.serve.record import METADATA, KnownDisk, Recovery
 from dfs.serve.servers import Servers
@@ -129,6 +130,7 @@ async def go_on(machine: Machine, servers: Servers, runtime: Runtime, tell: Call
     views = [view for view in views if epoch_of(view.term) == latest]
     if views and (leader := leader_of(views)):
         raise CommandFailed(f"the cluster needs no recovery: {leader} leads it", NOT_NEEDED, 2)
+    await _refuse_to_leave_out(machine, runtime)
     async with _members_stopped(servers, runtime):
         were_all_here = all(map(machine.is_local, machine.notes.members))
         outcome = await _go_on(machine, [view for view in views if not machine.is_local(view.node)], runtime)
@@ -137,6 +139,18 @@ async def go_on(machine: Machine, servers: Servers, runtime: Runtime, tell: Call
         if not (were_all_here and outcome):
             servers.restart_others()
     return outcome or await new_member.finish(machine, servers, runtime, tell)
+
+
+async def _refuse_to_leave_out(machine: Machine, runtime: Runtime) -> None:
+    """Raises CommandFailed if --metadata was only forgotten, and its member may have changes that would be lost.  The
+    other one of two members has them all."""
+    if len(machine.notes.members) == 2 and any(machine.has_current_member(record) for _, record in machine.in_use()):
+        return
+    for path in machine.left_out():
+        with suppress(DeadlineExceeded):  # a disk that hangs is lost
+            if (await deadline(machine.look_at(path), HANGS_AFTER, runtime.reactor)).has_metadata:
+                hint = f"add `--metadata {shlex.quote(path)}`; to go on without it, unmount or rename it first"
+                raise CommandFailed(f"{path} has a metadata member too", hint, 2)
 
 
 async def go_on_by_itself(machine: Machine, servers: Servers, runtime: Runtime, member: str) -> str:

@@ -1,4 +1,4 @@
-"""The servers that this machine runs: a chunk server for each disk, a member for some, and the gateway."""
+"""The servers that this machine runs: a chunk server for each data disk, a member for some, and the gateway."""
 
 from __future__ import annotations
 
@@ -187,7 +187,8 @@ class Servers:
         machine = self._machine
         for disk, record in machine.in_use():
             if disk.saved is not None:
-                yield self._chunk_server(disk, record)
+                if record.has_chunks:
+                    yield self._chunk_server(disk, record)
                 is_member = machine.has_current_member(record) and record.member not in self.dismissed
                 if self.has_members and is_member and disk.saved.member == record.member:
                     yield self._member(disk, record)

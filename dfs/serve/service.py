@@ -168,7 +168,7 @@ class Service:
             for name, address in machine.notes.members.items()
             if name not in answering
         ]
-        recovery = shlex.join(["dfs", "serve", "--recover", *machine.options.paths])
+        recovery = shlex.join(["dfs", "serve", "--recover", *machine.options.words])
         for disk, record in machine.in_use():
             if record.recovery and recover.needs_owner(machine, record.recovery):
                 return (
@@ -180,6 +180,12 @@ class Service:
             return (
                 "nothing is served, because the cluster has gone on without these disks, and they hold an old state. "
                 f"Mount {absent}; or, if that is lost for good, go back to the old state: {recovery}"
+            )
+        if left_out := machine.left_out():
+            flag = shlex.join(["--metadata", left_out[0]])
+            return (
+                f"nothing is served, because too few metadata members answer. Missing: {', '.join(missing)}. "
+                f"Start with {flag} again; or go on without it: {recovery}"
             )
         if len(missing) == 1 and answering and self._steward.has_pair:
             return f"nothing is served, because {missing[0]} does not answer; the cluster will soon go on without it"

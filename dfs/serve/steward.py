@@ -25,13 +25,14 @@ from dfs.protocol.values import NodeState
 from dfs.raft.survivor import epoch_of
 from dfs.runtime.address import Address, parse_address
 from dfs.runtime.interfaces import Runtime
-from dfs.runtime.local_cluster import disk_of
+from dfs.runtime.local_cluster import disk_of, is_metadata_disk
 from dfs.serve import labels
 from dfs.serve import members as plan
 from dfs.serve.backups import BackupSchedule
 from dfs.serve.copies import is_too_strict, next_scheme
 from dfs.serve.disk import Disk
 from dfs.serve.machine import Machine
+from dfs.serve.metadata_disk import MetadataDisks, host_of_member
 from dfs.serve.servers import Servers
 
 PATIENCE = 3.0
@@ -85,6 +86,7 @@ class Steward:
         self._led_at = runtime.reactor.seconds()
         self._has_grown = False
         self._backups = BackupSchedule(runtime, tell)
+        self._metadata = MetadataDisks(machine, runtime.reactor.seconds, dead_after, tell)
 
     async def round(self) -> None:
         """Raises DFSError, after which the next round goes on."""
@@ -104,7 +106,7 @@ class Steward:
                 return
             if not self.has_pair or len(_able(status)) != 1:  # a member on a hanging disk keeps its leader in office
                 self.wait_for_leader()
-            self.view = await self._work(client)
+            self.view = await self._work(client, status)
         except DFSError:
             self.view = None
             raise
@@ -180,6 +182,8 @@ class Steward:
         members = {}
         for name, address in listed.items():
             registered = hosts.get(disk_of(name)) if status["leader"] else None
+            if status["leader"] and is_metadata_disk(disk_of(name)):
+                registered = host_of_member(name, self._hinted.get(name) or host_of(former.get(name, address)), hosts)
             if registered == self._hinted.get(name):
                 self._hinted.pop(name, None)
             host = self._hinted.get(name) or registered or host_of(former.get(name, address))
@@ -192,7 +196,7 @@ class Steward:
 
     # ---- with a leader
 
-    async def _work(self, client: Client) -> View:
+    async def _work(self, client: Client, status: dict[str, Any]) -> View:
         machine = self._machine
         listed, members = await client.operator.nodes(), await client.membership.members()
         nodes = {node.name: node for node in sorted(listed, key=lambda node: node.state is not NodeState.DEAD)}
@@ -200,8 +204,11 @@ class Steward:
         is_busy = is_adding
         while new := machine.new_disks():
             machine.adopt(new[0], nodes)
-            self._has_grown = True
+            self._has_grown |= new[0].path != machine.options.metadata
         for disk, record in machine.in_use():
+            if not record.has_chunks:
+                is_busy |= disk.saved is None and not disk.problem
+                continue
             node = nodes.get(record.name)
             is_serving = node is not None and node.state is not NodeState.DEAD and _has_reported(node)
             is_here = node is not None and node.address == str(Address(machine.host, record.port))
@@ -209,8 +216,9 @@ class Steward:
             is_busy |= not (is_serving and is_here) and not disk.problem and not self._servers.last_words(record.name)
         elsewhere = [node for node in nodes.values() if host_of(node.address) != machine.host]
         is_busy |= any(node.state is NodeState.ALIVE and not _has_reported(node) for node in elsewhere)
+        self._metadata.check_room(status["files"], sum(node.chunks for node in listed))
         with suppress(UnknownRequest):  # the leader is not upgraded yet
-            await client.monitor.report_disks(labels.report(machine))
+            await client.monitor.report_disks(labels.report(machine, self._metadata.too_small))
         backups = None
         try:
             await self._forget_disks(client, listed, nodes)
@@ -220,7 +228,8 @@ class Steward:
         except Unavailable:  # the metadata may be read-only, which ends when its members have moved to disks with room
             scheme, is_busy = await self._choose_scheme(client, nodes, backups, may_change=False), True
         if members.leader == members.node and not is_adding:
-            is_busy |= await self._move_members(client, nodes, members)
+            is_upgraded = any(each.get("label") for each in status["chunk_servers"])  # none is stored before
+            is_busy |= await self._move_members(client, nodes, members, is_upgraded)
         if self._has_grown and not is_busy:
             await self._spread(client, nodes)
         if backups is not None and machine.is_local(members.leader or "") and not is_adding:
@@ -238,7 +247,7 @@ class Steward:
         self._alive_since = {name: self._alive_since.get(name, now) for name in alive}
         for name in absent:
             is_on_another_machine = now - self._alive_since.get(name, now) > self._dead_after
-            if name not in nodes or is_on_another_machine:
+            if (name not in nodes and not is_metadata_disk(name)) or is_on_another_machine:
                 machine.forget(name)
         for node in listed:
             is_replaced = node.name in absent and absent[node.name].is_replaced
@@ -285,7 +294,9 @@ class Steward:
             await client.operator.rebalance(RebalanceAction.START, BALANCE)
         self._has_grown = False
 
-    async def _move_members(self, client: Client, nodes: Mapping[str, NodeInfo], members: Members) -> bool:
+    async def _move_members(
+        self, client: Client, nodes: Mapping[str, NodeInfo], members: Members, is_upgraded: bool
+    ) -> bool:
         """Take the next step if it is this machine's. Returns whether there is one."""
         machine, now = self._machine, self._runtime.reactor.seconds()
         silent = [member.name for member in members.members if not member.alive]
@@ -298,7 +309,9 @@ class Steward:
         ]
         places = {name: _place(node) for name, node in nodes.items()}
         for _, own in machine.in_use():  # a disk that could not register is not one that was forgotten
-            places.setdefault(own.name, plan.Place(machine.host, is_alive=False))
+            if own.has_chunks:
+                places.setdefault(own.name, plan.Place(machine.host, is_alive=False))
+        places |= self._metadata.places(places, members, is_upgraded)
         step = plan.next_step(places, seats, self._dead_after)
         names = frozenset(member.name for member in members.members)
         is_pair = step is None and [seat.is_voter and machine.is_local(seat.name) for seat in seats] == [True, True]
@@ -316,12 +329,17 @@ class Steward:
                 await self._add_member(client, disk)
             elif record.member:
                 await self._drop_member(client, disk, record.member)
-        if machine.is_local(members.node):
-            if isinstance(step, plan.Promote):
-                await client.membership.promote(step.member)
-            elif isinstance(step, plan.Remove):
+        if self._epoch == machine.notes.epoch:
+            self._metadata.let_go(members)
+        if isinstance(step, plan.Promote) and machine.is_local(members.node):
+            await client.membership.promote(step.member)
+        elif isinstance(step, plan.Remove):
+            knows_best = is_metadata_disk(disk_of(step.member)) and machine.is_local(step.member)
+            if machine.is_local(members.node) or knows_best:
                 await client.membership.remove(step.member)
                 self._tell(f"the metadata member on {disk_of(step.member)} is no longer needed")
+        elif step is None and await self._metadata.lead(client, members):
+            return True
         return step is not None or not self._servers.dismissed.isdisjoint(each.member for _, each in machine.in_use())
 
     async def _add_member(self, client: Client, disk: Disk) -> None:
@@ -330,6 +348,7 @@ class Steward:
         if not record.member:
             if disk.saved is not None and not disk.saved.member:  # or the new one would get the former one's folder
                 self._machine.add_member(disk)
+                self._metadata.note_new_member(record.name)
         elif disk.saved is not None and disk.saved.member == record.member:
             try:
                 await client.membership.let_in(record.member, str(Address(self._machine.host, record.member_port)))

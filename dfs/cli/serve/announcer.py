@@ -109,7 +109,7 @@ class Announcer:
         scheme = Scheme.copies(self._replication) if self._replication else view.scheme
         urls = [doors.url(machine.host), *([doors.url(machine.host, is_secure=True)] if doors.https else [])]
         if self._is_json:
-            disks = {record.name: disk.path for disk, record in machine.in_use()}
+            disks = {record.name: disk.path for disk, record in machine.in_use() if record.has_chunks}
             survives = welcome.safety(health, scheme)
             print_json(welcome.document(urls, disks, health, view.scheme) | {"survives": survives})
         else:

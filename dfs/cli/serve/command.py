@@ -45,6 +45,7 @@ NO_INVITATION = "give the line that `dfs invite` prints on a machine of the clus
 EXAMPLES = """examples:
   dfs serve ./data
   dfs serve /mnt/disk1 /mnt/disk2 /mnt/disk3 /mnt/disk4
+  dfs serve --metadata /mnt/ssd /mnt/disk*        with the metadata on an SSD
   dfs serve --join INVITATION /mnt/a /mnt/b       on a further machine; `dfs invite` prints the invitation
   sudo dfs serve --install /mnt/disk*             the same as a systemd service"""
 
@@ -76,6 +77,12 @@ def _processes(text: str) -> str:
     return text
 
 
+def _folder(text: str) -> str:
+    if not text or "\n" in text:
+        raise argparse.ArgumentTypeError(f"{text!r} is not a folder")
+    return os.path.abspath(text)
+
+
 def _mirror(text: str) -> tuple[str, list[str]]:
     """The name, and the words for `dfs mirror run` with absolute paths."""
     try:
@@ -92,6 +99,7 @@ def _mirror(text: str) -> tuple[str, list[str]]:
 VARIABLES: dict[str, Callable[[str], str]] = {
     "processes": _processes,
     "address": _ip,
+    "metadata": _folder,
     "gateway": _door,
     "https": lambda text: text if text == "off" else _door(text),
 }
@@ -101,6 +109,7 @@ VARIABLES: dict[str, Callable[[str], str]] = {
 def _flags(parser: Parser) -> None:
     parser.take_names("[flags] DISK [DISK ...]", EXAMPLES)
     add = parser.add_argument
+    add("--metadata", metavar="DIR", type=_folder, help="a folder on an SSD, for metadata only (DFS_METADATA)")
     add("--address", metavar="IP", type=_ip, help="listen on this address only (DFS_ADDRESS; default: on all)")
     add("--gateway", metavar="[IP:]PORT", type=_door, help="S3 and the console by HTTP (DFS_GATEWAY; default: 9000)")
     add("--https", metavar="[IP:]PORT", type=VARIABLES["https"], help="by HTTPS, or off (DFS_HTTPS; default: 9443)")
@@ -154,7 +163,10 @@ def _check(options: argparse.Namespace) -> None:
     if options.https == "off" and (options.cert or options.cert_key):
         raise UsageError("a certificate needs a port for HTTPS", "leave out --https off")
     options.cert, options.cert_key = (path and os.path.abspath(path) for path in (options.cert, options.cert_key))
-    options.names = list(dict.fromkeys(map(os.path.abspath, options.names)))
+    paths = dict.fromkeys(map(os.path.abspath, options.names))
+    options.names = [path for path in paths if path != options.metadata]  # a pattern such as /mnt/* may have it too
+    if not options.names:
+        raise UsageError("the folder of --metadata gets no chunks", "name a data disk as well")
 
 
 def _before(options: argparse.Namespace) -> None:
@@ -229,7 +241,8 @@ async def _serve(options: argparse.Namespace, settings: Settings, runtime: Runti
     hints = tuple(map(str, parse_addresses(options.meta or "")))
     address, name = options.address or "", options.name or ""
     paths = tuple(options.names)
-    given = ServeOptions(paths, address, name, options.any_folder, hints, options.disk_keys, settings[STORE])
+    keys, metadata = options.disk_keys, options.metadata or ""
+    given = ServeOptions(paths, address, name, options.any_folder, hints, keys, settings[STORE], metadata)
     machine = Machine(given, runtime, tell)
     first = from_environment(os.environ)
     if options.install:

@@ -27,7 +27,7 @@ from dfs.cli.serve.announcer import log_in
 from dfs.client.concurrency import pause
 from dfs.client.logins import ADMIN_FILE
 from dfs.runtime.interfaces import Runtime
-from dfs.runtime.local_cluster import DISK_FILE, KEY_FILE
+from dfs.runtime.local_cluster import DISK_FILE, KEY_FILE, is_metadata_disk
 from dfs.runtime.options import DISK_KEY_FILE
 from dfs.serve import network
 from dfs.serve.disk import Disk
@@ -42,7 +42,9 @@ POLL = 0.25
 MAX_UNIT_NAME = 255
 USER = "dfs"
 ADD_USER = ("useradd", "--system", "--create-home", "--home-dir=/var/lib/dfs", "--shell=/usr/sbin/nologin", USER)
-KEPT_FLAGS = ("address", "gateway", "https", "cert", "cert_key", "external_url", "name", "meta", "processes")
+KEPT_FLAGS = (
+    "address", "gateway", "https", "cert", "cert_key", "external_url", "name", "meta", "metadata", "processes"
+)  # fmt: skip
 MARK = "# Written by `dfs serve --install`. Run that again to change it."
 UNIT = """{mark}
 [Unit]
@@ -76,7 +78,7 @@ def unit_text(options: argparse.Namespace, settings: Mapping[str, str], user: st
     words += [f"--{name.replace('_', '-')}" for name in ("any_folder", "verbose") if getattr(options, name)]
     words += [f"--mirror={shlex.join(each)}" for _, each in options.mirror]
     command = " ".join(map(quoted, [*words, *options.names]))
-    files = filter(None, (settings.get(DISK_KEY_FILE.name), options.cert, options.cert_key))
+    files = filter(None, (settings.get(DISK_KEY_FILE.name), options.cert, options.cert_key, options.metadata))
     mounts = " ".join(_mount_units([*options.names, *files]))
     return UNIT.format(mark=MARK, mounts=mounts, user=user, environment=environment_lines(settings), command=command)
 
@@ -109,11 +111,14 @@ async def install(
     if options.existing and not is_there and not options.join:
         raise CommandFailed("none of these folders is a disk of a cluster", "mount the disks; nothing was changed", 2)
     check_ports(_ports_of(former) if former and await runtime.threads.run(_invocation) else ())
-    absent = [known.path for known in machine.absent().values() if not known.is_replaced]
-    for note in await runtime.threads.run(_left_out, options.names, absent, former):
+    if machine.left_out() and len(machine.notes.members) <= 2:
+        hint = "give it with --metadata; to do without it, see doc/serve.md. Nothing was changed"
+        raise CommandFailed(f"the service would not start without the metadata on {machine.left_out()[0]}", hint, 2)
+    absent = [at.path for name, at in machine.absent().items() if not (at.is_replaced or is_metadata_disk(name))]
+    for note in await runtime.threads.run(_left_out, machine.options.folders, absent, former):
         print(f"dfs: {note}", file=sys.stderr)
     user = await runtime.threads.run(_choose_user, [disk.path for disk, _ in machine.in_use()])
-    await runtime.threads.run(_check_access, user, options.names)
+    await runtime.threads.run(_check_access, user, machine.options.folders)
     keys = machine.options.disk_keys
     if keys is not None and not await runtime.threads.run(_may, user, ["test", "-r", keys.path]):
         hint = f"run `chown {user.pw_name} {shlex.quote(keys.path)}`, and keep it in a folder that this user may enter"

@@ -27,10 +27,10 @@ from dfs.protocol.messages import NodeChange, NodeInfo
 from dfs.protocol.redundancy import DEFAULT_COPIES
 from dfs.protocol.values import NodeState
 from dfs.runtime.address import Address, parse_address
-from dfs.runtime.local_cluster import KEY_FILE, disk_of
+from dfs.runtime.local_cluster import KEY_FILE, disk_of, is_metadata_disk
 from dfs.runtime.units import format_size
 from dfs.serve import network
-from dfs.serve.record import CHUNKS, KEY_FILES
+from dfs.serve.record import CHUNKS, KEY_FILES, METADATA
 
 POLL = 0.5
 TELL_EVERY = 10.0
@@ -90,8 +90,18 @@ def meant(word: str, servers: Collection[Mapping[str, Any]]) -> set[str]:
     return found
 
 
+def _refuse_metadata_disk(word: str, members: Collection[Mapping[str, Any]]) -> None:
+    for each in members:
+        name, folder = disk_of(each["name"]), each["disk"]["folder"] if each["disk"] else ""
+        if is_metadata_disk(name) and (word == name or folder == os.path.join(os.path.abspath(word), METADATA)):
+            raise CommandFailed(f"{word} holds only metadata", "start `dfs serve` without --metadata", 2)
+
+
 async def retire(client: Client, options: argparse.Namespace, reactor: Any) -> int:
-    servers = (await client.monitor.status())["chunk_servers"]
+    status = await client.monitor.status()
+    servers = status["chunk_servers"]
+    for word in options.names:
+        _refuse_metadata_disk(word, status["meta"])
     names = {name for word in options.names for name in meant(word, servers)}
     nodes = await _reported_nodes(client, reactor)
     leaving = [node for node in nodes if node.name in names]

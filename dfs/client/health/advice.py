@@ -15,16 +15,19 @@ from attrs import evolve
 from dfs.client.health.answer import Advice
 from dfs.client.health.facts import Facts
 from dfs.client.health.layout import Disk, Layout, Member, Starter
-from dfs.client.health.room import fitting
+from dfs.client.health.room import fitting, tables_length
 from dfs.client.health.words import count, joined, listed, sentence_of
 from dfs.disk.probe import DiskState
 from dfs.protocol.messages.safety import nothing_mounted
 from dfs.protocol.messages.space import Remedy
 from dfs.protocol.redundancy import is_weaker, machines_survived, safe_scheme
 from dfs.protocol.values import NodeState
+from dfs.runtime.local_cluster import is_metadata_disk
+from dfs.runtime.units import format_size
 
 MAX_COMMANDS = 5
 MAX_DISKS = 8  # that one piece of advice names
+LARGE_TABLES = 1 << 30  # bytes; about a million small files.  Smaller ones are likely to stay in memory.
 GROWTH = "#/growth"
 COUNTS_AGAIN = "What it holds counts again as soon as it is back."
 KEEP_OLD_DISK = "Do not erase the old disk: some files may need it."
@@ -181,11 +184,15 @@ def regain_majority(layout: Layout) -> list[Advice]:
         return [start_members(missing, layout)]
     todo = [_bring_back(missing, layout)]
     paths = {disk.name: disk.path for disk in layout.disks}
+    paths |= {member.disk: member.path for member in voters if is_metadata_disk(member.disk)}
     if left := [member for member in voters if member.is_up and paths.get(member.disk)]:
         host = left[0].host
         text = f"Only if that is lost for good, run this on {layout.machine_name(host)}."
         reason = "It goes on from the metadata there, which may lack the last changes. What is missing must stay off."
-        words = [paths[member.disk] for member in left if member.host == host]
+        here = [member.disk for member in left if member.host == host]
+        words = [paths[name] for name in here if not is_metadata_disk(name)]
+        words = words or [disk.path for disk in layout.machines.get(host, ()) if disk.path]
+        words += [word for name in here if is_metadata_disk(name) for word in ("--metadata", paths[name])]
         servers: list[Disk | Member] = [*layout.disks, *layout.members]
         if any(each.is_encrypted and each.host == host for each in servers):
             words += ["--disk-key-file", "KEY_FILE"]
@@ -261,7 +268,22 @@ def precautions(facts: Facts) -> list[Advice]:
     if facts.notifies_nobody and layout.starter is not Starter.LOCAL:
         reason = "Nobody is told when a disk dies; `dfs notify add` changes that."
         todo.append(Advice("Set up notifications.", reason, link="#/notifications"))
-    return [*_better_scheme(facts), *todo]
+    return [*_better_scheme(facts), *todo, *_faster_metadata(facts)]
+
+
+def _faster_metadata(facts: Facts) -> list[Advice]:
+    """For large tables that the leader reads from a spinning disk."""
+    layout = facts.layout
+    length = tables_length(facts.files, sum(disk.chunks for disk in layout.disks))
+    leading = {member.disk for member in layout.members if member.name == facts.leader}
+    spins = any(disk.is_rotational and disk.name in leading for disk in layout.disks)
+    if length < LARGE_TABLES or not spins or any(is_metadata_disk(member.disk) for member in layout.members):
+        return []
+    reason = (
+        f"It takes about {format_size(length)} on a spinning disk, where each lookup may cost a seek. Start "
+        f"`dfs serve` again with `--metadata FOLDER`, on an SSD that has {format_size(4 * length)} free."
+    )
+    return [Advice("Put the metadata on an SSD.", reason)]
 
 
 def _better_scheme(facts: Facts) -> list[Advice]:

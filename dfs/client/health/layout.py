@@ -15,9 +15,9 @@ from attrs import frozen
 from dfs.client.health.words import in_order, listed
 from dfs.disk.marks import Fullness
 from dfs.disk.probe import DiskState
-from dfs.protocol.messages import ChunkServerInfo, DiskLabel, MemberInfo, Status, drive_of
+from dfs.protocol.messages import ChunkServerInfo, DiskInfo, DiskLabel, MemberInfo, MetaMember, Status, drive_of
 from dfs.protocol.values import NodeState
-from dfs.runtime.local_cluster import disk_of, machine_of
+from dfs.runtime.local_cluster import disk_of, is_metadata_disk, machine_of
 
 MAX_NAMED = 3  # in one sentence
 
@@ -72,6 +72,7 @@ class Disk:
     is_nearly_full: bool = False
     machine: str = ""
     size: int = 0
+    is_rotational: bool = False
 
     @property
     def host(self) -> str:
@@ -241,6 +242,8 @@ class Layout:
     def member_name(self, member: Member) -> str:
         """A member of `dfs serve` is called by its disk."""
         disk = next((disk for disk in self.disks if disk.name == member.disk), None)
+        if is_metadata_disk(member.disk):
+            return f"{f'{member.path} on' if member.path else 'the SSD of'} {self.machine_name(member.host)}"
         return member.name if disk is None else self.disk_name(disk)
 
     def names(self, disks: Collection[Disk]) -> list[str]:
@@ -280,12 +283,21 @@ def layout_of(best: Status, views: Sequence[Status], heard: Iterable[MemberInfo]
         drive, path = (host_of(each.address), drive_of(None, own)), own.folder if own else ""
         if disk := by_name.get(disk_of(each.name)):
             drive, path = disk.drive, disk.path
+        elif is_metadata_disk(disk_of(each.name)):
+            shared = (disk.drive for disk, server in zip(disks, servers, strict=True) if _share(server, each, own))
+            drive, path = next(shared, (drive[0], disk_of(each.name))), path.removesuffix("/metadata")
         is_up = view is not None or (info is not None and info.alive)
         is_voter = view.role != "learner" if view else info is None or info.voter
         is_encrypted = bool(own and own.encrypted)
         members.append(Member(each.name, each.address, drive, disk_of(each.name), is_up, is_voter, path, is_encrypted))
     gateway_hosts = frozenset(host_of(each.name).strip("[]") for each in best.gateways if not each.is_silent)
     return Layout(disks, tuple(members), starter, gateway_hosts)
+
+
+def _share(server: ChunkServerInfo, member: MetaMember, own: DiskInfo | None) -> bool:
+    """Whether both lie on one file system, as `--any-folder` allows."""
+    is_near = host_of(server.address) == host_of(member.address)
+    return is_near and own is not None and server.disk is not None and server.disk.device == own.device
 
 
 def _starter(status: Status) -> Starter:
@@ -315,6 +327,7 @@ def _disk(server: ChunkServerInfo, label: DiskLabel | None, starter: Starter) ->
         used=server.used,
         free=server.free,
         size=server.total,
+        is_rotational=label is not None and label.is_rotational,
         machine=label.machine if label else "",
         is_nearly_full=server.fullness >= Fullness.NEARLY_FULL,
     )

@@ -17,6 +17,11 @@ RATE_HOURS = 7 * 24
 LEAST_HOURS = 24  # backups and clean-ups come once a day, so a shorter time says little
 
 
+def tables_length(files: int, pieces: int) -> int:
+    """About the bytes of a member's tables in the largest engine, for so many files and so many copies or shards."""
+    return 700 * files + 300 * pieces
+
+
 def room(facts: Facts) -> Room:
     """No room is told while new files are less safe than they should be: fewer copies would make it look larger."""
     layout = facts.layout

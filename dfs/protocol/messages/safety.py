@@ -80,6 +80,7 @@ class DiskLabel:
     model: Annotated[str, Text(MAX_LABEL)] = ""
     serial: Annotated[str, Text(MAX_LABEL)] = ""
     machine: Annotated[str, Text(MAX_LABEL)] = ""
+    is_rotational: Annotated[bool, Since(6)] = False
 
 
 def drive_of(label: DiskLabel | None, disk: DiskInfo | None) -> str:

@@ -65,9 +65,9 @@ class MachineTests(SynchronousTestCase):
             self.clock.advance(0.5)
         return outcome[0].raiseException() if hasattr(outcome[0], "raiseException") else outcome[0]
 
-    def start(self, *paths, address="127.0.0.1", any_folder=True):
+    def start(self, *paths, address="127.0.0.1", any_folder=True, metadata=""):
         """As the command and the steward do it."""
-        options = ServeOptions(paths, address, "nas", any_folder)
+        options = ServeOptions(paths, address, "nas", any_folder, metadata=metadata)
         self.machine = machine = Machine(options, self.runtime, self.told.append)
         if not self.wait(machine.find_disks()):
             machine.found()
@@ -97,6 +97,19 @@ class MachineTests(SynchronousTestCase):
         self.assertIn(f"gets admin's login in {self.folder}/dfs/logins", machine.encryption_notes()[-1])
         os.environ["XDG_CONFIG_HOME"] = "/proc/elsewhere"
         self.assertNotIn("admin's login", machine.encryption_notes()[-1])
+
+    def test_roles_stay(self):
+        """A disk stays what it was made as, however it is named.  A new data disk does not replace a metadata disk."""
+        self.start(self.a, metadata=self.b)
+        names = self.names()
+        self.stop()
+        self.start(self.b, metadata=self.a)
+        self.assertEqual(self.names(), names)
+        self.assertIn(f"{self.a} is a data disk and stays one", "".join(self.told))
+        self.assertIn(f"{self.b} is a metadata disk and gets no chunks", "".join(self.told))
+        self.stop()
+        self.start(self.a, self.c)
+        self.assertEqual(self.told[-1], f"{self.c} is a new disk, nas-2")
 
     def test_state_is_on_the_disks(self):
         """Any disk alone, under another path and address, has the key, its name and what is missing."""
@@ -474,6 +487,16 @@ class CommandTests(SynchronousTestCase):
         """The unit keeps a mirror as one word."""
         options = parse(["serve", "--install", "--mirror", "m 's3://b/a b'", "/mnt/a"])
         self.assertIn("""--existing "--mirror=m 's3://b/a b'" /mnt/a""", install.unit_text(options, {}, "dfs"))
+
+    def test_unit_with_metadata(self):
+        """The folder comes from the flag or the environment, is waited for at boot, and is never a data disk too."""
+        self.patch(os, "environ", {**os.environ, "DFS_METADATA": "/mnt/ssd/"})
+        for flag, folder in (([], "ssd"), (["--metadata", "/mnt/b"], "b")):
+            text = install.unit_text(parse(["serve", "--install", *flag, "/mnt/a", f"/mnt/{folder}"]), {}, "dfs")
+            self.assertIn(f"--existing --metadata=/mnt/{folder} /mnt/a\n", text)
+            self.assertIn(f"mnt-{folder}.mount", text)
+        for words in (["/mnt/ssd"], ["--metadata", "", "/mnt/a"]):
+            self.assertRaises(UsageError, parse, ["serve", *words])
 
     def test_systemd_takes_it(self):
         """systemd finds no fault in the unit."""

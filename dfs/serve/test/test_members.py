@@ -8,6 +8,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from dfs.disk.marks import Fullness
 from dfs.runtime.local_cluster import disk_of
 from dfs.serve.members import MACHINE_WAIT, Add, Place, Promote, Remove, Seat, Wait, next_step
+from dfs.serve.metadata_disk import host_of_member
 
 PATIENCE = 30.0
 
@@ -35,6 +36,38 @@ def settle(places, members):
                 members = [seat for seat in members if seat.name != name]
         fewest = min(fewest, sum(seat.is_voter for seat in members))
     raise AssertionError(f"the members never come to rest: {members}")
+
+
+def ssds(*machines, **more):
+    return {f"{machine}-ssd1": Place(machine, is_for_metadata=True, **more) for machine in machines}
+
+
+class MetadataDiskTests(SynchronousTestCase):
+    def test_takes_a_place(self):
+        """It gets a member at once or later, without the members ever being fewer or worse spread."""
+        for places, before, after in (
+            (disks(a=1) | ssds("a"), ["a-1"], ["a-1", "a-ssd1"]),
+            (disks(a=12) | ssds("a"), ["a-1"], ["a-1", "a-2", "a-ssd1"]),
+            (disks(a=4) | ssds("a"), ["a-1", "a-2", "a-3"], ["a-1", "a-2", "a-ssd1"]),
+            (disks(a=2, b=2, c=2) | ssds("a", "c"), ["a-1", "b-1", "c-1"], ["a-ssd1", "b-1", "c-ssd1"]),
+            (disks(a=1, b=1, c=1, d=1) | ssds(*"abcd"), ["a-1", "b-1", "c-1"], ["a-ssd1", "b-ssd1", "c-ssd1"]),
+        ):
+            self.assertEqual(settle(places, seats(*before)), (after, len(before)))
+
+    def test_follows_its_machine(self):
+        """Its member is looked for at a new address once no data disk is left at the former one."""
+        hosts = {"a-1": "new", "a-2": "new", "a-3": "elsewhere", "b-1": "other"}
+        for former, found in (("old", "new"), ("other", "other")):
+            self.assertEqual(host_of_member("a-ssd1.m1", former, hosts), found)
+        self.assertEqual(host_of_member("c-ssd1.m1", "old", hosts), "old")
+
+    def test_full(self):
+        """One that is nearly full gets no member and keeps the one that it has.  A full one loses it."""
+        spinning, mixed = ["a-1", "a-2", "a-3"], ["a-1", "a-2", "a-ssd1"]
+        for fullness, before, after in (
+            (Fullness.FULL, spinning, spinning), (Fullness.FULL, mixed, mixed), (Fullness.OVERFULL, mixed, spinning)
+        ):  # fmt: skip
+            self.assertEqual(settle(disks(a=3) | ssds("a", fullness=fullness), seats(*before))[0], after)
 
 
 class PlanTests(SynchronousTestCase):

@@ -33,11 +33,13 @@ class DeviceTests(SynchronousTestCase):
 
 class HardwareTests(SynchronousTestCase):
     def test_sources(self):
-        """Model and serial number come from udev, or else from the kernel, also through an encrypted partition."""
+        """Model, serial number and whether it spins come from udev or the kernel, also through an encrypted volume."""
         root = Path(self.mktemp()).resolve()
         for name, content in {
             "sda/dev": b"8:0\n",
             "sda/device/model": b"WDC WD40EFRX-68N\n",
+            "sda/queue/rotational": b"1\n",
+            "nvme0n1/queue/rotational": b"0\n",
             "sda/sda1/partition": b"1\n",
             "udev/b8:0": b"S:disk/by-id/x\nE:ID_MODEL=WDC_WD40EFRX-68N32N0\nE:ID_SERIAL_SHORT=WD-7K1\n",
             "sdb/device/model": b"ST4000VN008     \n",
@@ -50,11 +52,11 @@ class HardwareTests(SynchronousTestCase):
         (root / "dm-0/slaves").mkdir()
         (root / "dm-0/slaves/sda1").symlink_to("../../sda/sda1")
         for device, expected in (
-            ("sda", ("WDC WD40EFRX-68N32N0", "WD-7K1")),
-            ("dm-0", ("WDC WD40EFRX-68N32N0", "WD-7K1")),
-            ("sdb", ("ST4000VN008", "ZGY0\ufffd123")),
-            ("nvme0n1", ("", "S4EW")),
-            ("gone", ("", "")),
+            ("sda", ("WDC WD40EFRX-68N32N0", "WD-7K1", True)),
+            ("dm-0", ("WDC WD40EFRX-68N32N0", "WD-7K1", True)),
+            ("sdb", ("ST4000VN008", "ZGY0\ufffd123", False)),
+            ("nvme0n1", ("", "S4EW", False)),
+            ("gone", ("", "", False)),
         ):
             self.assertEqual(hardware_of(str(root / device), str(root / "udev")), expected)
-        self.assertEqual(hardware_of("zfs:tank"), ("", ""))
+        self.assertEqual(hardware_of("zfs:tank"), ("", "", False))

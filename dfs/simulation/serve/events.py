@@ -27,6 +27,8 @@ def _mounted(machine: ServedMachine) -> list[str]:
 
 async def _may_lose_a_disk(owner: Owner) -> bool:
     """All is mounted and running, and the cluster says that files and names survive one more loss."""
+    if any(machine.leaves_out for machine in owner.machines):
+        return False
     if not all(machine.is_announced and machine.is_mounted(path) for machine, path, _ in owner.drives()):
         return False
     health = await owner.health()
@@ -60,9 +62,18 @@ async def disk_is_added(owner: Owner, machine: ServedMachine, dice: Dice) -> Non
         machine.start()
 
 
+async def ssd_is_named(owner: Owner, machine: ServedMachine, dice: Dice) -> None:
+    """A start with --metadata: for the first time, or again.  If the last one had the flag, this one leaves it out."""
+    if machine.metadata:
+        machine.leaves_out = not machine.leaves_out
+    else:
+        machine.metadata = machine.plug()
+    machine.start()
+
+
 async def disk_is_retired(owner: Owner, machine: ServedMachine, dice: Dice) -> None:
     """Also a machine's last one.  The command refuses to leave fewer disks than a file has pieces."""
-    path = dice.pick(list(machine.drives))
+    path = dice.pick(machine.data_paths or list(machine.drives))
     if await _may_lose_a_disk(owner) and (record := record_of(machine.drives[path])):
         async with owner.client() as client:
             policies = (await client.folders.coding()).policies
@@ -87,7 +98,7 @@ async def file_rots(owner: Owner, machine: ServedMachine, dice: Dice) -> None:
 
 async def machine_joins(owner: Owner, machine: ServedMachine, dice: Dice) -> None:
     if len(owner.machines) < MAX_MACHINES and len(list(owner.drives())) < MAX_DRIVES:
-        await owner.add_machine(dice.pick([1, 2]))
+        await owner.add_machine(dice.pick([1, 2]), has_ssd=dice.chance(0.3))
 
 
 async def process_is_killed(owner: Owner, machine: ServedMachine, dice: Dice) -> None:
@@ -143,6 +154,7 @@ EVENTS: tuple[tuple[Event, float], ...] = (
     (disk_returns, 3.0),
     (disk_is_replaced, 2.0),
     (disk_is_added, 1.0),
+    (ssd_is_named, 1.5),
     (disk_is_retired, 2.0),
     (disk_fills, 1.0),
     (file_rots, 1.0),

@@ -15,11 +15,11 @@ from dfs.client.errors import DFSError
 from dfs.protocol.messages import ProblemKind
 from dfs.protocol.values import NodeState
 from dfs.raft.survivor import LogEnd, epoch_of
-from dfs.runtime.local_cluster import disk_of
+from dfs.runtime.local_cluster import disk_of, is_metadata_disk
 from dfs.serve.members import VOTERS
-from dfs.serve.record import METADATA
+from dfs.serve.record import CHUNKS, METADATA
 from dfs.simulation.checks.logs import LogCheck
-from dfs.simulation.serve.drives import Drive
+from dfs.simulation.serve.drives import ROOT, Drive
 from dfs.simulation.serve.events import EVENTS
 from dfs.simulation.serve.launcher import DEAD_AFTER
 from dfs.simulation.serve.owner import Owner, record_of
@@ -48,7 +48,7 @@ class Hunt:
 
     async def run(self) -> None:
         owner, dice = self.owner, Dice(self.world.random("machines"))
-        await owner.add_machine(dice.pick([1, 2, 2, 2, 3, 3, 4, 5]))
+        await owner.add_machine(dice.pick([1, 2, 2, 2, 3, 3, 4, 5]), has_ssd=dice.chance(0.3))
         for step in range(STEPS):
             dice = Dice(self.world.random(f"step {step}"))
             await self._work(dice)
@@ -91,13 +91,17 @@ class Hunt:
             if not machine.is_mounted(path):
                 machine.mount(path)
         for machine in owner.machines:
-            if machine.state is None:
+            was_left_out, machine.leaves_out = machine.leaves_out, False
+            if machine.state is None or was_left_out:
                 machine.start()
         await self._come_to_rest()
         async with owner.client() as client:
             final = await owner.epoch(client)
             self.violations += owner.ledger.violations(final, await owner.read_all(client))
         self._check_histories(final, epochs)
+        for machine, path, drive in owner.drives():
+            if path == machine.metadata and drive.files.exists(f"{ROOT}/{CHUNKS}"):
+                self.violations.append(f"the metadata disk {drive.name} has chunks")
         self._check_set_aside(final, before)
         if not await owner.store(owner.machines[0], b"last"):
             self.violations.append("the cluster is at rest, but takes no upload")
@@ -129,7 +133,7 @@ class Hunt:
             return NO_LEADER
         try:
             async with owner.client() as client:
-                nodes, members = await client.operator.nodes(), (await client.membership.members()).members
+                nodes, seats = await client.operator.nodes(), await client.membership.members()
                 coding = await client.folders.coding()
             places = {record.name: machine for machine, _, drive in owner.drives() if (record := record_of(drive))}
             for node in nodes:  # an old state may have disks that were retired since, or a retirement may be half done
@@ -143,14 +147,17 @@ class Hunt:
             allowed |= {ProblemKind.CLOCK}
         if problems := [each.summary for each in health.problems if each.kind not in allowed]:
             return " ".join(problems)
-        if len(nodes) != len(list(owner.drives())):
+        if len(nodes) != sum(len(machine.data_paths) for machine in owner.machines):
             return f"only {[node.name for node in nodes]} are in use"
         if coding.waiting_bytes or coding.is_counting:
             return f"files are not stored as is set: {coding.obstacle}"
+        members, drives = seats.members, len(list(owner.drives()))
         voters = [disk_of(member.name) for member in members if member.voter and member.alive]
         spread = len(members), len(voters), len({places.get(name) for name in voters})
-        if spread != (*[min(VOTERS, len(nodes))] * 2, min(VOTERS, len(owner.machines))):
+        if spread != (*[min(VOTERS, drives)] * 2, min(VOTERS, len(owner.machines))):
             return f"the members are {[member.name for member in members]}"
+        if drives > len(nodes) and not is_metadata_disk(disk_of(seats.leader or "")):
+            return f"{seats.leader} leads, although there is a metadata disk"
         return ""
 
     def _check_histories(self, final: int, epochs: Collection[int]) -> None:

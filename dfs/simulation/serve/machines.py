@@ -23,6 +23,8 @@ class ServedMachine:
     """It is also the command's announcer, which prints nothing.
 
     :ivar drives: that belong at each mount point, mounted or not.  All these paths are named at a start.
+    :ivar metadata: that one of the paths which is named with --metadata, or "".
+    :ivar leaves_out: a start does not name that path at all.
     :ivar state: of the latest start, while it runs.
     :ivar told: all that `dfs serve` has said here.
     :ivar refusals: the messages with which it has ended.
@@ -35,6 +37,7 @@ class ServedMachine:
         self.system = SimulatedSystem(self.host)
         self.launcher = SimulatedLauncher(self.host, self.system)
         self.drives: dict[str, Drive] = {}
+        self.metadata, self.leaves_out = "", False
         self.state: Machine | None = None
         self.is_announced = False
         self.servers: Servers | None = None  # of the latest start
@@ -52,6 +55,10 @@ class ServedMachine:
         self.drives[path] = Drive(f"{self.name} drive {self._made}", self.host)
         self.mount(path)
         return path
+
+    @property
+    def data_paths(self) -> list[str]:
+        return [path for path in self.drives if path != self.metadata]
 
     def mount(self, path: str) -> None:
         self.host.world.note(f"mount {self.name}:{path}")
@@ -72,7 +79,8 @@ class ServedMachine:
         self.kill()
         self.host.restart()
         self.system.mounts = {path: files for path, files in self.system.mounts.items() if not files.is_shut_down}
-        options = ServeOptions(tuple(self.drives), name=self.name, store="memory")
+        metadata = self.metadata if self.metadata in self.drives and not self.leaves_out else ""
+        options = ServeOptions(tuple(self.data_paths), name=self.name, store="memory", metadata=metadata)
         self.state = state = Machine(options, self.host.runtime, self._tell, self.system)
         serving = Deferred.fromCoroutine(self._serve(state, recover, is_new, invitation))
         serving.addBoth(self._ended, state)  # type: ignore[unused-awaitable]

@@ -129,7 +129,7 @@ class Owner:
 
     # ---- machines and disks
 
-    async def add_machine(self, disks: int) -> None:
+    async def add_machine(self, disks: int, has_ssd: bool = False) -> None:
         """Raises DFSError."""
         invitation = None
         if self.machines:
@@ -138,6 +138,7 @@ class Owner:
         machine = ServedMachine(self.world, f"nas{'abcdef'[len(self.machines)]}")
         for _ in range(disks):
             machine.plug()
+        machine.metadata = machine.plug() if has_ssd else ""
         machine.start(is_new=True, invitation=invitation)
         await self.until(lambda: machine.is_announced or machine.state is None, 60.0)
         if any(map(record_of, machine.drives.values())):

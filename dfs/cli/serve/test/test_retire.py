@@ -39,7 +39,7 @@ class HeartbeatTests(SynchronousTestCase):
         ]
         servers = [{"name": node.name, "address": "10.0.0.1:7101", "disk": None} for node in self.nodes]
         client = SimpleNamespace(
-            monitor=SimpleNamespace(status=answering({"chunk_servers": servers})),
+            monitor=SimpleNamespace(status=answering({"meta": [], "chunk_servers": servers})),
             operator=SimpleNamespace(nodes=answering(self.nodes)),
             folders=SimpleNamespace(coding=answering(SimpleNamespace(policies=()))),
         )
@@ -92,7 +92,7 @@ class RemovalTests(SynchronousTestCase):
                 raise error("nas-1 is draining")
 
         client = SimpleNamespace(
-            monitor=SimpleNamespace(status=answering({"chunk_servers": [{"name": "nas-1"}]})),
+            monitor=SimpleNamespace(status=answering({"meta": [], "chunk_servers": [{"name": "nas-1"}]})),
             operator=SimpleNamespace(nodes=answering(nodes), change=change),
             membership=SimpleNamespace(members=answering(SimpleNamespace(members=()))),
             folders=SimpleNamespace(coding=answering(SimpleNamespace(policies=()))),
@@ -171,7 +171,7 @@ class KeyTests(SynchronousTestCase):
 
         servers = [{"name": "nas-1", "address": f"{host}:7101", "label": {"path": str(self.path)}}]
         client = SimpleNamespace(
-            monitor=SimpleNamespace(status=answering({"chunk_servers": servers})),
+            monitor=SimpleNamespace(status=answering({"meta": [], "chunk_servers": servers})),
             operator=SimpleNamespace(nodes=answering(nodes), change=change),
             membership=SimpleNamespace(members=answering(SimpleNamespace(members=()))),
             folders=SimpleNamespace(coding=answering(SimpleNamespace(policies=()))),

@@ -25,7 +25,7 @@ from dfs.simulation.world.host import World
 ONE, TWO, THREE = (f"/mnt/{number}" for number in (1, 2, 3))
 
 
-class RecoveryTests(SynchronousTestCase):
+class ServeCase(SynchronousTestCase):
     def setUp(self):
         self.world = World(1)
         self.hunt = Hunt(self.world)
@@ -36,8 +36,8 @@ class RecoveryTests(SynchronousTestCase):
     def do(self, coroutine):
         return self.world.run_until(Deferred.fromCoroutine(coroutine), 1000.0)
 
-    def machine(self, disks):
-        self.do(self.owner.add_machine(disks))
+    def machine(self, disks, has_ssd=False):
+        self.do(self.owner.add_machine(disks, has_ssd))
         self.wait(DEAD_AFTER)
         self.store()
         return self.owner.machines[-1]
@@ -86,6 +86,8 @@ class RecoveryTests(SynchronousTestCase):
         self.do(self.hunt.finish())
         self.assertEqual((self.hunt.violations, self.logs.failures, self.hunt.operations["last recovery"]), ([], [], 0))
 
+
+class RecoveryTests(ServeCase):
     def test_one_of_two_disks_dies(self):
         """The other goes on by itself and takes uploads, and a new disk is filled (S69)."""
         nas = self.machine(2)
