@@ -7,10 +7,9 @@
       switch)                             |         blocks              batch_file          (records, torn tails)
         |                                 |            |                    |
     convert                        sync_witness   sqlite_file             IDisk
-        |
-     stream  (snapshot bytes)
 
-Beside them: :mod:`~dfs.kv.snapshot` (a consistent view while writes go on), :mod:`~dfs.kv.sorted_keys`
+Beside them: :mod:`~dfs.kv.stream` (the bytes of a snapshot),
+:mod:`~dfs.kv.snapshot` (a consistent view while writes go on), :mod:`~dfs.kv.sorted_keys`
 (the order of keys in RAM), :mod:`~dfs.kv.state_hash` (of all records) and
 :mod:`~dfs.kv.guard` (limits, closing, the first error is final).
 """

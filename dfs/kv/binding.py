@@ -32,17 +32,3 @@ def load() -> Any:
             except ImportError:  # it was built for another version of Python
                 del sys.modules[name]
     raise ImportError("no binding of Berkeley DB is installed")
-
-
-def install_line(os_release: dict[str, str], is_system_python: bool) -> str:
-    """The command that installs a binding here.
-
-    :param os_release: see :func:`platform.freedesktop_os_release`.
-    """
-    pip = f"{sys.executable} -m pip install berkeleydb"
-    family = f"{os_release.get('ID', '')} {os_release.get('ID_LIKE', '')}".split()
-    if "debian" not in family:
-        return f"{pip} (it needs a C compiler and the headers of libdb)"
-    if not is_system_python:
-        return f"sudo apt install gcc libdb-dev && {pip}"
-    return f"sudo apt install python3-{'bsddb3' if sys.version_info < (3, 12) else 'berkeleydb'}"

@@ -1,68 +1,110 @@
-"""Copy a store into another engine beside it, verify the copy, switch (``dfs store convert``).
+"""Copy a store into another engine beside it, compare the copy, switch.
 
-The copy travels as a checksummed stream (:mod:`dfs.kv.stream`); then the new store is read
-back from its first key to its last and must give the same count and the same SHA-256.
+A conversion goes a slice at a time, and the store stays in use between the slices: each batch that it takes is applied
+to the copy too.  The first pass copies all records.  The second reads both stores and compares them.
 A crash before the switch leaves the former store in use, after it the new one.
 """
 
 from __future__ import annotations
 
+from collections.abc import Iterator
+from contextlib import closing, contextmanager, suppress
+
+from dfs.disk.errors import DiskError, DiskFull
 from dfs.disk.interfaces import IDisk
 from dfs.disk.real import RealDisk
 from dfs.kv.engines import AUTO, CACHE
-from dfs.kv.errors import StoreCorrupt, StoreError
-from dfs.kv.folder import StoreFolder
-from dfs.kv.interfaces import IKeyValueStore
-from dfs.kv.stream import SnapshotLoader, SnapshotWriter, StreamSummary
+from dfs.kv.errors import NotConverted, StoreError
+from dfs.kv.folder import IStoreFolder, StoreFolder
+from dfs.kv.interfaces import Batch, IKeyValueStore
 
-PIECE = 256 << 10
-_HEADER = b"convert"
+SLICE = 1000  # records
 
 
-def convert(folder: str, engine: str, disk: IDisk | None = None, cache: int = CACHE) -> StreamSummary:
-    """Make the store in ``folder`` one of ``engine``; blocks for as long as reading everything twice takes.
+class Conversion:
+    """Everything here blocks.  Whatever goes wrong with the copy removes it and raises NotConverted, and the store goes
+    on as it was.  Any other error is the store's own.
+
+    :param source: the store that ``folder`` has in use.
+    """
+
+    def __init__(self, folder: IStoreFolder, source: IKeyValueStore, engine: str) -> None:
+        self._folder, self._source = folder, source
+        self._failure = ""
+        self._copied: bytes | None = b""  # the next key of each pass; None after its end
+        self._compared: bytes | None = b""
+        with self._on_copy():
+            self._copy = folder.begin(engine)
+
+    @contextmanager
+    def _on_copy(self) -> Iterator[None]:
+        if self._failure:
+            raise NotConverted(self._failure)
+        try:
+            yield
+        except (StoreError, DiskError) as error:
+            raise self._give_up(str(error)) from error
+
+    def _give_up(self, reason: str) -> NotConverted:
+        self._failure = reason
+        with suppress(StoreError, DiskError):  # the next opening or conversion removes what is left
+            self._folder.abandon()
+        return NotConverted(reason)
+
+    def follow(self, batch: Batch) -> None:
+        """Call this with each batch that the store has taken.  A failure is raised by the next step."""
+        with suppress(NotConverted), self._on_copy():
+            self._copy.apply(Batch(batch.changes))
+
+    def step(self) -> bool:
+        """Copy or compare one slice.  Returns whether more are left."""
+        position = self._compared if self._copied is None else self._copied
+        if position is None:
+            return False
+        pairs = self._source.scan(position, None, SLICE)
+        following = pairs[-1][0] + b"\x00" if len(pairs) == SLICE else None
+        with self._on_copy():
+            if self._copied is not None:
+                self._copy.apply(Batch(dict(pairs)))
+                self._copied = following
+                if following is None:
+                    self._copy.sync()
+            elif self._copy.scan(position, None, SLICE) == pairs:
+                self._compared = following
+            else:
+                raise StoreError("the copy differs from its source")
+        return self._compared is not None
+
+    def finish(self, reserve: int = 0) -> IKeyValueStore:
+        """After the last step: switch to the copy, and return it.  The former store is closed.
+
+        :param reserve: what the copy must have reserved first."""
+        count = self._source.count()
+        with self._on_copy():
+            if self._compared is not None or self._copy.count() != count:
+                raise StoreError("the copy is not complete")
+            self._copy.sync()
+            if reserve:
+                self._copy.reserve(reserve)
+            if self._copy.reserved < reserve:
+                raise StoreError("the disk has no room for the reserve of the copy")
+        try:
+            return self._folder.switch()
+        except DiskFull as error:
+            raise self._give_up(str(error)) from error
+
+
+def convert(folder: str, engine: str, disk: IDisk | None = None, cache: int = CACHE) -> int:
+    """Make the store in ``folder`` one of ``engine`` (``dfs store convert``).  Returns how many records it has.
 
     Raises StoreError where there is nothing to convert, Locked while a node runs on the folder.
     """
-    place = StoreFolder(disk or RealDisk(), folder, AUTO, cache)
-    try:
+    with closing(StoreFolder(disk or RealDisk(), folder, AUTO, cache)) as place:
         if place.marker is None:
             raise StoreError(f"{folder}: there is no store here; give the data folder of a metadata server")
         if place.marker.engine == engine:
             raise StoreError(f"{folder} is already a {engine} store")
-        source = place.open()
-        target = place.begin(engine)
-        sent = _copy(source, target)
-        found = _read_through(target)
-        if found != sent:
-            raise StoreCorrupt(f"{folder}: the copy ({found}) differs from its source ({sent}); nothing was changed")
-        place.switch()
-        return sent
-    finally:
-        place.close()
-
-
-def _copy(source: IKeyValueStore, target: IKeyValueStore) -> StreamSummary:
-    loader = SnapshotLoader(lambda: target)
-    snapshot = source.snapshot()
-    try:
-        writer = SnapshotWriter(snapshot, _HEADER)
-        while piece := writer.read(PIECE):
-            loader.receive(piece)
-    finally:
-        snapshot.close()
-    loader.finish()
-    assert loader.summary is not None
-    return loader.summary
-
-
-def _read_through(store: IKeyValueStore) -> StreamSummary:
-    snapshot = store.snapshot()
-    try:
-        writer = SnapshotWriter(snapshot, _HEADER)
-        while writer.read(PIECE):
+        conversion = Conversion(place, place.open(), engine)
+        while conversion.step():
             pass
-    finally:
-        snapshot.close()
-    assert writer.summary is not None
-    return writer.summary
+        return conversion.finish().count()

@@ -30,6 +30,11 @@ def is_installed(engine: str) -> bool:
     return True
 
 
+def large_engine() -> str | None:
+    """The best engine here whose memory does not grow with the store."""
+    return next(filter(is_installed, (BERKELEYDB, SQLITE)), None)
+
+
 def open_engine(engine: str, disk: IDisk, folder: str, cache: int = CACHE) -> IKeyValueStore:
     """Open or make a store of that engine in its own folder, over which the caller holds a lock.
 

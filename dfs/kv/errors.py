@@ -23,6 +23,10 @@ class WrongStore(StoreError):
     """The folder was made by another engine; the sentence names the command that converts it."""
 
 
+class NotConverted(StoreError):
+    """A copy for another engine failed and was removed.  The store is as it was."""
+
+
 class StoreClosed(StoreError):
     """A call came after :meth:`close`: a defect of the caller."""
 

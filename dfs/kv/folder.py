@@ -17,13 +17,16 @@ Folders of other generations are left-overs and go at the next opening.
 from __future__ import annotations
 
 import re
+from contextlib import suppress
+from typing import Protocol
 
 from attrs import frozen
 from crc32c import crc32c
 
 from dfs.disk import failed_sync
+from dfs.disk.errors import DiskFull
 from dfs.disk.interfaces import IDisk
-from dfs.kv.engines import AUTO, BERKELEYDB, CACHE, SEMIDBM, is_installed, open_engine
+from dfs.kv.engines import AUTO, BERKELEYDB, CACHE, SEMIDBM, is_installed, large_engine, open_engine
 from dfs.kv.errors import MarkerLost, StoreCorrupt, StoreError, StoreFailed, WrongStore
 from dfs.kv.interfaces import IKeyValueStore
 
@@ -102,6 +105,33 @@ def choose(engine: str, marker: Marker | None, folder: str) -> str:
     return BERKELEYDB if is_installed(BERKELEYDB) else SEMIDBM
 
 
+class IStoreFolder(Protocol):
+    """Where the tables live: a StoreFolder, or memory in tests."""
+
+    @property
+    def is_provisional(self) -> bool:
+        """Whether nobody chose the engine in use, and it suits only small tables.  Any thread may read this."""
+
+    def successor(self) -> str | None:
+        """The engine that takes over from a provisional one, if any is installed."""
+
+    def open(self) -> IKeyValueStore:
+        """The store in use, made where there is none."""
+
+    def begin(self, engine: str | None = None) -> IKeyValueStore:
+        """An empty store beside it, by default of the same engine; a former unfinished one is thrown away."""
+
+    def switch(self) -> IKeyValueStore:
+        """The begun store becomes the one in use, durably; the former is closed and removed after that.
+        After DiskFull the former is still in use.  After any other error only the next opening knows."""
+
+    def abandon(self) -> None:
+        """Throw a begun store away; idempotent."""
+
+    def close(self) -> None:
+        """Close what is open; idempotent."""
+
+
 class StoreFolder:
     """Holds the lock of one folder from construction (raises Locked) to :meth:`close`.
 
@@ -114,6 +144,7 @@ class StoreFolder:
         self._path = path
         self._cache = cache
         self._witness = witness
+        self._is_chosen = engine != AUTO
         with failed_sync.marked(disk, path):
             disk.make_folders(path)
         self._lock = disk.lock(f"{path}/{LOCK}")
@@ -129,6 +160,13 @@ class StoreFolder:
             raise
         self._current: IKeyValueStore | None = None
         self._next: tuple[Marker, IKeyValueStore] | None = None
+
+    @property
+    def is_provisional(self) -> bool:
+        return not self._is_chosen and self.marker is not None and self.marker.engine == SEMIDBM
+
+    def successor(self) -> str | None:
+        return large_engine()
 
     def open(self) -> IKeyValueStore:
         """The store in use; an empty one is founded where there is none.  Raises StoreCorrupt where the marker is
@@ -149,7 +187,11 @@ class StoreFolder:
             raise StoreError(f"{self._path}: open the store before its replacement")
         marker = Marker(engine or self.marker.engine, self.marker.generation + 1)
         self._remove_others(self.marker)
-        store = self._open(marker)
+        try:
+            store = self._open(marker)
+        except StoreError:
+            self._remove_others(self.marker)
+            raise
         self._next = (marker, store)
         return store
 
@@ -159,12 +201,20 @@ class StoreFolder:
             raise StoreError(f"{self._path}: no replacement was begun")
         marker, store = self._next
         store.sync()
-        write_marker(self._disk, self._path, marker)
+        try:
+            write_marker(self._disk, self._path, marker)
+        except DiskFull:  # never the error of a sync, so the rename has not happened
+            raise
+        except BaseException:  # the marker may name either generation, so both stay
+            self._next = None
+            store.close()
+            raise
         self._next = None
         former, self._current, self.marker = self._current, store, marker
         if former is not None:
             former.close()
-        self._remove_others(marker)
+        with suppress(DiskFull):  # btrfs needs space to delete; the next opening removes it
+            self._remove_others(marker)
         return store
 
     def abandon(self) -> None:
@@ -172,7 +222,8 @@ class StoreFolder:
         if self._next is not None:
             marker, store = self._next
             self._next = None
-            store.close()
+            with suppress(StoreError):  # it need not become durable, and the disk may be full
+                store.close()
             self._disk.remove_tree(f"{self._path}/{marker.folder_name}")
 
     def close(self) -> None:

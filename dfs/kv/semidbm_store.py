@@ -9,7 +9,7 @@ before semidbm opens the file); a short write is not noticed (writes go through
 syncs the folder).  What it does: keep the index from key to place, and read values with their
 checksum verified each time.
 
-The index is in RAM at about 300 bytes a key: good to about a million keys, a warning above.
+The index is in RAM at about 300 bytes a key: good to about a million keys.
 """
 
 from __future__ import annotations
@@ -21,7 +21,6 @@ from itertools import islice
 from semidbm.db import _Renamer, _SemiDBM
 from semidbm.exceptions import DBMError
 from semidbm.loaders import DBMLoader
-from twisted.logger import Logger
 from zope.interface import implementer
 
 from dfs.disk.errors import DiskError
@@ -32,10 +31,6 @@ from dfs.kv.guard import Guard, check_batch
 from dfs.kv.interfaces import Batch, IKeyValueStore
 from dfs.kv.snapshot import Pair, SnapshotSlot, StoreSnapshot
 from dfs.kv.sorted_keys import SortedKeys
-
-KEY_LIMIT = 1_000_000
-
-_log = Logger()
 
 
 class _BatchLoader(DBMLoader):  # type: ignore[misc]  # semidbm has no types
@@ -102,18 +97,6 @@ class SemidbmStore:
             raise self._guard.fail(error) from error
         self._keys = SortedKeys(self._db)
         self._file.live = sum(change_cost(len(key), length) for key, (_, length) in self._db._index.items())
-        self._warned = False
-        self._warn()
-
-    def _warn(self) -> None:
-        if len(self._keys) > KEY_LIMIT and not self._warned:
-            self._warned = True
-            _log.warn(
-                "{folder}: more than {limit} keys: the semidbm store holds its index in memory; convert it: "
-                "dfs store convert --data DIR --to berkeleydb",
-                folder=self._folder,
-                limit=KEY_LIMIT,
-            )
 
     def get(self, key: bytes) -> bytes | None:
         self._guard.check()
@@ -152,7 +135,6 @@ class SemidbmStore:
                 self._compact()
         except (DiskError, OSError) as error:
             raise self._guard.fail(error) from error
-        self._warn()
 
     def _count(self, place: Place, before: int | None) -> None:
         key, _offset, length = place

@@ -1,4 +1,4 @@
-"""The engine-neutral stream of pairs: how a state travels as a Raft snapshot, and from engine to engine.
+"""The engine-neutral stream of pairs: how a state travels as a Raft snapshot, and into a backup.
 
 All integers are big endian.
 

@@ -9,8 +9,7 @@ from attrs import field, frozen
 
 from dfs.disk.interfaces import IDisk
 from dfs.disk.marks import MarksOf, marks_of
-from dfs.kv.folder import StoreFolder
-from dfs.metaserver.tables.raft_snapshot import IStoreFolder
+from dfs.kv.folder import IStoreFolder, StoreFolder
 from dfs.protocol.interfaces import SPOKEN
 from dfs.protocol.values import cluster_id_of
 from dfs.raft.config import NodeConfig
@@ -41,6 +40,7 @@ class MetaConfig:
     :ivar listen: an endpoint description, as in ``tcp:7000:interface=127.0.0.1``.
     :ivar folder: absolute; holds ``raft`` and ``tables``.
     :ivar store: the engine of the tables: auto, berkeleydb, sqlite, semidbm, memory.
+    :ivar convert_above: records; more than these outgrow semidbm, unless ``store`` names it.
     :ivar lowers_quorum: the write quorum falls to the number of disks that are not dead.
     :ivar tick: of Raft; the other times of Raft are in ticks.
     :ivar versions: of the protocol, the lowest and the highest that it speaks: what the release knows.
@@ -57,6 +57,7 @@ class MetaConfig:
     invitations: bool = False  # whoever an admin invites gets the cluster's key
     advertise: str = ""
     store: str = from_setting(options.STORE)
+    convert_above: int = 50_000
     write_quorum: options.WriteQuorum = from_setting(options.WRITE_QUORUM)
     lowers_quorum: bool = False
     heartbeat_interval: float = from_setting(options.HEARTBEAT_INTERVAL)

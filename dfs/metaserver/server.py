@@ -31,6 +31,7 @@ from dfs.metaserver.cluster.own_disk import OwnDisk
 from dfs.metaserver.cluster.peers import Peers
 from dfs.metaserver.cluster.raft_transport import RaftTransport
 from dfs.metaserver.cluster.roster import Roster
+from dfs.metaserver.cluster.store_growth import StoreGrowth
 from dfs.metaserver.config import MetaConfig
 from dfs.metaserver.database import Database
 from dfs.metaserver.requests.service import MetaService
@@ -106,6 +107,9 @@ class MetaServer(Service):
             runtime, config.node, self._members, self._identities.admits, self._alarms, self._foreign
         )
         self._peers = Peers(runtime, config.node, self._members, self._identities.admits)
+        self._growth = StoreGrowth(
+            config, runtime, self._members, self._peers, self._disk_space, self._alarms, self._fatal
+        )
 
     # ---- start
 
@@ -155,6 +159,7 @@ class MetaServer(Service):
         service.status.start()
         self._transport.start(raft, identity, service, self.cluster_time_ms)
         self._peers.start(identity)
+        self._growth.start(lane, machine)
         service.keys.exchange.start()
         _log.info("{node} listens at {listen}", node=config.node, listen=config.listen)
         self._watching = raft.when_removed().addCallback(self._removed)
@@ -182,6 +187,7 @@ class MetaServer(Service):
             keys=self.rings.keys,
             disk_space=self._disk_space,
             own_disk=self._own_disk,
+            growth=self._growth,
         )
 
     async def _not_started_cleanly(self, failure: Failure) -> None:
@@ -221,6 +227,7 @@ class MetaServer(Service):
         if self.stopped:
             return
         self.stopped = True
+        self._growth.stop()
         self._disk_space.stop()
         await self._own_disk.stop()
         if self._port is not None:

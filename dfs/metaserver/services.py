@@ -12,6 +12,7 @@ from dfs.metaserver.cluster.members import Members
 from dfs.metaserver.cluster.own_disk import OwnDisk
 from dfs.metaserver.cluster.peers import Peers
 from dfs.metaserver.cluster.roster import Roster
+from dfs.metaserver.cluster.store_growth import StoreGrowth
 from dfs.metaserver.config import MetaConfig
 from dfs.metaserver.database import Database
 from dfs.metaserver.tables.paging import TimeLimit
@@ -36,6 +37,7 @@ class Services:
     keys: KeyRing
     disk_space: DiskSpace
     own_disk: OwnDisk
+    growth: StoreGrowth
 
     @property
     def page_time(self) -> TimeLimit:

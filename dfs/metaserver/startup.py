@@ -7,7 +7,7 @@ moment later.  A new folder is not founded here.
 
 from __future__ import annotations
 
-from contextlib import suppress
+from contextlib import closing, suppress
 
 from twisted.internet.error import CannotListenError
 from twisted.logger import Logger
@@ -19,7 +19,7 @@ from dfs.kv.errors import MarkerLost, StoreCorrupt, StoreError, StoreFailed
 from dfs.metaserver.apply.machine import MetadataMachine
 from dfs.metaserver.apply.table import NotUnderstood
 from dfs.metaserver.cluster import ballast
-from dfs.metaserver.cluster.store_limit import convert_if_possible
+from dfs.metaserver.cluster.store_growth import convert_at_start
 from dfs.metaserver.config import MetaConfig
 from dfs.raft.errors import RaftError, StorageCorrupt, StorageFailed, WrongCluster
 from dfs.raft.storage.identity import Identity, check_identity, check_members
@@ -100,9 +100,8 @@ def check_folder(config: MetaConfig, disk: IDisk) -> None:
             if disk.exists(f"{config.folder}/raft/identity"):
                 _check_log(config, disk)
             if disk.exists(f"{config.folder}/tables"):
-                if not disk.exists(f"{config.folder}/tables/{DAMAGED}"):
-                    convert_if_possible(disk, f"{config.folder}/tables", config.store)
-                open_machine(config, disk).close()
+                with closing(open_machine(config, disk)) as machine:
+                    convert_at_start(config, machine)
         finally:
             lock.release()
     except (DiskError, RaftError, StoreError):

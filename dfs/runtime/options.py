@@ -187,7 +187,7 @@ STORE: Setting[str] = Setting(
     "DFS_STORE",
     one_of("auto", "berkeleydb", "sqlite", "semidbm"),
     "auto",
-    "Storage engine of the metadata; auto uses Berkeley DB if it is installed.",
+    "Storage engine of the metadata; auto uses Berkeley DB if it is installed, else semidbm and later SQLite.",
 )
 PARALLEL: Setting[int | None] = Setting(
     "DFS_PARALLEL",

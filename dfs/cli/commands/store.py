@@ -25,13 +25,13 @@ async def convert(options: argparse.Namespace, runtime: Runtime, say: Callable[[
     """The folder's store becomes one of ``--to``; nothing changes unless the copy was read back and matched."""
     folder = tables_folder(os.path.abspath(options.data))
     try:
-        summary = await runtime.threads.run(convert_store, folder, options.to)
+        count = await runtime.threads.run(convert_store, folder, options.to)
     except (StoreError, DiskError) as error:
         raise CommandFailed(str(error), "stop the node first, and give its --data folder") from error
     if options.json:
-        print_json({"data": options.data, "store": options.to, "records": summary.count})
+        print_json({"data": options.data, "store": options.to, "records": count})
     else:
-        say(f"{options.data} now uses {options.to}: {summary.count} records, read back and compared")
+        say(f"{options.data} now uses {options.to}: {count} records, read back and compared")
     return 0
 
 

@@ -81,11 +81,11 @@ class Launcher:
     """
 
     def __init__(self, processes: int, disks: int, log: Log) -> None:
-        from dfs.kv.engines import BERKELEYDB, is_installed
+        from dfs.kv.engines import large_engine
 
         for name in SHARED_MODULES:
             import_module(name)
-        is_installed(BERKELEYDB)  # imports it
+        large_engine()  # imports it
         gc.collect()
         gc.freeze()  # a collection would write to every shared page
         self._socket, theirs = socket.socketpair(socket.AF_UNIX, socket.SOCK_SEQPACKET)

@@ -10,14 +10,12 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.disk.errors import Locked
 from dfs.disk.real import RealDisk
-from dfs.kv import convert as conversion
 from dfs.kv import folder
 from dfs.kv.convert import convert
 from dfs.kv.engines import BERKELEYDB, MEMORY, SEMIDBM, is_installed
 from dfs.kv.errors import StoreCorrupt, StoreError, WrongStore
 from dfs.kv.folder import Marker, StoreFolder, choose, decode_marker
 from dfs.kv.interfaces import Batch, scan_all
-from dfs.kv.stream import StreamSummary
 from dfs.kv.test.batch_file_contract import flip
 from dfs.kv.test.opened import OpenedStore
 
@@ -122,7 +120,7 @@ class StoreFolderTests(SynchronousTestCase):
         """A conversion keeps every pair, there and back."""
         pairs = self.fill(SEMIDBM)
         there = convert(self.path, OTHER)
-        self.assertEqual((self.content(OTHER), there.count), (pairs, 200))
+        self.assertEqual((self.content(OTHER), there), (pairs, 200))
         self.assertEqual(convert(self.path, SEMIDBM), there)
         self.assertEqual(self.content(SEMIDBM), pairs)
 
@@ -131,13 +129,6 @@ class StoreFolderTests(SynchronousTestCase):
         self.assertRaises(StoreError, convert, self.path, SEMIDBM)
         self.fill(SEMIDBM)
         self.assertRaises(StoreError, convert, self.path, SEMIDBM)
-
-    def test_copy_that_differs(self) -> None:
-        """A copy that reads back differently is never switched to."""
-        pairs = self.fill(SEMIDBM)
-        self.patch(conversion, "_read_through", lambda store: StreamSummary(200, bytes(32)))
-        self.assertRaises(StoreCorrupt, convert, self.path, OTHER)
-        self.assertEqual(self.content(SEMIDBM), pairs)
 
     def test_conversion_that_dies(self) -> None:
         """A conversion that dies at any change of a name on disk leaves the old store or the new one, whole."""

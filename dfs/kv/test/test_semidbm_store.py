@@ -5,7 +5,6 @@ from __future__ import annotations
 import semidbm
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.kv import semidbm_store
 from dfs.kv.errors import StoreCorrupt, StoreFailed
 from dfs.kv.interfaces import Batch
 from dfs.kv.semidbm_store import SemidbmStore
@@ -47,14 +46,3 @@ class SemidbmStoreTests(BatchFileContract, StoreContract, SynchronousTestCase):
         with open(f"{self.base}/data", "r+b") as file:
             file.truncate(50)
         self.assertRaises(StoreCorrupt, store.scan, b"")
-
-    def test_warning_above_the_stated_limit(self) -> None:
-        """One warning is logged when the keys pass the stated limit."""
-        self.patch(semidbm_store, "KEY_LIMIT", 2)
-        lines: list[str] = []
-        self.patch(semidbm_store._log, "warn", lambda format, **fields: lines.append(format.format(**fields)))
-        store = self.opened()
-        for key in (b"a", b"b", b"b", b"c", b"d"):
-            store.apply(Batch({key: b""}))
-        self.assertEqual(len(lines), 1)
-        self.assertIn("more than 2 keys", lines[0])

@@ -17,10 +17,13 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Sequence
 
+from twisted.logger import Logger
 from zope.interface import implementer
 
 from dfs.codec.compile import Malformed
-from dfs.kv.errors import StoreCorrupt
+from dfs.kv.convert import Conversion
+from dfs.kv.errors import NotConverted, StoreCorrupt
+from dfs.kv.folder import IStoreFolder
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.kv.state_hash import updated
 from dfs.metaserver.apply.answers import encode_answer
@@ -32,13 +35,15 @@ from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.accounts import read_accounts
 from dfs.metaserver.tables.backups import Changes
 from dfs.metaserver.tables.overlay import Overlay
-from dfs.metaserver.tables.raft_snapshot import IStoreFolder, Sink, Source
+from dfs.metaserver.tables.raft_snapshot import Sink, Source
 from dfs.metaserver.tables.recent import Recent
 from dfs.metaserver.tables.records import Head
 from dfs.metaserver.tables.transaction import MAX_EVENTS, Event, Transaction
 from dfs.protocol.errors import Advice, BadRequest, Busy, DFSError
 from dfs.raft.errors import WrongCluster
 from dfs.raft.interfaces import Command, ISnapshotSink, ISnapshotSource, IStateMachine, SnapshotMark
+
+_log = Logger()
 
 MAX_STEP_MS = 5_000
 
@@ -70,6 +75,7 @@ class MetadataMachine:
         self._source: Source | None = None
         self._backup: Source | None = None
         self._sink: Sink | None = None
+        self._conversion: Conversion | None = None
 
     def _adopt(self, store: IKeyValueStore) -> None:
         head = schema.HEAD.get(store) or Head(self._cluster_id)
@@ -83,8 +89,8 @@ class MetadataMachine:
 
     @property
     def store(self) -> IKeyValueStore:
-        """The tables in use, for :mod:`dfs.metaserver.tables.queries`; another object after a snapshot was
-        installed."""
+        """The tables in use, for :mod:`dfs.metaserver.tables.queries`; another object after a snapshot or a
+        conversion."""
         return self._store
 
     @property
@@ -142,6 +148,8 @@ class MetadataMachine:
         self._head = state.head
         self.recent.note(batch.changes)
         self.changes.note(state.head.index, overlay, batch.changes)
+        if self._conversion is not None:
+            self._conversion.follow(batch)
         if self._backup is not None and self._backup.image_count > MAX_IMAGES:
             self._close_backup()
         if any(key.startswith((schema.USERS.letter, schema.ACCESS.letter)) for key in batch.changes):
@@ -220,7 +228,44 @@ class MetadataMachine:
             self._backup.close()
             self._backup = None
 
+    @property
+    def is_provisional(self) -> bool:
+        """See IStoreFolder."""
+        return self._folder.is_provisional
+
+    def successor(self) -> str | None:
+        """See IStoreFolder."""
+        return self._folder.successor()
+
+    @property
+    def is_converting(self) -> bool:
+        return self._conversion is not None
+
+    def convert_next(self) -> bool:
+        """One slice of the conversion of provisional tables.  Returns whether another can follow at once: it does not
+        begin while a snapshot is received, and does not end while one is read.  Raises NotConverted."""
+        if not self.is_provisional or (self._sink is not None and self._sink.is_open):
+            return False
+        conversion, self._conversion = self._conversion, None  # and so it stays if this fails
+        if conversion is None:
+            if (engine := self.successor()) is None:
+                raise NotConverted("this Python has neither the module sqlite3 nor Berkeley DB")
+            conversion = Conversion(self._folder, self.store, engine)
+        is_more = conversion.step()
+        if is_more or any(source is not None and source.is_open for source in (self._source, self._backup)):
+            self._conversion = conversion
+            return is_more
+        self._store = conversion.finish(self.reserved)
+        _log.info("{count} records were converted to {engine}", count=self._store.count(), engine=self._store.engine)
+        return False
+
+    def abandon_conversion(self) -> None:
+        if self._conversion is not None:
+            self._conversion = None
+            self._folder.abandon()
+
     def receive_snapshot(self) -> ISnapshotSink:
+        self.abandon_conversion()
         if self._sink is not None:
             self._sink.abort()
         self._sink = Sink(self._folder, self._cluster_id, self._head.index, self._installed)

@@ -8,7 +8,7 @@
     feature_level.py     which commands all members understand
     state_check.py       whether all members have the same tables
     disk_space.py        whether the members have free space, and this one's reserve; ballast.py: a part of that
-    store_limit.py       whether this member's tables outgrow semidbm
+    store_growth.py      converts this member's tables when they outgrow semidbm
     own_disk.py          whether this member's disk works
     disk_alarms.py       what to say about a chunk server's disk
     roster.py            the chunk servers: address, space, load

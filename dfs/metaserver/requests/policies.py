@@ -7,7 +7,6 @@ from collections.abc import Callable, Iterable
 
 from attrs import evolve
 
-from dfs.metaserver.cluster import store_limit
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.placement.replication import LEAVING
 from dfs.metaserver.services import Services
@@ -87,19 +86,17 @@ class PolicyRequests:
         return scheme, min(size, int(sum(view.held for view in leader.views()) / scheme.overhead))
 
     async def coding(self, request: m.GetCoding) -> m.Coding:
-        leader, excess, advice = self._leading(), 0, ""
+        leader, excess = self._leading(), 0
         if (scheme := request.scheme) is not None:
             scheme.check()
             former, size = await self._stored(leader, request.folder)
             excess = _excess(leader, former, size, scheme)
-            share = size * former.overhead / max(1, sum(view.held for view in leader.views()))
-            advice = await self._database.look(store_limit.advice, share * (_rows(scheme) - _rows(former)))
         policies, state = await leader.policies(MAX_POLICIES), leader.conversions
         await leader.run("table changes")  # so that files which were just stored or moved are counted
         obstacle = state.last_walk.obstacle[:500] if state.last_walk.left else ""
         waiting, exposed = state.waiting_bytes()
         progress = waiting, state.is_counting, obstacle
-        return m.Coding(machines(leader), *progress, tuple(policies), exposed, excess, advice, _healing(leader))
+        return m.Coding(machines(leader), *progress, tuple(policies), exposed, excess, healing=_healing(leader))
 
     async def schemes(self, request: m.GetSchemes) -> m.Schemes:
         self._leading()
@@ -112,11 +109,6 @@ def _healing(leader: Leader) -> m.HealingLeft:
     is_stuck = chunks and not (copies.is_busy() or trims.busy())
     obstacle = (copies.work().reason or "a disk that they need does not answer") if is_stuck else ""
     return m.HealingLeft(chunks, copies.is_looking(), obstacle[:500])
-
-
-def _rows(scheme: Scheme) -> int:
-    """The records of one chunk."""
-    return 1 + scheme.pieces * (2 if scheme.is_coded else 1)
 
 
 def _excess(leader: Leader, former: Scheme, size: int, scheme: Scheme) -> int:

@@ -145,8 +145,8 @@ class MetaService:
         return m.Understood(LEVEL)
 
     async def room(self, request: m.GetRoom) -> m.RoomFound:
-        space = self.services.disk_space
-        return m.RoomFound(space.is_short, self.services.own_disk.info, space.is_exhausted)
+        space, growth = self.services.disk_space, self.services.growth
+        return m.RoomFound(space.is_short, self.services.own_disk.info, space.is_exhausted, growth.has_turn)
 
     # ---- IService
 

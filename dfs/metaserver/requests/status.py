@@ -14,7 +14,6 @@ from twisted.internet.defer import Deferred
 from dfs.disk.marks import MIB
 from dfs.kv.errors import StoreError
 from dfs.kv.interfaces import IKeyValueStore
-from dfs.metaserver.cluster import store_limit
 from dfs.metaserver.cluster.bad_paths import review_paths
 from dfs.metaserver.cluster.identity import members
 from dfs.metaserver.healing.debt import Debt
@@ -68,7 +67,6 @@ class View:
     nodes: tuple[tuple[int, NodeRecord], ...]
     pins: dict[str, bytes]
     length: int  # of the tables
-    outgrown: str  # the alarm of a store near its limit
     labels: tuple[DiskLabel, ...]
 
 
@@ -180,8 +178,6 @@ class StatusRequests:
                     waiter.callback(None)
         self._read_at = self._services.seconds()
         self._services.identities.read(self._view.pins)
-        outgrown = {self._services.config.node: self._view.outgrown} if self._view.outgrown else {}
-        self._services.alarms.replace(ProblemKind.METADATA_STORE, outgrown)
         self._services.disk_space.tables = self._services.roster.tables = self._view.length
         for number, record in self._view.nodes:
             self._services.roster.recorded(number, record)
@@ -192,9 +188,8 @@ class StatusRequests:
         """On the thread of the tables."""
         machine, length = self._services.machine, store.length() // MIB * MIB
         nodes = queries.nodes_page(store, 0, MAX_CHUNK_SERVERS)
-        outgrown = store_limit.warning(self._services.config.node, store)
         labels = tuple(queries.labels(store).values())
-        return View(machine.head, machine.state_hash(), tuple(nodes), members(store), length, outgrown, labels)
+        return View(machine.head, machine.state_hash(), tuple(nodes), members(store), length, labels)
 
     async def status(self, _: GetStatus, user: User) -> Status:
         """A gateway gets all alarms, because it sends the notifications."""

@@ -19,7 +19,6 @@ rename; until that is durable the former state is untouched.
 from __future__ import annotations
 
 from collections.abc import Callable
-from typing import Protocol
 
 from attrs import frozen
 from zope.interface import implementer
@@ -27,6 +26,7 @@ from zope.interface import implementer
 from dfs.codec.compile import Codec, Malformed
 from dfs.codec.fields import U64, Bytes16, Bytes32
 from dfs.kv.errors import BadStream
+from dfs.kv.folder import IStoreFolder
 from dfs.kv.interfaces import IKeyValueStore, IStoreSnapshot, scan_all
 from dfs.kv.state_hash import MODULUS, record_hash
 from dfs.kv.stream import SnapshotLoader, SnapshotWriter
@@ -34,25 +34,8 @@ from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.records import Head
 from dfs.raft.interfaces import ISnapshotSink, ISnapshotSource, SnapshotMark
 
-
-class IStoreFolder(Protocol):
-    """Where the tables live: dfs.kv.folder.StoreFolder on a disk.  A typing protocol, for dfs.kv
-    cannot name an interface of this room."""
-
-    def open(self) -> IKeyValueStore:
-        """The store in use, made where there is none."""
-
-    def begin(self) -> IKeyValueStore:
-        """An empty store beside it; a former unfinished one is thrown away."""
-
-    def switch(self) -> IKeyValueStore:
-        """The begun store becomes the one in use, durably; the former is closed and removed after that."""
-
-    def abandon(self) -> None:
-        """Throw a begun store away; idempotent."""
-
-    def close(self) -> None:
-        """Close what is open; idempotent."""
+LARGE = 4 << 20
+"""Bytes of a stream.  One that grows longer is loaded anew, into the engine that would soon take over."""
 
 
 @frozen
@@ -113,9 +96,16 @@ class Sink:
         self._applied = applied
         self._installed = installed
         self._loader = SnapshotLoader(folder.begin)
-        self._is_open = True
+        self._beginning = bytearray() if folder.is_provisional else None  # until the stream turns out to be large
+        self.is_open = True
 
     def write(self, piece: bytes) -> None:
+        if self._beginning is not None:
+            self._beginning += piece
+            if len(self._beginning) > LARGE:
+                piece, self._beginning = bytes(self._beginning), None
+                self._loader.abort()
+                self._loader = SnapshotLoader(lambda: self._folder.begin(self._folder.successor()))
         self._loader.receive(piece)
 
     def commit(self) -> SnapshotMark:
@@ -125,7 +115,7 @@ class Sink:
         except ValueError:
             self.abort()
             raise
-        self._is_open = False
+        self.is_open = False
         return self._installed(self._folder.switch())
 
     def _check(self, header: bytes, store: IKeyValueStore) -> None:
@@ -147,7 +137,7 @@ class Sink:
             raise BadStream("the records of the snapshot do not have the hash that it names (S38)")
 
     def abort(self) -> None:
-        if self._is_open:
-            self._is_open = False
+        if self.is_open:
+            self.is_open = False
             self._loader.abort()
             self._folder.abandon()

@@ -11,6 +11,8 @@ class MemoryFolder:
     :param make: gives an empty store.
     """
 
+    is_provisional = False
+
     def __init__(self, make: Callable[[], IKeyValueStore]) -> None:
         self._make = make
         self._current: IKeyValueStore | None = None
@@ -21,7 +23,10 @@ class MemoryFolder:
             self._current = self._make()
         return self._current
 
-    def begin(self) -> IKeyValueStore:
+    def successor(self) -> str | None:
+        return None
+
+    def begin(self, engine: str | None = None) -> IKeyValueStore:
         self.abandon()
         self._next = self._make()
         return self._next

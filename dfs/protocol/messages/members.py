@@ -46,11 +46,15 @@ class GetRoom:
 
 @record
 class RoomFound:
-    """Whether it has little; see dfs.metaserver.cluster.disk_space."""
+    """Whether it has little; see dfs.metaserver.cluster.disk_space.
+
+    :ivar is_converting: its tables to another engine; see dfs.metaserver.cluster.store_growth.
+    """
 
     is_short: bool
     disk: Annotated[DiskInfo | None, Since(5)] = None
     is_exhausted: Annotated[bool, Since(6)] = False
+    is_converting: Annotated[bool, Since(6)] = False
 
 
 @record

@@ -74,7 +74,7 @@ class Coding:
     :ivar policies: the first MAX_POLICIES by name.
     :ivar exposed_bytes: those of ``waiting_bytes`` that survive fewer lost disks than their folder asks for.
     :ivar excess_bytes: of the stored files, about so many would not fit in the scheme that was asked about.
-    :ivar advice: what else to do before that scheme is set, or "".
+    :ivar advice: what else to do before that scheme is set, or "".  Only servers of format 3 give any.
     """
 
     machines: Annotated[tuple[U16, ...], AtMost(MAX_CHUNK_SERVERS)]

@@ -34,6 +34,7 @@ from dfs.protocol.values import NodeState, cluster_id_of
 from dfs.runtime.interfaces import Runtime
 from dfs.simulation.cluster.decrypted import DISK_KEYS
 from dfs.simulation.cluster.disk_view import peek, write_file
+from dfs.simulation.cluster.growing_tables import growing
 from dfs.simulation.cluster.inspection import chunk_server_states, leads, raft_term
 from dfs.simulation.cluster.nodes import Program, SimulatedNode
 from dfs.simulation.history.metadata import MetadataHistory, RecordedCaller, RecordedReads
@@ -57,6 +58,7 @@ class ClusterSettings:
     :ivar disks: chunk servers on each machine.
     :ivar shares_disks: each founding member lies on the disk and machine of a chunk server, as under `dfs serve`.
     :ivar lowers_quorum: see MetaConfig.
+    :ivar convert_above: the members convert their tables a few times once they have more records; 0 for never.
     :ivar capacity: of each server's disk.
     """
 
@@ -88,6 +90,7 @@ class ClusterSettings:
     disks: int = 1
     shares_disks: bool = False
     lowers_quorum: bool = False
+    convert_above: int = 0
     capacity: int = 1 << 40
 
 
@@ -348,6 +351,8 @@ class SimulatedCluster:
                 probe_interval=settings.probe_interval,
                 versions=self.versions.get(host.name, SPOKEN),
             )
+            if settings.convert_above:
+                config = growing(config, settings.convert_above)
             server = MetaServer(change(config), runtime, disk, on_fatal)
             server.ready.addErrback(lambda failure: None)  # type: ignore[unused-awaitable]  # told by on_fatal
             return server

@@ -47,6 +47,7 @@ def _plan_of(seed: int) -> Plan:
     settings, changers = evolve(settings, segments=dice.chance(0.5)), dice.pick([0, 0, 0, 3])
     settings = evolve(settings, encrypted=Dice(World(seed).random("encryption")).chance(0.25))
     settings = evolve(settings, shares_disks=Dice(World(seed).random("shared disks")).chance(0.5))
+    settings = evolve(settings, convert_above=Dice(World(seed).random("store growth")).pick([0] * 6 + [30, 100]))
     if changers:
         settings = evolve(settings, keep_deleted=dice.pick([0.0, 3.0, 3.0]))
     plan = evolve(plan, past_changers=Dice(World(seed).random("history")).pick([0, 0, 2]))

@@ -1,0 +1,124 @@
+"""Tables that outgrow semidbm are converted to another engine, while their member goes on (doc/adr/stores.md).
+
+All members have the same records, so all want to convert at the same moment.  Each first says that it converts, and
+then asks the others.  If one says so too, it waits, and no two members wait equally long.  A member that does not
+answer holds up nobody: taking turns only spreads the load, and safety does not depend on it.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from twisted.internet.defer import Deferred
+from twisted.logger import Logger
+from twisted.python.failure import Failure
+
+from dfs.kv.engines import BERKELEYDB
+from dfs.kv.errors import NotConverted
+from dfs.metaserver.apply.machine import MetadataMachine
+from dfs.metaserver.cluster.alarms import Alarms
+from dfs.metaserver.cluster.disk_space import DiskSpace
+from dfs.metaserver.cluster.members import Members
+from dfs.metaserver.cluster.peers import Peers
+from dfs.metaserver.config import MetaConfig
+from dfs.protocol.messages import GetRoom, ProblemKind, RoomFound
+from dfs.runtime.interfaces import ILane, Runtime
+from dfs.runtime.ticker import Ticker
+from dfs.runtime.timeout import when
+
+_log = Logger()
+
+INTERVAL = 1.0
+RETRY_TICKS = 300
+OVERDUE = 10
+"""A conversion that fails raises an alarm once the tables are so many times as large as they should have become."""
+
+
+def convert_at_start(config: MetaConfig, machine: MetadataMachine) -> None:
+    """Convert tables that are too large already, and any if Berkeley DB has come.  Blocks."""
+    if not machine.is_provisional:
+        return
+    if machine.store.count() > config.convert_above or machine.successor() == BERKELEYDB:
+        try:
+            while machine.convert_next():
+                pass
+        except NotConverted as error:
+            _log.warn("{node}: the tables stay in semidbm for now: {error}", node=config.node, error=error)
+
+
+class StoreGrowth:
+    """Used on the reactor thread.
+
+    :param failed: called when the tables in use have failed, which ends the server.
+    :ivar has_turn: it converts, or is asking the others whether it may.
+    """
+
+    def __init__(
+        self,
+        config: MetaConfig,
+        runtime: Runtime,
+        members: Members,
+        peers: Peers,
+        space: DiskSpace,
+        alarms: Alarms,
+        failed: Callable[[Failure], None],
+    ) -> None:
+        self._config, self._members, self._peers = config, members, peers
+        self._space, self._alarms, self._failed = space, alarms, failed
+        self._ticker = Ticker(runtime.reactor, INTERVAL, self._tick, "store growth")
+        self.has_turn = self._is_working = False
+        self._rest = 0  # ticks
+
+    def start(self, lane: ILane, machine: MetadataMachine) -> None:
+        """:param lane: that of the tables."""
+        self._lane, self._machine = lane, machine
+        if machine.is_provisional:
+            self._ticker.start()
+
+    def stop(self) -> None:
+        """Idempotent.  Closing the tables removes an unfinished copy."""
+        self._ticker.stop()
+
+    def _tick(self, ticks: int) -> None:
+        if self._is_working:
+            return
+        self._rest = max(0, self._rest - ticks)
+        if not self._machine.is_provisional:  # a snapshot may end that too
+            self.has_turn = False
+            self._alarms.clear(ProblemKind.METADATA_STORE, self._config.node)
+            self.stop()
+        elif not self._rest:
+            self._is_working = True
+            when(Deferred.fromCoroutine(self._work()), lambda _: None, self._failed)
+
+    async def _work(self) -> None:
+        count = await self._lane.run(lambda: self._machine.store.count())
+        try:
+            if count > self._config.convert_above and (self.has_turn or await self._take_turn()):
+                while self._ticker.running and await self._lane.run(self._step):
+                    pass
+        except NotConverted as error:
+            self._put_off(count, error)
+        self.has_turn, self._is_working = self._machine.is_converting, False
+
+    async def _take_turn(self) -> bool:
+        self.has_turn = True
+        answers = await self._peers.ask_all(GetRoom(), RoomFound)
+        if any(found.is_converting for found in answers.values()):
+            self._rest = 1 + sum(member < self._config.node for member in self._members)
+        return not self._rest
+
+    def _step(self) -> bool:
+        """On the lane.  The copy must not take the space with which files can still be deleted."""
+        if self._space.is_short:
+            self._machine.abandon_conversion()
+            raise NotConverted("its disk is full")
+        return self._machine.convert_next()
+
+    def _put_off(self, count: int, error: NotConverted) -> None:
+        self._rest, node = RETRY_TICKS, self._config.node
+        sentence = f"{node}: its tables could not be moved out of semidbm, which needs memory for each file: {error}"
+        if count > OVERDUE * self._config.convert_above:
+            self._alarms.set(ProblemKind.METADATA_STORE, node, sentence)
+        else:
+            _log.warn("{sentence}", sentence=sentence)

@@ -1,0 +1,40 @@
+"""Tables that outgrow their engine.  Only the memory engine runs on a simulated disk, so it succeeds itself."""
+
+from __future__ import annotations
+
+from attrs import evolve
+
+from dfs.disk.interfaces import IDisk
+from dfs.kv.engines import MEMORY
+from dfs.kv.folder import IStoreFolder, StoreFolder
+from dfs.metaserver.config import MetaConfig, open_tables
+
+
+class GrowingFolder:
+    """Passes everything else on to a real folder.
+
+    :param times: how often its tables are replaced before they stay.
+    """
+
+    def __init__(self, folder: StoreFolder, times: int) -> None:
+        self._folder, self._times = folder, times
+        self.open, self.begin, self.switch = folder.open, folder.begin, folder.switch
+        self.abandon, self.close = folder.abandon, folder.close
+
+    @property
+    def is_provisional(self) -> bool:
+        return self._folder.marker is not None and self._folder.marker.generation <= self._times
+
+    def successor(self) -> str | None:
+        return MEMORY
+
+
+def growing(config: MetaConfig, above: int, times: int = 3) -> MetaConfig:
+    """The same member, which converts its tables while they have more than so many records."""
+
+    def open_growing(disk: IDisk, path: str, engine: str) -> IStoreFolder:
+        folder = open_tables(disk, path, engine)
+        assert isinstance(folder, StoreFolder)
+        return GrowingFolder(folder, times)
+
+    return evolve(config, convert_above=above, open_tables=open_growing)
