@@ -9,6 +9,7 @@
     convert                        sync_witness   sqlite_file             IDisk
 
 Beside them: :mod:`~dfs.kv.stream` (the bytes of a snapshot),
+:mod:`~dfs.kv.page_check` (pages that escape Berkeley DB's checksums),
 :mod:`~dfs.kv.snapshot` (a consistent view while writes go on), :mod:`~dfs.kv.sorted_keys`
 (the order of keys in RAM), :mod:`~dfs.kv.state_hash` (of all records) and
 :mod:`~dfs.kv.guard` (limits, closing, the first error is final).

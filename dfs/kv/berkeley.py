@@ -8,7 +8,8 @@ bound both the disk (220,000 puts left 114 MiB of logs without) and the next rec
 Log files are removed by us, once the files and names that replace them are durable; the
 engine's automatic removal comes before that.
 
-Guards against silence: pages carry the engine's checksums, each value carries our
+Guards against silence: pages carry the engine's checksums, :mod:`dfs.kv.page_check` refuses those that escape them,
+a scan that runs out of records must be at the first or the last key, each value carries our
 CRC-32C over key and value, and :mod:`dfs.kv.sync_witness` sees a failed fsync that the
 engine retried and syncs the names of its files, which the engine does not.  What remains:
 with damage in its log, recovery ends there, returns success and prints nothing.  The batches
@@ -50,23 +51,26 @@ from struct import Struct
 from typing import Any
 
 from crc32c import crc32c
+from twisted.logger import Logger
 from zope.interface import implementer
 
 from dfs.disk.errors import DiskError, DiskFull, NotFound, SyncFailed
 from dfs.disk.interfaces import IDisk
 from dfs.disk.marks import LOG_MARK, marks_of
 from dfs.disk.preallocation import preallocate, take_back
-from dfs.kv import binding
+from dfs.kv import binding, page_check
 from dfs.kv.errors import StoreCorrupt
 from dfs.kv.guard import Guard, check_batch
 from dfs.kv.interfaces import KEYS_END, Batch, IKeyValueStore
+from dfs.kv.page_check import PAGE, TABLES
 from dfs.kv.snapshot import Pair, SnapshotSlot, StoreSnapshot
 from dfs.kv.sync_witness import SyncWitness
 
-bdb = binding.load()
+_log = Logger()
 
-TABLES = "tables.db"
-PAGE = 4096
+bdb = binding.load()
+CHECKS_PAGES = page_check.install(bdb.__name__.partition(".")[0])
+
 LOG_FILE = 16 << 20  # shorter on a small disk
 SPARE = "spare."
 LOG_BUFFER = 1 << 20
@@ -129,6 +133,8 @@ class BerkeleyStore:
         self._reserved_in = 0  # the number of the log file, from whose start the next two are counted
         self._log_lasts = self._tables_last = 0
         self._witness = SyncWitness(disk, folder)
+        if not CHECKS_PAGES:
+            _log.warn("this build of Berkeley DB does not let us check its pages, so a zeroed page can make it hang")
         with self._failing():
             disk.make_folders(folder)
             step = marks_of(disk.space(folder).total).step
@@ -137,12 +143,12 @@ class BerkeleyStore:
             self._tables_allocated = self._preallocate(TABLES, 0)
             self._settle()
             with _recovering(disk, folder):
-                self._environment = _open_environment(folder, cache, self._log_length)
+                self._environment = _recovered(folder, cache, self._log_length)
             keep(self)
             try:
                 with _recovering(disk, folder):
                     self._db = _open_tables(self._environment)
-                self._count = self._load_count()
+                    self._count = self._load_count()
                 self._settle()  # what recovery shows is what the caller builds on
                 self._return_empty_logs()
                 self._take_reserve_back()
@@ -197,7 +203,7 @@ class BerkeleyStore:
             stored = self._db.get(key)
             return None if stored is None else unseal(key, stored)
         except (bdb.DBError, StoreCorrupt) as error:
-            raise self._guard.fail(_told(error)) from error
+            raise self._guard.fail(self._told(error)) from error
 
     def scan(self, start: bytes, end: bytes | None = None, limit: int = 1000, reverse: bool = False) -> list[Pair]:
         self._guard.check()
@@ -205,21 +211,47 @@ class BerkeleyStore:
             return list(islice(pairs, max(limit, 0)))
 
     def _walk(self, start: bytes, end: bytes | None = None) -> Generator[Pair, None, None]:
-        end = KEYS_END if end is None else min(end, KEYS_END)
-        with self._failing(), closing(self._db.cursor()) as cursor:
-            pair = cursor.set_range(max(start, _FIRST_KEY))
+        """A page that the disk never got leaves an older one with sound checksums, whose links may lead anywhere."""
+        first, end = max(start, _FIRST_KEY), KEYS_END if end is None else min(end, KEYS_END)
+        with self._reading() as cursor:
+            pair, previous = cursor.set_range(first), _META_KEY
             while pair is not None and pair[0] < end:
+                if pair[0] <= previous or pair[0] < first:
+                    raise _astray(pair[0])
                 yield pair[0], unseal(*pair)
-                pair = cursor.next()
+                pair, previous = cursor.next(), pair[0]
+            if pair is None and (last := cursor.last()) is not None and last[0] > previous and last[0] >= first:
+                raise _astray(previous)
 
     def _walk_down(self, start: bytes, end: bytes | None) -> Generator[Pair, None, None]:
-        first, end = max(start, _FIRST_KEY), KEYS_END if end is None else min(end, KEYS_END)
-        with self._failing(), closing(self._db.cursor()) as cursor:
-            above = cursor.set_range(max(end, _FIRST_KEY))
-            pair = cursor.last() if above is None else cursor.prev()
+        first, previous = max(start, _FIRST_KEY), KEYS_END if end is None else min(max(end, _FIRST_KEY), KEYS_END)
+        with self._reading() as cursor:
+            pair = cursor.last() if cursor.set_range(previous) is None else cursor.prev()
             while pair is not None and pair[0] >= first:
+                if pair[0] >= previous:
+                    raise _astray(pair[0])
                 yield pair[0], unseal(*pair)
-                pair = cursor.prev()
+                pair, previous = cursor.prev(), pair[0]
+            if pair is None and self._count:  # the record of the count comes before all others
+                raise _astray(previous)
+
+    @contextmanager
+    def _reading(self) -> Iterator[Any]:
+        """A cursor."""
+        try:
+            with closing(self._db.cursor()) as cursor:
+                yield cursor
+        except (bdb.DBError, StoreCorrupt) as error:
+            raise self._guard.fail(self._told(error)) from error
+
+    def _told(self, error: Exception) -> Exception:
+        """A page that fails its checks when it is read is told as such.  The engine gives up in the same way when a
+        full disk has no room for the page that it evicts."""
+        is_damage = isinstance(error, bdb.DBRunRecoveryError | bdb.DBPageNotFoundError)
+        with suppress(DiskError):
+            if is_damage and self.reserved < LOG_MARK:
+                is_damage = self._disk.space(self._folder).writable >= LOG_MARK
+        return StoreCorrupt(f"{TABLES}: {RUINED} ({error})") if is_damage else error
 
     def apply(self, batch: Batch) -> None:
         self._guard.check()
@@ -255,6 +287,10 @@ class BerkeleyStore:
                 database.put(_META_KEY, seal(_META_KEY, _META.pack(LAYOUT, count)), transaction)
             if has_grown:
                 self._pin_last_page(transaction)
+        except bdb.DBError as error:
+            with suppress(bdb.DBError):  # an engine that has given up refuses this too
+                transaction.abort()
+            raise self._guard.fail(self._told(error)) from error
         except BaseException:
             transaction.abort()
             raise
@@ -324,7 +360,7 @@ class BerkeleyStore:
             used = self._pages() * PAGE
             number, offset = self._log_end()
         except bdb.DBError as error:
-            raise self._guard.fail(_told(error)) from error
+            raise self._guard.fail(self._told(error)) from error
         self._tables_allocated, in_log = self._preallocate(TABLES, used + length), -offset
         for later in count_from(number):
             allocated = self._preallocate(_log_name(later), self._log_length if in_log < length and length else 0)
@@ -423,9 +459,8 @@ def _syncing(folder: str) -> Iterator[None]:
         raise
 
 
-def _told(error: Exception) -> Exception:
-    """A page that fails its checks when it is read is told as such."""
-    return StoreCorrupt(f"{TABLES}: {RUINED} ({error})") if isinstance(error, bdb.DBRunRecoveryError) else error
+def _astray(key: bytes) -> StoreCorrupt:
+    return StoreCorrupt(f"{TABLES}: the pages do not fit together at key {key[:64].hex()}")
 
 
 @contextmanager
@@ -434,10 +469,20 @@ def _recovering(disk: IDisk, folder: str) -> Iterator[None]:
     sound tables must not be set aside for that."""
     try:
         yield
-    except bdb.DBRunRecoveryError as error:
+    except (bdb.DBRunRecoveryError, bdb.DBPageNotFoundError) as error:
         if disk.space(folder).writable < LOG_MARK:
             raise DiskFull(folder, "the disk is too full to open the tables", ENOSPC) from error
         raise StoreCorrupt(f"{folder}: {RUINED} ({error})") from error
+
+
+def _recovered(folder: str, cache: int, log_length: int) -> Any:
+    """An environment without a page in its cache that has escaped the check."""
+    with page_check.recovery() as wrong:
+        environment = _open_environment(folder, cache, log_length)
+        if wrong:
+            environment.close()
+            environment = _open_environment(folder, cache, log_length)
+    return environment
 
 
 def _open_environment(folder: str, cache: int, log_length: int) -> Any:

@@ -27,11 +27,12 @@ class Guard:
     folder: str
     failure: str | None = None
     is_closed: bool = False
+    is_damaged: bool = False
 
     def check(self) -> None:
-        """Raise StoreFailed after a failure, StoreClosed after the close."""
+        """Raise StoreCorrupt after damage, StoreFailed after another failure, StoreClosed after the close."""
         if self.failure is not None:
-            raise StoreFailed(self.failure)
+            raise StoreCorrupt(self.failure) if self.is_damaged else StoreFailed(self.failure)
         if self.is_closed:
             raise StoreClosed(f"{self.name}: is closed")
 
@@ -41,6 +42,7 @@ class Guard:
             failed_sync.leave_mark(self.disk, self.folder)
         if self.failure is None:
             self.failure = str(error) if isinstance(error, StoreError) else f"{self.name}: {error}"
+            self.is_damaged = isinstance(error, StoreCorrupt)
         return StoreCorrupt(self.failure) if isinstance(error, StoreCorrupt) else StoreFailed(self.failure)
 
 

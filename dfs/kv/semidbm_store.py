@@ -23,7 +23,7 @@ from semidbm.exceptions import DBMError
 from semidbm.loaders import DBMLoader
 from zope.interface import implementer
 
-from dfs.disk.errors import DiskError
+from dfs.disk.errors import MEDIA_ERRORS, DiskError
 from dfs.disk.interfaces import IDisk
 from dfs.kv.batch_file import DELETED, BatchFile, Place, change_cost
 from dfs.kv.errors import StoreCorrupt
@@ -40,7 +40,12 @@ class _BatchLoader(DBMLoader):  # type: ignore[misc]  # semidbm has no types
         self._file = file
 
     def iter_keys(self, filename: str) -> Iterator[Place]:
-        return self._file.load()
+        try:
+            yield from self._file.load()
+        except DiskError as error:
+            if type(error) is DiskError and error.errno in MEDIA_ERRORS:  # a failed sync has a class of its own
+                raise StoreCorrupt(str(error)) from error
+            raise
 
 
 class _BatchDBM(_SemiDBM):  # type: ignore[misc]
@@ -110,6 +115,8 @@ class SemidbmStore:
             value: bytes = self._db[key]
             return value
         except OSError as error:
+            if error.errno in MEDIA_ERRORS:
+                raise self._guard.fail(StoreCorrupt(f"{self._file.path}: a value cannot be read: {error}")) from error
             raise self._guard.fail(error) from error
         except Exception as error:  # semidbm lets struct.error out where the file is cut
             damage = StoreCorrupt(f"{self._file.path}: offset {self._db._index[key][0]}: a value fails its check")

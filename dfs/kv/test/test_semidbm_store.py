@@ -5,7 +5,7 @@ from __future__ import annotations
 import semidbm
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.kv.errors import StoreCorrupt, StoreFailed
+from dfs.kv.errors import StoreCorrupt
 from dfs.kv.interfaces import Batch
 from dfs.kv.semidbm_store import SemidbmStore
 from dfs.kv.test.batch_file_contract import BatchFileContract, flip
@@ -37,7 +37,7 @@ class SemidbmStoreTests(BatchFileContract, StoreContract, SynchronousTestCase):
             offset = file.read().index(b"precious")
         flip(f"{self.base}/data", offset, 0)
         self.assertRaises(StoreCorrupt, store.get, b"key")
-        self.assertRaises(StoreFailed, store.get, b"other")
+        self.assertRaises(StoreCorrupt, store.get, b"other")
 
     def test_cut_under_an_open_store(self) -> None:
         """A file that became shorter is an error when it is read."""
