@@ -12,6 +12,7 @@
     leader/                what one leadership knows
     healing/               which replicas to copy, and which to remove
     cluster/               the group of metadata servers, and what is known of the chunk servers
+    damaged_tables.py      what a start does with damaged tables
     database.py            propose a command, ask a question
     apply/                 the state machine: what each replicated command does to the tables
     tables/                what is stored, and how it is read

@@ -77,6 +77,7 @@ class MetaConfig:
     jobs_per_answer: int = 64
     page_time: float = 0.05
     probe_interval: float = from_setting(options.PROBE_INTERVAL)
+    scrub_period: float = from_setting(options.SCRUB_PERIOD)
     tick: float = 0.05
     election_ticks: int = 10
     trailing_entries: int = 10_000

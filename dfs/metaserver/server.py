@@ -28,24 +28,17 @@ from dfs.metaserver.cluster.disk_space import DiskSpace
 from dfs.metaserver.cluster.identity import MemberIdentities, founding_of, members
 from dfs.metaserver.cluster.members import Members
 from dfs.metaserver.cluster.own_disk import OwnDisk
+from dfs.metaserver.cluster.own_tables import OwnTables
 from dfs.metaserver.cluster.peers import Peers
 from dfs.metaserver.cluster.raft_transport import RaftTransport
 from dfs.metaserver.cluster.roster import Roster
 from dfs.metaserver.cluster.store_growth import StoreGrowth
 from dfs.metaserver.config import MetaConfig
+from dfs.metaserver.damaged_tables import TablesHang, note_damage, open_machine
 from dfs.metaserver.database import Database
 from dfs.metaserver.requests.service import MetaService
 from dfs.metaserver.services import Services
-from dfs.metaserver.startup import (
-    FolderGone,
-    OtherFolder,
-    Removed,
-    fatal_sentence,
-    is_foreseen,
-    lock_folder,
-    note_damage,
-    open_machine,
-)
+from dfs.metaserver.startup import FolderGone, OtherFolder, Removed, fatal_sentence, is_foreseen, lock_folder
 from dfs.protocol.connecting.listen import ServerFactory, server_factory
 from dfs.protocol.counters import CountedService
 from dfs.protocol.interfaces import Identity
@@ -68,6 +61,8 @@ class MetaServer(Service):
     """:param on_fatal: called once with a sentence when the server cannot start or go on; the process should end.
 
     :ivar ready: fires once it serves; fails with what the start failed with.
+    :ivar is_damaged: it has ended because of its tables, which another start replaces.
+    :ivar hangs: the thread of those tables does not return, so the next start needs another process.
     """
 
     def __init__(
@@ -79,7 +74,7 @@ class MetaServer(Service):
     ) -> None:
         self.config = config
         self.ready: Deferred[None] = Deferred()
-        self.stopped = False
+        self.stopped = self.is_damaged = self.hangs = False
         self._runtime = runtime
         self._disk = disk
         self._on_fatal = on_fatal
@@ -98,6 +93,7 @@ class MetaServer(Service):
         self._members = Members(config.peers)
         self._alarms = Alarms()
         self._own_disk = OwnDisk(config, runtime, self._alarms, self._disk_unsound)
+        self._own_tables = OwnTables(config, runtime, disk, self._alarms, self._own_disk, self._step_aside, self._fatal)
         self._disk_space = DiskSpace(config, runtime, disk, self._alarms)
         self._handing_over: Deferred[None] | None = None
         self._last_words: Deferred[Any] | None = None
@@ -123,6 +119,7 @@ class MetaServer(Service):
         self._lock = await lane.run(lock_folder, self._disk, config.folder)
         await lane.run(self.rings.load)
         self._machine = machine = await lane.run(open_machine, config, self._disk)
+        await self._own_tables.prepare(lane, machine)
         self._raft = raft = RaftNode(
             config.raft(),
             self._runtime,
@@ -150,6 +147,7 @@ class MetaServer(Service):
             )
         await self._own_disk.start(self._disk)
         self._disk_space.start(lane, machine, raft)
+        self._own_tables.start(raft)
         counted = CountedService(service, service.metrics.counters)
         self._factory = server_factory(self._runtime, identity, counted, self.cluster_time_ms)
         self._factory.secret_of, self._factory.refused = service.guard.secret, service.guard.note_refused
@@ -229,6 +227,7 @@ class MetaServer(Service):
         self.stopped = True
         self._growth.stop()
         self._disk_space.stop()
+        self._own_tables.stop()
         await self._own_disk.stop()
         if self._port is not None:
             await _when(self._port.stopListening())
@@ -300,7 +299,11 @@ class MetaServer(Service):
             return
         if condition.is_gone:
             self._fatal(Failure(FolderGone(f"{self.config.folder}: {condition.reason}")))
-        elif self._handing_over is None or self._handing_over.called:
+        else:
+            self._step_aside()
+
+    def _step_aside(self) -> None:
+        if self._handing_over is None or self._handing_over.called:
             self._handing_over = Deferred.fromCoroutine(self._hand_over())
 
     def _raft_failed(self, failure: Failure) -> None:
@@ -311,6 +314,7 @@ class MetaServer(Service):
         if self._failed:
             return
         self._failed = True
+        self._own_tables.stop()
         sentence = fatal_sentence(self.config.node, self.config.folder, failure)
         if not is_foreseen(failure):
             _log.failure("{node} failed", failure, node=self.config.node)
@@ -323,11 +327,19 @@ class MetaServer(Service):
             told = fatal_sentence(self.config.node, self.config.folder, failure, "has stopped")
             report = ReportStop(told.encode(errors="backslashreplace")[:MAX_SENTENCE].decode(errors="ignore"))
             self._last_words = Deferred.fromCoroutine(self._peers.ask_all(report, Done))
-        if self.ready.called and failure.check(StoreCorrupt):  # what a start finds, the next one finds again
-            noting = self._runtime.threads.run(note_damage, self.config, self._disk)
+        if self._machine is not None and failure.check(StoreCorrupt):  # what an opening finds, the next one finds again
+            self.is_damaged, self.hangs = True, bool(failure.check(TablesHang))
+            noting = Deferred.fromCoroutine(self._note_damage(failure))
             self._noting = noting.addBoth(lambda _: self._on_fatal(sentence))
         else:
             self._on_fatal(sentence)
+
+    async def _note_damage(self, failure: Failure) -> None:
+        """Tables that are still empty must not take the place of those that were set aside.  A hang is final, because
+        nothing would watch the start that reads the tables again."""
+        if self._raft is None or not self._raft.status().lacks_tables:
+            verdict = failure.getErrorMessage() if self.hangs else ""
+            await self._runtime.threads.run(note_damage, self._disk, self.config.folder, verdict)
 
 
 async def _when(result: Any) -> None:

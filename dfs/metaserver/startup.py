@@ -7,26 +7,23 @@ moment later.  A new folder is not founded here.
 
 from __future__ import annotations
 
-from contextlib import closing, suppress
+from contextlib import closing
 
 from twisted.internet.error import CannotListenError
-from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from dfs.disk.errors import DiskError, Locked, ReadOnly
 from dfs.disk.interfaces import IDisk, IDiskLock
 from dfs.kv.errors import MarkerLost, StoreCorrupt, StoreError, StoreFailed
-from dfs.metaserver.apply.machine import MetadataMachine
 from dfs.metaserver.apply.table import NotUnderstood
 from dfs.metaserver.cluster import ballast
 from dfs.metaserver.cluster.store_growth import convert_at_start
 from dfs.metaserver.config import MetaConfig
+from dfs.metaserver.damaged_tables import TablesLost, open_machine
 from dfs.raft.errors import RaftError, StorageCorrupt, StorageFailed, WrongCluster
 from dfs.raft.storage.identity import Identity, check_identity, check_members
 from dfs.raft.storage.storage import open_storage
 from dfs.runtime.errors import SettingError
-
-_log = Logger()
 
 
 class Removed(Exception):
@@ -41,6 +38,11 @@ class FolderGone(Exception):
     """The folder was unmounted, moved or deleted while the server ran."""
 
 
+NO_COPY = (
+    "no other member has the tables, and nothing was deleted. `dfs serve --recover` with all disks loads their latest "
+    "backup; without `dfs serve`, see doc/recovery.md"
+)
+
 #: First match wins: the class, and what to do about it.
 ADVICE: tuple[tuple[type[BaseException], str], ...] = (
     (Removed, "its folder cannot be used again; to rejoin, give it a new name and an empty folder"),
@@ -52,7 +54,9 @@ ADVICE: tuple[tuple[type[BaseException], str], ...] = (
     (WrongCluster, "check --key-file, --node-id, --peers and --data"),
     (StorageCorrupt, "the other members go on without it; see doc/machines.md for how to replace it"),
     (StorageFailed, "check the disk, then start the server again; a majority has what it acknowledged"),
-    (StoreCorrupt, "the other members go on without it; see doc/machines.md for how to replace it"),
+    (MarkerLost, "the other members go on without it; see doc/machines.md for how to replace it"),
+    (TablesLost, NO_COPY),
+    (StoreCorrupt, "check the disk; its next start replaces the tables, or says what to do"),
     (StoreFailed, "check the disk, then start the server again; a majority has what it acknowledged"),
     (StoreError, "see doc/troubleshooting.md"),
     (DiskError, "check the disk and the folder's permissions, then start the server again"),
@@ -106,47 +110,6 @@ def check_folder(config: MetaConfig, disk: IDisk) -> None:
             lock.release()
     except (DiskError, RaftError, StoreError):
         raise SettingError(fatal_sentence(config.node, config.folder, Failure(), "cannot start")) from None
-
-
-DAMAGED = "DAMAGED"
-"""The file in the tables' folder that says that they were found damaged while they were in use."""
-
-
-def open_machine(config: MetaConfig, disk: IDisk) -> MetadataMachine:
-    """Open the tables.  Damaged ones are set aside where there are other members: this one fetches its tables from
-    them, and its log and vote stay as they are.  Blocks; raises StoreError, WrongCluster."""
-    tables = f"{config.folder}/tables"
-    try:
-        if len(config.peers) > 1 and disk.exists(f"{tables}/{DAMAGED}"):  # alone it has no others: perhaps they open
-            raise StoreCorrupt(f"{tables}: a check failed while they were in use")
-        return _open(config, disk, tables)
-    except MarkerLost:
-        raise
-    except StoreCorrupt as error:
-        if len(config.peers) < 2 or not disk.exists(f"{config.folder}/raft/identity"):
-            raise
-        _log.error("the tables are damaged and are fetched from the other members: {error}", error=error)
-    aside = f"{tables}.damaged"
-    if disk.exists(aside):  # of an earlier time: whole tables were fetched since
-        disk.remove_tree(aside)
-    disk.rename(tables, aside)
-    disk.sync_folder(config.folder)
-    return _open(config, disk, tables)
-
-
-def _open(config: MetaConfig, disk: IDisk, path: str) -> MetadataMachine:
-    folder = config.open_tables(disk, path, config.store)
-    try:
-        return MetadataMachine(folder, config.cluster_id)
-    except BaseException:
-        folder.close()
-        raise
-
-
-def note_damage(config: MetaConfig, disk: IDisk) -> None:
-    """Remember for the next start that the tables failed a check.  Blocks."""
-    with suppress(DiskError):  # the next start then finds out by itself, or fails as this one did
-        disk.open(f"{config.folder}/tables/{DAMAGED}", create=True).close()
 
 
 def _check_foreign(disk: IDisk, folder: str) -> None:

@@ -5,8 +5,8 @@ twistd forks between makeService and startService, so nothing here opens a file,
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable
-from functools import partial
 
 from twisted.application.service import IService
 
@@ -14,7 +14,7 @@ from dfs.disk.real import OpenFiles, RealDisk
 from dfs.metaserver.options import Options as Options
 from dfs.metaserver.server import MetaServer
 from dfs.runtime.clock import install_monotonic
-from dfs.runtime.daemon import end_process, spare_garbage_collector
+from dfs.runtime.daemon import end_process, restart_process, spare_garbage_collector
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.real import serving_runtime
 
@@ -24,21 +24,26 @@ def makeService(options: Options) -> IService:
 
     install_monotonic(reactor)
     spare_garbage_collector(reactor)
-    return build(options, serving_runtime(reactor), partial(_ended, reactor))
+    folder = os.getcwd()
 
+    def end(sentence: str) -> None:
+        """The sentence is in the log."""
+        if server.is_damaged and server.running:
+            restart_process(reactor, folder, options.parent.get("pidfile") if options.parent else None)
+        else:
+            end_process(reactor)
 
-def build(options: Options, runtime: Runtime, end: Callable[[str], None], files: OpenFiles | None = None) -> IService:
-    """The server, for twistd and for `dfs serve`.  It calls ``end`` with a sentence when it cannot go on."""
-    server = MetaServer(options["meta_config"], runtime, RealDisk(files), end)
-    server.ready.addErrback(_told)  # type: ignore[unused-awaitable]
+    server = build(options, serving_runtime(reactor), end)
     service: IService = server
     return service
 
 
+def build(options: Options, runtime: Runtime, end: Callable[[str], None], files: OpenFiles | None = None) -> MetaServer:
+    """The server, for twistd and for `dfs serve`.  It calls ``end`` with a sentence when it cannot go on."""
+    server = MetaServer(options["meta_config"], runtime, RealDisk(files), end)
+    server.ready.addErrback(_told)  # type: ignore[unused-awaitable]
+    return server
+
+
 def _told(failure: object) -> None:
     """Why it did not start is in the log, and the process is ending."""
-
-
-def _ended(reactor: object, sentence: str) -> None:
-    """The sentence is in the log."""
-    end_process(reactor)

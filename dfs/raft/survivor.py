@@ -47,12 +47,14 @@ def next_epoch(known: int, wall_time: float, chance: float) -> int:
 
 @frozen
 class LogEnd:
-    """How far a member's log goes, who the members are by its end, and the latest epoch that it has seen."""
+    """How far a member's log goes, who the members are by its end, and the latest epoch that it has seen.  ``base``
+    is the last entry that was compacted away."""
 
     term: int
     index: int
     configuration: Configuration
     epoch: int
+    base: int = 0
 
 
 def _open(disk: IDisk, folder: str) -> LogStorage:
@@ -71,7 +73,7 @@ def _end_of(storage: LogStorage, is_interrupted: bool = False) -> LogEnd:
     if not (payload := payload or storage.identity.configuration):
         raise StorageCorrupt("this member has not received anything yet")
     term = runs[-1][1] if runs else view.boundary.term
-    return LogEnd(term, index, decode_configuration(payload), epoch_of(storage.hard_state.term))
+    return LogEnd(term, index, decode_configuration(payload), epoch_of(storage.hard_state.term), storage.base.index)
 
 
 def log_end(disk: IDisk, folder: str, is_interrupted: bool = False) -> LogEnd:
@@ -83,6 +85,16 @@ def log_end(disk: IDisk, folder: str, is_interrupted: bool = False) -> LogEnd:
     storage = _open(disk, folder)
     try:
         return _end_of(storage, is_interrupted)
+    finally:
+        storage.close()
+
+
+def needs_tables(disk: IDisk, folder: str) -> bool:
+    """Whether a stopped member could not replace its state machine: it is the only voter, and its log lacks the first
+    entries. Raises RaftError, DiskError."""
+    storage = _open(disk, folder)
+    try:
+        return storage.base.index > 0 and _end_of(storage).configuration.voters == (storage.identity.node,)
     finally:
         storage.close()
 

@@ -10,11 +10,13 @@ import atexit
 import contextlib
 import gc
 import os
+import signal
 import sys
-from collections.abc import Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from typing import Any
 
 from twisted.internet.error import ReactorNotRunning
+from twisted.logger import Logger
 from twisted.python import usage
 
 from dfs.runtime.errors import SettingError
@@ -22,6 +24,8 @@ from dfs.runtime.logging import choose_log
 from dfs.runtime.options import LOG_FORMAT, SHARED
 from dfs.runtime.owners import check_owner
 from dfs.runtime.settings import Setting, Settings, resolve, text_of
+
+_log = Logger()
 
 YOUNG = 10_000
 """How many more objects there must be than at the last look; some megabytes of cycles at most wait for it."""
@@ -47,16 +51,38 @@ GRACE = 10.0
 """Seconds that an orderly shutdown may take."""
 
 
-def end_process(reactor: Any, grace: float = GRACE) -> None:
+def end_process(reactor: Any, grace: float = GRACE, last_act: Callable[[], None] | None = None) -> None:
     """Stop the reactor (a real one); the process exits with 1, after ``grace`` seconds at the latest.
 
     twistd exits with 0 whenever its reactor stops, a SystemExit in a reactor's call is logged and swallowed, and
     os._exit at once would leave the pid file and lose the last lines of the log.  So the reactor stops as by SIGTERM,
-    and the interpreter's last act is to exit with 1.
+    and the interpreter's last act is to exit with 1, or ``last_act``.
     """
-    atexit.register(exit_now)  # among the last: handlers run in the reverse order of their registration
-    reactor.callLater(grace, exit_now)
+    last_act = last_act or exit_now
+    atexit.register(last_act)  # among the last: handlers run in the reverse order of their registration
+    reactor.callLater(grace, last_act)
     reactor.callWhenRunning(_stop, reactor)
+
+
+def restart_process(reactor: Any, folder: str, pid_file: str | None) -> None:
+    """End the process, and run its command again in its place.  That also ends a thread that spins in C.
+
+    :param folder: where the command was run.
+    """
+
+    def execute() -> None:
+        try:
+            if pid_file and os.path.exists(pid_file):  # twistd would take it for that of another process
+                os.unlink(pid_file)
+            os.chdir(folder)
+            os.execv(sys.executable, [sys.executable, *sys.orig_argv[1:]])
+        except OSError as error:
+            _log.critical("the process cannot start itself again: {error}", error=error)
+            exit_now()
+
+    for number in (signal.SIGINT, signal.SIGTERM):  # whoever stops it meanwhile does not want it back
+        signal.signal(number, lambda *_: exit_now())
+    end_process(reactor, last_act=execute)
 
 
 def _stop(reactor: Any) -> None:

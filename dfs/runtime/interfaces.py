@@ -28,6 +28,10 @@ class ILane(Interface):
         """Call it on the lane's thread after everything asked before; the Deferred fires on the
         reactor thread, in the order of the calls.  Cancelling gives up the result, not the work."""
 
+    def busy_with() -> tuple[object, float]:
+        """Where its thread is, and how many seconds of the processor it has used so far.  The place is None while it
+        is idle.  Two places are equal if the thread is still at the same instruction of the same Python call."""
+
     def stop() -> Deferred[None]:
         """Refuse further calls; fires when the last one ended."""
 

@@ -226,7 +226,7 @@ SCRUB_PERIOD: Setting[float] = Setting(
     "DFS_SCRUB_PERIOD",
     parse_duration,
     "14d",
-    "How often a chunk server reads and verifies each of its replicas; 0 is never.",
+    "How often a chunk server verifies each of its replicas, and a metadata server its tables; 0 is never.",
 )
 SEGMENTS: Setting[str] = Setting(
     "DFS_SEGMENTS",

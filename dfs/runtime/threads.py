@@ -16,7 +16,9 @@ looks at ``depth``.
 
 from __future__ import annotations
 
+import sys
 import threading
+import time
 from collections.abc import Callable
 from queue import SimpleQueue
 from typing import Any
@@ -89,6 +91,16 @@ class Workers:
             self._start_thread()
         self._calls.put((function, arguments, done))
         return done
+
+    def busy_with(self) -> tuple[object, float]:
+        if not self._pending or self._stopping:
+            return None, 0.0
+        thread = self._threads[0].ident
+        assert thread is not None
+        frame = sys._current_frames()[thread]
+        if frame.f_code is Workers._work.__code__:  # its one frame lasts over all calls
+            return None, 0.0
+        return (frame, frame.f_lasti), time.clock_gettime(time.pthread_getcpuclockid(thread))
 
     @property
     def ended(self) -> bool:

@@ -24,6 +24,7 @@ from dfs.codec.compile import Malformed
 from dfs.disk.errors import DiskError, NotFound
 from dfs.metaserver.apply.cluster.rebuild import draw_skip
 from dfs.metaserver.apply.table import NotUnderstood, decode_command, encode_command
+from dfs.metaserver.damaged_tables import has_tables
 from dfs.metaserver.tables.transaction import MOST_MS
 from dfs.protocol.messages import Status
 from dfs.raft.errors import RaftError, StorageCorrupt
@@ -128,7 +129,7 @@ async def go_on(machine: Machine, servers: Servers, runtime: Runtime, tell: Call
     if any(epoch_of(view.term) > machine.notes.epoch for view in views):
         raise CommandFailed("another machine has recovered the cluster already", NOT_NEEDED, 2)
     views = [view for view in views if epoch_of(view.term) == latest]
-    if views and (leader := leader_of(views)):
+    if views and (leader := leader_of(views)) and any(view.applied for view in views):  # else none has tables
         raise CommandFailed(f"the cluster needs no recovery: {leader} leads it", NOT_NEEDED, 2)
     await _refuse_to_leave_out(machine, runtime)
     async with _members_stopped(servers, runtime):
@@ -159,8 +160,9 @@ async def go_on_by_itself(machine: Machine, servers: Servers, runtime: Runtime, 
     lost = [known.path for name in machine.notes.members if (known := _other_disk(machine, name, member))]
     async with _members_stopped(servers, runtime):
         survivors, errors = await _survivors(machine, runtime, only=member)
-        if not survivors or epoch != machine.notes.epoch:
-            raise CommandFailed("; ".join(_unusable(errors)) or f"the disk of {member} has changed meanwhile")
+        if not (survivors and survivors[0].has_tables) or epoch != machine.notes.epoch:
+            trouble = "lacks its tables" if survivors and not survivors[0].has_tables else "has changed meanwhile"
+            raise CommandFailed("; ".join(_unusable(errors)) or f"the disk of {member} {trouble}")
         await _make_only_member(machine, survivors[0], runtime, continues=epoch)
     return (
         f"the metadata on {', '.join(lost)} does not answer, so the cluster goes on from that on "
@@ -187,13 +189,15 @@ async def _members_stopped(servers: Servers, runtime: Runtime) -> AsyncIterator[
 
 @frozen
 class Survivor:
-    """A member whose log can be read. ``written`` is a wall time until which it has all changes, if that is known."""
+    """A member whose log can be read. ``written`` is a wall time until which it has all changes, if that is known.
+    One without tables still counts for a majority, but cannot go on alone."""
 
     name: str
     disk: Disk
     folder: Folder
     end: LogEnd
     written: float | None
+    has_tables: bool
 
 
 async def _survivors(machine: Machine, runtime: Runtime, only: str = "") -> tuple[list[Survivor], dict[str, Exception]]:
@@ -205,7 +209,9 @@ async def _survivors(machine: Machine, runtime: Runtime, only: str = "") -> tupl
             try:
                 work = disk.lane.run(_inspect, folder, record.recovery is not None)
                 end, written = await deadline(work, TIMEOUT, runtime.reactor)
-                survivors.append(Survivor(record.member, disk, folder, end, written))
+                looking = disk.lane.run(has_tables, folder.files, f"{folder.root}/{METADATA}")
+                is_whole = await deadline(looking, TIMEOUT, runtime.reactor)
+                survivors.append(Survivor(record.member, disk, folder, end, written, is_whole))
             except (RaftError, DiskError, DeadlineExceeded) as error:
                 errors[disk.path] = error
     return survivors, errors
@@ -232,10 +238,10 @@ async def _go_on(machine: Machine, others: list[Status], runtime: Runtime) -> st
     survivors, errors = await _survivors(machine, runtime)
     if epoch != machine.notes.epoch:
         raise CommandFailed("a disk with later metadata has appeared just now", NOT_NEEDED, 2)
-    if not survivors:
+    if not any(each.has_tables for each in survivors):
         _refuse_restore(machine, others, errors)
         return ""
-    best = max(survivors, key=lambda each: (each.end.term, each.end.index))
+    best = max(survivors, key=lambda each: (each.has_tables, each.end.term, each.end.index))
     voters = best.end.configuration.voters
     is_outdated = epoch_of(best.end.term) < max(epoch, machine.served_epoch)
     able = (each.name for each in survivors if each.disk.record and each.disk.record.recovery is None)

@@ -189,6 +189,8 @@ class Service:
             )
         if len(missing) == 1 and answering and self._steward.has_pair:
             return f"nothing is served, because {missing[0]} does not answer; the cluster will soon go on without it"
+        if not missing and status and not any(each["applied"] for each in status["meta"]) and status["term"]:
+            return f"nothing is served, because the tables of all members are damaged. Load their backup: {recovery}"
         if not missing:
             return "the metadata members find no leader: check the free space of their disks, and the firewall"
         return (

@@ -4,8 +4,12 @@ Each server has its own reactor, its own threads and its own list of open files.
 its neighbours go on: its timers and sockets are dropped, and its files are closed once its last thread has returned.
 Until then it keeps the lock of its folder, and counts as running. The host's own thread never touches a disk.
 
+A thread that spins cannot be ended. If a server says that one of its threads ``hangs``, its host stops the others in
+order and then exits. If such a thread holds the interpreter, the kernel ends the host after :data:`FROZEN_AFTER`.
+
 Orders and reports are JSON datagrams. An order starts or stops the server with a number. A report says that the
-server ``is_stopping``, or gives the ``words`` with which it has ended and whether it ``has_failed``.
+server ``is_stopping``, or gives the ``words`` with which it has ended and whether it ``has_failed``. A host that
+``is_leaving`` wants no more servers; before it exits, it gives the ``reason`` for the end of each that is left.
 """
 
 from __future__ import annotations
@@ -35,6 +39,7 @@ from dfs.runtime.logging import format_json
 from dfs.runtime.reactors import Loop, SharedReactor
 from dfs.runtime.real import serving_runtime
 from dfs.runtime.threads import PoolThreads, owner_of
+from dfs.runtime.ticker import Ticker
 from dfs.serve.launching import MIRROR, STOP_TIMEOUT
 
 _log = Logger()
@@ -48,6 +53,8 @@ MAX_WORDS = 2000
 REPEAT_AFTER = 60.0
 LAST_WAIT = 1.0
 """Seconds that a host without `dfs serve` waits for the threads of its servers."""
+FROZEN_AFTER = 120.0
+"""Seconds of the processor that a host may use without a turn of its loop. Waiting for a disk does not count."""
 
 
 @define
@@ -93,16 +100,23 @@ class HostedServer:
     """One start of a server. All methods but :meth:`release` run in the turn of its reactor.
 
     :param on_stopped: called when it has stopped in order, or has taken too long for that.
+    :param on_hang: called when it has ended and one of its threads never will.
     :ivar words: why it stops.
     """
 
-    def __init__(self, loop: Loop, order: dict[str, Any], on_stopped: Callable[[HostedServer], None]) -> None:
+    def __init__(
+        self,
+        loop: Loop,
+        order: dict[str, Any],
+        on_stopped: Callable[[HostedServer], None],
+        on_hang: Callable[[], None] = lambda: None,
+    ) -> None:
         self.number: int = order["start"]
         self.name: str = order["name"]
-        self.words, self.has_failed = "", False
+        self.words, self.has_failed, self.hangs = "", False, False
         self.reactor: Any = SharedReactor(loop)
         self.threads = PoolThreads(self.reactor, owner=self.name)
-        self._order, self._on_stopped = order, on_stopped
+        self._order, self._on_stopped, self._on_hang = order, on_stopped, on_hang
         self._files: OpenFiles = set()
         self._service: Any = None
 
@@ -136,6 +150,9 @@ class HostedServer:
     def fail(self, sentence: str) -> None:
         self.has_failed = True
         self.stop(sentence.removeprefix(f"{self.name} stops: "))
+        if getattr(self._service, "hangs", False):
+            self.hangs = True
+            self._on_hang()
 
     def stop(self, words: str) -> None:
         if not self.words:
@@ -175,7 +192,12 @@ class Host:
         globalLogBeginner.beginLoggingTo([self._observe], redirectStandardIO=False, discardBuffer=True)  # type: ignore[list-item]
         self._reactor.addReader(self)
         signal.signal(signal.SIGTERM, lambda *_: self._reactor.callFromThread(self._stop_all))
+        Ticker(self._reactor, 5.0, lambda _: None).start()  # the loop turns even if only threads have work
+        armed = 0.0
         while True:
+            if (now := time.monotonic()) - armed > 1.0:
+                armed = now
+                signal.setitimer(signal.ITIMER_VIRTUAL, FROZEN_AFTER)
             self._loop.run_once()
 
     def _observe(self, event: LogEvent) -> None:
@@ -200,7 +222,7 @@ class Host:
             self._leave()
         order = json.loads(datagram)
         if "start" in order:
-            guest = self._guests[order["start"]] = HostedServer(self._loop, order, self._stopped)
+            guest = self._guests[order["start"]] = HostedServer(self._loop, order, self._stopped, self._hung)
             guest.reactor.callFromThread(lambda: Deferred.fromCoroutine(guest.start()))
         elif (number := order["stop"]) in self._guests:
             self._report(server=number, is_stopping=True)
@@ -219,6 +241,22 @@ class Host:
     def _stop_all(self) -> None:
         for guest in self._guests.values():
             guest.reactor.callFromThread(guest.stop, "its process got SIGTERM")
+
+    def _hung(self) -> None:
+        self._report(is_leaving=True)
+        self._reactor.callFromThread(self._leave_when_alone, time.monotonic() + STOP_TIMEOUT)
+
+    def _leave_when_alone(self, latest: float) -> None:
+        """The launcher reports the end of those that are left, once the kernel has released their locks."""
+        others = [guest for guest in self._guests.values() if not guest.hangs]
+        for guest in others:
+            guest.reactor.callFromThread(guest.stop, "another server of its process hangs")
+        if others and time.monotonic() < latest:
+            self._reactor.callLater(LAST_WAIT / 10, self._leave_when_alone, latest)
+            return
+        for guest in self._guests.values():
+            self._report(server=guest.number, reason=guest.words)
+        self._leave()
 
     def _stopped(self, guest: HostedServer) -> None:
         self._reactor.callFromThread(self._evict, guest)

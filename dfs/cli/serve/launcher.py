@@ -161,19 +161,28 @@ class Launcher:
             with suppress(ConnectionError):
                 self._socket.recv(1, socket.MSG_DONTWAIT)  # it never writes here
             raise LauncherGone
-        for host, link in list(self._links.items()):
+        for link in list(self._links.values()):
             while link.starts and (report := _next_report(link.socket)):
                 self._take(link, report)
+        for host, link in list(self._links.items()):
             if not link.starts:
                 self._links.pop(host).socket.close()
 
     def _take(self, link: _Link, report: dict[str, Any]) -> None:
         """A report that names no server is about the whole host."""
+        if "is_leaving" in report:  # its name is free for a new host
+            host = next(host for host, each in self._links.items() if each is link)
+            self._links[f"{host} {link.number}"] = self._links.pop(host)
+            for start in link.starts.values():
+                start.host = f"{host} {link.number}"
+            return
         for number in [report["server"]] if "server" in report else list(link.starts):
             link.starts[number].is_stopping = True
+            if "reason" in report:
+                link.starts[number].words = report["reason"]
             if "words" in report:
                 start = link.starts.pop(number)
-                start.has_ended, start.words = True, report["words"]
+                start.has_ended, start.words = True, start.words or report["words"]
                 if report["has_failed"]:
                     self._failed.add(start.name)
 

@@ -22,7 +22,7 @@ from dfs.protocol.messages import ProblemKind as Kind
 from dfs.protocol.values import NodeState
 from dfs.runtime.units import format_size
 
-OF_A_MEMBER = (Kind.MEMBER, Kind.METADATA_DISK, Kind.METADATA_BEHIND)
+OF_A_MEMBER = (Kind.MEMBER, Kind.METADATA_DISK, Kind.METADATA_BEHIND, Kind.METADATA_DAMAGED)
 NOT_SERVED = "No file can be read or stored."
 LOOKS = {
     Kind.MIRROR: Advice("See how the mirrors stand.", commands=(("dfs", "mirror", "list"),)),

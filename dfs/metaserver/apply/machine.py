@@ -38,6 +38,7 @@ from dfs.metaserver.tables.overlay import Overlay
 from dfs.metaserver.tables.raft_snapshot import Sink, Source
 from dfs.metaserver.tables.recent import Recent
 from dfs.metaserver.tables.records import Head
+from dfs.metaserver.tables.scrub import Scrub
 from dfs.metaserver.tables.transaction import MAX_EVENTS, Event, Transaction
 from dfs.protocol.errors import Advice, BadRequest, Busy, DFSError
 from dfs.raft.errors import WrongCluster
@@ -61,6 +62,7 @@ class MetadataMachine:
 
     :param folder: provides the store in use and the place for its replacement.
     :param cluster_id: 16 bytes.  Raises WrongCluster where the tables belong to another cluster.
+    :ivar damage: what the reading of a snapshot has found.  Raft only gives up the transfer, so the server looks here.
     """
 
     def __init__(self, folder: IStoreFolder, cluster_id: bytes, max_sessions: int = MAX_SESSIONS) -> None:
@@ -68,6 +70,8 @@ class MetadataMachine:
         self._cluster_id = cluster_id
         self._max_sessions = max_sessions
         self.checkpoints = Checkpoints()
+        self.scrub = Scrub()
+        self.damage: StoreCorrupt | None = None
         self._events: deque[Event] = deque()
         self._overflowed = False
         self._adopt(folder.open())
@@ -90,7 +94,9 @@ class MetadataMachine:
     @property
     def store(self) -> IKeyValueStore:
         """The tables in use, for :mod:`dfs.metaserver.tables.queries`; another object after a snapshot or a
-        conversion."""
+        conversion.  Raises StoreCorrupt once they are known to be damaged."""
+        if self.damage is not None:
+            raise StoreCorrupt(str(self.damage))
         return self._store
 
     @property
@@ -129,7 +135,7 @@ class MetadataMachine:
 
     def _apply_batch(self, entries: Sequence[Command]) -> list[bytes]:
         """Apply as many of the entries as one batch takes, and answer these."""
-        overlay = Overlay(self._store)
+        overlay = Overlay(self.store)
         state = Transaction(overlay, self._head.copied())
         sessions = Sessions(state, self._max_sessions)
         answers = []
@@ -146,6 +152,7 @@ class MetadataMachine:
         batch.put(schema.HEAD.letter, schema.HEAD.codec.encode(state.head))
         self._store.apply(batch)
         self._head = state.head
+        self.scrub.follow(overlay.originals, batch.changes)
         self.recent.note(batch.changes)
         self.changes.note(state.head.index, overlay, batch.changes)
         if self._conversion is not None:
@@ -205,13 +212,28 @@ class MetadataMachine:
         index = self._head.index
         self._store.sync()
         self._durable = index
+        self.scrub.save(self.state_hash())
         return index
+
+    def scrub_next(self, limit: int) -> bool:
+        """Read so many records for the scrub.  Returns whether its pass is complete.  Raises StoreError."""
+        try:
+            return self.scrub.read(self.store, self._head.hash, limit)
+        except StoreCorrupt as error:
+            self.damage = error
+            raise
+
+    def _stream(self) -> Source:
+        def damaged(error: StoreCorrupt) -> None:
+            self.damage = error
+
+        return Source(self.store.snapshot(), self._cluster_id, self._head, self.state_hash(), damaged)
 
     def open_snapshot(self) -> ISnapshotSource:
         self._close_backup()
         if self._source is not None:
             self._source.close()
-        self._source = Source(self._store.snapshot(), self._cluster_id, self._head, self.state_hash())
+        self._source = self._stream()
         return self._source
 
     def open_backup(self) -> Source:
@@ -220,7 +242,7 @@ class MetadataMachine:
         if self._source is not None and self._source.is_open:
             raise Busy("the leader is sending its tables to another metadata server")
         self._close_backup()
-        self._backup = Source(self._store.snapshot(), self._cluster_id, self._head, self.state_hash())
+        self._backup = self._stream()
         return self._backup
 
     def _close_backup(self) -> None:
@@ -276,6 +298,7 @@ class MetadataMachine:
         self._close_backup()
         self._adopt(store)
         self.checkpoints.forget()
+        self.scrub.begin_again()
         self._durable = self._head.index
         self._sink = None
         self._source = None
@@ -288,4 +311,5 @@ class MetadataMachine:
             self._source.close()
         if self._sink is not None:
             self._sink.abort()
+        self.scrub.save(self.state_hash())
         self._folder.close()

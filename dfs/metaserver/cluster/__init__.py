@@ -10,6 +10,7 @@
     disk_space.py        whether the members have free space, and this one's reserve; ballast.py: a part of that
     store_growth.py      converts this member's tables when they outgrow semidbm
     own_disk.py          whether this member's disk works
+    own_tables.py        whether its tables are sound and answer
     disk_alarms.py       what to say about a chunk server's disk
     roster.py            the chunk servers: address, space, load
     bad_paths.py         slow links and lost large packets, as chunk servers report them

@@ -125,8 +125,10 @@ class StatusRequests:
             if each.trouble
         }
         if raft.lacks_tables:
-            waits = f"{raft.node} lost its tables and needs a copy: check that the other metadata servers run"
-            now[raft.node] = waits
+            now[raft.node] = (
+                f"{raft.node} lost its tables and needs a copy: check that the other metadata servers run. Only if all "
+                "have lost theirs, `dfs serve --recover` loads the latest backup"
+            )
         self._services.alarms.replace(ProblemKind.METADATA_BEHIND, now)
 
     def _tell_unled(self) -> None:

@@ -12,6 +12,9 @@ offset  bytes  meaning
 33      32     state hash at that entry
 ======  =====  ========================================
 
+The sender adds up the records as it reads them.  If they miss the hash, the stream fails before its end, so a backup of
+damaged tables is never complete.
+
 The receiver fills a second folder, recomputes the hash of every record and compares it, and only then switches by a
 rename; until that is durable the former state is untouched.
 """
@@ -25,13 +28,14 @@ from zope.interface import implementer
 
 from dfs.codec.compile import Codec, Malformed
 from dfs.codec.fields import U64, Bytes16, Bytes32
-from dfs.kv.errors import BadStream
+from dfs.kv.errors import BadStream, StoreCorrupt
 from dfs.kv.folder import IStoreFolder
 from dfs.kv.interfaces import IKeyValueStore, IStoreSnapshot, scan_all
-from dfs.kv.state_hash import MODULUS, record_hash
+from dfs.kv.state_hash import EMPTY, MODULUS, record_hash
 from dfs.kv.stream import SnapshotLoader, SnapshotWriter
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.records import Head
+from dfs.metaserver.tables.scrub import check_sum, with_records
 from dfs.raft.interfaces import ISnapshotSink, ISnapshotSource, SnapshotMark
 
 LARGE = 4 << 20
@@ -51,25 +55,62 @@ class StreamHead:
 stream_head_codec = Codec(StreamHead, version=1)
 
 
+@implementer(IStoreSnapshot)
+class _Summed:
+    """A view that raises StoreCorrupt in the place of its end, unless its records have the expected sum."""
+
+    def __init__(self, view: IStoreSnapshot, expected: bytes) -> None:
+        self._view, self._expected, self._total = view, expected, EMPTY
+
+    @property
+    def image_count(self) -> int:
+        count: int = self._view.image_count
+        return count
+
+    def read(self, limit: int) -> list[tuple[bytes, bytes]]:
+        pairs = self._view.read(limit)
+        self._total = with_records(self._total, pairs)
+        if not pairs and self._expected:
+            check_sum(self._total, self._expected)
+        return pairs
+
+    def close(self) -> None:
+        self._expected = b""  # a closed view ends early
+        self._view.close()
+
+
 @implementer(ISnapshotSource)
 class Source:
-    """A consistent stream of the tables as they were when it was opened, while entries go on being applied."""
+    """A consistent stream of the tables as they were when it was opened, while entries go on being applied.
 
-    def __init__(self, snapshot: IStoreSnapshot, cluster_id: bytes, head: Head, state_hash: bytes) -> None:
+    :param damaged: called with the damage that a read finds, which is then raised.
+    """
+
+    def __init__(
+        self,
+        snapshot: IStoreSnapshot,
+        cluster_id: bytes,
+        head: Head,
+        state_hash: bytes,
+        damaged: Callable[[StoreCorrupt], None],
+    ) -> None:
         self.mark = SnapshotMark(head.index, head.term)
         self.is_open = True
-        self._snapshot = snapshot
+        self._snapshot, self._damaged = _Summed(snapshot, head.hash), damaged
         header = stream_head_codec.encode(StreamHead(cluster_id, head.index, head.term, state_hash))
-        self._writer = SnapshotWriter(snapshot, header)
+        self._writer = SnapshotWriter(self._snapshot, header)
 
     def read(self, limit: int) -> bytes:
-        return self._writer.read(limit)
+        try:
+            return self._writer.read(limit)
+        except StoreCorrupt as error:
+            self._damaged(error)
+            raise
 
     @property
     def image_count(self) -> int:
         """How many former values it holds in memory."""
-        count: int = self._snapshot.image_count
-        return count
+        return self._snapshot.image_count
 
     def close(self) -> None:
         self.is_open = False

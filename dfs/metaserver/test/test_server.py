@@ -13,8 +13,8 @@ from dfs.disk.marks import LOG_MARK, LOG_SEGMENT
 from dfs.kv.errors import StoreCorrupt, StoreFailed
 from dfs.kv.interfaces import Batch
 from dfs.metaserver.cluster import ballast
+from dfs.metaserver.damaged_tables import open_machine
 from dfs.metaserver.server import MetaServer
-from dfs.metaserver.startup import open_machine
 from dfs.metaserver.test.cluster import KEY, PORT, Cluster, Meta
 from dfs.protocol import messages as m
 from dfs.protocol.errors import ClusterFull, DFSError
@@ -314,8 +314,8 @@ class LifeTests(SynchronousTestCase):
         self.assertEqual(leader.fatal, [])
 
     def test_damaged_tables(self) -> None:
-        """Tables that failed a check are kept aside, and the member fetches them from the others; one that is alone
-        opens them once more: there are no others."""
+        """Tables that failed a check are kept aside, and the member fetches them from the others.  Its log says
+        whether there are others, whatever its flags name."""
         cluster = self.cluster(3)
         cluster.store("a")
         meta = cluster.metas[0]
@@ -324,6 +324,7 @@ class LifeTests(SynchronousTestCase):
         cluster.world.run_until(meta.server.stopService())
         alone = evolve(meta.server.config, peers={"meta-1": meta.server.config.address})
         open_machine(alone, meta.host.disk).close()
+        self.assertTrue(meta.host.disk.exists("/data/tables.damaged"))
         meta.restart()
         cluster.world.run_until(meta.server.ready)
         cluster.world.run_until(lambda: cluster.status(meta).applied == cluster.status(cluster.leader()).applied)

@@ -39,6 +39,7 @@ class ProblemKind(enum.StrEnum):
     METADATA_FOLDER = "metadata-folder"  # the member
     METADATA_BEHIND = "metadata-behind"  # the member
     METADATA_STORE = "metadata-store"  # the member
+    METADATA_DAMAGED = "metadata-damaged"  # the member
     METADATA_DIFFERS = "metadata-differs"  # none
     METADATA_OUTDATED = "metadata-outdated"  # none
     METADATA_SET_ASIDE = "metadata-set-aside"  # HOST:PATH

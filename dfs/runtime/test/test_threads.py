@@ -47,6 +47,27 @@ class PoolThreadsTests(SynchronousTestCase):
         self.waker.turn_until(stopped)
         self.successResultOf(stopped)
 
+    def test_busy_with(self) -> None:
+        """A lane shows the same place for as long as it is in one call, and another in the next of the same code."""
+        lane, entered, go_on = self.threads.lane("tables"), threading.Semaphore(0), threading.Lock()
+        places = []
+
+        def block() -> None:
+            entered.release()
+            go_on.acquire()
+
+        go_on.acquire()
+        calls = [lane.run(block), lane.run(block)]
+        for _ in calls:
+            entered.acquire()
+            while (place := lane.busy_with()[0]) != lane.busy_with()[0] or "block" not in repr(place):
+                pass
+            places.append(place)
+            go_on.release()
+        self.waker.turn_until(calls[1])
+        self.assertNotEqual(places[0], places[1])
+        self.assertIsNone(lane.busy_with()[0])
+
     def result(self, deferred: Deferred[Any]) -> Any:
         self.waker.turn_until(deferred)
         return self.successResultOf(deferred)

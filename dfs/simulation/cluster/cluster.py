@@ -349,6 +349,7 @@ class SimulatedCluster:
                 sync_interval=settings.sync_interval,
                 segment_length=settings.segment_length,
                 probe_interval=settings.probe_interval,
+                scrub_period=settings.scrub_period / 6,  # so that most runs see a pass
                 versions=self.versions.get(host.name, SPOKEN),
             )
             if settings.convert_above:

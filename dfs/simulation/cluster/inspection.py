@@ -7,11 +7,14 @@ a server that starts or stops is None.
 from __future__ import annotations
 
 from collections.abc import Iterator
+from copy import copy
 
 from attrs import frozen
 
 from dfs.chunkserver.server import ChunkServer
+from dfs.kv.guard import Guard
 from dfs.kv.interfaces import IKeyValueStore, prefix_end
+from dfs.kv.memory import MemoryStore
 from dfs.metaserver.apply.machine import MetadataMachine
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.server import MetaServer
@@ -58,10 +61,14 @@ def head_of(server: MetaServer) -> Head | None:
 
 
 def store_of(server: MetaServer) -> IKeyValueStore:
-    """The tables of a metadata server, which must be running."""
+    """The tables of a metadata server, which must be running.  They can be read even if they have failed."""
     machine = machine_of(server)
     assert machine is not None, "the server does not serve"
-    return machine.store
+    store = machine._store
+    if isinstance(store, MemoryStore) and store._guard.is_damaged:
+        store = copy(store)
+        store._guard = Guard("", None, "")
+    return store
 
 
 def leader_of(server: MetaServer) -> Leader | None:

@@ -1,7 +1,8 @@
 """One program on one simulated host: started, stopped, killed, crashed and started again on the same disk.
 
 The program is what production builds, from the host's runtime and disk and nothing else.  What twistd does around it is
-here: a fatal error ends the process, SIGTERM stops the service and then ends it.
+here: a fatal error ends the process, SIGTERM stops the service and then ends it.  A metadata server with damaged tables
+starts itself again.
 """
 
 from __future__ import annotations
@@ -106,7 +107,12 @@ class SimulatedNode:
         sentence = str(reason)
         self.fatal.append(sentence)
         self.host.world.note(f"{self.name} ends: {sentence}")
-        self.host.reactor.callLater(0, self.host.kill)
+        is_restarted = getattr(self.program, "is_damaged", False) and not self.stopping
+        self.host.reactor.callLater(0, self._restart if is_restarted else self.host.kill)
+
+    def _restart(self) -> None:
+        self.host.kill()
+        self.start()
 
     def _down(self) -> None:
         self.program = None

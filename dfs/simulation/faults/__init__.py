@@ -7,6 +7,7 @@
     processes.py        processes that are killed, paused or upgraded; clocks
     network.py          cut, slow and broken links
     disks.py            slow, full, failing and damaged disks; rot_map.py: where bytes may be damaged
+    tables.py           tables of a metadata server that are damaged or hang
     metadata_admin.py   changes of the metadata cluster
     node_admin.py       drains, maintenance and removal of chunk servers
 

@@ -6,7 +6,7 @@ from collections.abc import Callable, Container, Mapping
 from functools import partial
 
 from dfs.simulation.cluster.cluster import SimulatedCluster
-from dfs.simulation.faults import disks, metadata_admin, network, node_admin, processes
+from dfs.simulation.faults import disks, metadata_admin, network, node_admin, processes, tables
 from dfs.simulation.faults.context import FaultContext
 from dfs.simulation.faults.disks import HUGE, put_back, replace
 from dfs.simulation.faults.metadata_admin import MetadataAdmin
@@ -18,7 +18,7 @@ Mix = Mapping[str, float]
 
 USUAL: Mix = {
     kind: weight
-    for table in (processes.KINDS, network.KINDS, disks.KINDS, metadata_admin.KINDS, node_admin.KINDS)
+    for table in (processes.KINDS, network.KINDS, disks.KINDS, tables.KINDS, metadata_admin.KINDS, node_admin.KINDS)
     for kind, (_, weight) in table.items()
 }
 """Every kind, as often as it usually comes."""
@@ -56,6 +56,8 @@ class Faults:
     def _kind(self, name: str) -> Callable[[], None]:
         if name in disks.KINDS:
             return partial(disks.KINDS[name][0], self.context, self.rot_map)
+        if name in tables.KINDS:
+            return partial(tables.KINDS[name][0], self.context, self.rot_map)
         if name in metadata_admin.KINDS:
             return partial(metadata_admin.KINDS[name][0], self.context, self.operator)
         if name in node_admin.KINDS:

@@ -17,6 +17,7 @@
     metadata.py      lost answers, large files, states that differ (S26 to S38)
     membership.py    members of the metadata cluster come and go (S24 to S32, R56, R57)
     upgrades.py      two releases beside each other (S39)
+    damaged_tables.py  tables that are damaged, hang, or are slow (S80 to S82)
     rebuilding.py    all metadata is lost for good (S16, S28)
     restoring.py     the metadata is backed up, lost, and restored (S16, S28)
     small_files.py   small files under reserved ids (S15, S16, S26)
@@ -42,6 +43,7 @@ from dfs.simulation.scenarios import (
     consensus,
     conversions,
     damage,
+    damaged_tables,
     failing_disks,
     full_disks,
     history,
@@ -76,6 +78,7 @@ ALL: tuple[Scenario, ...] = (
     *networks.SCENARIOS,
     *consensus.SCENARIOS,
     *metadata.SCENARIOS,
+    *damaged_tables.SCENARIOS,
     *membership.SCENARIOS,
     *upgrades.SCENARIOS,
     *rebuilding.SCENARIOS,

@@ -239,7 +239,7 @@ SCENARIOS = (
     Scenario("S26", "connections break", connections_break),
     Scenario("S27", "metadata was away", metadata_was_away, CALM),
     Scenario("S37", "a very large file and long listings", very_large_file),
-    Scenario("S38", "a member differs", a_member_differs, heals=False),
+    Scenario("S38", "a member differs", a_member_differs, ClusterSettings(scrub_period=0.0), heals=False),
     Scenario("S32", "a follower was away", follower_was_away, SHORT_LOG),
     Scenario("S33", "no room for a snapshot", no_room_for_a_snapshot, SHORT_LOG),
 )

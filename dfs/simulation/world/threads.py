@@ -36,7 +36,11 @@ _Call = tuple[Callable[..., Any], tuple[Any, ...], "Deferred[Any]"]
 
 @implementer(ILane)
 class SimulatedWorkers:
-    """A queue and ``size`` simulated threads that serve it."""
+    """A queue and ``size`` simulated threads that serve it.
+
+    :ivar spins: its next call never returns, and uses the processor all the time.
+    :ivar delay: seconds that its next call waits for the disk, beyond what is drawn.
+    """
 
     def __init__(self, name: str, size: int, threads: SimulatedThreads) -> None:
         self.name = name
@@ -45,7 +49,9 @@ class SimulatedWorkers:
         self._idle = size
         self._size = size
         self._calls: deque[_Call] = deque()
-        self._stopping = False
+        self._stopping = self.spins = False
+        self.delay = 0.0
+        self._running: object = None
         self._waiters: list[Deferred[None]] = []
 
     @property
@@ -62,6 +68,9 @@ class SimulatedWorkers:
         self._start()
         return done
 
+    def busy_with(self) -> tuple[object, float]:
+        return self._running, self._threads.seconds() if self.spins else 0.0
+
     def stop(self) -> Deferred[None]:
         self._stopping = True
         waiter: Deferred[None] = Deferred()
@@ -73,9 +82,14 @@ class SimulatedWorkers:
     def _start(self) -> None:
         if self._idle and self._calls:
             self._idle -= 1
-            self._threads.later(self._threads.wait(), self._execute, *self._calls.popleft())
+            self._running = self._calls[0][2]
+            wait, self.delay = self._threads.wait() + self.delay, 0.0
+            self._threads.later(wait, self._execute, *self._calls.popleft())
 
     def _execute(self, function: Callable[..., Any], arguments: tuple[Any, ...], done: Deferred[Any]) -> None:
+        if self.spins:
+            self._calls.appendleft((function, arguments, done))  # so that nobody who waits for it is collected
+            return
         if (held := self._threads.disk.held) is not None:
             held.append(partial(self._threads.later, 0.0, self._execute, function, arguments, done))
             return
@@ -90,6 +104,7 @@ class SimulatedWorkers:
 
     def _deliver(self, done: Deferred[Any], result: Any) -> None:
         self._idle += 1
+        self._running = None
         self.depth -= 1
         self._start()
         done.callback(result)  # a Failure makes it an errback
@@ -118,7 +133,7 @@ class SimulatedThreads:
         size: int = POOL_THREADS,
     ) -> None:
         self.crashed = crashed
-        self.later = reactor.post
+        self.later, self.seconds = reactor.post, reactor.seconds
         self._cost = disk.take_cost
         self.disk = disk
         self._draw = random.random

@@ -13,7 +13,7 @@ from dfs.metaserver.apply import commands, table
 from dfs.metaserver.apply.checkpoints import EVERY, KEPT, Checkpoints, compare
 from dfs.metaserver.apply.machine import MetadataMachine
 from dfs.metaserver.config import MetaConfig
-from dfs.metaserver.startup import open_machine
+from dfs.metaserver.damaged_tables import open_machine
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.records import NodeRecord
 from dfs.metaserver.test.bench import Bench

@@ -6,11 +6,11 @@ from twisted.trial.unittest import SynchronousTestCase
 from zope.interface.verify import verifyObject
 
 from dfs.disk.real import RealDisk
-from dfs.kv.errors import BadStream
+from dfs.kv.errors import BadStream, StoreCorrupt
 from dfs.kv.folder import StoreFolder
 from dfs.kv.interfaces import Batch, scan_all
 from dfs.metaserver.apply.machine import MetadataMachine
-from dfs.metaserver.tables import queries
+from dfs.metaserver.tables import queries, raft_snapshot
 from dfs.metaserver.tables.transaction import ShortChunk
 from dfs.metaserver.test.bench import CLUSTER, Bench
 from dfs.raft.interfaces import Command, ISnapshotSink, ISnapshotSource
@@ -110,12 +110,15 @@ class SnapshotTests(SynchronousTestCase):
         store = self.source.machine.store
         key, value = store.scan(b"C", b"D", 1)[0]
         store.apply(Batch({key: value[:-1] + bytes([value[-1] ^ 1])}))
+        unchecked = self.patch(raft_snapshot, "check_sum", lambda *_: None)  # as an older release sends it
         sink = self.target.machine.receive_snapshot()
         for piece in self.stream():
             sink.write(piece)
         with self.assertRaises(BadStream):
             sink.commit()
         self.assertEqual(self.target.machine.applied().index, 0)
+        unchecked.restore()
+        self.assertRaises(StoreCorrupt, self.stream)
 
     def test_other_cluster_and_older_state(self) -> None:
         """A snapshot of another cluster (R35), or older than what is applied (R39), is refused."""

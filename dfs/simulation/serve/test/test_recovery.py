@@ -1,11 +1,14 @@
 """Lost members, recoveries, and disks that return (S69 to S71)."""
 
 
+from attrs import evolve
 from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.client.watch import batches
 from dfs.disk.errors import DiskError
+from dfs.metaserver.config import MetaConfig
+from dfs.metaserver.damaged_tables import note_damage
 from dfs.metaserver.requests import status
 from dfs.protocol.errors import HistoryGone
 from dfs.protocol.messages import MetaMember, ProblemKind
@@ -375,6 +378,35 @@ class RecoveryTests(ServeCase):
         nas.drives = drives
         self.boot(nas, ONE, TWO, THREE)
         self.assertFalse(self.is_serving())
+
+    def damaged(self, *paths):
+        """A stopped machine with a backup and short logs, on which the tables of these disks have failed."""
+        raft = MetaConfig.raft
+        self.patch(MetaConfig, "raft", lambda self: raft(evolve(self, trailing_entries=1, sync_interval=1.0)))
+        nas = self.machine(3)
+        self.ask(lambda client: client.backups.make())
+        self.store()
+        self.wait(5.0)
+        nas.kill()
+        for path in paths:
+            note_damage(nas.drives[path].files, f"{ROOT}/{METADATA}")
+        return nas
+
+    def test_no_member_has_tables(self):
+        """Three members run, but all have set their tables aside.  The recovery loads the backup (S82)."""
+        nas = self.damaged(ONE, TWO, THREE)
+        self.boot(nas, ONE, TWO, THREE)
+        self.assertFalse(self.is_serving())
+        self.recover(nas)
+        self.assertEqual(self.ask(self.owner.read_all), {"files/0": b"content", "files/1": b"content"})
+        self.assertEqual(self.kept(nas), [ONE, TWO, THREE])
+
+    def test_member_without_tables_counts_for_the_majority(self):
+        """Its log may have changes that the other lacks, so the two need no recovery (S82)."""
+        nas = self.damaged(ONE)
+        nas.pull(THREE)
+        self.recover(nas)
+        self.assertIn("needs no recovery", nas.refusals[0])
 
     def test_survivor_hangs(self):
         """The command ends with an error, and does not wait for ever (S70)."""

@@ -1,0 +1,191 @@
+"""This metadata server watches its own tables: it runs their scrub, and notices a call that does not return.
+
+A slow disk is no hang.  The watch counts only the time that the tables' thread spends in one and the same call, and
+counts it in ticks, so a process that was suspended blames nobody.  It acts in two steps:
+
+1. The tables *stall*: a leader lets another member lead, and an alarm says why.  Nothing is lost if the call returns.
+2. They *hang*, and count as damaged.  Either the call has used the processor for far longer than any sound one, or it
+   has waited for minutes while the disk passed its probes.  A disk that fails them is own_disk's business.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from twisted.internet.defer import Deferred
+from twisted.internet.interfaces import IDelayedCall
+from twisted.logger import Logger
+from twisted.python.failure import Failure
+
+from dfs.disk.errors import DiskError
+from dfs.disk.interfaces import IDisk
+from dfs.disk.probe import DiskState
+from dfs.metaserver.apply.machine import MetadataMachine
+from dfs.metaserver.cluster.alarms import Alarms
+from dfs.metaserver.cluster.own_disk import OwnDisk
+from dfs.metaserver.config import MetaConfig
+from dfs.metaserver.damaged_tables import ASIDE, TablesHang, remove_aside
+from dfs.protocol.messages import ProblemKind
+from dfs.raft.node import RaftNode
+from dfs.runtime.interfaces import ILane, Runtime
+from dfs.runtime.ticker import Ticker
+from dfs.runtime.timeout import when
+
+_log = Logger()
+
+INTERVAL = 1.0
+STALL_CPU, HANG_CPU = 3.0, 20.0
+"""Seconds of the processor in one call."""
+STALL_TICKS, HANG_TICKS = 30, 600
+
+FIRST_SCRUB = 60.0
+"""Seconds after a start in which the scrub leaves the disk to the requests."""
+FEWEST, MOST = 16, 1000
+"""Records of a slice."""
+SLICE_TIME = 0.05
+"""Seconds that a request should wait for a slice at most.  The scrub rests at least as long after each."""
+REST = 3
+"""How many times as long as a slice took the scrub rests after it."""
+SAVE_INTERVAL = 10.0
+
+
+class OwnTables:
+    """Used on the reactor thread.
+
+    :param stalled: called at each tick while the tables stall.
+    :param failed: called with what ends the server.
+    """
+
+    def __init__(
+        self,
+        config: MetaConfig,
+        runtime: Runtime,
+        disk: IDisk,
+        alarms: Alarms,
+        own_disk: OwnDisk,
+        stalled: Callable[[], None],
+        failed: Callable[[Failure], None],
+    ) -> None:
+        self._config, self._runtime, self._disk, self._alarms = config, runtime, disk, alarms
+        self._own_disk, self._stalled, self._failed = own_disk, stalled, failed
+        self._ticker = Ticker(runtime.reactor, INTERVAL, self._tick, "tables")
+        self._call: object = None  # in which the thread was at the last tick
+        self._cpu_before = 0.0
+        self._ticks = self._sound_ticks = 0
+        self._has_aside = self._is_scrubbing = False
+        self._limit = FEWEST
+        self._resting: IDelayedCall | None = None
+
+    async def prepare(self, lane: ILane, machine: MetadataMachine) -> None:
+        """Call this before any entry is applied.  Raises DiskError."""
+        self._lane, self._machine = lane, machine
+        self._has_aside = await lane.run(self._load)
+
+    def _load(self) -> bool:
+        folder = self._config.folder
+        self._machine.scrub.keep_in(self._disk, f"{folder}/tables", self._machine.state_hash())
+        return bool(self._disk.exists(f"{folder}/{ASIDE}"))
+
+    def start(self, raft: RaftNode) -> None:
+        self._raft = raft
+        self._saved_at = self._runtime.reactor.seconds()
+        self._scrub_from = self._saved_at + min(FIRST_SCRUB, self._config.scrub_period or FIRST_SCRUB)
+        self._tell()
+        self._ticker.start()
+
+    def stop(self) -> None:
+        """Idempotent."""
+        self._ticker.stop()
+        if self._resting is not None and self._resting.active():
+            self._resting.cancel()
+
+    def _tick(self, _ticks: int) -> None:
+        if self._machine.damage is not None:
+            self._failed(Failure(self._machine.damage))
+            return
+        self._watch()
+        if not self._is_scrubbing and self._is_scrub_due():
+            self._is_scrubbing = True
+            when(Deferred.fromCoroutine(self._scrub()), lambda _: None, self._failed)
+
+    def _tell(self, is_stalled: bool = False) -> None:
+        node, folder = self._config.node, self._config.folder
+        if is_stalled:
+            sentence = f"{node}: the tables in {folder} do not answer, so this server cannot lead. Check the disk"
+        else:
+            sentence = f"{node}: the tables in {folder} were damaged, and it replaces them by itself. Check the disk"
+        self._alarms.replace(ProblemKind.METADATA_DAMAGED, {node: sentence} if is_stalled or self._has_aside else {})
+
+    # ---- a call that does not return
+
+    def _watch(self) -> None:
+        call, cpu = self._lane.busy_with()
+        if call is None or call != self._call:
+            self._call, self._cpu_before, self._ticks, self._sound_ticks = call, cpu, 0, 0
+        else:
+            self._ticks += 1
+            self._sound_ticks += 1
+        disk = self._own_disk.info
+        is_disk_sound = disk is None or disk.state is DiskState.SOUND
+        if not is_disk_sound:
+            self._sound_ticks = 0
+        cpu -= self._cpu_before
+        if cpu >= HANG_CPU or self._sound_ticks >= HANG_TICKS:
+            how = f"has used the processor for {cpu:.0f} s" if cpu >= HANG_CPU else f"has waited for {self._ticks} s"
+            self._failed(Failure(TablesHang(f"{self._config.folder}/tables: one call {how}, and does not return")))
+            return
+        is_stalled = cpu >= STALL_CPU or self._ticks >= STALL_TICKS
+        self._tell(is_stalled and is_disk_sound)
+        if is_stalled:
+            self._stalled()
+
+    # ---- the scrub
+
+    def _is_scrub_due(self) -> bool:
+        """A wall clock that was set back by a period or more causes a pass too."""
+        scrub, period = self._machine.scrub, self._config.scrub_period
+        if not self._ticker.running or self._runtime.reactor.seconds() < self._scrub_from:
+            return False
+        is_due = period > 0 and (bool(scrub.position) or abs(self._runtime.wall_time() - scrub.ended) >= period)
+        if not (is_due or self._has_aside):
+            return False
+        status = self._raft.status()
+        return status.leader is not None and not status.lacks_tables
+
+    async def _scrub(self) -> None:
+        """Go on with a pass until it is complete, or the server stops.  Raises StoreError."""
+        clock = self._runtime.reactor
+        while True:
+            begun = clock.seconds()
+            saves = begun - self._saved_at >= SAVE_INTERVAL
+            self._saved_at = begun if saves else self._saved_at
+            if await self._lane.run(self._slice, self._limit, saves, int(self._runtime.wall_time())):
+                await self._passed()
+                return
+            if not self._ticker.running:
+                return
+            took = clock.seconds() - begun
+            self._limit = max(FEWEST, self._limit // 2) if took > SLICE_TIME else min(MOST, 2 * self._limit)
+            rested: Deferred[None] = Deferred()
+            self._resting = clock.callLater(min(max(SLICE_TIME, REST * took), SAVE_INTERVAL), rested.callback, None)
+            await rested
+
+    def _slice(self, limit: int, saves: bool, now: int) -> bool:
+        """On the thread of the tables.  A sync saves the position."""
+        machine = self._machine
+        if is_complete := machine.scrub_next(limit):
+            machine.scrub.ended = now
+            machine.scrub.save(machine.state_hash())
+        if (is_complete and self._has_aside) or (saves and not is_complete):
+            machine.sync()
+        return is_complete
+
+    async def _passed(self) -> None:
+        _log.info("the scrub has read all tables, and they match their hash")
+        if self._has_aside and self._ticker.running:
+            try:
+                await self._lane.run(remove_aside, self._disk, self._config.folder)
+            except DiskError as error:
+                _log.warn("the damaged tables could not be removed: {error}", error=error)
+            self._has_aside = False
+        self._is_scrubbing = False

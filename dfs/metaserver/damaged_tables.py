@@ -1,0 +1,147 @@
+"""What becomes of damaged tables (doc/adr/damaged-tables.md).  The log and the vote are never touched.
+
+A server that finds damage leaves the file DAMAGED among its tables, and ends.  The next start sets them aside and
+begins with empty ones, which Raft fills from the log or from the leader.  The scrub removes the former tables once it
+has proven the new ones.
+
+If there is no such source, the tables stay where they are.  The start reads all of them, because the error may have
+been a passing one.  If they fail again, it writes the reason into DAMAGED, and no later start opens them.
+
+Everything here blocks.
+"""
+
+from __future__ import annotations
+
+from contextlib import closing
+from errno import EIO
+
+from twisted.logger import Logger
+
+from dfs.disk.errors import DiskError
+from dfs.disk.interfaces import IDisk
+from dfs.kv.engines import AUTO
+from dfs.kv.errors import MarkerLost, StoreCorrupt, StoreError
+from dfs.metaserver.apply.machine import MetadataMachine
+from dfs.metaserver.config import MetaConfig, open_tables
+from dfs.metaserver.tables import schema
+from dfs.raft.survivor import log_end, needs_tables
+
+_log = Logger()
+
+DAMAGED = "DAMAGED"
+ASIDE = "tables.damaged"
+MAX_REASON = 1000
+SLICE = 1000
+
+
+class TablesLost(StoreCorrupt):
+    """The tables are damaged, and neither the log nor another member can replace them."""
+
+
+class TablesHang(StoreCorrupt):
+    """A call into the store does not return.  Only the end of the process ends its thread."""
+
+
+def note_damage(disk: IDisk, folder: str, verdict: str = "") -> None:
+    """Remember for the next start that the tables in a member's folder failed.
+
+    :param verdict: a reason not to read them again.
+    """
+    try:
+        with closing(disk.open(f"{folder}/tables/{DAMAGED}", create=True)) as file:
+            if verdict:
+                file.pwrite([verdict.encode(errors="backslashreplace")[:MAX_REASON]], 0)
+            file.sync()
+        disk.sync_folder(f"{folder}/tables")
+    except DiskError as error:  # the next start then finds out by itself, or fails as this one did
+        _log.warn("the damage of the tables could not be recorded: {error}", error=error)
+
+
+def is_marked(disk: IDisk, folder: str) -> bool:
+    return bool(disk.exists(f"{folder}/tables/{DAMAGED}"))
+
+
+def open_machine(config: MetaConfig, disk: IDisk) -> MetadataMachine:
+    """Open the tables, or empty ones in the place of damaged ones.  Raises StoreError, RaftError, DiskError."""
+    folder, reason = config.folder, "a check failed while they were in use"
+    was_marked = is_marked(disk, folder)
+    try:
+        if not was_marked:
+            return _open(config, disk)
+    except MarkerLost:
+        raise
+    except StoreCorrupt as error:
+        if not disk.exists(f"{folder}/raft/identity"):
+            raise
+        reason = str(error)
+    if needs_tables(disk, f"{folder}/raft"):
+        if not was_marked:
+            note_damage(disk, folder)
+            raise TablesLost(reason)
+        return _open_if_sound(config, disk)
+    _log.error("the tables are damaged and are fetched from the other members: {reason}", reason=reason)
+    remove_aside(disk, folder)  # of an earlier time: whole tables were fetched since
+    disk.rename(f"{folder}/tables", f"{folder}/{ASIDE}")
+    disk.sync_folder(folder)
+    return _open(config, disk)
+
+
+def remove_aside(disk: IDisk, folder: str) -> None:
+    """Raises DiskError."""
+    if disk.exists(f"{folder}/{ASIDE}"):
+        disk.remove_tree(f"{folder}/{ASIDE}")
+
+
+def _open(config: MetaConfig, disk: IDisk) -> MetadataMachine:
+    folder = config.open_tables(disk, f"{config.folder}/tables", config.store)
+    try:
+        return MetadataMachine(folder, config.cluster_id)
+    except BaseException:
+        folder.close()
+        raise
+
+
+def _open_if_sound(config: MetaConfig, disk: IDisk) -> MetadataMachine:
+    mark = f"{config.folder}/tables/{DAMAGED}"
+    with closing(disk.open(mark, writable=False)) as file:
+        if verdict := file.pread(MAX_REASON, 0):
+            raise TablesLost(verdict.decode(errors="replace"))
+    _log.warn("the tables failed a check, so all of them are read before they are used again")
+    machine = None
+    try:
+        machine = _open(config, disk)
+        while not machine.scrub_next(SLICE):
+            pass
+        disk.unlink(mark)
+    except BaseException as error:
+        if machine is not None:
+            machine.close()
+        if not isinstance(error, StoreCorrupt):
+            raise
+        if machine is not None:  # an opening that fails costs little, and is tried at each start
+            note_damage(disk, config.folder, str(error))
+        raise TablesLost(str(error)) from error
+    return machine
+
+
+def has_tables(disk: IDisk, folder: str) -> bool:
+    """Whether a stopped member has its tables, or can make them from its log.  Raises DiskError, RaftError."""
+    if not (is_marked(disk, folder) or disk.exists(f"{folder}/{ASIDE}")):
+        return True
+    lock = disk.lock(f"{folder}/LOCK")  # a start may be reading them
+    try:
+        base = log_end(disk, f"{folder}/raft").base
+        return not base or (not is_marked(disk, folder) and _applied(disk, folder) >= base)
+    finally:
+        lock.release()
+
+
+def _applied(disk: IDisk, folder: str) -> int:
+    try:
+        with closing(open_tables(disk, f"{folder}/tables", AUTO)) as tables:
+            head = schema.HEAD.get(tables.open())
+    except StoreCorrupt:
+        return 0
+    except StoreError as error:
+        raise DiskError(folder, str(error), EIO) from error
+    return 0 if head is None else head.index
