@@ -630,7 +630,8 @@ class Client:
     def survey(self, prefix: str = "") -> AsyncIterator[Part]:
         """List every file with the locations of its chunks, also those that only the trash or the history keeps.
 
-        A long file comes in several parts.
+        A long file comes in several parts.  With a ``prefix`` only those files are read, and the bytes that they share
+        with others, which keep the name under which they were stored.
         """
         return parts(self._context, prefix)
 

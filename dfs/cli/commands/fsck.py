@@ -26,7 +26,6 @@ from dfs.runtime.units import format_size
 
 PARALLEL = 4
 
-COPIES = "A copy of a file from outside this prefix shares its bytes, and is checked only without --prefix."
 SHARED = (
     "next: shared bytes belong to copies of that file, or to its past under another name; a present file of its name "
     "may be sound\n      They count until the copies are deleted and the past has ended; see doc/something-is-wrong.md"
@@ -139,7 +138,7 @@ def closing(report: Report, prefix: str, repaired: bool, is_all_past: bool = Fal
         replicas, names = count(report.silent.total(), "replica"), ", ".join(sorted(report.silent))
         return f"{looked}: no damage is known, but {replicas} on {names} cannot be reached now; see `dfs status`"
     if not report.damages:
-        return f"{looked}: all whole" + (f"\n{COPIES}" if prefix else "")
+        return f"{looked}: all whole"
     counted = ", ".join(f"{report.damages[damage]} {damage.value}" for damage in Damage if report.damages[damage])
     lines = [f"{looked}: {count(report.affected, 'file')} affected ({counted})"]
     if not is_all_past:

@@ -19,6 +19,7 @@ from dfs.client.api import Client
 from dfs.client.errors import FileExists, FileNotFound
 from dfs.client.expiry import older_than, with_expiry, with_ids, without_expiry
 from dfs.client.folders import Folder, under
+from dfs.protocol.errors import Unavailable, UnknownRequest
 from dfs.protocol.messages import ExpiryRule, FileInfo, Right, Usage
 from dfs.protocol.messages.folders import PastUsage, top_folder
 from dfs.runtime.units import format_duration, format_size
@@ -62,9 +63,8 @@ def _report(options: argparse.Namespace, sentence: str, **fields: object) -> Non
 async def disk_usage(client: Client, options: argparse.Namespace) -> int:
     """`dfs du`.  The cluster keeps the sums of top folders; those of others come from a listing."""
     folder = folder_named(options.folder)
-    user = (await client.users.whoami()).user if client.login and not folder else None
-    is_part = folder or (user and any(prefix != top_folder(prefix) for prefix in user.prefixes(Right.LIST)))
-    usages = await _listed_usage(client, folder) if is_part else [each async for each in client.folders.usage()]
+    usages = await _kept_usage(client, folder) if not folder or options.summarize else None
+    usages = await _listed_usage(client, folder) if usages is None else usages
     pasts = [each.past for each in usages if each.past]
     if folder and folder == top_folder(folder):
         pasts = [past for past in [(await client.folders.info(folder)).past] if past.versions or past.held]
@@ -75,6 +75,22 @@ async def disk_usage(client: Client, options: argparse.Namespace) -> int:
     shown = [] if options.summarize else [each for each in usages if each.folder != folder]
     _show_usage([*shown, total], options.json)
     return 0
+
+
+async def _kept_usage(client: Client, folder: str) -> list[Usage] | None:
+    """None where the kept sums do not tell: below a top folder, or for a user who may list only a part of one."""
+    if folder != top_folder(folder):
+        return None
+    prefixes = (await client.users.whoami()).user.prefixes(Right.LIST) if client.login else ("",)
+    if not folder:
+        is_whole = all(prefix == top_folder(prefix) for prefix in prefixes)
+        return [each async for each in client.folders.usage()] if is_whole else None
+    if not any(folder.startswith(prefix) for prefix in prefixes):
+        return None
+    try:
+        return [each async for each in client.folders.usage(folder) if each.files]
+    except (UnknownRequest, Unavailable):  # during an upgrade the sums are not there yet
+        return None
 
 
 async def _listed_usage(client: Client, folder: str) -> list[Usage]:

@@ -10,11 +10,13 @@ from collections.abc import AsyncIterator, Callable, Container, Mapping
 from attrs import evolve, frozen
 
 from dfs.client.context import Context
+from dfs.protocol.errors import UnknownRequest
 from dfs.protocol.messages import FileInfo, Survey, SurveyedChunk, SurveyedNode, SurveyPage
 from dfs.protocol.redundancy import Scheme, piece_length
 from dfs.protocol.values import NodeState
 
 ROWS = 500
+MOST_SEEN = 200_000  # ids that are remembered, so that shared content is shown once
 
 
 @frozen
@@ -64,25 +66,38 @@ class Part:
 
 
 async def parts(context: Context, prefix: str = "") -> AsyncIterator[Part]:
-    """Every part of every file whose name starts with ``prefix``, in the order of file ids.  A file that comes or goes
-    meanwhile may be shown or not, or in part; one that is renamed is shown whole or not at all."""
+    """Every part of every file, or of those whose name starts with ``prefix`` and of the content that these show.  A
+    file that comes or goes meanwhile may be shown or not, or in part; one that is renamed is shown whole or not at
+    all."""
     nodes: dict[int, SurveyedNode] = {}
     held: Part | None = None
-    after = b""
+    seen: set[int] = set()
     current, shown = -1, False
-    while True:
-        page = await context.ask(Survey(after, ROWS), SurveyPage)
+    async for page, is_filtered in _pages(context, prefix):
         nodes.update({node.number: node for node in page.nodes})
         for file in page.files:
+            file_id = file.info.file_id
+            goes_on = file_id == current and bool(file.chunks and file.chunks[0].index)
             if held is not None:
-                yield evolve(held, last=held.info.file_id != file.info.file_id)
+                yield evolve(held, last=not goes_on)
                 held = None
-            if file.info.file_id != current:
-                current, shown = file.info.file_id, file.info.name.startswith(prefix)
+            if not goes_on:
+                current, shown = file_id, file_id not in seen if is_filtered else file.info.name.startswith(prefix)
+                seen = seen if len(seen) < MOST_SEEN else set()
+                seen.update([file_id] if is_filtered else [])
             if shown:
                 held = Part(file.info, file.chunks, nodes, last=False, is_past=file.is_past, is_shared=file.is_shared)
-        after = page.next
-        if not after:
-            if held is not None:
-                yield evolve(held, last=True)
-            return
+    if held is not None:
+        yield evolve(held, last=True)
+
+
+async def _pages(context: Context, prefix: str) -> AsyncIterator[tuple[SurveyPage, bool]]:
+    """Each with whether the server has applied the prefix.  An older one gives all files."""
+    try:
+        page = await context.ask(Survey(b"", ROWS, prefix), SurveyPage)
+    except UnknownRequest:
+        page, prefix = await context.ask(Survey(b"", ROWS), SurveyPage), ""
+    yield page, bool(prefix)
+    while page.next:
+        page = await context.ask(Survey(page.next, ROWS, prefix), SurveyPage)
+        yield page, bool(prefix)

@@ -339,6 +339,7 @@ class FakeMetadata:
             (file_id, index)
             for file_id, file in sorted(self.files.items())
             if file.info is not None
+            if file.info.name.startswith(request.prefix) or file_id == after[0]
             for index in sorted(file.chunks) or [0]
             if (file_id, index) > after
         ]

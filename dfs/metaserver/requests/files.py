@@ -69,7 +69,7 @@ class FileRequests:
     def survey(self, request: m.Survey) -> Awaitable[SurveyPage]:
         """The states of nodes are this leader's opinion."""
         states = self._leading().states()
-        return self._database.read(survey, request.after, request.limit, states)
+        return self._database.read(survey, request.after, request.limit, states, request.prefix)
 
     # ---- answered by any member
 

@@ -5,15 +5,20 @@ snapshot, a window or a copy may show the same bytes.
 
 The order is that of file ids and indexes, so a page is a short range of two tables and costs the same whatever the
 cluster holds.  A page is linearizable; over pages, a file that is there throughout is shown whole, and one that comes
-or goes meanwhile may be shown or not.
+or goes meanwhile may be shown or not.  Under a prefix the order is that of the names, and no other file is read.
 """
 
 from __future__ import annotations
+
+import struct
+from collections.abc import Iterator
+from typing import Any
 
 from dfs.kv.interfaces import IKeyValueStore, prefix_end
 from dfs.metaserver.tables import queries, schema
 from dfs.metaserver.tables.queries import describe
 from dfs.metaserver.tables.records import ChunkRecord, FileRecord, FileState, Standing
+from dfs.metaserver.tables.table import Table
 from dfs.protocol.errors import BadRequest
 from dfs.protocol.messages import SurveyedChunk, SurveyedFile, SurveyedNode, SurveyedShard, SurveyedStripe, SurveyPage
 from dfs.protocol.values import FileId, Generation, NodeState
@@ -21,6 +26,12 @@ from dfs.protocol.values import FileId, Generation, NodeState
 PLACE_LENGTH = 12  # file id u64, index u32
 LAST_INDEX = 0xFFFFFFFF
 ROW_BYTES = 64  # of a chunk, a file or a node besides names and numbers, at most
+
+BY_NAME: tuple[Table[Any], ...] = (schema.NAMES, schema.FORMER, schema.OPEN_MULTIPARTS)
+FEW = 64  # rows that one scan reads
+_WITHIN = struct.Struct(">BBI")
+"""Under a prefix a token has a place, which is that of a file that may go on in the next page.  Then come one of
+BY_NAME, a section and a number (see :func:`_shown`), and the key in that table without its letter."""
 
 
 class _Page:
@@ -67,6 +78,10 @@ class _Page:
         self.at = schema.place(file_id, LAST_INDEX if complete else chunks[-1].index)
         return complete
 
+    def pass_over(self) -> None:
+        """A row was read that adds nothing."""
+        self._left -= 1
+
     def _has_ended(self, file: FileRecord) -> bool:
         """Whether it had a name, and is now only the content of other files.  If a composed file has that name, as
         after an append, it is taken for a part of that one."""
@@ -100,22 +115,89 @@ class _Page:
         self._nodes[number] = SurveyedNode(number, record.name, record.address, state, record.rack)
         self._bytes -= ROW_BYTES + len(f"{record.name}{record.address}{record.rack}".encode())
 
-    def finish(self, ends: bool) -> SurveyPage:
-        return SurveyPage(tuple(self._files), tuple(self._nodes.values()), b"" if ends else self.at)
+    def finish(self, ends: bool, within: bytes = b"") -> SurveyPage:
+        return SurveyPage(tuple(self._files), tuple(self._nodes.values()), b"" if ends else self.at + within)
 
 
-def survey(store: IKeyValueStore, after: bytes, limit: int, states: queries.States) -> SurveyPage:
+def survey(store: IKeyValueStore, after: bytes, limit: int, states: queries.States, prefix: str = "") -> SurveyPage:
     """See Survey.  ``states`` is the leader's opinion by node number.  Raises BadRequest."""
-    if not 1 <= limit <= queries.MAX_PAGE or len(after) not in (0, PLACE_LENGTH):
+    after, within = after[:PLACE_LENGTH], after[PLACE_LENGTH:]
+    is_token = len(within) >= _WITHIN.size if prefix else len(after) == PLACE_LENGTH and not within
+    if not 1 <= limit <= queries.MAX_PAGE or (after and not is_token):
         raise BadRequest(f"a page has 1 to {queries.MAX_PAGE} rows and begins after a place that a page gave")
     page = _Page(store, states, limit)
     file_id, index = schema.place_of(after) if after else (0, LAST_INDEX)
     if after and index != LAST_INDEX:
         raw = store.get(schema.FILES.key(file_id))
         if raw is not None and not page.take(file_id, raw, index + 1):
-            return page.finish(ends=False)
+            return page.finish(False, within)
+    if prefix:
+        return _by_name(store, page, prefix, within)
     pairs = store.scan(schema.FILES.key(file_id + 1), prefix_end(schema.FILES.letter), limit + 1)
     for key, value in pairs:
         if page.full or not page.take(FileId(schema.file_id_of(key)), value, 0):
             return page.finish(ends=False)
     return page.finish(ends=True)
+
+
+def _by_name(store: IKeyValueStore, page: _Page, prefix: str, within: bytes) -> SurveyPage:
+    page.at = page.at or schema.place(0, LAST_INDEX)
+    for file_id, is_named, following in _under(store, prefix, within):
+        if page.full:
+            return page.finish(False, within)
+        raw, within = store.get(schema.FILES.key(file_id)), following
+        if raw is None or (not is_named and _is_listed(schema.FILES.codec.decode(raw), prefix)):
+            page.pass_over()
+        elif not page.take(file_id, raw, 0):
+            return page.finish(False, within)
+    return page.finish(ends=True)
+
+
+def _is_listed(content: FileRecord, prefix: str) -> bool:
+    """Whether the content is a present or a former file under the prefix, and so comes by its own name."""
+    return content.name.startswith(prefix) and (content.state is FileState.LIVE or bool(content.past.until))
+
+
+def _under(store: IKeyValueStore, prefix: str, within: bytes) -> Iterator[tuple[int, bool, bytes]]:
+    """The id of each file, whether it was found by its own name, and what follows the place in the next token."""
+    first, *resumed = _WITHIN.unpack_from(within) if within else (0, 0, 0)
+    for number, table in enumerate(BY_NAME[first:], first):
+        begin = table.prefix(prefix)
+        start = table.letter + within[_WITHIN.size :] if number == first else b""
+        for key, value in _rows(store, max(begin, start), prefix_end(begin)):
+            section, row = resumed if key == start else (0, 0)
+            for at, file_id in _shown(store, table, key, value, (section, row)):
+                yield file_id, not at[0], _WITHIN.pack(number, at[0], at[1] + 1) + key[1:]
+
+
+def _rows(store: IKeyValueStore, start: bytes, end: bytes) -> Iterator[tuple[bytes, bytes]]:
+    while start < end and (pairs := store.scan(start, end, FEW)):
+        yield from pairs
+        start = pairs[-1][0] + b"\0" if len(pairs) == FEW else end
+
+
+def _shown(
+    store: IKeyValueStore, table: Table[Any], key: bytes, value: bytes, start: tuple[int, int]
+) -> Iterator[tuple[tuple[int, int], int]]:
+    """The ids that a row of BY_NAME stands for, from a section and a number on, each with these.  Section 0 is the file
+    itself, 1 are the rows of its list, 2 the recipes of that list, and 3 its own recipe or the parts of an upload."""
+    is_upload = table is schema.OPEN_MULTIPARTS
+    owner = schema.file_id_of(key) if is_upload else table.codec.decode(value).number
+    if start == (0, 0):
+        yield start, owner
+    file = None if is_upload else schema.FILES.get(store, owner)
+    extents = file.extents if file else 0
+    if file and extents and table is schema.FORMER:  # after an append the present file shows all that this one does
+        present = schema.FILES.get(store, queries.named(store, file.name) or 0)
+        extents = 0 if present and present.extents == extents and present.size >= file.size else extents
+    sections: tuple[tuple[Table[Any], int], ...] = (
+        (schema.EXTENTS, extents), (schema.PARTS, extents), (schema.PARTS, owner if not file or file.extents else 0),
+    )  # fmt: skip
+    for section, (rows, holder) in enumerate(sections, 1):
+        if holder and section >= start[0]:
+            begin = rows.key(holder, start[1] if section == start[0] else 0)
+            for row_key, raw in _rows(store, begin, prefix_end(rows.prefix(holder))):
+                row = rows.codec.decode(raw)
+                if file and rows is schema.EXTENTS and row.end - row.length >= file.size:
+                    break
+                yield (section, schema.place_of(row_key)[1]), row.content

@@ -475,10 +475,15 @@ class RestoreFile:
 @record
 class Survey:
     """Committed files with where their chunks are recorded, in the order of file ids and indexes, above ``after``
-    (b"" at first, else a page's ``next``); at most ``limit`` (1 to 1,000) rows."""
+    (b"" at first, else a page's ``next``); at most ``limit`` (1 to 1,000) rows.
+
+    With a ``prefix`` it goes by names instead.  It gives the present and former files and the multipart uploads that
+    have the prefix, and for a composed file the content that it shows, whatever that is named.  Content that several
+    of them show may come several times."""
 
     after: Token
     limit: U16
+    prefix: Annotated[Name, Since(6)] = ""
 
 
 @record

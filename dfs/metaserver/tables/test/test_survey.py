@@ -7,12 +7,13 @@ from twisted.trial.unittest import SynchronousTestCase
 from dfs.metaserver.apply import commands
 from dfs.metaserver.tables.survey import survey
 from dfs.metaserver.test.bench import Bench
+from dfs.metaserver.test.counting import Counting
 from dfs.protocol.errors import BadRequest
 from dfs.protocol.limits import MAX_BODY
-from dfs.protocol.messages import SurveyPage
-from dfs.protocol.messages.files import DeleteFile
+from dfs.protocol.messages import Source, SurveyPage
+from dfs.protocol.messages.files import DeleteFile, RenameFile
 from dfs.protocol.messages.table import encode
-from dfs.protocol.values import NodeState
+from dfs.protocol.values import NOTHING, NodeState
 
 
 class SurveyTests(SynchronousTestCase):
@@ -23,18 +24,18 @@ class SurveyTests(SynchronousTestCase):
         self.bench.nodes(3)
         self.store = self.bench.machine.store
 
-    def pages(self, limit: int) -> list[SurveyPage]:
+    def pages(self, limit: int, prefix: str = "") -> list[SurveyPage]:
         pages, after = [], b""
         while True:
-            page = survey(self.store, after, limit, {})
+            page = survey(self.store, after, limit, {}, prefix)
             pages.append(page)
             after = page.next
             if not after:
                 return pages
 
-    def rows(self, limit: int) -> list[tuple[str, int | None]]:
+    def rows(self, limit: int, prefix: str = "") -> list[tuple[str, int | None]]:
         found: list[tuple[str, int | None]] = []
-        for page in self.pages(limit):
+        for page in self.pages(limit, prefix):
             for file in page.files:
                 found += [(file.info.name, chunk.index) for chunk in file.chunks] or [(file.info.name, None)]
         return found
@@ -109,6 +110,38 @@ class SurveyTests(SynchronousTestCase):
         self.assertGreater(len(pages), 1)
         for page in pages:
             self.assertLess(len(encode(page)), MAX_BODY)
+
+    def test_prefix(self) -> None:
+        """Under a prefix come the present files, the deleted ones, and the bytes that a copy from elsewhere shows."""
+        bench = self.bench
+        bench.upgrade()
+        bench.do(commands.SetTrashTime(60_000))
+        for name, chunks in (("b/source", 2), ("a/kept", 3), ("a/deleted", 2), ("a/former name", 1), ("b/other", 1)):
+            bench.store_file(name, chunks)
+        source = Source("b/source", 0, 0, None)
+        bench.do(commands.ComposeFile(bench.operation(), "a/copy", (source,), NOTHING, None, 0))
+        bench.do(DeleteFile(bench.operation(), "a/deleted", None))
+        bench.do(RenameFile(bench.operation(), "a/former name", "a/renamed", False))
+        counts = {"b/source": 2, "a/kept": 3, "a/renamed": 1, "a/deleted": 2}
+        for limit in (1, 2, 3, 1000):
+            self.assertEqual(self.rows(limit, "a/"), [(name, n) for name in counts for n in range(counts[name])])
+
+    def test_prefix_reads_no_other_file(self) -> None:
+        """Checking a folder of one file costs the same whatever the other folders hold."""
+        self.bench.store_file("small/hello")
+        survey(alone := Counting(self.store), b"", 500, {}, "small/")
+        for number in range(50):
+            self.bench.store_file(f"{('big', 'wide')[number % 2]}/{number}")
+        page = survey(beside := Counting(self.store), b"", 500, {}, "small/")
+        self.assertEqual((len(page.files), page.next, beside.rows), (1, b"", alone.rows))
+
+    def test_renamed_between_pages(self) -> None:
+        """A long file that leaves the prefix between two pages is still shown to its end."""
+        self.bench.store_file("a/long", 3)
+        page = survey(self.store, b"", 2, {}, "a/")
+        self.bench.do(RenameFile(self.bench.operation(), "a/long", "b/long", False))
+        (rest,) = survey(self.store, page.next, 2, {}, "a/").files
+        self.assertEqual([chunk.index for chunk in rest.chunks], [2])
 
     def test_bad_asks(self) -> None:
         """A limit or a place that cannot be is refused."""
