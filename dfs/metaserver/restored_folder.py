@@ -38,6 +38,7 @@ from dfs.metaserver.tables.overlay import Overlay
 from dfs.metaserver.tables.records import UNENDING_MS, Head, MemberRecord, RebuildRecord
 from dfs.metaserver.tables.table import Table
 from dfs.metaserver.tables.transaction import Transaction
+from dfs.metaserver.tables.walks import first_unfinished
 from dfs.protocol.messages.folders import Expiry
 from dfs.protocol.redundancy import is_shard
 from dfs.raft.config import FEATURE_LEVEL
@@ -112,7 +113,7 @@ class RestoredFolder:
         """Make the folder that of the only voter.  All of it is durable when this returns."""
         store = self._machine.store
         tables = _Tables(store, self._machine.head)
-        known_below = _known_below(store, tables.state.head) if tables.state.head.index else 0
+        known_below = first_unfinished(store) if tables.state.head.index else 0
         unknown = _unknown(tables.state.get(schema.REBUILD))
         _keep_copies(tables, held.copies)
         _forget_places(tables)
@@ -160,11 +161,6 @@ class _Tables:
         self.state = Transaction(self._overlay, head)
 
 
-def _known_below(store: IKeyValueStore, head: Head) -> int:
-    unfinished: list[int] = [key for each in (schema.UPLOADS, schema.OPEN_RANGES) for key, _ in each.page(store, 1)]
-    return min([(head.incarnation << 48 | head.file_counter) + 1, *unfinished])
-
-
 def _unknown(former: RebuildRecord | None) -> tuple[int, int]:
     """The ids whose files all earlier rebuilds may have missed.  One range covers them."""
     if former is None:
@@ -185,7 +181,7 @@ def _forget_places(tables: _Tables) -> None:
     for (file_id,) in tables.keys(schema.BACKUPS):
         for table in (schema.BACKUPS, schema.REFERENCES, schema.FILES):
             tables.state.put(table, file_id, None)
-    for each in FORGOTTEN:
+    for each in (*FORGOTTEN, schema.WALKS):  # the first leader walks over all files and chunks
         for key in tables.keys(each):
             tables.state.put(each, *key, None)
     tables.state.head.uploads = 0

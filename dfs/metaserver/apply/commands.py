@@ -16,7 +16,7 @@ from attrs import fields_dict, frozen
 
 from dfs.codec.fields import U8, U16, U32, U64, AtMost, Bytes16, Since
 from dfs.codec.record import record
-from dfs.metaserver.tables.records import KeyRecord, Short
+from dfs.metaserver.tables.records import Check, KeyRecord, Short, Walker, WalkRecord
 from dfs.protocol import messages
 from dfs.protocol.limits import MAX_COMMITS, MAX_PLACEMENTS, MAX_TOGETHER, Sentence
 from dfs.protocol.messages import ChunkCommit, FinishedUpload, NewUpload, Operation
@@ -398,6 +398,37 @@ class FollowFolder:
 
 
 @frozen
+class KeepPlace:
+    """Record how far a walk has come."""
+
+    walker: Walker
+    walk: WalkRecord
+
+
+@frozen
+class MarkFiles:
+    """A walk has found that these files differ from their policy."""
+
+    files: Annotated[tuple[U64, ...], AtMost(MAX_MOVES)]
+
+
+@frozen
+class Mark:
+    """The mark that the log entry ``index`` made."""
+
+    check: Check
+    file_id: U64
+    index: U64
+
+
+@frozen
+class UnmarkFiles:
+    """The leader has found nothing left to do for these marks."""
+
+    marks: Annotated[tuple[Mark, ...], AtMost(MAX_MOVES)]
+
+
+@frozen
 class AdoptScheme:
     """The scheme in force cannot be read.  These pieces of another one were read and give the committed bytes."""
 
@@ -571,6 +602,30 @@ class ExpireVersions:
     folder: Name
     rules: messages.Expiry
     versions: Annotated[tuple[OldVersion, ...], AtMost(MAX_TOGETHER)]
+
+
+@frozen
+class ScheduleNames:
+    """The next step of giving the names of a top folder their due times, after its rules of expiry have changed."""
+
+    folder: Name
+
+
+@frozen
+class DueName:
+    """The leader has looked at the versions of a name as of the log entry ``index``.  The next of them expires at
+    ``due_ms``, or with None never."""
+
+    name: Name
+    index: U64
+    due_ms: U64 | None
+
+
+@frozen
+class PostponeNames:
+    """Give these names their next due times."""
+
+    names: Annotated[tuple[DueName, ...], AtMost(MAX_TOGETHER)]
 
 
 @frozen

@@ -23,12 +23,14 @@ from typing import Annotated, Any, NamedTuple
 from dfs.codec.compile import Codec, Malformed, UnknownVersion
 from dfs.codec.fields import U32, Absent, AtMost, Forms, level_of
 from dfs.metaserver.apply import commands as c
+from dfs.metaserver.apply import walks
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.chunks import batches, chunks, garbage, shards, stripes, trims
 from dfs.metaserver.apply.cluster import clock, events, founding, nodes, notify, rebuild, space, users
 from dfs.metaserver.apply.files import (
     backups,
     commit,
+    due,
     expiry,
     extents,
     files,
@@ -156,6 +158,11 @@ COMMANDS: dict[int, Row] = {
     164: Row(m.CodedCommit, 5, stripes.commit),
     170: Row(c.AdoptScheme, 5, shards.adopt),
     171: Row(c.FollowFolder, 5, following.follow),
+    172: Row(c.KeepPlace, 6, walks.keep_place),
+    173: Row(c.MarkFiles, 6, walks.mark_files),
+    174: Row(c.UnmarkFiles, 6, walks.unmark_files),
+    175: Row(c.ScheduleNames, 6, due.schedule_names),
+    176: Row(c.PostponeNames, 6, due.postpone),
     180: Row(m.SetPublic, 5, users.set_public),
     200: Row(m.ChangeNotifyTarget, 5, notify.change_target),
     201: Row(m.RecordSpace, 5, space.record_space),

@@ -7,6 +7,8 @@
     failure_detector.py    silent chunk servers are recorded as dead
     repair.py              chunks that lack replicas are copied; so are those of drains and of rebalancing
     conversion.py          stored chunks are converted to the scheme of their folder
+    walk.py                after a change of a policy, the files that differ from it are marked
+    sweep.py               chunks that have surplus replicas, or could have better places, are found
     trims.py               surplus and outdated replicas are removed
     garbage.py             what deleted files left behind is removed
     space.py               the trash yields when the disks run short

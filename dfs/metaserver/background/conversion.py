@@ -1,7 +1,8 @@
 """Stored files follow the policy of their folder: they are coded, recoded, or get another number of copies.
 
-A walk over all files finds the chunks that differ, and new and moved files are looked at soon.  Each chunk
-then goes through these steps, of which any may be the last (dfs.metaserver.apply.chunks.shards):
+Files that may differ are marked in the tables (dfs.metaserver.apply.walks).  New and moved ones are looked at soon, and
+a review of the marks finds the others.  Each chunk that differs goes through these steps, of which any may be the last
+(dfs.metaserver.apply.chunks.shards):
 
 1. The targets of the new pieces are recorded.
 2. A node that holds a piece writes the new ones (a RECODE job), and they are recorded.
@@ -19,9 +20,8 @@ proven and adopted as they are.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Sequence
-from functools import partial
-from itertools import islice
+from collections.abc import Callable, Coroutine, Iterable, Sequence
+from itertools import islice, takewhile
 from statistics import median_low
 from typing import Any
 
@@ -35,20 +35,23 @@ from dfs.metaserver.apply.commands import (
     AdoptScheme,
     BeginPieces,
     FollowFolder,
+    Mark,
     Place,
     PlacedPiece,
     SetCopies,
     SwitchScheme,
     Trimmed,
     TrimmedReplicas,
+    UnmarkFiles,
 )
 from dfs.metaserver.healing import conversion
 from dfs.metaserver.healing.conversion import Nodes
 from dfs.metaserver.leader.jobs import make_job
 from dfs.metaserver.leader.leader import Leader
-from dfs.metaserver.tables import conversions
+from dfs.metaserver.tables import conversions, walks
 from dfs.metaserver.tables.conversions import Pieces, Walked
 from dfs.metaserver.tables.queries import Key
+from dfs.metaserver.tables.records import Check
 from dfs.protocol.errors import DFSError, ReplicaCorrupt
 from dfs.protocol.messages import (
     EventKind,
@@ -74,8 +77,9 @@ MOST_CHUNKS = 512
 YIELD = 4  # by so much less is under way while clients are at work, unless space is short
 SHORT_OF_SPACE = 0.1
 JOB_SECONDS = 180.0
-TRIES = 3  # to write the pieces of a chunk, before it is left to a later walk
-NEW_FILES = 64  # looked at in one round
+TRIES = 3  # to write the pieces of a chunk, before it is left to a later review
+FILES = 64  # of one queue that are looked at together
+SLICE = 0.05  # seconds: after a page of the review that took longer, the tables serve others for a while
 
 
 class Blocked(Exception):
@@ -89,10 +93,9 @@ async def round(leader: Leader) -> bool:
         state.has_policies = bool(await leader.policies(1)) or bool(state.has_policies)
     if state.running:
         state.round(services.seconds(), set(filter(leader.is_alive, services.roster.numbers())))
-    state.begin_walk_if_due(now := services.seconds())
-    alive = filter(leader.is_alive, services.roster.numbers())
-    has_work = state.walk or state.waiting or state.new_files or state.moved or state.doubtful or state.urgent
-    if not has_work or not leader.inventories.is_settled(alive, now):
+    state.begin_review_if_due(services.seconds())
+    has_files = state.review or state.new_files or state.moved or state.converted
+    if not (has_files or state.waiting or state.doubtful or state.urgent) or not leader.has_inventories():
         return False
     await _settle_doubts(leader)
     has_more = await _find(leader)
@@ -104,7 +107,7 @@ async def round(leader: Leader) -> bool:
 async def _settle_doubts(leader: Leader) -> None:
     state = leader.conversions
     views = _nodes(leader).views if state.doubtful else {}
-    for _ in range(min(NEW_FILES, len(state.doubtful))):
+    for _ in range(min(FILES, len(state.doubtful))):
         key, _ = state.doubtful.popitem(last=False)
         if (chunk := await leader.services.database.look(conversions.pieces, *key)) is None:
             continue
@@ -115,87 +118,108 @@ async def _settle_doubts(leader: Leader) -> None:
 
 
 async def _find(leader: Leader) -> bool:
-    """Read what is due of moved and new files, and a page of the walk.  Returns whether to go on at once."""
-    state, services = leader.conversions, leader.services
-    if not state.is_tracing and (await _find_moved(leader) or await _find_new(leader)):
-        return True
-    if (walk := state.walk) is None:
-        return False
-    began, traced = services.seconds(), walk.traced
+    """Look at the files that are due in the queues, and at a page of the review.  Returns whether to go on at once."""
+    state, now = leader.conversions, leader.services.seconds()
+    moved, converted = list(islice(state.moved, FILES)), list(islice(state.converted, FILES))
+    new = list(takewhile(lambda each: state.new_files[each] <= now, islice(state.new_files, FILES)))
+    for queue, file_ids in ((state.moved, moved), (state.converted, converted), (state.new_files, new)):
+        for file_id in file_ids:
+            del queue[file_id]
     try:
-        if traced is None:
-            found = await services.database.look(conversions.walk, walk.at, False)
-        else:
-            found = await services.database.look(conversions.trace, walk.at, False, traced)
-        walk.seconds += services.seconds() - began
-        await _take(leader, found)
+        await _together(leader, (_trace(leader, each) for each in moved))
+        fresh = (_check_new(leader, each, each in moved) for each in dict.fromkeys(moved + new))
+        await _together(leader, [*fresh, *(_check(leader, each) for each in converted)])
     except (DFSError, RaftError):
-        walk.traced = traced and {}  # the page is read again, with all its rows
+        state.events_missed()
         raise
-    if found.next is not None:
-        walk.at = found.next
-    elif traced is not None:
-        walk.at, walk.traced = (0, 0), None
-    elif state.walk is walk:
-        state.end_walk(services.seconds())
-    return traced is not None or bool(found.due or found.recounted)
+    return await _review(leader) or bool(state.moved or state.converted) or len(new) == FILES
 
 
-async def _find_moved(leader: Leader) -> bool:
-    """Returns whether more are due."""
-    state, look = leader.conversions, leader.services.database.look
-    file_ids = list(islice(state.moved, NEW_FILES))
-    for file_id in file_ids:
-        state.moved.pop(file_id, None)
-    reads: list[Callable[..., Walked]] = [partial(conversions.trace, traced={}), conversions.walk]
+async def _review(leader: Leader) -> bool:
+    """Returns whether to go on at once."""
+    state, services = leader.conversions, leader.services
+    if (review := state.review) is None or (state.is_crowded and not state.is_tracing):
+        return False
+    began, look = services.seconds(), _trace if review.check is Check.SHARING else _check
+    file_ids = await services.database.look(walks.marked, review.check, review.after, FILES, bool(state.has_policies))
+    await _together(leader, (look(leader, each) for each in file_ids))
+    review.seconds += (seconds := services.seconds() - began)
+    state.has_marks |= bool(file_ids)
+    if len(file_ids) == FILES:
+        review.after = file_ids[-1]
+    elif review.check is Check.SHARING:
+        review.check, review.after = Check.SCHEME, 0
+    elif state.review is review:
+        state.end_review(services.seconds())
+    return seconds < SLICE
 
-    async def look_at(file_id: int) -> None:
-        for read in reads:
-            at: Key | None = (file_id, 0)
-            while at is not None:
-                found = await look(read, at, True)
-                await _take(leader, found, is_moved=True)
-                at = found.next
 
-    state.is_looking = True
-    try:  # together, so that their commands share syncs of the log
-        await gatherResults([Deferred.fromCoroutine(look_at(each)) for each in file_ids], consumeErrors=True)
+async def _together(leader: Leader, looks: Iterable[Coroutine[Any, Any, Mark | None]]) -> None:
+    """Look at files at once, so that their commands share syncs of the log.  Then end the marks that are settled."""
+    leader.conversions.is_looking = True
+    try:
+        marks = await gatherResults([Deferred.fromCoroutine(each) for each in looks], consumeErrors=True)
+        if settled := tuple(filter(None, marks)):
+            await leader.services.database.propose(UnmarkFiles(settled), Changed)
     except FirstError as error:
-        state.walk_again()
         error.subFailure.raiseException()
     finally:
-        state.is_looking = False
-    return bool(state.moved)
+        leader.conversions.is_looking = False
 
 
-async def _find_new(leader: Leader) -> bool:
-    """Returns whether more are due."""
-    state, services = leader.conversions, leader.services
-    for _ in range(NEW_FILES):
-        if not state.new_files or state.new_files[0][0] > services.seconds():
-            return False
-        found = await services.database.look(conversions.walk, state.new_files[0][1], True)
-        await _take(leader, found)
-        state.new_files.popleft()
-        if found.next is not None:
-            state.new_files.appendleft((0.0, found.next))
-    return True
+async def _trace(leader: Leader, file_id: int) -> Mark | None:
+    """Make the bytes that a file shows follow its folder.  Returns its mark as it was before."""
+    marks: list[int] = []
+    at: Key | None = (file_id, 0)
+    while at is not None:
+        found = await leader.services.database.look(conversions.trace, at, True, {})
+        await follow_and_recount(leader, found)
+        at, marks = found.next, marks or [found.mark]
+    return Mark(Check.SHARING, file_id, marks[0]) if marks[0] else None
 
 
-async def _take(leader: Leader, found: Walked, is_moved: bool = False) -> None:
-    """Queue the chunks, and give the files their number of copies."""
-    state = leader.conversions
+async def _check_new(leader: Leader, file_id: int, is_moved: bool) -> Mark | None:
+    """A short-lived file is left to the next review."""
+    if await leader.services.database.look(conversions.is_short_lived, file_id):
+        return None
+    return await _check(leader, file_id, is_moved)
+
+
+async def _check(leader: Leader, file_id: int, is_moved: bool = False) -> Mark | None:
+    """Queue the chunks of a file that differ.  Returns its mark as it was before, if nothing is left to do."""
+    mark: int | None = None
+    at: Key | None = (file_id, 0)
+    while at is not None:
+        found = await leader.services.database.look(conversions.walk, at, True)
+        is_done = await follow_and_recount(leader, found)
+        _queue(leader, found, is_moved)
+        at, mark = found.next, 0 if found.due or not is_done else found.mark if mark is None else mark
+    return Mark(Check.SCHEME, file_id, mark) if mark else None
+
+
+async def follow_and_recount(leader: Leader, found: Walked) -> bool:
+    """Record who shows shared bytes, and give files their number of copies.  Returns whether none had to wait."""
+    state, propose = leader.conversions, leader.services.database.propose
     for file_id, first_row in found.shared:
-        await leader.services.database.propose(FollowFolder(file_id, first_row), Changed)
-    for copies in sorted({copies for _, _, copies in found.recounted}):
+        await propose(FollowFolder(file_id, first_row), Changed)
+    held = found.lowered if state.is_tracing or not found.is_traced else set()
+    recounted = [each for each in found.recounted if each[0] not in held]
+    for copies in sorted({copies for _, _, copies in recounted}):
         places: list[Place] = []
-        for file_id, count, _ in (each for each in found.recounted if each[2] == copies):
+        for file_id, count, _ in (each for each in recounted if each[2] == copies):
             for index in range(max(1, count)):
                 if len(places) == MAX_MOVES:
-                    await leader.services.database.propose(SetCopies(copies, tuple(places)), Changed)
+                    await propose(SetCopies(copies, tuple(places)), Changed)
                     places = []
                 places.append(Place(file_id, index))
-        await leader.services.database.propose(SetCopies(copies, tuple(places)), Changed)
+        await propose(SetCopies(copies, tuple(places)), Changed)
+    if held:
+        state.review_soon()
+    return not held
+
+
+def _queue(leader: Leader, found: Walked, is_moved: bool) -> None:
+    state = leader.conversions
     nodes = _nodes(leader) if found.due else Nodes({}, {})
     blocked = {goal for goal in {due.goal for due in found.due} if not nodes.can_hold(goal)}
     for due in found.due:
@@ -240,10 +264,12 @@ async def _convert(leader: Leader, key: Key) -> None:
         _log.failure("the conversion of chunk {key} failed", key=key)
         state.failed(key, state.running[key], "a conversion failed; the leader's log says how")
     del state.running[key]
-    if chunk is not None and chunk.goal.scheme != chunk.scheme:  # the goal changed, and a walk may have passed it by
+    if chunk is not None and chunk.goal.scheme != chunk.scheme:  # the goal changed, and a review may have passed it by
         state.offer(key, chunk.chunk.length)
     elif chunk is not None and work.has_converted and conversion.has_leftovers(chunk, leader.may_delete):
         state.offer(key)  # a copy for the former scheme has arrived after the switch
+    elif chunk is not None and work.has_switched:
+        state.was_converted(key)
 
 
 def _nodes(leader: Leader) -> Nodes:
@@ -266,7 +292,7 @@ class Conversion:
         self._state = leader.conversions
         self._avoid: set[int] = set()  # nodes at which a write failed
         self._writer = 0
-        self.has_converted = False
+        self.has_converted = self.has_switched = False
 
     async def run(self) -> None:
         for tries_left in reversed(range(TRIES + 1)):
@@ -279,7 +305,7 @@ class Conversion:
                 if conversion.has_leftovers(chunk, self._leader.may_delete):
                     await self._switch(chunk, Policy(chunk.scheme, chunk.scheme.pieces))
                 return
-            if self._state.is_tracing and chunk.goal.scheme.parity < chunk.scheme.parity:
+            if (self._state.is_tracing or not chunk.is_traced) and chunk.goal.scheme.parity < chunk.scheme.parity:
                 raise Blocked("")  # a file of a safer folder may yet be found to show it
             if not conversion.present(chunk, chunk.goal, _nodes(self._leader))[1]:
                 await self._switch(chunk, chunk.goal)
@@ -342,13 +368,14 @@ class Conversion:
         command = SwitchScheme(*self._key, goal.scheme, goal.per_machine, tuple(pieces))
         if not (await self._database.propose(command, Changed)).count:
             raise Blocked("a new piece was lost or moved before it came into force")
+        self.has_switched = True
         if goal.scheme != chunk.scheme:
             self.has_converted = True
             leader.activity.add(EventKind.COPIED, 0, chunk.chunk.length, f"converted to {goal.scheme}")
         await self._remove_retired(goal.scheme, pieces)
 
     async def _adopt(self, chunk: Pieces, scheme: Scheme, pieces: Sequence[PlacedPiece]) -> None:
-        """Prove pieces that are not a whole scheme, and put it into force.  A later walk finds what is left to do."""
+        """Prove pieces that are not a whole scheme, and put it into force.  A later review finds what is left to do."""
         prover = self._least_busy([piece.node for piece in pieces], lambda _: False)
         result = await self._recode(prover, chunk, Recode(self._to_read(chunk, [(p.index, p.node) for p in pieces])))
         if failure := self._failure(prover, result):

@@ -1,97 +1,97 @@
-"""A leader finds the files, versions and multipart uploads that the rules of their folder call too old.
+"""A leader ends the files, versions and multipart uploads that the rules of their folder call too old.
 
-Ages count in cluster time (dfs.metaserver.tables.clock).
+It reads only the names that are due (dfs.metaserver.apply.files.due).  Ages count in cluster time
+(dfs.metaserver.tables.clock).
 """
 
 from __future__ import annotations
 
-from os.path import commonprefix
+from collections import defaultdict
 
 from twisted.internet.task import deferLater
 
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import (
+    DueName,
     EndMultipart,
     ExpireFiles,
     ExpireVersions,
     OldVersion,
+    PostponeNames,
+    ScheduleNames,
 )
 from dfs.metaserver.leader.leader import Leader
-from dfs.metaserver.tables import clock, expiry, folders, history, multipart
+from dfs.metaserver.tables import expiry, multipart
+from dfs.metaserver.tables.expiry import VersionLook
 from dfs.metaserver.tables.records import ExpiryRecord
 from dfs.protocol.limits import MAX_TOGETHER
 from dfs.protocol.messages import ListMultiparts
-from dfs.protocol.messages.folders import Expiry, ExpiryRule
-from dfs.protocol.messages.history import ListVersions, Version, VersionPage
+from dfs.protocol.messages.folders import Expiry, ExpiryRule, top_folder
 
-LONGEST_REST_MS = 3_600_000  # between two looks at a folder that has rules; a tenth of the shortest age if that is less
-COUNTING_REST_MS = 60_000  # the same where a rule goes by the number of versions alone
-PAGE_PAUSE = 0.02  # seconds in which the tables serve others
+PAGE_PAUSE = 0.02  # seconds in which the tables serve others; as long as a step took, if that is more
 
 
 async def expire_files(leader: Leader) -> bool:
-    """Look through each folder that has rules and is due."""
-    folder = ""
-    while found := await leader.services.database.look(expiry.next_expiry, folder):
-        folder, record = found
+    """One step of each thing that is due."""
+    services, agenda = leader.services, await leader.expiry.look()
+    if agenda.due_ms is None or agenda.due_ms > leader.now_ms():
+        return False
+    for folder, record in agenda.folders:
         if record.due_ms <= leader.now_ms():
-            await _expire_in(leader, folder, record)
-    return False
+            await _look_at_folder(leader, folder, record, agenda.keeps_times)
+    began = services.seconds()
+    for folder in agenda.unscheduled:
+        await services.database.propose(ScheduleNames(folder), Changed)
+    names = await services.database.look(expiry.due_names, leader.now_ms())
+    by_folder = defaultdict(list)
+    for name in names:
+        by_folder[top_folder(name)].append(name)
+    for folder, own in by_folder.items():
+        looks = await _expire(leader, folder, own)
+        command = PostponeNames(tuple(DueName(each.name, each.index or 0, each.due_ms) for each in looks))
+        await services.database.propose(command, Changed)
+    if has_more := bool(agenda.unscheduled) or len(names) == expiry.PAGE:
+        await deferLater(services.runtime.reactor, max(PAGE_PAUSE, min(1.0, services.seconds() - began)))
+    return has_more
 
 
-async def _expire_in(leader: Leader, folder: str, record: ExpiryRecord) -> None:
-    services, database = leader.services, leader.services.database
-    now_ms = leader.now_ms()
-    rules = [rule for rule in record.expiry.rules if rule.enabled and rule.after_ms]
-    prefix, token = commonprefix([rule.prefix for rule in rules]), b""  # noqa: RUF071 - names, not paths
-    while rules:
-        old, token = await database.look(expiry.expired_files, record.expiry, prefix, token)
-        if old:
-            await database.propose(ExpireFiles(folder, services.wall_ms(), old), Changed)
-        if not token:
-            break
+async def _expire(leader: Leader, folder: str, names: list[str]) -> list[VersionLook]:
+    """End what is too old of these names.  The files go first, because they may leave versions behind."""
+    services, database, now_ms = leader.services, leader.services.database, leader.now_ms()
+    rules = await database.look(expiry.get_expiry, folder)
+    if files := await database.look(expiry.expired_files, rules, names, now_ms):
+        await database.propose(ExpireFiles(folder, services.wall_ms(), files), Changed)
+    looks = [VersionLook(name) for name in names]
+    while not all(look.is_over for look in looks):
+        await database.look(expiry.read_versions, rules, looks, now_ms)
+        await _erase(leader, folder, rules, looks)
+    if await database.look(expiry.get_expiry, folder) != rules:  # the new rules have to judge them again
+        return [VersionLook(name, due_ms=0) for name in names]
+    return looks
+
+
+async def _erase(leader: Leader, folder: str, rules: Expiry, looks: list[VersionLook]) -> None:
+    old = [OldVersion(each.name, each.version_id, each.changed_ms) for look in looks for each in look.old]
+    for look in looks:
+        look.old = []
+    for first in range(0, len(old), MAX_TOGETHER):
+        command = ExpireVersions(folder, rules, tuple(old[first : first + MAX_TOGETHER]))
+        await leader.services.database.propose(command, Changed)
+
+
+async def _look_at_folder(leader: Leader, folder: str, record: ExpiryRecord, keeps_times: bool) -> None:
+    """At its multipart uploads.  During an upgrade, while no due times are kept, also at all its names."""
+    services, database, now_ms = leader.services, leader.services.database, leader.now_ms()
+    prefix, after = None if keeps_times else expiry.common_prefix(record.expiry), ""
+    while prefix is not None and (names := await database.look(expiry.names_after, prefix, after)):
+        await _expire(leader, folder, names)
         await deferLater(services.runtime.reactor, PAGE_PAUSE)
-    ages = [rule.after_ms for rule in rules]
-    for rule in record.expiry.rules:
-        if rule.enabled and (rule.older_after_ms or rule.lone_markers or rule.after_ms):
-            if rule.older_after_ms:
-                ages.append(10 * COUNTING_REST_MS if rule.keeps_only_newest else rule.older_after_ms)
-            await _expire_versions(leader, folder, record.expiry, rule, now_ms)
-        if rule.enabled and rule.uploads_after_ms:
-            ages.append(rule.uploads_after_ms)
+        after = names[-1]
+    rules = [rule for rule in record.expiry.rules if rule.enabled]
+    for rule in rules:
+        if rule.uploads_after_ms:
             await _abort_uploads(leader, rule, now_ms)
-    rest_ms = min([LONGEST_REST_MS, *(age // 10 for age in ages)])
-    await database.propose(ExpireFiles(folder, services.wall_ms(), (), record.expiry, rest_ms), Changed)
-
-
-async def _expire_versions(leader: Leader, folder: str, rules: Expiry, rule: ExpiryRule, now_ms: int) -> None:
-    """A version became an older one when the next newer one came.  A lone marker also goes at the age of files."""
-    database, page = leader.services.database, VersionPage((), (), True, "", None)
-    if not (await database.look(folders.get_folder, folder)).past.versions:
-        return
-    newer: Version | None = None
-    rank = 0  # among the older versions of its name
-
-    def is_lone(marker: Version | None) -> bool:
-        if marker is None or marker.info is not None or not marker.is_latest:
-            return False
-        return rule.lone_markers or 0 < rule.after_ms <= clock.age_ms(marker.stamp, now_ms)
-
-    while page.more:
-        request = ListVersions(rule.prefix, "", page.after, page.after_id, MAX_TOGETHER - 1)
-        page = await database.look(history.list_versions, request)
-        old: list[Version | None] = []
-        for version in page.versions:
-            if newer is None or newer.name != version.name:
-                old, rank = [*old, newer] if is_lone(newer) else old, 0
-            elif (rank := rank + 1) > rule.keep_older and 0 < rule.older_after_ms <= clock.age_ms(newer.stamp, now_ms):
-                old.append(version)
-            newer = version
-        if not page.more and is_lone(newer):
-            old.append(newer)
-        if versions := tuple(OldVersion(each.name, each.version_id, each.changed_ms) for each in old if each):
-            await database.propose(ExpireVersions(folder, rules, versions), Changed)
-        await deferLater(leader.services.runtime.reactor, PAGE_PAUSE)
+    await database.propose(ExpireFiles(folder, services.wall_ms(), (), record.expiry, expiry.rest_ms(rules)), Changed)
 
 
 async def _abort_uploads(leader: Leader, rule: ExpiryRule, now_ms: int) -> None:

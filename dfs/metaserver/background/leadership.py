@@ -29,9 +29,11 @@ from dfs.metaserver.background import (
     node_admin,
     repair,
     space,
+    sweep,
     table_changes,
     trims,
     user_keys,
+    walk,
     warnings,
 )
 from dfs.metaserver.cluster import disk_space
@@ -59,6 +61,8 @@ JOBS: dict[str, tuple[float, Round]] = {
     "garbage": (0.5, garbage.round),
     "trims": (0.5, trims.round),
     "coding": (0.2, conversion.round),
+    "walk": (0.2, walk.round),
+    "sweep": (0.5, sweep.round),
     "node admin": (0.5, node_admin.round),
     "warnings": (2.0, warnings.round),
     "census": (0.2, lambda leader: leader.census.step()),

@@ -29,8 +29,7 @@ LEAST_SLICE = 0.001  # of them for planning, however long it took to judge what 
 async def round(leader: Leader) -> bool:
     """See dfs.metaserver.background.leadership: read a page, then order what can be ordered."""
     services, planner = leader.services, leader.copies
-    alive = filter(leader.is_alive, services.roster.numbers())
-    if not leader.inventories.is_settled(alive, services.seconds()):
+    if not leader.has_inventories():
         return False
     began, request = services.seconds(), planner.request()
     if request is not None:

@@ -11,6 +11,7 @@ from dfs.metaserver.tables.transaction import (
     Event,
     FileEnded,
     FileMoved,
+    FileStored,
     NodeChanged,
     ShortChunk,
     SparePiece,
@@ -37,7 +38,7 @@ async def round(leader: Leader) -> bool:
         return False
     if overflowed or not was_current:
         await load(leader)
-        leader.conversions.walk_again()
+        leader.conversions.events_missed()
     for event in events:
         await _happened(leader, event)
     leader.followed, leader.is_current = applied, True
@@ -78,8 +79,9 @@ async def _happened(leader: Leader, event: Event) -> None:
             leader.conversions.doubt((event.file_id, event.index))
         case FileMoved():
             leader.conversions.file_moved(event.file_id)
+        case FileStored():
+            leader.conversions.file_stored(event.file_id, leader.services.seconds())
         case UploadCommitted():
-            leader.conversions.file_committed(event.file_id, leader.services.seconds())
             leader.leases.ended(event.file_id)
         case FileEnded():
             leader.leases.ended(event.file_id)

@@ -4,6 +4,7 @@
 
     planner.py           which chunk to copy next, from which node, to which node
       scans.py             reads the tables for chunks that need a copy
+      sweeps.py            when all chunks, the new ones, or those with surplus replicas are read
       backlog.py           chunks that wait for a copy, the most urgent first
       choice.py            what a chunk needs; source and target of its next copy
       idle_nodes.py        which nodes may take part in a copy now

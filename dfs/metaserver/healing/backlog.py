@@ -7,7 +7,7 @@ ones, and finds at once that nothing can be done.  Sums are kept up to date, nev
 from __future__ import annotations
 
 from collections import OrderedDict, deque
-from collections.abc import Callable, Collection, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator
 from itertools import islice
 
 from attrs import frozen
@@ -88,6 +88,9 @@ class Backlog:
         if queue < 0:
             return self._most // SHARE - len(self._of_source.get(-queue, {}).get(1, ())), self._most // SHARE
         return self._most - sum(len(waiting) for each, waiting in self._all.items() if each <= queue), self._most
+
+    def keys(self, urgency: int) -> Iterable[Key]:
+        return self._all.get(urgency, ())
 
     def most_urgent(self) -> int | None:
         """The highest urgency of a chunk that waits; None where nothing waits."""

@@ -159,15 +159,10 @@ class ChunkNeeds:
         self._nodes, self._idle = nodes, idle
         self._racks: placement.Racks | None = None
 
-    def changed(self, former: NodeView | None, view: NodeView | None) -> bool:
-        """A node changed; whether some chunk may find a better place than before, because a rack became usable."""
-        if former is not None and view is not None and room_of(former) == room_of(view):
-            return False
-        racks, self._racks = self._racks, None
-        if view is None or view.state is not NodeState.ALIVE:
-            return False
-        is_new = former is None or not former.total  # it may be on a new machine, which is a place of its own
-        return is_new or (racks is not None and not racks.has(view.rack))
+    def changed(self, former: NodeView | None, view: NodeView | None) -> None:
+        """A node changed, and perhaps with it the racks that can take chunks."""
+        if former is None or view is None or room_of(former) != room_of(view):
+            self._racks = None
 
     def urgency(self, copies: ChunkCopies, balance: Balance | None = None) -> int:
         """See dfs.metaserver.placement.replication.

@@ -88,6 +88,9 @@ class PendingCopies:
             pending.is_doubtful = True
         return pending is not None
 
+    def keys(self) -> list[Key]:
+        return list(self._of_key)
+
     def files(self) -> set[int]:
         return {file_id for file_id, _ in self._of_key}
 

@@ -47,8 +47,9 @@ from dfs.metaserver.healing.idle_nodes import IdleNodes
 from dfs.metaserver.healing.pending import Copy, PendingCopies
 from dfs.metaserver.healing.rate_limit import RateLimit
 from dfs.metaserver.healing.retries import BUSY, Attempts, Retries
-from dfs.metaserver.healing.scans import PAGE, SHORT_SCAN, SWEEP, Reply, Request, Scans, Sweep
+from dfs.metaserver.healing.scans import PAGE, SHORT_SCAN, SWEEP, SWEEPS, Reply, Request, Scans, just_before
 from dfs.metaserver.healing.streams import Streams
+from dfs.metaserver.healing.sweeps import Sweeps
 from dfs.metaserver.healing.unplaceable import Unplaceable
 from dfs.metaserver.placement import policy as placement
 from dfs.metaserver.placement.policy import takes
@@ -62,6 +63,7 @@ MAX_LOOKS = 10_000
 STREAMS_PER_NODE = 2
 AHEAD = 4  # jobs for each stream of a node: a job waits for a heartbeat of its source, and the stream should not
 MAX_CANDIDATES = 1_000  # chunks of one urgency looked at by one call of plan
+RECOUNT_SECONDS = 3600.0  # between two counts of the lost chunks, of which files may have ended
 REBALANCE_SECONDS = 5.0  # between two scans of overfull nodes
 
 
@@ -115,7 +117,8 @@ class Planner:
         self._scan_again = False
         self._now = self.planned = self._next_rebalance = 0.0
         self._request: Request | None = None
-        self._sweep = Sweep()
+        self.sweeps = Sweeps()
+        self._next_recount = 0.0
         self.drains = Drains()
         self.links = BrokenLinks()
         self.balance: Balance | None = None
@@ -129,8 +132,7 @@ class Planner:
         """A leadership begins, or events were missed: what may lack copies is scanned, after a scan that is under
         way."""
         scans = [SHORT_SCAN]
-        if len({node.rack for node in nodes}) > 1:  # so chunks may be badly placed, which only the sweep finds
-            self._sweep.begin_soon()
+        self.sweeps.has_missed_surplus = True
         for node in nodes:
             self._nodes[node.number] = node
             self._idle.changed(node.number, node)
@@ -147,8 +149,7 @@ class Planner:
         former = self._nodes.get(view.number)
         self._nodes[view.number] = view
         self._idle.changed(view.number, view)
-        if self._needs.changed(former, view):
-            self._sweep.hurry()
+        self._needs.changed(former, view)
         was_dead = former is not None and former.state is NodeState.DEAD
         was_leaving = former is not None and former.state in LEAVING
         if was_dead and view.state is not NodeState.DEAD:
@@ -248,13 +249,13 @@ class Planner:
         """The reply to the last request."""
         self._request, self._now = None, now
         request, scan = reply.request, reply.request.scan
-        is_current = self._scans.turned(request, reply.after if scan != SWEEP else None)
-        is_counted = scan is not None and scan != SWEEP and is_current and request.again is None
+        is_current = self._scans.turned(request, reply.after if scan not in SWEEPS else None)
+        is_counted = scan is not None and scan not in SWEEPS and is_current and request.again is None
         if scan is not None and is_counted and not request.after:
             self._unplaceable.scan_began(scan)
-        if scan == SWEEP and is_current:
-            self._sweep.read(reply.after, now)
-            if reply.after is None:
+        if scan in SWEEPS and is_current:
+            self.sweeps.read(reply, now)
+            if reply.after is None and scan == SWEEP:
                 self._unplaceable.recount()
         for key, copies in reply.found:
             self._judge(key, copies, now, request if key in reply.listed else None)
@@ -304,6 +305,7 @@ class Planner:
         """See dfs.metaserver.placement.replication; also reports surplus replicas."""
         urgency = self._needs.urgency(copies, self.balance)
         if urgency == Need.NOTHING and self._needs.has_surplus(copies):
+            self.sweeps.has_met_surplus = True
             self.on_surplus(key)
         return urgency
 
@@ -330,9 +332,12 @@ class Planner:
             self._looks[key] = None
         for node in self.drains.due(now, not (self._backlog or self._pending or self._retries.times)):
             self._open_scans.setdefault(node, b"")
-        after = self._sweep.due(now, not self._open_scans)
-        if after is not None:
-            self._open_scans[SWEEP] = after
+        if not self._open_scans and len(self._backlog) <= self._max_backlog // 2:
+            self._open_scans.update(self.sweeps.due(now))
+        if now >= self._next_recount:
+            if self._next_recount and len(self._unplaceable):
+                self._unplaceable.recount()
+            self._next_recount = now + RECOUNT_SECONDS
         return self._begin(now, is_over)
 
     def _begin(self, now: float, is_over: Callable[[], bool]) -> list[Copy]:
@@ -418,7 +423,16 @@ class Planner:
     def is_looking(self) -> bool:
         """Whether chunks that may lack copies, or have too many, are still to be judged."""
         is_reading = self._request is not None and bool(self._request.chunks)
-        return is_reading or bool(self._looks or self._open_scans) or self._scan_again
+        return is_reading or bool(self._looks) or self._scans.is_counting() or self._scan_again
+
+    def swept_to(self, since: bytes) -> bytes | None:
+        """From where the next leader would have to sweep, if this sweep has come from the place ``since``.  That is
+        before the first chunk that still waits for a better place.  None if the sweep has ended and none waits."""
+        keys = (*self._backlog.keys(Need.RACK), *self._pending.keys(), *self._retries.times)
+        first = min(keys, default=None)
+        places = [self.sweeps.after[SWEEP]] if SWEEP in self.sweeps.after else []
+        places += [] if first is None else [max(since, just_before(first))]
+        return min(places, default=None)
 
     def is_short(self) -> bool:
         """Whether some chunk that lacks copies could get one: nothing less urgent is begun meanwhile."""
@@ -430,7 +444,7 @@ class Planner:
         counted yet."""
         known = (self._backlog.tally, self._pending.tally(self._nodes), self._retries.tally(self._nodes))
         tallies = (*known, *self._unplaceable.tallies(), *self._scans.beyond())
-        return debt_of(tallies, len(self._unplaceable), bool(self._open_scans or self._looks))
+        return debt_of(tallies, len(self._unplaceable), self._scans.is_counting() or bool(self._looks))
 
     def lacks_room(self) -> bool:
         """Whether some chunk waits for a node with room."""

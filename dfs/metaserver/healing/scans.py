@@ -28,7 +28,9 @@ from dfs.metaserver.tables.schema import place
 from dfs.protocol.values import NodeState
 
 SHORT_SCAN = 0  # a scan of the table of short chunks; other scans are named by their node
-SWEEP = -1  # see Sweep
+SWEEP = -1  # of all chunks; see dfs.metaserver.healing.sweeps
+SURPLUS = -2  # a sweep of the table of over-replicated chunks
+SWEEPS = (SWEEP, SURPLUS)
 PAGE = 200  # chunks looked at by one request, and as many by its scan
 
 
@@ -37,7 +39,7 @@ class Request:
     """What to read next: a page of one scan, and chunks to look at; ``again``: the queue for which the scan is
     repeated."""
 
-    scan: int | None  # SHORT_SCAN, SWEEP, a node number, or None
+    scan: int | None  # SHORT_SCAN, one of SWEEPS, a node number, or None
     after: bytes
     chunks: tuple[Key, ...]
     again: int | None = None
@@ -74,44 +76,9 @@ def _page(store: IKeyValueStore, scan: int, after: bytes) -> list[Key]:
         return queries.short_page(store, after, PAGE)
     if scan == SWEEP:
         return queries.all_chunks_page(store, after, PAGE)
+    if scan == SURPLUS:
+        return [schema.place_of(key) for key, _ in schema.OVER_REPLICATED.scan(store, PAGE, after=after)]
     return [(file_id, index) for file_id, index, _ in queries.replicas_page(store, scan, after, PAGE)]
-
-
-SWEEP_FIRST = 600.0  # seconds from the beginning of a leadership
-SWEEP_EVERY = 3600.0
-SWEEP_PAUSE = 0.2  # between two pages
-
-
-@define
-class Sweep:
-    """The slow scan of all chunks, a page at a time: it finds what no event reported."""
-
-    after: bytes = b""
-    when: float | None = None
-    is_hurried: bool = False
-
-    def hurry(self) -> None:
-        """Something changed for all chunks, such as a new rack: begin anew, and soon."""
-        if self.when is not None:  # before that, the nodes are only being loaded
-            self.after, self.is_hurried = b"", True
-
-    def begin_soon(self) -> None:
-        """The first one does not wait, because the former leader may have been in the middle of a hurried one."""
-        self.is_hurried |= self.when is None
-
-    def due(self, now: float, is_quiet: bool) -> bytes | None:
-        """Where the next page begins, None while it is not due."""
-        if self.when is None:
-            self.when = now + SWEEP_FIRST
-        if not is_quiet or (now < self.when and not self.is_hurried):
-            return None
-        self.is_hurried = False
-        return self.after
-
-    def read(self, after: bytes | None, now: float) -> None:
-        """A page was read; ``after`` None: the last one."""
-        self.after = after if after is not None else b""
-        self.when = now + (SWEEP_PAUSE if after is not None else SWEEP_EVERY)
 
 
 WIDTH = 12  # bytes of a place
@@ -234,3 +201,7 @@ class Scans:
     def is_over(self) -> bool:
         """Whether no chunk is to be found by a scan."""
         return not (self.open or self._again)
+
+    def is_counting(self) -> bool:
+        """Whether a scan is open that may find chunks which lack copies."""
+        return any(scan not in SWEEPS for scan in self.open)

@@ -12,7 +12,7 @@ For each chunk one step after the other, none of which does harm if it is the la
   the next; then the survivors are read again first.
 
 Each step has a deadline.  A chunk whose trim fails, or cannot begin yet, is read again within RETRY_SECONDS.  MAX_WORK
-chunks are worked on at a time, and MAX_WAITING wait; others are found by the planner's scans.
+chunks are worked on at a time, and MAX_WAITING wait; others are found by a sweep (dfs.metaserver.healing.sweeps).
 """
 
 from __future__ import annotations
@@ -21,7 +21,7 @@ import enum
 from collections import OrderedDict
 from collections.abc import Callable, Collection, Mapping
 
-from attrs import define, field, frozen
+from attrs import define, evolve, field, frozen
 
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.apply.chunks.trims import KEEP_MS
@@ -165,6 +165,7 @@ class Trimmer:
         self._trimmed: list[Trimmed] = []
         self._scan: bytes | None = b""
         self._next_scan = 0.0
+        self.has_missed = False  # some chunk found no room in the queue
 
     def offer(self, key: Key) -> None:
         """The chunk has more replicas than wanted."""
@@ -172,6 +173,8 @@ class Trimmer:
             self._work[key].is_offered_again = True
         elif len(self._waiting) < MAX_WAITING:
             self._waiting[key] = None
+        else:
+            self.has_missed = True
 
     def busy(self) -> int:
         """Chunks that are being trimmed or known to wait."""
@@ -208,11 +211,15 @@ class Trimmer:
             if reply.after is None:
                 self._next_scan = now + SCAN_SECONDS
             self._trimmed += reply.orphans
+        views = dict(views)
+        for each in self._work.values():
+            _count_as_gone(views, each)
         for row in reply.rows:
             if row.copies is not None and row.key not in self._work:
                 trim = _again(row, row.copies, views, may_delete, now) or _new(row, row.copies, views, may_delete, now)
                 if trim is not None:
                     self._work[row.key] = trim
+                    _count_as_gone(views, trim)
                 elif has_too_many(row.copies.nodes, row.copies.wanted, views):
                     self._postpone(row.key)
 
@@ -312,6 +319,12 @@ class Trimmer:
                 self.offer(key)
             elif has_failed:
                 self._postpone(key)
+
+
+def _count_as_gone(views: dict[int, NodeView], trim: Trim) -> None:
+    """Otherwise the fullest node would lose all replicas of a batch, and a rebalance would move them back and forth."""
+    if not trim.evidence and (view := views.get(trim.goes)) is not None:
+        views[trim.goes] = evolve(view, held=max(0, view.held - trim.copies.length))
 
 
 def _new(

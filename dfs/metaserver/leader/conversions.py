@@ -1,36 +1,50 @@
-"""What one leadership knows of conversions: the chunks that wait, the walk that finds them, and their jobs."""
+"""What one leadership knows of conversions: the chunks that wait, the review that finds them, and their jobs."""
 
 from __future__ import annotations
 
-from collections import Counter, OrderedDict, deque
+from collections import Counter, OrderedDict
 
 from attrs import define, field
 from twisted.internet.defer import Deferred
 
 from dfs.metaserver.tables.queries import Key
+from dfs.metaserver.tables.records import Check, Stage
 from dfs.protocol.messages import JobResult
 
-MAX_WAITING = 20_000  # chunks, and as many new files; a later walk finds the others
+MAX_WAITING = 20_000  # chunks, and as many new files; a later review finds the others
 DELAY = 10.0  # seconds for which a new file is left alone, because many are deleted at once
-WALK_EVERY = 3600.0
-SOONEST, LATEST = 2.0, 600.0  # seconds until the next walk while something is left; doubled each time
-REST = 10.0  # the pause after a walk is at least so many times as long as its reads took
-STALE_POLICY = 60.0  # seconds after a change within which writers may still follow the former policy
+REVIEW_EVERY = 3600.0  # seconds, while files may be marked
+SOONEST, LATEST = 2.0, 600.0  # seconds until the next review while something is left; doubled each time
+REST = 10.0  # the pause before it is at least so many times as long as the reads of the last one took
 
 
 @define
 class Walk:
-    """Two passes over all files.  The first traces which folders show shared bytes.  Only then can the second know that
-    no folder needs a chunk as safe as it is.
+    """How far this leader has come with a pass of dfs.metaserver.background.walk.
 
-    :ivar traced: see dfs.metaserver.tables.conversions.trace; None in the second pass.
-    :ivar at: where it goes on.
+    :ivar kept: when its place was last recorded.
+    :ivar traced: see dfs.metaserver.tables.conversions.trace.
+    """
+
+    asked: int
+    stage: Stage
+    at: Key
+    kept: float
+    traced: dict[tuple[int, str], int] = field(factory=dict)
+
+
+@define
+class Review:
+    """One pass over the marked files (dfs.metaserver.apply.walks).  Those that may show shared bytes come first, and
+    nothing is lowered meanwhile.
+
+    :ivar after: the file id behind which it goes on.
     :ivar left: chunks that could not be converted, because of ``obstacle`` or a full queue, with their bytes.
     :ivar more: the bytes of further such chunks, beyond MAX_WAITING.
     """
 
-    at: Key = (0, 0)
-    traced: dict[tuple[int, str], int] | None = field(factory=dict)
+    check: Check = Check.SHARING
+    after: int = 0
     seconds: float = 0.0
     left: dict[Key, int] = field(factory=dict)
     more: int = 0
@@ -44,11 +58,13 @@ class Conversions:
     :ivar urgent: those for which that is so.  They come first, even before repair.
     :ivar exposed: chunks that survive fewer lost disks than they will after their conversion.
     :ivar moved: files whose bytes may follow other folders than before.
-    :ivar new_files: when each is due, and the chunk at which to go on.
+    :ivar new_files: when each is due.
+    :ivar converted: files of which no further chunk waits.  They are looked at again, to end their marks.
     :ivar has_policies: whether any folder has one; None until that was read.
-    :ivar walk, last_walk: the one that is under way, and the last that ended.
-    :ivar is_incomplete: something was left out, so another walk is needed soon.
-    :ivar is_looking: files that were taken from ``moved`` are being read.
+    :ivar has_marks: files may be marked.  Otherwise no review is made.
+    :ivar review, last_review: the one that is under way, and the last that ended.
+    :ivar is_incomplete: something was left out, so another review is needed soon.
+    :ivar is_looking: files that were taken from the queues are being read.
     :ivar writing: files of which shards are being written.  Their garbage is not collected meanwhile.
     :ivar busy: how many of these jobs each node has.
     """
@@ -60,17 +76,19 @@ class Conversions:
     urgent: OrderedDict[Key, None] = field(factory=OrderedDict)
     exposed: set[Key] = field(factory=set)
     moved: OrderedDict[int, None] = field(factory=OrderedDict)
-    new_files: deque[tuple[float, Key]] = field(factory=deque)
+    new_files: OrderedDict[int, float] = field(factory=OrderedDict)
+    converted: OrderedDict[int, None] = field(factory=OrderedDict)
     has_policies: bool | None = None
+    has_marks: bool = False
     walk: Walk | None = None
-    last_walk: Walk = field(factory=Walk)
+    review: Review | None = None
+    last_review: Review = field(factory=Review)
     writing: Counter[int] = field(factory=Counter)
     busy: Counter[int] = field(factory=Counter)
     is_incomplete: bool = False
     is_looking: bool = False
-    _has_missed_files: bool = False
-    _walked: float | None = None
-    _again: list[float] = field(factory=list)
+    _has_missed_files: bool = True
+    _reviewed: float = float("-inf")
     _rest: float = SOONEST
     _jobs: dict[int, tuple[int, float, Deferred[JobResult | None]]] = field(factory=dict)
     _sleeping: list[Deferred[None]] = field(factory=list)
@@ -90,6 +108,7 @@ class Conversions:
 
     def doubt(self, key: Key) -> None:
         """The chunk is lost, or has a piece that it does not need."""
+        self.has_marks = True
         if len(self.doubtful) >= MAX_WAITING:
             self.is_incomplete = True
         elif key not in self.running:
@@ -109,86 +128,106 @@ class Conversions:
                 return key
         return None
 
-    def file_committed(self, file_id: int, now: float) -> None:
-        if self.has_policies and len(self.new_files) < MAX_WAITING:
-            self.new_files.append((now + DELAY, (file_id, 0)))
-        elif self.has_policies:
-            self._has_missed_files, self.is_incomplete, self._rest = True, True, SOONEST
+    def file_stored(self, file_id: int, now: float) -> None:
+        self.has_marks = True
+        if len(self.new_files) < MAX_WAITING:
+            self.new_files.setdefault(file_id, now + DELAY)
+        else:
+            self.review_soon()
 
     def file_moved(self, file_id: int) -> None:
-        if self.has_policies is not False and len(self.moved) < MAX_WAITING:
+        self.has_marks = True
+        if len(self.moved) < MAX_WAITING:
             self.moved[file_id] = None
-        elif self.has_policies:
+        else:
             self.moved.clear()
-            self.walk_again()
+            self.events_missed()
 
-    def walk_again(self) -> None:
-        """Some new or moved files were not heard of.  A walk that is under way cannot be trusted to find them."""
-        self.walk, self.is_incomplete, self._rest = self.walk and Walk(), True, SOONEST
-        self._has_missed_files = True
+    def review_soon(self) -> None:
+        """Files are marked that are in no queue."""
+        self._has_missed_files, self._rest = True, SOONEST
+
+    def events_missed(self) -> None:
+        """Moved files may be among them, so a review that is under way begins anew."""
+        self.review = self.review and Review()
+        self.review_soon()
 
     def expose(self, key: Key) -> None:
         if len(self.exposed) < 2 * MAX_WAITING:
             self.exposed.add(key)
 
-    def policy_changed(self, now: float) -> None:
-        """Walk at once, and again when no writer follows the former policy any more."""
-        self.has_policies, self.walk, self.last_walk = True, Walk(), Walk()
-        self._again, self._rest = [now + STALE_POLICY], SOONEST
+    def policy_changed(self) -> None:
+        """What waited may have another goal now."""
+        self.has_policies, self.review, self.last_review, self._rest = True, Review(), Review(), SOONEST
         self.waiting.clear()
         self.exposed.clear()
 
     def failed(self, key: Key, length: int, obstacle: str) -> None:
-        """A chunk could not be converted.  A later walk finds it again."""
-        walk = self.walk or self.last_walk
-        walk.obstacle, self.is_incomplete = obstacle or walk.obstacle, True
-        if len(walk.left) < MAX_WAITING:
-            walk.left[key] = length
+        """A chunk could not be converted.  A later review finds it again."""
+        review = self.review or self.last_review
+        review.obstacle, self.is_incomplete = obstacle or review.obstacle, True
+        if len(review.left) < MAX_WAITING:
+            review.left[key] = length
         else:
-            walk.more += length
+            review.more += length
 
     def done(self, key: Key) -> None:
-        """Progress may have made room for what was left, so the next walk comes soon."""
-        if self.last_walk.left.pop(key, None) is not None:
+        """Progress may have made room for what was left, so the next review comes soon."""
+        if self.last_review.left.pop(key, None) is not None:
             self._rest = SOONEST
         self.exposed.discard(key)
+
+    def was_converted(self, key: Key) -> None:
+        """The chunks of a file wait in a row, so it is looked at again after the last of them."""
+        file_id, index = key
+        self.has_marks = True
+        is_last = (file_id, index + 1) not in self.waiting and not any(each == file_id for each, _ in self.running)
+        if is_last and len(self.converted) < MAX_WAITING:
+            self.converted[file_id] = None
 
     def nodes_changed(self) -> None:
         """What could not be converted may have a place now."""
         self._rest = SOONEST
 
-    def begin_walk_if_due(self, now: float) -> None:
-        if self.walk is not None:
+    def begin_review_if_due(self, now: float) -> None:
+        if self.review is not None:
             return
-        if self._walked is None:  # without a policy only leftovers are found, and they can wait
-            self._walked = now - WALK_EVERY if self.has_policies else now
-        rest = now - self._walked
-        is_retry = self.is_incomplete and rest >= max(self._rest, REST * self.last_walk.seconds)
-        is_planned = rest >= WALK_EVERY or any(now >= time for time in self._again)
-        if is_planned or (is_retry and len(self.waiting) < MAX_WAITING // 10):
+        rest = now - self._reviewed
+        is_wanted = (self.is_incomplete or self._has_missed_files) and len(self.waiting) < MAX_WAITING // 10
+        is_retry = is_wanted and rest >= max(self._rest, REST * self.last_review.seconds)
+        if is_retry or (self.has_marks and rest >= REVIEW_EVERY):
             self._rest = min(2 * self._rest, LATEST) if self.is_incomplete else SOONEST
-            self.walk, self.is_incomplete, self._has_missed_files = Walk(), False, False
-            self._again = [time for time in self._again if now < time]
+            self.review, self.is_incomplete, self._has_missed_files, self.has_marks = Review(), False, False, False
 
-    def end_walk(self, now: float) -> None:
-        assert self.walk is not None
-        self.last_walk, self.walk, self._walked = self.walk, None, now
+    def end_review(self, now: float) -> None:
+        assert self.review is not None
+        self.last_review, self.review, self._reviewed = self.review, None, now
 
-    def waiting_bytes(self) -> tuple[int, int]:
-        """Of all chunks that are known to wait, and of the exposed ones among them."""
-        last, walk = self.last_walk, self.walk or self.last_walk
-        known = last.left | walk.left | self.waiting | self.running
-        return sum(known.values()) + max(last.more, walk.more), sum(map(known.__getitem__, self.exposed & known.keys()))
+    def waiting_bytes(self, marked_bytes: int) -> tuple[int, int]:
+        """Of all chunks that are known to wait, and of the exposed ones among them.
+
+        :param marked_bytes: of all marked files.  It stands for those that do not fit into the queue.
+        """
+        last, review = self.last_review, self.review or self.last_review
+        known = last.left | review.left | self.waiting | self.running
+        waiting = sum(known.values()) + max(last.more, review.more)
+        exposed = sum(map(known.__getitem__, self.exposed & known.keys()))
+        return max(waiting, marked_bytes if self.is_crowded else 0), exposed
+
+    @property
+    def is_crowded(self) -> bool:
+        """Whether so many chunks wait that the review reads no further files for now."""
+        return len(self.waiting) >= MAX_WAITING // 4
 
     @property
     def is_tracing(self) -> bool:
-        return self.walk is not None and self.walk.traced is not None
+        return self.review is not None and self.review.check is Check.SHARING
 
     @property
     def is_counting(self) -> bool:
-        """Whether more may wait than is known."""
-        has_files = bool(self.new_files or self.moved) or self.is_looking or self._has_missed_files
-        return self.has_policies is None or self.walk is not None or has_files
+        """Whether more may wait than is known, apart from what a walk may yet find."""
+        has_files = bool(self.new_files or self.moved or self.converted) or self.is_looking or self._has_missed_files
+        return self.has_policies is None or self.review is not None or has_files
 
     # ---- jobs
 

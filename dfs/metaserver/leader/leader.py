@@ -41,7 +41,7 @@ from dfs.metaserver.leader.reserved_ids import ReservedIds
 from dfs.metaserver.leader.space import ReturningSpace
 from dfs.metaserver.placement.policy import NodeView
 from dfs.metaserver.services import Services
-from dfs.metaserver.tables import conversions, queries
+from dfs.metaserver.tables import conversions, expiry, queries, walks
 from dfs.metaserver.tables.records import NodeAdminRecord
 from dfs.protocol.errors import NotReady, Unavailable
 from dfs.protocol.messages import FolderPolicy, Job, JobKind, PieceOrder, UnusedFolder
@@ -97,6 +97,9 @@ class Leader:
         self.copies.on_surplus = self.trims.offer
         self.copies.on_unplaceable = self._unplaceable
         self.head = Cached(services.database, queries.head)
+        self.kept_walk = Cached(services.database, walks.read_conversions_walk)
+        self.first_unfinished = Cached(services.database, walks.first_unfinished)
+        self.expiry = Cached(services.database, expiry.agenda)
         self.care = Cached(services.database, eventlog.care)
         database, peers, members = services.database, services.peers, services.members
         self.feature_level = FeatureLevel(services.identities, database, peers, members)
@@ -172,6 +175,11 @@ class Leader:
         roster = self.services.roster
         freeing = (number for number in roster.numbers() if (entry := roster.entry(number)) and entry.is_freeing)
         return any(self.state(number) is NodeState.ALIVE for number in freeing)
+
+    def has_inventories(self) -> bool:
+        """False for a while after a rebuild, when chunks only seem to lack their replicas."""
+        alive = filter(self.is_alive, self.services.roster.numbers())
+        return self.inventories.is_settled(alive, self.services.seconds())
 
     def may_delete(self, number: int) -> bool:
         """Whether a replica of the node may be deleted: the node is not dead, and its inventory is known."""

@@ -39,7 +39,7 @@ class FolderRequests:
         try:
             return await self._database.propose(request, m.Done)
         finally:  # it may be applied even if the answer was not waited for
-            leader.conversions.policy_changed(self._services.seconds())
+            leader.conversions.policy_changed()
             leader.wake("expired files")
 
     async def rename(self, request: m.RenameFolder, user: m.User) -> m.FolderRename:

@@ -11,6 +11,7 @@ from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.placement.replication import LEAVING
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables import conversions
+from dfs.metaserver.tables.records import Stage
 from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, NotReady, VersionMismatch
 from dfs.protocol.messages.policies import MAX_POLICIES
@@ -45,7 +46,7 @@ class PolicyRequests:
         try:
             return await self._database.propose(request, m.Done)
         finally:  # it may be applied even if the answer was not waited for
-            leader.conversions.policy_changed(self._services.seconds())
+            leader.conversions.policy_changed()
 
     def _check(self, leader: Leader, policy: Policy) -> None:
         policy.scheme.check()
@@ -92,10 +93,13 @@ class PolicyRequests:
             former, size = await self._stored(leader, request.folder)
             excess = _excess(leader, former, size, scheme)
         policies, state = await leader.policies(MAX_POLICIES), leader.conversions
+        walk, head = await leader.kept_walk.look(), await leader.head.look()
+        is_walking = bool(state.has_policies and walk and walk.stage is not Stage.RESTING and not walk.is_routine)
         await leader.run("table changes")  # so that files which were just stored or moved are counted
-        obstacle = state.last_walk.obstacle[:500] if state.last_walk.left else ""
-        waiting, exposed = state.waiting_bytes()
-        progress = waiting, state.is_counting, obstacle
+        review = state.review if state.review and state.review.left else state.last_review
+        obstacle = review.obstacle[:500] if review.left else ""
+        waiting, exposed = state.waiting_bytes(head.marked_bytes if head else 0)
+        progress = waiting, is_walking or state.is_counting, obstacle
         return m.Coding(machines(leader), *progress, tuple(policies), exposed, excess, healing=_healing(leader))
 
     async def schemes(self, request: m.GetSchemes) -> m.Schemes:
@@ -108,7 +112,7 @@ def _healing(leader: Leader) -> m.HealingLeft:
     chunks = copies.debt().chunks + trims.unfinished()
     is_stuck = chunks and not (copies.is_busy() or trims.busy())
     obstacle = (copies.work().reason or "a disk that they need does not answer") if is_stuck else ""
-    return m.HealingLeft(chunks, copies.is_looking(), obstacle[:500])
+    return m.HealingLeft(chunks, copies.is_looking() or copies.sweeps.is_counting, obstacle[:500])
 
 
 def _excess(leader: Leader, former: Scheme, size: int, scheme: Scheme) -> int:

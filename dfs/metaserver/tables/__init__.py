@@ -18,6 +18,7 @@
     mirrors       reading mirrors and their lag
     policies      which folder's redundancy the bytes of a file follow
     conversions   reading which chunks differ from the scheme of their folder
+    walks         reading where the leader's walks go on, and which files are marked for it
     space         reading what holds the space: the past of folders, unfinished uploads
     quoting       names in remembered sentences
     survey        all files with their chunks, page by page

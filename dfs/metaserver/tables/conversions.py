@@ -7,10 +7,10 @@ from collections.abc import Iterable, Iterator, Mapping
 from attrs import define, field, frozen
 
 from dfs.kv.interfaces import IKeyValueStore, prefix_end
-from dfs.metaserver.tables import queries, schema
+from dfs.metaserver.tables import queries, schema, walks
 from dfs.metaserver.tables.policies import Policies, contents, scheme_of
 from dfs.metaserver.tables.queries import Key
-from dfs.metaserver.tables.records import ChunkRecord, FileRecord, FileState, RetiredRecord, UsageRecord
+from dfs.metaserver.tables.records import Check, ChunkRecord, FileRecord, FileState, RetiredRecord, UsageRecord
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.messages import FolderPolicy
 from dfs.protocol.messages.folders import PastUsage, top_folder
@@ -76,13 +76,17 @@ class Piece:
 
 @frozen
 class Pieces:
-    """A chunk with all its copies and shards, of whichever scheme, by index."""
+    """A chunk with all its copies and shards, of whichever scheme, by index.
+
+    :ivar is_traced: see dfs.metaserver.tables.walks.is_traced.  Until then the goal may be too low.
+    """
 
     file_id: int
     index: int
     scheme: Scheme
     goal: Policy
     by_index: Mapping[int, Piece]
+    is_traced: bool = True
 
     @property
     def chunk(self) -> ChunkRecord:
@@ -100,8 +104,9 @@ def pieces(store: IKeyValueStore, file_id: int, index: int) -> Pieces | None:
         retired = ((node, queries.retired(store, node, file_id, at)) for node in record.tried)
         numbers = {node: replica.number for node, replica in replicas if replica}
         found[at] = Piece(record, numbers, {node: each for node, each in retired if each and not each.gone_ms})
-    goal = goal_of(file, index, chunk, Policies(Transaction.for_reading(store)).of_file(file_id, file))
-    return Pieces(file_id, index, chunk.scheme or Scheme.copies(file.replication), goal, found)
+    state = Transaction.for_reading(store)
+    goal = goal_of(file, index, chunk, Policies(state).of_file(file_id, file))
+    return Pieces(file_id, index, chunk.scheme or Scheme.copies(file.replication), goal, found, walks.is_traced(state))
 
 
 def _shards(store: IKeyValueStore, file_id: int, index: int) -> Iterator[tuple[int, ChunkRecord]]:
@@ -127,14 +132,37 @@ class Due:
 @define
 class Walked:
     """:ivar recounted: (file id, its chunks, the copies that it is to have) for files that have another number.
+    :ivar lowered: those of them that are to have fewer.  They wait unless ``is_traced``.
     :ivar shared: (file id, row) from which a file shows content that does not follow its folder yet.
     :ivar next: where the walk goes on, None at its end.
+    :ivar mark: for one file, the log entry that has marked it.  0 if it has no mark, or has to keep it.
     """
 
     due: list[Due] = field(factory=list)
     recounted: list[tuple[int, int, int]] = field(factory=list)
+    lowered: set[int] = field(factory=set)
+    is_traced: bool = True
     shared: list[Key] = field(factory=list)
     next: Key | None = None
+    mark: int = 0
+
+
+def _files(state: Transaction, store: IKeyValueStore, first: int, is_one_file: bool) -> list[tuple[int, FileRecord]]:
+    if not is_one_file:
+        return schema.FILES.page(store, ROWS + 1, start=(first,))
+    return [] if (file := state.file(first)) is None else [(first, file)]
+
+
+def _mark(state: Transaction, check: Check, file_id: int) -> int:
+    """An upload keeps its mark until it is a file."""
+    record = state.get(schema.MARKS, check, file_id)
+    return 0 if record is None or state.has(schema.UPLOADS, file_id) else record.index
+
+
+def is_short_lived(store: IKeyValueStore, file_id: int) -> bool:
+    """Whether a new file is in the trash already, where it will probably end soon."""
+    file = schema.FILES.get(store, file_id)
+    return file is not None and file.state is FileState.TRASHED and schema.REFERENCES.get(store, file_id) is None
 
 
 def trace(store: IKeyValueStore, start: Key, is_one_file: bool, traced: dict[tuple[int, str], int]) -> Walked:
@@ -144,10 +172,11 @@ def trace(store: IKeyValueStore, start: Key, is_one_file: bool, traced: dict[tup
         to share one list.
     """
     found, rows, state = Walked(), ROWS, Transaction.for_reading(store)
+    found.mark = _mark(state, Check.SHARING, start[0]) if is_one_file else 0
     if state.first(schema.EXTENT_LISTS) is None and state.first(schema.FOLLOWED) is None:
         return found
     policies = Policies(state)
-    for file_id, file in schema.FILES.page(store, 1 if is_one_file else ROWS + 1, start=start[:1]):
+    for file_id, file in _files(state, store, start[0], is_one_file):
         place = file.extents, top_folder(file.name)
         first = max(start[1] if file_id == start[0] else 0, traced.get(place, 0))
         if rows <= 0:
@@ -170,19 +199,29 @@ def trace(store: IKeyValueStore, start: Key, is_one_file: bool, traced: dict[tup
     return found
 
 
-def walk(store: IKeyValueStore, start: Key, is_one_file: bool) -> Walked:
-    """Look at a bounded number of files and chunks, in the order of their ids."""
-    found, rows, policies = Walked(), ROWS, Policies(Transaction.for_reading(store))
-    for file_id, file in schema.FILES.page(store, 1 if is_one_file else ROWS + 1, start=start[:1]):
-        first, policy = start[1] if file_id == start[0] else 0, policies.of_file(file_id, file)
+def walk(store: IKeyValueStore, start: Key, is_one_file: bool, folder: str = "") -> Walked:
+    """Look at a bounded number of files and chunks, in the order of their ids.
+
+    :param folder: pass over the files that the policy of this top folder cannot affect.
+    """
+    state, rows = Transaction.for_reading(store), ROWS
+    found, policies = Walked(is_traced=walks.is_traced(state)), Policies(state)
+    found.mark = _mark(state, Check.SCHEME, start[0]) if is_one_file else 0
+    for file_id, file in _files(state, store, start[0], is_one_file):
+        first = start[1] if file_id == start[0] else 0
         if rows <= 0:
             found.next = file_id, first
             break
-        if is_one_file and file.state is FileState.TRASHED and schema.REFERENCES.get(store, file_id) is None:
-            break  # it was short-lived, and will probably be purged soon
         rows -= 1
+        if not file.name.startswith(folder) and not state.has(schema.FOLLOWED, file_id):
+            continue
+        policy = policies.of_file(file_id, file)
         if not first and policy is not None and _needs_recount(store, file_id, file, policy.scheme):
             found.recounted.append((file_id, file.count, policy.scheme.written_copies))
+            if policy.scheme.written_copies < file.replication:
+                found.lowered.add(file_id)
+        elif not first and is_one_file and (mark := state.get(schema.MARKS, Check.SCHEME, file_id)):
+            found.recounted += [(file_id, file.count, file.replication)] if mark.is_recounting else []
         last = min(file.count, first + ROWS) if min(file.size, file.chunk_size) > PIECE else 0
         for index, chunk in queries.chunks_page(store, file_id, first, last - first) if first < last else ():
             rows -= 1

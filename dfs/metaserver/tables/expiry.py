@@ -1,12 +1,24 @@
-"""Reads of the rules of expiry, and the judgement of a file's age."""
+"""Reads of the rules of expiry and of the names that are due, and the judgement of ages."""
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+from itertools import islice
+from os.path import commonprefix
+
+from attrs import define, field, frozen
+
 from dfs.kv.interfaces import IKeyValueStore
-from dfs.metaserver.tables import clock, queries, schema
-from dfs.metaserver.tables.folders import STEP
-from dfs.metaserver.tables.records import ExpiryRecord, FileRecord
-from dfs.protocol.messages import Expiry
+from dfs.metaserver.tables import clock, history, queries, schema
+from dfs.metaserver.tables.records import NEVER, ExpiryRecord, FileRecord
+from dfs.metaserver.tables.transaction import Transaction
+from dfs.protocol.limits import MAX_TOGETHER
+from dfs.protocol.messages import Expiry, ExpiryRule
+from dfs.protocol.messages.history import Version
+
+LONGEST_REST_MS = 3_600_000  # between two looks at the same thing; a tenth of the shortest age if that is less
+COUNTING_REST_MS = 60_000  # the same where a rule goes by the number of versions alone
+PAGE = MAX_TOGETHER  # names or versions that are read at a time
 
 
 def get_expiry(store: IKeyValueStore, folder: str) -> Expiry:
@@ -14,30 +26,179 @@ def get_expiry(store: IKeyValueStore, folder: str) -> Expiry:
     return Expiry(()) if record is None else record.expiry
 
 
-def next_expiry(store: IKeyValueStore, after: str) -> tuple[str, ExpiryRecord] | None:
-    """The next top folder that has rules."""
-    return next(iter(schema.EXPIRY.page(store, 1, start=(after + "\0",))), None)
+# ---- rules
+
+
+def _is_for_names(rule: ExpiryRule) -> bool:
+    return rule.enabled and bool(rule.after_ms or rule.older_after_ms or rule.lone_markers)
+
+
+def rules_for(expiry: Expiry, name: str) -> list[ExpiryRule]:
+    """Those by which a file or a version of this name may expire."""
+    return [rule for rule in expiry.rules if name.startswith(rule.prefix) and _is_for_names(rule)]
+
+
+def common_prefix(expiry: Expiry) -> str | None:
+    """Of the rules for files and versions; None without any."""
+    prefixes = [rule.prefix for rule in expiry.rules if _is_for_names(rule)]
+    return commonprefix(prefixes) if prefixes else None  # noqa: RUF071 - names, not paths
+
+
+def rest_ms(rules: Sequence[ExpiryRule]) -> int:
+    """How long may pass between two looks, and so how late something may expire."""
+    ages = [age for rule in rules for age in (rule.after_ms, rule.uploads_after_ms)]
+    ages += [10 * COUNTING_REST_MS if rule.keeps_only_newest else rule.older_after_ms for rule in rules]
+    return max(1, min([LONGEST_REST_MS, *(age // 10 for age in ages if age)]))
+
+
+# ---- what is due
+
+
+@frozen
+class Agenda:
+    """What the leader has to do for expiry.
+
+    :ivar keeps_times: all members know due times.  Until then each folder that has rules is read whole.
+    :ivar unscheduled: the folders whose names have not all got their due times yet.
+    :ivar folders: those that need a look at their ``due_ms``: for their multipart uploads, or at all their names.
+    :ivar names_ms: when the next name is due.
+    """
+
+    keeps_times: bool
+    unscheduled: tuple[str, ...]
+    folders: tuple[tuple[str, ExpiryRecord], ...]
+    names_ms: int | None
+
+    @property
+    def due_ms(self) -> int | None:
+        """The cluster time at which there is something to do next."""
+        times = [0 for _ in self.unscheduled] + [record.due_ms for _, record in self.folders]
+        return min(times if self.names_ms is None else [*times, self.names_ms], default=None)
+
+
+def agenda(store: IKeyValueStore) -> Agenda:
+    """It reads the record of each folder that has rules, and no file."""
+    keeps_times, unscheduled, folders, start = Transaction.for_reading(store).has_level(6), [], [], ""
+    while page := schema.EXPIRY.page(store, queries.MAX_PAGE, start=(start,)):
+        for folder, record in page:
+            if keeps_times and record.scheduled != schema.ALL_COUNTED:
+                unscheduled.append(folder)
+            prefixes = (rule.prefix for rule in record.expiry.rules if rule.enabled and rule.uploads_after_ms)
+            if not keeps_times or any(schema.OPEN_MULTIPARTS.scan(store, 1, prefix) for prefix in prefixes):
+                folders.append((folder, record))
+        start = page[-1][0] + "\0"
+    names_ms = next((schema.DUE_NAMES.parse(key)[0] for key, _ in schema.DUE_NAMES.scan(store, 1)), None)
+    return Agenda(keeps_times, tuple(unscheduled), tuple(folders), names_ms)
+
+
+def due_names(store: IKeyValueStore, now_ms: int) -> list[str]:
+    """The first of those that are due."""
+    table = schema.DUE_NAMES
+    return [table.parse(key)[1] for key, _ in store.scan(table.letter, table.prefix(now_ms + 1), PAGE)]
+
+
+def names_after(store: IKeyValueStore, prefix: str, after: str) -> list[str]:
+    """The next names that have a file or a version."""
+    names, found = history.Names(store, schema.VERSIONS, prefix), list[str]()
+    while len(found) < PAGE and (name := names.after((found[-1] if found else after).encode())) is not None:
+        found.append(name)
+    return found
+
+
+# ---- files
+
+
+def is_marker(file: FileRecord) -> bool:
+    """Markers of folders never expire: a bucket would go with its last file."""
+    return file.name.endswith("/") and not file.size
 
 
 def is_expired(expiry: Expiry, file: FileRecord, age_ms: int) -> bool:
-    """Markers of folders never expire: a bucket would go with its last file."""
-    return not (file.name.endswith("/") and not file.size) and any(
-        rule.enabled and file.name.startswith(rule.prefix) and 0 < rule.after_ms <= age_ms for rule in expiry.rules
+    return not is_marker(file) and any(0 < rule.after_ms <= age_ms for rule in rules_for(expiry, file.name))
+
+
+def expired_files(store: IKeyValueStore, expiry: Expiry, names: Sequence[str], now_ms: int) -> tuple[int, ...]:
+    """The ids of the files with these names that are too old."""
+    first = schema.CLOCKS.page(store, 1)
+    offset_ms = first[0][1].number if first else 0
+    return tuple(
+        file_id
+        for file_id in (queries.named(store, name) for name in names)
+        if file_id is not None
+        and (file := schema.FILES.get(store, file_id))
+        and is_expired(expiry, file, clock.file_age_ms(file, now_ms, offset_ms))
     )
 
 
-def expired_files(store: IKeyValueStore, expiry: Expiry, prefix: str, token: bytes) -> tuple[tuple[int, ...], bytes]:
-    """The ids of the files that are too old among the next STEP names, and the token of the next page or b""."""
-    head, first = queries.head(store), schema.CLOCKS.page(store, 1)
-    assert head is not None
-    pairs, offset_ms = schema.NAMES.scan(store, STEP, prefix, after=token), first[0][1].number if first else 0
-    old = [
-        file_id
-        for file_id in (schema.NAMES.codec.decode(value).number for _, value in pairs)
-        if (file := schema.FILES.get(store, file_id))
-        and is_expired(expiry, file, clock.file_age_ms(file, head.time_ms, offset_ms))
-    ]
-    return tuple(old), pairs[-1][0][1:] if len(pairs) == STEP else b""
+# ---- versions
+
+
+@define
+class VersionLook:
+    """A look at all versions of one name, the newest first, a page at a time.
+
+    :ivar index: the log entry as of which it began.
+    :ivar due_ms: when the first of those that were seen expires, or may be tried again; None: never.
+    :ivar old: those of the last page that are too old.
+    :ivar newer: the last that was seen, with its stamp.  ``rank`` is its place among the older versions.
+    """
+
+    name: str
+    index: int | None = None
+    due_ms: int | None = None
+    old: list[Version] = field(factory=list)
+    newer: tuple[Version, int] | None = None
+    rank: int = 0
+    is_over: bool = False
+
+    def read(self, store: IKeyValueStore, rules: Sequence[ExpiryRule], now_ms: int) -> None:
+        """Judge the next page.  A version became an older one when the next newer one came.  A lone delete marker also
+        goes at the age of files."""
+        if self.index is None:
+            self.index = Transaction.for_reading(store).head.index
+        below, self.old = self.newer[1] if self.newer else NEVER, []
+        page = list(islice(history.versions_of(store, self.name, below, PAGE), PAGE)) if rules else []
+        for version, stamp in page:
+            if self.newer is not None:
+                self.rank += 1
+                ages = [rule.older_after_ms for rule in rules if rule.older_after_ms and self.rank > rule.keep_older]
+                self._judge(store, version, self.newer[1], ages, now_ms)
+            self.newer = version, stamp
+        self.is_over = len(page) < PAGE
+        if self.is_over and not self.rank and self.newer is not None and self.newer[0].info is None:
+            ages = [0 if rule.lone_markers else rule.after_ms for rule in rules if rule.lone_markers or rule.after_ms]
+            self._judge(store, *self.newer, ages, now_ms)
+
+    def _judge(self, store: IKeyValueStore, version: Version, since: int, ages: list[int], now_ms: int) -> None:
+        """A version under a legal hold is looked at again when its lock is changed."""
+        if not ages:
+            return
+        due_ms, lock = since // 1000 + min(ages), version.info and version.info.spec and version.info.spec.lock
+        if lock and version.info:
+            if lock.legal_hold:
+                return
+            due_ms = max(due_ms, _unlocked_ms(store, version.info.file_id))
+        if due_ms <= now_ms:
+            self.old.append(version)
+        self.due_ms = min(due_ms, NEVER if self.due_ms is None else self.due_ms)
+
+
+def _unlocked_ms(store: IKeyValueStore, file_id: int) -> int:
+    """A retention ends at its deadline at the earliest (dfs.metaserver.apply.files.locks)."""
+    return queries.readable_file(store, file_id).past.deadline_ms
+
+
+def read_versions(store: IKeyValueStore, expiry: Expiry, looks: Sequence[VersionLook], now_ms: int) -> None:
+    """One page for each of the first looks that are not over, until about a page of versions was read."""
+    left = PAGE
+    for look in (each for each in looks if not each.is_over):
+        rank = look.rank
+        look.read(store, rules_for(expiry, look.name), now_ms)
+        if (left := left - 1 - (look.rank - rank)) <= 0:
+            break
+
+
+# ---- multipart uploads
 
 
 def is_upload_expired(store: IKeyValueStore, upload_id: int, after_ms: int, time_ms: int) -> bool:

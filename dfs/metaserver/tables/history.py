@@ -145,7 +145,7 @@ def get_file(store: IKeyValueStore, request: m.GetFile) -> m.FileInfo:
     return describe(*found, request.properties)
 
 
-class _Names:
+class Names:
     """Walks through the names of NAMES and of another table whose keys begin with a name, together and in order."""
 
     def __init__(self, store: IKeyValueStore, other: Table[Any], prefix: str) -> None:
@@ -180,7 +180,7 @@ def list_files(store: IKeyValueStore, request: m.ListFiles, time: TimeLimit = NO
     _check_exact(store, when)
     files: list[m.FileInfo] = []
     folders: list[str] = []
-    names, room = _Names(store, schema.FORMER, prefix), PageRoom(request.limit, time)
+    names, room = Names(store, schema.FORMER, prefix), PageRoom(request.limit, time)
     for looked in range(MAX_NAMES):
         if (name := names.after(token)) is None:
             return m.FilePage(tuple(files), b"", tuple(folders))
@@ -250,7 +250,7 @@ def describe_version(get: Get, name: str, row: VersionRecord, is_latest: bool) -
     return m.Version(name, row.version_id, is_latest, row.changed_ms, info)
 
 
-def _versions_of(store: IKeyValueStore, name: str, below: int, limit: int) -> Iterator[tuple[m.Version, int]]:
+def versions_of(store: IKeyValueStore, name: str, below: int, limit: int) -> Iterator[tuple[m.Version, int]]:
     """Those whose order is below a stamp, the newest first, each with its order."""
     get = getter(store)
     if (present := queries.named_file(store, name)) and (file := present[1]).order < below:
@@ -284,7 +284,7 @@ def list_versions(store: IKeyValueStore, request: m.ListVersions, time: TimeLimi
 def _entries(store: IKeyValueStore, request: m.ListVersions) -> Iterator[tuple[m.Version | str, int]]:
     """Versions with their order, and folders, in the order of the listing."""
     prefix, after = request.prefix, request.after
-    names, token = _Names(store, schema.VERSIONS, prefix), after.encode()
+    names, token = Names(store, schema.VERSIONS, prefix), after.encode()
     if after.startswith(prefix) and (folder := _folder_of(after, prefix, request.delimiter)):
         token = folder.encode() + AFTER_ALL
     elif request.after_id is not None and _is_listed(store, after, prefix):
@@ -292,13 +292,13 @@ def _entries(store: IKeyValueStore, request: m.ListVersions) -> Iterator[tuple[m
         if not request.after_id:
             with suppress(FileNotFound):
                 below = find_version(getter(store), after, 0)[0]
-        yield from _versions_of(store, after, below, request.limit + 1)
+        yield from versions_of(store, after, below, request.limit + 1)
     while (name := names.after(token)) is not None:
         if folder := _folder_of(name, prefix, request.delimiter):
             yield folder, 0
             token = folder.encode() + AFTER_ALL
         else:
-            yield from _versions_of(store, name, NEVER, request.limit + 1)
+            yield from versions_of(store, name, NEVER, request.limit + 1)
             token = name.encode()
 
 

@@ -14,7 +14,7 @@ from attrs import define, fields, frozen
 
 from dfs.codec.fields import U8, U16, U32, U64, AtMost, Blob, Bytes16, Bytes32, Raw, Since, Text
 from dfs.codec.record import record
-from dfs.protocol.limits import Sentence
+from dfs.protocol.limits import MAX_CHUNK_SERVERS, Sentence
 from dfs.protocol.messages import Expiry, FolderRename, FolderSettings, KeepBackup
 from dfs.protocol.messages.folders import PastUsage
 from dfs.protocol.messages.history import MAX_SNAPSHOTS, Snapshot
@@ -22,7 +22,7 @@ from dfs.protocol.messages.notify import MAX_TARGETS, NotifyTarget
 from dfs.protocol.messages.trends import SPACE_HOURS, SpaceSample
 from dfs.protocol.messages.users import MAX_CHOSEN, MAX_KEYS, KeyInfo, User
 from dfs.protocol.redundancy import Scheme
-from dfs.protocol.values import NOTHING, Name, PartKey, Properties, Replaces, Spec
+from dfs.protocol.values import MAX_NAME, NOTHING, Name, PartKey, Properties, Replaces, Spec
 
 MAX_NODES_OF_A_CHUNK = 64  # replicas and tried targets together
 KEPT = (1 << 64) - 1  # the ends_ms of content that other files show
@@ -208,13 +208,25 @@ class RenameRecord:
 
 @frozen
 class ExpiryRecord:
-    """The rules of a top folder.  The next look is due at cluster time ``due_ms``.  Ages that count by the wall clock
-    were last judged by ``wall_ms`` at cluster time ``cluster_ms``."""
+    """The rules of a top folder.  The next look at its multipart uploads is due at cluster time ``due_ms``.  Ages that
+    count by the wall clock were last judged by ``wall_ms`` at cluster time ``cluster_ms``.
+
+    :ivar scheduled: the last name that has got its due time by these rules, or schema.ALL_COUNTED.
+    """
 
     expiry: Expiry
     wall_ms: U64
     cluster_ms: U64
     due_ms: U64
+    scheduled: Annotated[bytes, Blob(MAX_NAME), Since(6)] = b""
+
+
+@record
+class DueRecord:
+    """The cluster time at which something of a name may expire.  ``index`` is the last log entry that changed it."""
+
+    due_ms: U64
+    index: U64
 
 
 @frozen
@@ -254,6 +266,77 @@ class FollowedRecord:
     """The top folders whose files show some content; see dfs.metaserver.tables.policies."""
 
     folders: Annotated[tuple[Name, ...], AtMost(MAX_FOLLOWED)]
+
+
+class Check(enum.IntEnum):
+    """What the leader has to check of a marked file."""
+
+    SHARING = 0  # whether the bytes that it shows follow its folder
+    SCHEME = 1  # whether it is stored as its policy says
+
+
+@record
+class MarkRecord:
+    """``index`` is the last log entry that marked the file, and ``size`` its share of Head.marked_bytes.
+
+    :ivar is_recounting: its number of copies has changed, and the healer may not have been told of all its chunks.
+    """
+
+    index: U64
+    size: U64
+    is_recounting: bool = False
+
+
+class Walker(enum.IntEnum):
+    """The jobs that walk over all files or chunks."""
+
+    CONVERSIONS = 0
+    SWEEP = 1
+
+
+class Stage(enum.IntEnum):
+    RESTING = 0
+    TRACING = 1  # the first pass of the walk for conversions
+    WALKING = 2
+
+
+Place = Annotated[bytes, Blob(12)]  # see schema.place; b"" lies before all
+Checksums = Annotated[tuple[U32, ...], AtMost(MAX_CHUNK_SERVERS)]
+
+
+@frozen
+class SweepRecord:
+    """What tells the sweep that chunks may have better places; see dfs.metaserver.healing.sweeps.
+
+    :ivar nodes: a checksum of each node that is neither dead nor leaving, with its rack.
+    :ivar racks: a checksum of each rack that can take chunks.
+    :ivar new_from: the chunks behind this place may be newer than the last sweep.
+    :ivar owed_from: the chunks behind this place were stored or swept while some rack could take none.
+    """
+
+    nodes: Checksums = ()
+    racks: Checksums = ()
+    new_from: Place = b""
+    owed_from: Place | None = None
+
+
+@frozen
+class WalkRecord:
+    """Where a walk goes on, whoever leads.
+
+    :ivar asked: the last log entry that made it begin anew.
+    :ivar due_ms: the cluster time at which the next one begins by itself.
+    :ivar is_routine: nobody waits for it.
+    :ivar folder: only the policy of this top folder has changed; "" for any.
+    """
+
+    asked: U64 = 0
+    due_ms: U64 = 0
+    stage: Stage = Stage.RESTING
+    at: Place = b""
+    is_routine: bool = False
+    folder: Name = ""
+    sweep: SweepRecord | None = None
 
 
 @frozen
@@ -617,6 +700,7 @@ class Head:
     held_bytes: Annotated[U64, Since(5)] = 0  # of the files without a name that ``waiting_bytes`` does not count
     position_offset: Annotated[U64, Since(6)] = 0  # see ChangePage
     first_position: Annotated[U64, Since(6)] = 0
+    marked_bytes: Annotated[U64, Since(6)] = 0  # of the files that may wait for their conversion
 
     def copied(self) -> Head:
         """As it is now; once for each command, so without ``copy``, which takes ten times as long."""

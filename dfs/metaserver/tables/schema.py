@@ -60,7 +60,14 @@ CLOCKS = Table(b"t", "Q", r.NumberRecord)  # stamp: wall time minus cluster time
 CHUNKS = Table(b"C", "QI", r.ChunkRecord)  # file id, index
 REPLICAS = Table(b"R", "IQI", r.ReplicaRecord)  # node, file id, index
 UNDER_REPLICATED = Table(b"H", "QI", r.UnderReplicated)  # file id, index
+OVER_REPLICATED = Table(b"+", "QI", bytes)  # file id, index: more replicas are recorded than wanted
 RETIRED = Table(b"Q", "IQI", r.RetiredRecord)  # node, file id, index
+
+# ---- what the leader's long jobs have left to do
+WALKS = Table(b">", "I", r.WalkRecord)  # Walker
+MARKS = Table(b"?", "IQ", r.MarkRecord)  # Check, file id
+DUE_TIMES = Table(b"!", "n", r.DueRecord)  # name: a rule of expiry applies to it
+DUE_NAMES = Table(b"<", "Qn", bytes)  # due_ms, name: the same, by time
 
 # ---- servers
 NODES = Table(b"D", "I", r.NodeRecord)  # node

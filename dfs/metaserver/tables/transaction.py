@@ -72,6 +72,13 @@ class UploadCommitted:
 
 
 @frozen
+class FileStored:
+    """A file was stored or named that may differ from its folder's policy."""
+
+    file_id: int
+
+
+@frozen
 class FileEnded:
     """There is new garbage."""
 
@@ -93,7 +100,7 @@ class FileMoved:
     file_id: int
 
 
-Event = ShortChunk | SparePiece | FileMoved | NodeChanged | UploadBegan | UploadCommitted | FileEnded
+Event = ShortChunk | SparePiece | FileMoved | FileStored | NodeChanged | UploadBegan | UploadCommitted | FileEnded
 
 
 class _Get(Protocol[Found]):
@@ -291,7 +298,7 @@ class Transaction:
             self.put_node(node, record.counted(chunks, length, number))
 
     def put_short(self, file_id: int, index: int, recorded: int, wanted: int, may_be_dead: bool = False) -> None:
-        """Keep the table of under-replicated chunks true: it has a row where ``recorded`` is below ``wanted``.
+        """Keep the tables of under-replicated and over-replicated chunks true.
 
         :param may_be_dead: some recorded replicas may be on dead nodes, so the planner is told in any case.
         """
@@ -299,6 +306,10 @@ class Transaction:
             self.put(schema.UNDER_REPLICATED, file_id, index, UnderReplicated(recorded, wanted))
         elif self.has(schema.UNDER_REPLICATED, file_id, index):
             self.put(schema.UNDER_REPLICATED, file_id, index, None)
+        if 0 < wanted < recorded and self.has_level(6):
+            self.put(schema.OVER_REPLICATED, file_id, index, MARK)
+        elif self.has(schema.OVER_REPLICATED, file_id, index):
+            self.put(schema.OVER_REPLICATED, file_id, index, None)
         if recorded < wanted or may_be_dead:
             self.tell(ShortChunk(file_id, index))
 

@@ -12,7 +12,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.metaserver.apply.commands import DrainNode, NodeDrained
 from dfs.metaserver.background import repair
-from dfs.metaserver.healing import scans
+from dfs.metaserver.healing import planner
 from dfs.metaserver.healing.drains import SCAN_AGAIN, Drains
 from dfs.metaserver.healing.pending import Copy
 from dfs.metaserver.healing.planner import Planner
@@ -20,7 +20,6 @@ from dfs.metaserver.healing.scans import SWEEP
 from dfs.metaserver.healing.test.test_planner import view
 from dfs.metaserver.healing.test.test_scans import Table, chunk
 from dfs.metaserver.healing.test.test_unplaceable import AsideCase
-from dfs.metaserver.leader.inventories import InventoryTurns
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.tables.queries import ChunkCopies
 from dfs.metaserver.test.bench import Bench
@@ -131,13 +130,14 @@ class SourceTests(StallCase):
 class DebtTests(StallCase):
     def test_lost_ones_once(self) -> None:
         """S13: lost chunks are each counted once after the sweep met them again, and no more once their files end."""
-        self.patch(scans, "SWEEP_FIRST", 60.0)
+        self.patch(planner, "RECOUNT_SECONDS", 60.0)
         self.put(0, MANY, 1, 2)
         self.begin()
         self.heal()
         self.assertEqual(self.planner.debt().lost, MANY)
         for index in range(0, MANY, 4):
             del self.table.chunks[1, index]
+        self.planner.sweeps.after[SWEEP] = b""
         self.heal(begin=50.0, steps=1_000, pause=0.5)
         self.assertEqual(self.planner.debt().lost, len(self.table.chunks))
 
@@ -185,8 +185,7 @@ class LateWordTests(SynchronousTestCase):
             services=services,
             active=True,
             copies=Planner(random.Random(1).random, 1 << 32),
-            inventories=InventoryTurns(),
-            is_alive=lambda number: True,
+            has_inventories=lambda: True,
             liveness=SimpleNamespace(heard_last=lambda number: 0.0),
             followed=told,
         )

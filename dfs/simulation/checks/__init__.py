@@ -7,6 +7,7 @@
     sharing.py        stored bytes that files share are counted right
     shards.py         what must hold of coded chunks
     history.py        the tables of the past agree with the files
+    walks.py          what a walk over all files would find is marked or has its due time
     claims.py         what Health says is survived, is survived in a copy of the cluster
     raft.py           the safety properties of Raft
     logs.py           no unexpected failure is logged

@@ -30,6 +30,7 @@ from dfs.simulation.checks.history import history_problem
 from dfs.simulation.checks.raft import RaftCheck
 from dfs.simulation.checks.shards import ShardCheck, unconverted
 from dfs.simulation.checks.sharing import sharing_problem
+from dfs.simulation.checks.walks import walks_problem
 from dfs.simulation.cluster.cluster import DATA, SimulatedCluster
 from dfs.simulation.cluster.disk_view import paths, peek_part, sum_of
 from dfs.simulation.cluster.inspection import (
@@ -128,7 +129,7 @@ class DurabilityCheck:
         leader = leader_of(server)
         if leader is not None and leader.conversions.has_policies:
             self._shards_due = now + SHARDS_EVERY
-            if problem := self._shards.problem(store_of(server), self.damaged):
+            if problem := self._shards.problem(store_of(server), self.damaged) or walks_problem(store_of(server)):
                 self.violated(problem)
 
     def _compare_state(self, name: str, index: int, digest: bytes) -> None:
@@ -165,7 +166,8 @@ class DurabilityCheck:
         if len({machine.state_hash() for machine in machines}) > 1 and len(set(applied)) == 1:
             return f"the metadata servers differ at entry {applied[0]}"
         head = max((machine.head for machine in machines), key=lambda head: head.index)
-        if problem := sharing_problem(store_of(leader.program)) or history_problem(store_of(leader.program)):
+        store = store_of(leader.program)
+        if problem := sharing_problem(store) or history_problem(store) or walks_problem(store):
             self.violated(problem)
         if head.waiting or head.stand_ins:
             return f"{head.waiting + head.stand_ins} deleted files wait"

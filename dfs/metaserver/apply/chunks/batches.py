@@ -15,7 +15,7 @@ from collections.abc import Callable, Container
 from functools import partial
 from typing import TypeVar
 
-from dfs.metaserver.apply import commands
+from dfs.metaserver.apply import commands, walks
 from dfs.metaserver.apply.answers import LEASE_MS
 from dfs.metaserver.apply.chunks import chunks
 from dfs.metaserver.apply.commands import CommitFiles, CreateFiles, CreateUploads, FinishUploads, ReservedUpload, filled
@@ -24,7 +24,7 @@ from dfs.metaserver.apply.files.commit import commit as commit_file
 from dfs.metaserver.apply.files.uploads import NO_HASH
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.records import ChunkRecord, ReplicaRecord, Standing
-from dfs.metaserver.tables.transaction import Transaction, UploadCommitted
+from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest, DFSError
 from dfs.protocol.limits import MAX_HINT, MAX_SENTENCE, MAX_SMALL
 from dfs.protocol.messages import (
@@ -200,5 +200,5 @@ def add_ordinary(
     names.link(state, item.file_id, file)
     state.head.chunks += 1
     if item.length > PIECE:  # it may have to be coded
-        state.tell(UploadCommitted(item.file_id))
+        walks.stored(state, item.file_id, file, has_new_chunks=True)
     return True

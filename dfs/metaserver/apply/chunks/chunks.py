@@ -9,11 +9,12 @@ from __future__ import annotations
 
 from attrs import evolve
 
+from dfs.metaserver.apply import walks
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import BeginCopies, RemoveReplicas
 from dfs.metaserver.apply.files import ranges
 from dfs.metaserver.apply.files.uploads import LEAP, NO_HASH, mark_garbage
-from dfs.metaserver.tables.records import MAX_NODES_OF_A_CHUNK, ChunkRecord, ReplicaRecord, UploadRecord
+from dfs.metaserver.tables.records import MAX_NODES_OF_A_CHUNK, Check, ChunkRecord, ReplicaRecord, UploadRecord
 from dfs.metaserver.tables.transaction import ShortChunk, SparePiece, Transaction
 from dfs.protocol.messages import AddReplicas, ChunkCommit, CommitChunks, CommitOutcome, CommitOutcomes, DurableReplica
 from dfs.protocol.redundancy import chunk_of, is_piece_of, is_shard, piece_length
@@ -111,6 +112,7 @@ def _record(
     state.put_chunk(item.file_id, item.index, evolve(chunk, nodes=nodes, tried=tried))
     state.put_short(item.file_id, item.index, len(nodes), replication, has_died)
     if not replication:
+        walks.mark(state, Check.SCHEME, item.file_id)
         state.tell(SparePiece(item.file_id, chunk_of(item.index)))
     elif is_shard(item.index) and len(nodes) > replication:  # a conversion and a repair may both have written it
         state.tell(ShortChunk(item.file_id, item.index))

@@ -19,14 +19,15 @@ from collections import Counter
 
 from attrs import evolve
 
+from dfs.metaserver.apply import walks
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.chunks.chunks import blank_shard, tried_with, wanted
 from dfs.metaserver.apply.chunks.trims import stays, take_off
 from dfs.metaserver.apply.commands import AdoptScheme, BeginPieces, PlacedPiece, SetCopies, SwitchScheme
 from dfs.metaserver.apply.files import settings
-from dfs.metaserver.tables.records import ChunkRecord
+from dfs.metaserver.tables.records import Check, ChunkRecord
 from dfs.metaserver.tables.schema import REBUILD
-from dfs.metaserver.tables.transaction import Transaction
+from dfs.metaserver.tables.transaction import FileStored, Transaction
 from dfs.protocol.messages import Done, SetPolicy
 from dfs.protocol.redundancy import Scheme, is_piece_of, is_shard
 from dfs.protocol.values import CopiesChosenBy, FileSpec
@@ -39,6 +40,7 @@ def set_policy(state: Transaction, command: SetPolicy) -> Done:
     rebuild = state.get(REBUILD)
     if rebuild is not None and rebuild.keeps_redundancy and not (command.policy and command.policy.automatic):
         state.put(REBUILD, evolve(rebuild, keeps_redundancy=False))
+        walks.policy_changed(state, "")
     return Done()
 
 
@@ -52,6 +54,9 @@ def set_copies(state: Transaction, command: SetCopies) -> Changed:
         if file.replication != command.copies:
             spec = evolve(file.spec or FileSpec(), copies=CopiesChosenBy.FOLDER)
             state.put_file(place.file_id, evolve(file, replication=command.copies, spec=spec))
+            if (last := command.places[-1]).file_id == place.file_id and last.index < file.count - 1:
+                walks.mark(state, Check.SCHEME, place.file_id, is_recounting=True)  # the next command may never come
+                state.tell(FileStored(place.file_id))
         if chunk is not None and chunk.committed and chunk.scheme is None:
             state.put_short(place.file_id, place.index, len(chunk.nodes), command.copies, may_be_dead=True)
     return Changed(len(command.places))
@@ -85,6 +90,7 @@ def switch(state: Transaction, command: SwitchScheme) -> Changed:
     if not scheme.is_coded and scheme.pieces != file.replication:
         return Changed(0)
     state.put_chunk(file_id, command.index, evolve(chunk, scheme=scheme if scheme.is_coded else None))
+    walks.mark(state, Check.SCHEME, file_id)  # its policy may have changed since the conversion began
     kept = scheme.indexes(command.index)
     for index in (command.index, *state.shards(file_id, command.index)):
         record = state.chunk(file_id, index)
@@ -111,6 +117,7 @@ def adopt(state: Transaction, command: AdoptScheme) -> Changed:
         return Changed(0)
     chunk = evolve(chunk, scheme=scheme if scheme.is_coded else None)
     state.put_chunk(file_id, command.index, chunk)
+    walks.mark(state, Check.SCHEME, file_id)
     for index in sorted({command.index, *kept, *state.shards(file_id, command.index)}):
         record = state.chunk(file_id, index)
         if record is None or (is_shard(index) and index in kept and not record.nodes):  # its hash was never proven

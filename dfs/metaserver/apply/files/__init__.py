@@ -4,7 +4,7 @@
 
     uploads commit ranges multipart   how a file is written
     files rename trash folders        copies and properties; renames; deletes and restores; removal
-    expiry                            files and versions are deleted by age
+    expiry due                        files and versions are deleted by age; when each name is due
     names past extents                the one place where names change; files without a name; shared bytes
     snapshots versions locks feed     the past of a folder
     mirrors                           how far a copy in another place is

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 from attrs import evolve
 
+from dfs.metaserver.apply import walks
 from dfs.metaserver.apply.commands import CommitFile
 from dfs.metaserver.apply.files import backups, extents, names
 from dfs.metaserver.apply.files.files import Stored, changed_bytes, new_file, take_name, with_copies_of
@@ -53,8 +54,9 @@ def publish(state: Transaction, command: CommitFile, upload: UploadRecord, is_re
             )
         if upload.replaces == APPEND:
             return _append(state, command, upload)
-    file = _end_upload(state, command, upload)
-    return describe(command.file_id, names.link(state, command.file_id, file, is_restoring=is_restoring))
+    file = names.link(state, command.file_id, _end_upload(state, command, upload), is_restoring=is_restoring)
+    walks.stored(state, command.file_id, file, has_new_chunks=True)
+    return describe(command.file_id, file)
 
 
 def _end_upload(state: Transaction, command: CommitFile, upload: UploadRecord) -> FileRecord:
@@ -71,6 +73,7 @@ def _keep_content(state: Transaction, command: CommitFile, upload: UploadRecord)
     file = _end_upload(state, command, upload)
     content = evolve(file, ends_ms=KEPT, properties=upload.properties if upload.part else None)
     state.put_file(command.file_id, content)
+    walks.stored(state, command.file_id, content, has_new_chunks=True)
     return content
 
 
@@ -100,7 +103,10 @@ def _append(state: Transaction, command: CommitFile, upload: UploadRecord) -> Fi
     given_ns = upload.properties.modified_ns if upload.properties else 0
     properties = changed_bytes(state, file.properties, given_ns or command.wall_ms * 1_000_000)
     described = evolve(upload, properties=properties, spec=with_copies_of(file, upload.spec))
-    return take_name(state, new_file(described, Stored.of(grown), command.wall_ms))
+    info = take_name(state, new_file(described, Stored.of(grown), command.wall_ms))
+    if walks.is_moving(state, file_id):
+        walks.moved(state, info.file_id)
+    return info
 
 
 def _check_whole(state: Transaction, command: CommitFile, upload: UploadRecord) -> None:

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from contextlib import suppress
 
+from attrs import evolve
+
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import ExpireFiles, ExpireVersions, SetExpiry
 from dfs.metaserver.apply.files import names, versions
@@ -29,7 +31,8 @@ def set_expiry(state: Transaction, command: SetExpiry) -> Done:
     record = state.get(schema.EXPIRY, folder)
     if command.former not in (None, record.expiry if record else Expiry(())):
         raise PreconditionFailed(f"somebody else changed the rules of {quoted(folder)}", hint="try again")
-    record = ExpiryRecord(command.expiry, command.wall_ms, state.head.time_ms, due_ms=0)
+    scheduled = record.scheduled if record and record.expiry == command.expiry else b""
+    record = ExpiryRecord(command.expiry, command.wall_ms, state.head.time_ms, 0, scheduled)
     state.put(schema.EXPIRY, folder, record if command.expiry.rules else None)
     return Done()
 
@@ -42,7 +45,8 @@ def expire(state: Transaction, command: ExpireFiles) -> Changed:
     now_ms = min(command.wall_ms, record.wall_ms + CATCH_UP * max(0, state.head.time_ms - record.cluster_ms))
     due_ms = state.head.time_ms + command.rest_ms if command.rules == record.expiry else record.due_ms
     reached_ms = max(now_ms, record.wall_ms)  # a clock that is behind does not hold up later leaders
-    state.put(schema.EXPIRY, command.folder, ExpiryRecord(record.expiry, reached_ms, state.head.time_ms, due_ms))
+    record = evolve(record, wall_ms=reached_ms, cluster_ms=state.head.time_ms, due_ms=due_ms)
+    state.put(schema.EXPIRY, command.folder, record)
     count = 0
     for file_id in command.files:
         file = state.file(file_id)

@@ -11,6 +11,7 @@ from bisect import bisect_right
 
 from attrs import evolve, frozen
 
+from dfs.metaserver.apply import walks
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import EndExtents
 from dfs.metaserver.apply.files.uploads import RECOVERED, mark_garbage, named_file, new_id, open_multipart
@@ -122,6 +123,8 @@ def hold(state: Transaction, extents: int, step: int) -> None:
     state.put(schema.EXTENT_LISTS, extents, evolve(record, holders=record.holders + step))
     if not record.holders + step:
         state.put(schema.ENDED_LISTS, extents, MARK)
+    elif step < 0 and record.holders + step == 1 and (row := state.extent(extents, 0)):
+        walks.sharing_changed(state, row.content)
 
 
 def refer(state: Transaction, content: int, step: int) -> None:
@@ -130,6 +133,8 @@ def refer(state: Transaction, content: int, step: int) -> None:
     state.put(schema.REFERENCES, content, NumberRecord(count) if count else None)
     if not count and (file := state.file(content)) is not None and file.state is FileState.CONTENT:
         _mark_garbage(state, content, file)
+    elif step < 0:
+        walks.sharing_changed(state, content)
 
 
 def composed(state: Transaction, file: FileRecord, rows: list[Row]) -> FileRecord:
@@ -229,6 +234,7 @@ def release(state: Transaction, file_id: int, file: FileRecord) -> None:
     elif state.has(schema.REFERENCES, file_id):
         spec = FileSpec(copies=file.spec.copies) if file.spec and file.spec.copies else None
         state.put_file(file_id, evolve(file, ends_ms=KEPT, history=None, spec=spec))
+        walks.sharing_changed(state, file_id)
     else:
         _mark_garbage(state, file_id, file)
 

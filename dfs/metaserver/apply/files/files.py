@@ -6,6 +6,7 @@ from typing import NamedTuple, Protocol
 
 from attrs import evolve
 
+from dfs.metaserver.apply import walks
 from dfs.metaserver.apply.commands import ComposeFile
 from dfs.metaserver.apply.files import extents, locks, names, past
 from dfs.metaserver.apply.files.uploads import check_version, named_file, new_id
@@ -13,7 +14,7 @@ from dfs.metaserver.tables.history import version_file
 from dfs.metaserver.tables.queries import describe
 from dfs.metaserver.tables.quoting import quoted
 from dfs.metaserver.tables.records import FileRecord
-from dfs.metaserver.tables.transaction import FileMoved, Transaction
+from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest, FileExists, PreconditionFailed
 from dfs.protocol.messages import FileInfo, SetProperties
 from dfs.protocol.messages.folders import top_folder
@@ -104,9 +105,11 @@ def compose(state: Transaction, command: ComposeFile) -> FileInfo:
     inherited = file.properties if is_copy else changed_bytes(state, file.properties, command.wall_ms * 10**6)
     properties = _with_checksums(state, command.properties or inherited, source.properties if is_copy else None)
     described = evolve(file, name=command.target, properties=properties, spec=with_copies_of(file, command.spec))
+    shown = [extents.find_source(state, each)[0] for each in command.sources]
+    is_moved = any(top_folder(each.name) != top_folder(command.target) for each in command.sources)
     info = take_name(state, new_file(described, Stored.of(file), command.wall_ms))
-    if any(top_folder(each.name) != top_folder(command.target) for each in command.sources):
-        state.tell(FileMoved(info.file_id))
+    if is_moved or any(walks.is_moving(state, each) for each in (there, *shown)):
+        walks.moved(state, info.file_id)
     return info
 
 

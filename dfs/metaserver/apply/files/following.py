@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
+from dfs.metaserver.apply import walks
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import FollowFolder
 from dfs.metaserver.apply.files.extents import MAX_ROWS
 from dfs.metaserver.tables.policies import Policies, contents
 from dfs.metaserver.tables.records import FileRecord, FollowedRecord
 from dfs.metaserver.tables.schema import FOLLOWED
-from dfs.metaserver.tables.transaction import FileMoved, Transaction
+from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.messages.folders import top_folder
 
 
@@ -25,7 +26,17 @@ def moved(state: Transaction, file_id: int, former_name: str, file: FileRecord) 
             return
         folders = (target,) if is_alone else policies.joined(record.folders if record else (source,), target)
         state.put(FOLLOWED, file_id, FollowedRecord(folders))
-    state.tell(FileMoved(file_id))
+    walks.moved(state, file_id)
+
+
+def restored(state: Transaction, file_id: int, file: FileRecord) -> None:
+    """A file comes back from the past.  Its bytes may have stopped following its folder, if that was gone or the file
+    was only a fleeting stand-in."""
+    if file.extents:
+        walks.moved(state, file_id)
+    for content in contents(state, file, 0, MAX_ROWS) if file.extents else (file_id,):
+        if state.has(FOLLOWED, content):
+            walks.moved(state, content)
 
 
 def follow(state: Transaction, command: FollowFolder) -> Changed:
@@ -35,6 +46,6 @@ def follow(state: Transaction, command: FollowFolder) -> Changed:
     for content in contents(state, file, command.first_row, MAX_ROWS) if file.extents else (command.file_id,):
         if (folders := policies.after_showing(file, content)) is not None:
             state.put(FOLLOWED, content, FollowedRecord(folders))
-            state.tell(FileMoved(content))
+            walks.moved(state, content)
             count += 1
     return Changed(count)

@@ -12,6 +12,7 @@ from __future__ import annotations
 
 from attrs import evolve, frozen
 
+from dfs.metaserver.apply.files import due
 from dfs.metaserver.tables import clock
 from dfs.metaserver.tables.history import version_file
 from dfs.metaserver.tables.queries import describe
@@ -171,6 +172,7 @@ def set_lock(state: Transaction, command: SetLock) -> FileInfo:
     what = f"this version of {quoted(name)}"
     file = _with_lock(file, changed(state, what, _term(state, file), command))
     state.put_file(file_id, file)
+    due.changed(state, name, present[1] if (present := state.named_file(name)) else None)
     return describe(file_id, file)
 
 

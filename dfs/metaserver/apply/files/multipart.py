@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from attrs import evolve
 
+from dfs.metaserver.apply import walks
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import BeginMultipart, CompleteMultipart, CopyPart, EndMultipart
 from dfs.metaserver.apply.files import extents, files, locks, past
@@ -16,7 +17,7 @@ from dfs.metaserver.apply.files.uploads import check_shape, new_id, open_multipa
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.multipart import describe, describe_part, known
 from dfs.metaserver.tables.records import Assembly, MultipartRecord, PartRecord
-from dfs.metaserver.tables.transaction import FileMoved, Transaction
+from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest, PreconditionFailed
 from dfs.protocol.messages import AbortMultipart, Completion, Done, MultipartUpload, Part
 from dfs.protocol.messages.multipart import MAX_PARTS
@@ -81,7 +82,7 @@ def _step(state: Transaction, command: CompleteMultipart, record: MultipartRecor
     described = evolve(record, properties=command.properties or record.properties)
     file_id = files.take_name(state, files.new_file(described, stored, command.wall_ms)).file_id
     file = state.file(file_id)
-    state.tell(FileMoved(file_id))  # its parts may be copied from other folders
+    walks.moved(state, file_id)  # its parts may be copied from other folders
     return evolve(record, is_open=False, active_ms=0, assembly=None, file_id=file_id, file=file)
 
 

@@ -9,9 +9,10 @@ from __future__ import annotations
 
 from attrs import evolve
 
+from dfs.metaserver.apply import walks
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import CopyFiles
-from dfs.metaserver.apply.files import feed, following, locks, past, quota, settings, versions
+from dfs.metaserver.apply.files import due, feed, following, locks, past, quota, settings, versions
 from dfs.metaserver.tables.clock import DAY_MS
 from dfs.metaserver.tables.name_row import NameRow
 from dfs.metaserver.tables.records import KEPT, FileRecord, FileState, History, Holder
@@ -82,7 +83,9 @@ def relink(state: Transaction, file_id: int, file: FileRecord, new: FileRecord, 
     new = link(state, file_id, _changed(state, new, state.wall_ms()), checks_quota)
     if is_version and is_live and new.size:
         quota.check(state, new.name, 0)  # it counts twice now
-    if is_live and new.name != file.name:
+    if not is_live:
+        following.restored(state, file_id, new)
+    elif new.name != file.name:
         vacate(state, file.name, file)
     following.moved(state, file_id, file.name, new)
     return new
@@ -92,6 +95,7 @@ def vacate(state: Transaction, name: str, file: FileRecord | None) -> Version:
     """No file has the name any more.  Returns the delete marker that a folder with versions gets for it."""
     marker = versions.mark_deleted(state, name, max(state.wall_ms(), _last_change(state, file) if file else 0))
     feed.note(state, name, ChangeKind.DELETED, marker.version_id)
+    due.changed(state, name, None)
     settings.name_left(state, name)
     return marker
 
@@ -108,6 +112,7 @@ def erase(state: Transaction, name: str, version_id: int, bypass: bool = False) 
     else:
         versions.drop(state, name, version_id)
     feed.note(state, name, ChangeKind.DELETED if erased.is_latest and file else ChangeKind.ERASED, version_id)
+    due.changed(state, name, present[1] if (present := state.named_file(name)) else None)
     if state.name(name) is None:
         if (newest := versions.newest_file(state, name)) is None:
             settings.name_left(state, name)
@@ -134,7 +139,8 @@ def hide(state: Transaction, file_id: int, file: FileRecord, name: str) -> None:
     """A rebuild has found that the file is only content of another one, which was uploaded as ``name``."""
     locks.check(state, file, False)
     _take_name(state, file)
-    state.put_file(file_id, evolve(file, name=name, ends_ms=KEPT))
+    state.put_file(file_id, content := evolve(file, name=name, ends_ms=KEPT))
+    walks.stored(state, file_id, content, has_new_chunks=True)
     if state.has_level(5):
         past.note_gap(state, file.name, state.stamp())
 
@@ -159,6 +165,8 @@ def _give_name(state: Transaction, file_id: int, file: FileRecord, checks_quota:
     state.put_file(file_id, file)
     state.head.files += 1
     state.head.file_bytes += file.size
+    walks.stored(state, file_id, file)
+    due.changed(state, file.name, file)
     feed.note(state, file.name, ChangeKind.PUT, file.past.version_id, file)
     return file
 

@@ -19,6 +19,7 @@ from bisect import bisect_left
 
 from attrs import evolve
 
+from dfs.metaserver.apply import walks
 from dfs.metaserver.apply.commands import EndExtents
 from dfs.metaserver.apply.files import extents, quota
 from dfs.metaserver.apply.files.uploads import new_id
@@ -67,6 +68,8 @@ def let_go(state: Transaction, file_id: int, file: FileRecord) -> None:
         rebuild = state.get(REBUILD)
         judged = _spared(file) if rebuild is not None and file.past.until <= rebuild.stamp else judged
     _place(state, file_id, judged)
+    if judged.state is FileState.HELD and file.state is FileState.TRASHED and file.past.is_stand_in:
+        walks.moved(state, file_id)  # in the trash it may have been too fleeting for its bytes to follow it
 
 
 def spare_in_trash(state: Transaction, file_id: int) -> None:
@@ -115,6 +118,7 @@ def leave_stand_in(state: Transaction, file_id: int, file: FileRecord, is_versio
     history = evolve(file.past, origin=file.past.origin or file_id, origin_digest=digest, is_stand_in=True)
     stand_in = new_id(state)
     _place(state, stand_in, evolve(file, epoch=1, history=history))
+    walks.stored(state, stand_in, file)
     return stand_in
 
 

@@ -17,6 +17,7 @@ from typing import Any
 
 from attrs import evolve, fields
 
+from dfs.metaserver.apply import walks
 from dfs.metaserver.apply.files import past, quota
 from dfs.metaserver.tables.folders import folder_properties
 from dfs.metaserver.tables.quoting import quoted
@@ -49,6 +50,8 @@ def change(state: Transaction, folder: str, **changes: Any) -> None:
     new = evolve(record.settings, **changes)
     is_removed = record.is_removed and evolve(new, history=record.settings.history) == record.settings
     state.put_folder(folder, evolve(record, settings=new, is_removed=is_removed))
+    if new.policy != record.settings.policy:
+        walks.policy_changed(state, folder)
 
 
 def set_quota(state: Transaction, command: SetQuota) -> Done:
@@ -127,7 +130,7 @@ def _give(state: Transaction, given: RemovalRecord, target: str) -> bool:
         rules = _moved(given, target)
         is_remnant = state.has_level(6) and _rules(state, target) == _for_versions(rules)
         if is_remnant or not state.has(EXPIRY, target):
-            state.put(EXPIRY, target, evolve(record, expiry=rules))
+            state.put(EXPIRY, target, evolve(record, expiry=rules, scheduled=b""))
     usage = quota.usage(state, target)
     if given.quota is None or usage.quota is not None:
         return False
@@ -165,6 +168,8 @@ def end_if_empty(state: Transaction, folder: str) -> bool:
     if had_any:
         _keep_for_undo(state, _settings_of(state, folder))
     state.put_folder(folder, left)
+    if record.settings.policy is not None:
+        walks.policy_changed(state, folder)
     state.put(EXPIRY, folder, None)
     if ends_quota:
         quota.put_usage(state, folder, evolve(usage, quota=None))

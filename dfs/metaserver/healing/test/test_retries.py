@@ -14,13 +14,13 @@ from dfs.metaserver.healing.drains import SCAN_AGAIN, Drains, Left
 from dfs.metaserver.healing.pending import Copy
 from dfs.metaserver.healing.planner import Planner
 from dfs.metaserver.healing.rate_limit import YIELD, RateLimit
-from dfs.metaserver.healing.scans import SWEEP_FIRST
 from dfs.metaserver.healing.streams import Streams
 from dfs.metaserver.healing.test.test_planner import GIB, view
 from dfs.metaserver.placement.policy import NodeView
 from dfs.metaserver.placement.replication import Need, surplus
 from dfs.metaserver.tables.queries import ChunkCopies, CodedChunk
 from dfs.metaserver.tables.records import ChunkRecord
+from dfs.metaserver.tables.schema import place
 from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import NodeState
 
@@ -229,41 +229,30 @@ class NeedTests(MoveCase):
         self.assertEqual(request.scan, 4)
 
     def test_sweep(self) -> None:
-        """Once in a while all chunks are looked at, a page at a time, and soon when a rack appears."""
-        self.found((1, 2, 3))
-        self.plan(0.0)
-        self.assertIsNone(self.planner.request())
-        self.plan(SWEEP_FIRST)
-        request = self.planner.request()
-        assert request is not None
-        self.assertEqual((request.scan, request.after), (scanning.SWEEP, b""))
-        self.planner.receive(scanning.Reply(request, None, ()), SWEEP_FIRST)
-        self.planner.node(evolve(view(7), rack="new"))
-        self.plan(SWEEP_FIRST + 1)
-        request = self.planner.request()
-        assert request is not None
-        self.assertEqual(request.scan, scanning.SWEEP)
-
-    def test_new_leader_after_a_new_machine(self) -> None:
-        """A leader that finds nodes in several places sweeps at once, since the former one may not have finished."""
-        self.planner = Planner(lambda: 0.5, 1)
-        self.planner.start((view(1), view(2), evolve(view(3), rack="new")))
-        scans = []
-        for now in (0.0, 1.0, 2.0):
-            while (request := self.planner.request()) is not None:
-                scans.append(request.scan)
-                self.planner.receive(scanning.Reply(request, None, ()), now)
+        """A sweep reads a page at a time, and meanwhile the planner does not say that it is still counting."""
+        self.planner.sweeps.after[scanning.SWEEP] = b""
+        for now, after in ((0.0, b""), (1.0, place(1, 5))):
             self.plan(now)
-        self.assertEqual(scans, [scanning.SHORT_SCAN, scanning.SWEEP])
+            request = self.planner.request()
+            assert request is not None
+            self.assertEqual((request.scan, request.after), (scanning.SWEEP, after))
+            self.assertFalse(self.planner.debt().scanning)
+            self.planner.receive(scanning.Reply(request, None if after else place(1, 5), ()), now)
+            self.plan(now)
+            self.assertIsNone(self.planner.request())
+        self.assertIsNone(self.planner.swept_to(b""))
 
-    def test_new_machine(self) -> None:
-        """A node that joins an idle cluster starts a sweep, so that stored chunks spread to its machine."""
-        self.plan(0.0)
-        self.assertIsNone(self.planner.request())
-        self.planner.node(view(7))
-        self.plan(1.0)
-        request = self.planner.request()
-        self.assertEqual(request and request.scan, scanning.SWEEP)
+    def test_place_of_a_sweep(self) -> None:
+        """The place that is kept lies before each chunk that still waits for a better rack."""
+        for number in range(1, 7):
+            self.planner.node(evolve(view(number), rack="a" if number < 4 else "b"))
+        self.planner.sweeps.after[scanning.SWEEP] = place(9, 0)
+        self.assertEqual(self.planner.swept_to(b""), place(9, 0))
+        self.found((1, 2, 3), index=7)
+        self.assertEqual(self.planner.swept_to(b""), place(1, 6))
+        self.assertEqual(len(self.plan()), 1)
+        del self.planner.sweeps.after[scanning.SWEEP]
+        self.assertEqual(self.planner.swept_to(b""), place(1, 6))
 
 
 class DrainTests(SynchronousTestCase):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.metaserver.apply import commands
@@ -11,6 +12,7 @@ from dfs.metaserver.healing import trimmer as trimming
 from dfs.metaserver.healing.test.test_planner import view
 from dfs.metaserver.healing.trimmer import RETRY_SECONDS, SCAN_SECONDS, STEP_SECONDS, Order, Trimmer, Verify, retirement
 from dfs.metaserver.placement.policy import NodeView
+from dfs.metaserver.test.bench import CHUNK
 from dfs.protocol.values import NodeState
 
 
@@ -52,6 +54,16 @@ class TrimmerTests(RetiringCase):
         self.propose()
         (order,) = self.trimmer.orders()
         return order
+
+    def test_fullest_nodes_share_the_trims(self) -> None:
+        """A node that has been chosen counts as emptier for the next chunk, so a rebalance comes to an end."""
+        self.views = {number: evolve(each, total=10 * CHUNK, held=5 * CHUNK) for number, each in self.views.items()}
+        file_id = self.bench.store_file("four", 4, (1, 2, 3, 4)).file_id
+        for index in range(4):
+            self.trimmer.offer((file_id, index))
+        for verify in self.read():
+            self.trimmer.verified(verify.job, True)
+        self.assertEqual(sorted(trim.goes for trim in self.trimmer.retirements()), [1, 2, 3, 4])
 
     def test_whole_way(self) -> None:
         """Three survivors are read, the fullest node's replica is struck off, ordered away and reported (S16)."""

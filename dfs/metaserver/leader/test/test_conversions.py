@@ -11,25 +11,25 @@ class CountingTests(SynchronousTestCase):
 
     def setUp(self):
         self.state = Conversions(1, has_policies=True)
-        self.state.begin_walk_if_due(0.0)
-        self.state.end_walk(0.0)
+        self.state.begin_review_if_due(0.0)
+        self.state.end_review(0.0)
 
-    def assert_counts_until_walked(self):
+    def assert_counts_until_reviewed(self):
         self.assertTrue(self.state.is_counting)
-        self.state.begin_walk_if_due(SOONEST)
+        self.state.begin_review_if_due(SOONEST)
         self.assertTrue(self.state.is_counting)
-        self.state.end_walk(SOONEST)
+        self.state.end_review(SOONEST)
         self.assertFalse(self.state.is_counting)
 
     def test_missed_events(self):
-        """After events were lost, the count is open until a walk has ended."""
-        self.state.walk_again()
-        self.assert_counts_until_walked()
+        """After events were lost, the count is open until a review has ended."""
+        self.state.events_missed()
+        self.assert_counts_until_reviewed()
 
     def test_too_many_new_files(self):
-        """A new file that did not fit into the queue keeps the count open until a walk has ended."""
+        """A new file that did not fit into the queue keeps the count open until a review has ended."""
         self.patch(conversions, "MAX_WAITING", 10)
         for file_id in range(11):
-            self.state.file_committed(file_id, 0.0)
+            self.state.file_stored(file_id, 0.0)
         self.state.new_files.clear()
-        self.assert_counts_until_walked()
+        self.assert_counts_until_reviewed()

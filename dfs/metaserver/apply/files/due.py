@@ -1,0 +1,94 @@
+"""When the leader has to look at a name because of a rule of expiry, so that it reads no others (doc/adr/walks.md).
+
+Invariant: once a folder's names are scheduled, nothing of a name expires more than one rest before its due time.  A
+time that is too early costs only a look.  The time of the present file is known here.  Those of older versions depend on
+all versions of the name, so after a change the leader reads these, and tells the result with PostponeNames.
+"""
+
+from __future__ import annotations
+
+from attrs import evolve
+
+from dfs.metaserver.apply.answers import Changed
+from dfs.metaserver.apply.commands import PostponeNames, ScheduleNames
+from dfs.metaserver.apply.files import quota
+from dfs.metaserver.tables import expiry
+from dfs.metaserver.tables.records import NEVER, DueRecord, FileRecord
+from dfs.metaserver.tables.schema import ALL_COUNTED, CLOCKS, DUE_NAMES, DUE_TIMES, EXPIRY, VERSIONS
+from dfs.metaserver.tables.table import MARK
+from dfs.metaserver.tables.transaction import MOST_MS, Transaction
+from dfs.protocol.messages import ExpiryRule
+from dfs.protocol.messages.folders import top_folder
+
+STEP = 64  # names that one entry schedules.  Each may cost a seek, during which the member serves nothing.
+
+
+def changed(state: Transaction, name: str, file: FileRecord | None) -> None:
+    """The name has another file, other versions or another lock.  ``file`` has the name now."""
+    if (record := state.get(EXPIRY, top_folder(name))) is None or not state.has_level(6):
+        return
+    if rules := expiry.rules_for(record.expiry, name):
+        due_ms = _file_due_ms(state, rules, file)
+        if quota.has_versions(state, top_folder(name)):
+            former = state.get(DUE_TIMES, name)
+            due_ms = min(due_ms, state.head.time_ms + expiry.rest_ms(rules), former.due_ms if former else NEVER)
+        _put(state, name, due_ms)
+
+
+def schedule_names(state: Transaction, command: ScheduleNames) -> Changed:
+    """One step of the walk over a folder's names and versions.  It is also the migration of older tables."""
+    record = state.get(EXPIRY, command.folder)
+    if record is None or record.scheduled == ALL_COUNTED:
+        return Changed(0)
+    prefix, after = expiry.common_prefix(record.expiry), record.scheduled.decode()
+    after = after if after.startswith(prefix or "") else ""  # some of the rules have ended meanwhile
+    names = [] if prefix is None else state.names(prefix, after, STEP)
+    versions = [] if prefix is None else state.keys(VERSIONS, STEP, prefix, after=(after, NEVER) if after else ())
+    with_versions = [name for name, _ in versions]
+    end = min((each[-1].encode() for each in (names, with_versions) if len(each) == STEP), default=ALL_COUNTED)
+    state.put(EXPIRY, command.folder, evolve(record, scheduled=end))
+    has_versions = dict.fromkeys(names, False) | dict.fromkeys(with_versions, True)
+    for name in (each for each in has_versions if each.encode() <= end):
+        rules = expiry.rules_for(record.expiry, name)
+        is_due = bool(rules) and has_versions[name]
+        _put(state, name, state.head.time_ms if is_due else _file_due_ms(state, rules, _present(state, name)))
+    return Changed(1)
+
+
+def postpone(state: Transaction, command: PostponeNames) -> Changed:
+    """What should have expired and has not is tried again after a rest.  So is a name that has changed meanwhile."""
+    for each in command.names:
+        if (former := state.get(DUE_TIMES, each.name)) is None:
+            continue
+        record, now_ms = state.get(EXPIRY, top_folder(each.name)), state.head.time_ms
+        rules = expiry.rules_for(record.expiry, each.name) if record else []
+        rested_ms = now_ms + expiry.rest_ms(rules)
+        file_ms = _file_due_ms(state, rules, _present(state, each.name))
+        versions_ms = NEVER if each.due_ms is None else max(each.due_ms, rested_ms)
+        if former.index > each.index and quota.has_versions(state, top_folder(each.name)):
+            versions_ms = rested_ms
+        _put(state, each.name, min(file_ms if file_ms > now_ms else rested_ms, versions_ms) if rules else NEVER)
+    return Changed(len(command.names))
+
+
+def _present(state: Transaction, name: str) -> FileRecord | None:
+    return found[1] if (found := state.named_file(name)) else None
+
+
+def _file_due_ms(state: Transaction, rules: list[ExpiryRule], file: FileRecord | None) -> int:
+    """See dfs.metaserver.tables.clock.file_age_ms."""
+    after_ms = min((rule.after_ms for rule in rules if rule.after_ms), default=0)
+    if file is None or not after_ms or expiry.is_marker(file):
+        return NEVER
+    if file.aged_from:
+        return file.aged_from // 1000 + after_ms
+    first = state.get(CLOCKS, *key) if (key := state.first(CLOCKS)) else None
+    return max(0, file.created_ms - (first.number if first else 0) + after_ms)
+
+
+def _put(state: Transaction, name: str, due_ms: int) -> None:
+    if (former := state.get(DUE_TIMES, name)) is not None:
+        state.put(DUE_NAMES, former.due_ms, name, None)
+    if due_ms < MOST_MS:
+        state.put(DUE_NAMES, due_ms, name, MARK)
+    state.put(DUE_TIMES, name, DueRecord(due_ms, state.index) if due_ms < MOST_MS else None)

@@ -1,0 +1,119 @@
+"""The rules that spare the leader a walk over all files (doc/adr/walks.md).
+
+A command that may leave a file different from its folder's policy *marks* the file.  The mark stays until a leader has
+found nothing left to do, so the next leader reads only the marks.  A change of a policy asks for a walk, which marks
+the files that differ and keeps its place in the tables.
+"""
+
+from __future__ import annotations
+
+from attrs import evolve
+
+from dfs.metaserver.apply.answers import Changed
+from dfs.metaserver.apply.commands import KeepPlace, MarkFiles, UnmarkFiles
+from dfs.metaserver.tables.clock import DAY_MS
+from dfs.metaserver.tables.records import Check, FileRecord, MarkRecord, Stage, Walker, WalkRecord
+from dfs.metaserver.tables.schema import FOLDERS, FOLLOWED, MARKS, USAGE, WALKS
+from dfs.metaserver.tables.transaction import FileMoved, FileStored, Transaction
+from dfs.metaserver.tables.walks import conversions_walk
+from dfs.protocol.redundancy import Policy, follows_policy
+from dfs.protocol.values import PIECE
+
+# ---- marks
+
+
+def mark(state: Transaction, check: Check, file_id: int, is_recounting: bool = False) -> None:
+    if not state.has_level(6):
+        return
+    if (former := state.get(MARKS, check, file_id)) is None:
+        file = state.file(file_id) if check is Check.SCHEME else None
+        former = MarkRecord(0, file.size if file and file.count else 0)
+        state.head.marked_bytes += former.size
+    state.put(MARKS, check, file_id, MarkRecord(state.index, former.size, is_recounting or former.is_recounting))
+
+
+def mark_files(state: Transaction, command: MarkFiles) -> Changed:
+    for file_id in command.files:
+        mark(state, Check.SCHEME, file_id)
+    return Changed(len(command.files))
+
+
+def unmark_files(state: Transaction, command: UnmarkFiles) -> Changed:
+    """A file that was marked again after the leader had looked at it keeps its mark."""
+    count = 0
+    for each in command.marks:
+        record = state.get(MARKS, each.check, each.file_id)
+        if record is not None and record.index == each.index:
+            state.put(MARKS, each.check, each.file_id, None)
+            state.head.marked_bytes -= record.size
+            count += 1
+    return Changed(count)
+
+
+def _policy(state: Transaction, name: str) -> Policy | None:
+    if (policy := state.folder(name).settings.policy) is not None:
+        return policy
+    default = state.get(FOLDERS, "")
+    return None if default is None else default.settings.policy
+
+
+def stored(state: Transaction, file_id: int, file: FileRecord, has_new_chunks: bool = False) -> None:
+    """The file has got a name, or was uploaded.  Its writer may have followed a former policy, or none."""
+    policy = _policy(state, file.name)
+    if policy is None or not follows_policy(file.replication, file.spec):
+        return
+    is_right = file.replication == policy.scheme.written_copies
+    if is_right and has_new_chunks and file.size > PIECE:
+        chunk = state.chunk(file_id, 0) if file.count == 1 else None
+        is_right = chunk is not None and chunk.scheme == (policy.scheme if policy.scheme.is_coded else None)
+    if not is_right:
+        mark(state, Check.SCHEME, file_id)
+        state.tell(FileStored(file_id))
+
+
+def moved(state: Transaction, file_id: int) -> None:
+    """The bytes that the file shows may have to follow other folders than before."""
+    mark(state, Check.SHARING, file_id)
+    if (file := state.file(file_id)) is not None and not file.extents:
+        mark(state, Check.SCHEME, file_id)
+    state.tell(FileMoved(file_id))
+
+
+def is_moving(state: Transaction, file_id: int | None) -> bool:
+    """Whether the bytes of this file may not follow its folder yet.  Then a file that is made of it is marked too."""
+    return file_id is not None and state.has(MARKS, Check.SHARING, file_id)
+
+
+# ---- walks
+
+
+def policy_changed(state: Transaction, folder: str) -> None:
+    """The walk begins anew.  Nobody has to wait for it if the folder is empty: only shared bytes can be affected."""
+    if (former := conversions_walk(state)) is None:
+        return
+    is_routine = bool(folder) and not state.has(USAGE, folder)
+    if former.stage is not Stage.RESTING:
+        folder, is_routine = folder if folder == former.folder else "", is_routine and former.is_routine
+    walk = WalkRecord(state.index, former.due_ms, Stage.TRACING, b"", is_routine, folder)
+    state.put(WALKS, Walker.CONVERSIONS, walk)
+
+
+def sharing_changed(state: Transaction, content: int) -> None:
+    """Content that follows several folders is shown by fewer files now, and may be safer than needed.  No table
+    tells which files still show it, so the next walk comes within a day."""
+    if (followed := state.get(FOLLOWED, content)) is None or len(followed.folders) < 2:
+        return
+    walk, due_ms = conversions_walk(state), state.head.time_ms + DAY_MS
+    if walk is not None and due_ms < walk.due_ms:
+        state.put(WALKS, Walker.CONVERSIONS, evolve(walk, due_ms=due_ms))
+
+
+def keep_place(state: Transaction, command: KeepPlace) -> Changed:
+    """Changed(0) if the walk was asked to begin anew meanwhile.  A due time that was brought forward stays."""
+    former, walk = state.get(WALKS, command.walker) or WalkRecord(), command.walk
+    if former.asked != walk.asked:
+        return Changed(0)
+    if former.due_ms > state.head.time_ms:
+        walk = evolve(walk, due_ms=min(walk.due_ms, former.due_ms))
+    state.put(WALKS, command.walker, walk)
+    return Changed(1)

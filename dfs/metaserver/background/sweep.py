@@ -1,0 +1,65 @@
+"""Begins the planner's sweeps when they are due (dfs.metaserver.healing.sweeps), and keeps the place."""
+
+from __future__ import annotations
+
+from attrs import evolve
+
+from dfs.metaserver.apply.answers import Changed
+from dfs.metaserver.apply.commands import KeepPlace
+from dfs.metaserver.background.walk import KEEP_EVERY
+from dfs.metaserver.healing import trimmer
+from dfs.metaserver.healing.scans import SWEEP
+from dfs.metaserver.healing.sweeps import AGAIN, begin_if_due
+from dfs.metaserver.leader.leader import Leader
+from dfs.metaserver.placement.policy import NodeView
+from dfs.metaserver.tables import schema
+from dfs.metaserver.tables.records import Stage, Walker, WalkRecord
+from dfs.protocol.values import NodeState
+
+
+async def round(leader: Leader) -> bool:
+    sweeps, trims, services = leader.copies.sweeps, leader.trims, leader.services
+    sweeps.has_missed_surplus, trims.has_missed = sweeps.has_missed_surplus or trims.has_missed, False
+    sweeps.is_held = trims.busy() > trimmer.MAX_WAITING // 2 or not _knows_room(leader.views())
+    sweeps.begin_surplus_if_due(services.seconds())
+    if sweeps.walk is None:
+        sweeps.walk = sweeps.kept = await services.database.look(schema.WALKS.get, Walker.SWEEP) or WalkRecord()
+        sweeps.kept_at = sweeps.new_at = services.seconds()
+        sweeps.go_on_with(sweeps.walk)
+    walk = _advanced(leader, await _begun(leader, sweeps.walk))
+    command, sweeps.walk = KeepPlace(Walker.SWEEP, walk), walk
+    if walk != sweeps.kept and leader.feature_level.allows(command):
+        await services.database.propose(command, Changed)
+        sweeps.kept = walk
+    return False
+
+
+def _knows_room(views: tuple[NodeView, ...]) -> bool:
+    """Until a new leader has heard each node that is not silent, it cannot tell where a chunk would lie better."""
+    return all(view.total for view in views if view.state is NodeState.ALIVE)
+
+
+def _advanced(leader: Leader, walk: WalkRecord) -> WalkRecord:
+    """With the place that it has reached, now and then, and when it has come to the end."""
+    sweeps, now = leader.copies.sweeps, leader.services.seconds()
+    is_over = SWEEP not in sweeps.after and not leader.copies.is_busy()
+    if walk.stage is Stage.RESTING or not (is_over or now >= sweeps.kept_at + KEEP_EVERY):
+        return walk
+    at, sweeps.kept_at = leader.copies.swept_to(walk.at), now
+    return evolve(walk, stage=Stage.RESTING, at=b"") if at is None else evolve(walk, at=at)
+
+
+async def _begun(leader: Leader, walk: WalkRecord) -> WalkRecord:
+    sweeps, head = leader.copies.sweeps, await leader.head.look()
+    if head is None or not head.chunks:
+        return walk
+    first_unfinished, views, now = await leader.first_unfinished.look(), leader.views(), leader.services.seconds()
+    if not _knows_room(views):
+        return walk
+    stored = head.generation, head.chunks
+    wants_new = stored != sweeps.stored and now >= sweeps.new_at + AGAIN
+    walk, begins = begin_if_due(walk, views, leader.now_ms(), first_unfinished, wants_new)
+    if begins:
+        sweeps.stored, sweeps.new_at = stored, now
+        sweeps.go_on_with(walk)
+    return walk

@@ -1,0 +1,73 @@
+"""The walk over all files, which marks those that differ from their folder's policy (dfs.metaserver.apply.walks).
+
+It runs after a change of a policy, once after an upgrade, and otherwise as a rare routine.  It makes two passes.  The
+first traces which folders show shared bytes.  Only then can the second know that no folder needs a chunk as safe as it
+is.  The next leader goes on from the place that was kept last.
+"""
+
+from __future__ import annotations
+
+from attrs import evolve
+
+from dfs.metaserver.apply.answers import Changed
+from dfs.metaserver.apply.commands import KeepPlace, MarkFiles
+from dfs.metaserver.background.conversion import follow_and_recount
+from dfs.metaserver.leader.conversions import Walk
+from dfs.metaserver.leader.leader import Leader
+from dfs.metaserver.tables import conversions, schema
+from dfs.metaserver.tables.records import Stage, Walker, WalkRecord
+from dfs.metaserver.tables.walks import ROUTINE_MS
+
+SLICE = 0.05  # seconds after which a round reads no further page, so that the tables mostly serve others
+PAGES = 20  # of a round at most
+KEEP_EVERY = 30.0  # seconds of work that an election may cost
+
+
+async def round(leader: Leader) -> bool:
+    state, services = leader.conversions, leader.services
+    kept = await leader.kept_walk.look()
+    if kept is None or not leader.has_inventories():
+        return False
+    if kept.stage is Stage.RESTING:
+        if kept.due_ms <= leader.now_ms():
+            await _keep(leader, WalkRecord(kept.asked, leader.now_ms() + ROUTINE_MS, Stage.TRACING, is_routine=True))
+        return False
+    began = services.seconds()
+    if (walk := state.walk) is None or (walk.asked, walk.stage) != (kept.asked, kept.stage):
+        walk = state.walk = Walk(kept.asked, kept.stage, schema.place_of(kept.at) if kept.at else (0, 0), began)
+    for _ in range(PAGES):
+        if not await _read_page(leader, walk, kept.folder):
+            state.walk = None
+            state.review_soon()  # for what had to wait for the trace
+            stage = Stage.WALKING if walk.stage is Stage.TRACING else Stage.RESTING
+            await _keep(leader, evolve(kept, stage=stage, at=b""))
+            return True
+        if services.seconds() - began >= SLICE:
+            break
+    if services.seconds() - walk.kept >= KEEP_EVERY:
+        walk.kept = services.seconds()
+        await _keep(leader, evolve(kept, at=schema.place(*walk.at)))
+    return False
+
+
+async def _read_page(leader: Leader, walk: Walk, folder: str) -> bool:
+    """Returns whether there is another.  The place moves only once all that was found is in the tables."""
+    database = leader.services.database
+    traced, walk.traced = walk.traced, {}  # after a failure the page is read again, with all its rows
+    if walk.stage is Stage.TRACING:
+        found = await database.look(conversions.trace, walk.at, False, traced)
+    else:
+        found = await database.look(conversions.walk, walk.at, False, folder)
+    is_done = await follow_and_recount(leader, found)
+    files = {due.key[0] for due in found.due} | (set() if is_done else found.lowered)
+    if files:
+        await database.propose(MarkFiles(tuple(sorted(files))), Changed)
+        leader.conversions.review_soon()
+    walk.at, walk.traced = found.next or walk.at, traced
+    return found.next is not None
+
+
+async def _keep(leader: Leader, walk: WalkRecord) -> None:
+    if walk.due_ms <= leader.now_ms():
+        walk = evolve(walk, due_ms=leader.now_ms() + ROUTINE_MS)
+    await leader.services.database.propose(KeepPlace(Walker.CONVERSIONS, walk), Changed)

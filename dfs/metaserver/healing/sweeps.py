@@ -1,0 +1,121 @@
+"""Slow scans for chunks that lack no copy: those that could have better places, and those with surplus replicas.
+
+The sweep of the chunks has its place in the tables (dfs.metaserver.background.sweep).  It reads
+
+- all chunks when a node joins, comes back from the dead or changes its rack, and as a rare routine;
+- the new chunks once an hour, if there are several racks, because a writer may have had to avoid one;
+- the chunks that were stored or swept while a rack was silent or full, when a rack can take chunks again.
+
+The sweep for surplus replicas reads only the table of over-replicated chunks: after an election, when a queue has
+overflowed, and hourly while it finds any.  Pure.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from zlib import crc32
+
+from attrs import define, evolve, field
+
+from dfs.metaserver.healing.scans import SURPLUS, SWEEP, Reply, just_before
+from dfs.metaserver.placement.policy import NodeView, Racks
+from dfs.metaserver.placement.replication import LEAVING
+from dfs.metaserver.tables.records import Stage, SweepRecord, WalkRecord
+from dfs.metaserver.tables.walks import ROUTINE_MS
+from dfs.protocol.values import NodeState
+
+PAUSE = 0.2  # seconds between two pages
+AGAIN = 3600.0  # seconds until the new chunks, or the surplus replicas, are swept again
+
+
+@define
+class Sweeps:
+    """For one leadership.
+
+    :ivar after: where each sweep that is under way goes on.
+    :ivar is_held: the trimmer has enough to do for now, or the room on some node is not known yet.
+    :ivar has_missed_surplus: chunks with surplus replicas may be in no queue.
+    :ivar has_met_surplus: some were found since the last sweep for them began.  Their trims may fail.
+    :ivar walk: the record of the sweep of the chunks; None until it was read.  ``kept`` is what the tables have of it,
+        since the time ``kept_at``.
+    :ivar stored: the last generation and the number of chunks when the last sweep began, at the time ``new_at``.
+    """
+
+    after: dict[int, bytes] = field(factory=dict)
+    is_held: bool = False
+    has_missed_surplus: bool = False
+    has_met_surplus: bool = False
+    walk: WalkRecord | None = None
+    kept: WalkRecord | None = None
+    kept_at: float = 0.0
+    stored: tuple[int, int] = (0, 0)
+    new_at: float = 0.0
+    _surplus_at: float = 0.0
+    _is_for_missed: bool = False
+    _when: float = 0.0
+
+    def due(self, now: float) -> dict[int, bytes]:
+        """The sweeps of which a page is to be read now, with their places."""
+        return {} if self.is_held or now < self._when else self.after
+
+    def read(self, reply: Reply, now: float) -> None:
+        """A page of a sweep that has begun anew meanwhile does not count."""
+        scan, self._when = reply.request.scan, now + PAUSE
+        if scan is not None and self.after.get(scan) == reply.request.after:
+            del self.after[scan]
+            if reply.after is not None:
+                self.after[scan] = reply.after
+
+    def begin_surplus_if_due(self, now: float) -> None:
+        if SURPLUS in self.after:
+            self._surplus_at = now
+        elif self.has_missed_surplus or (self.has_met_surplus and now >= self._surplus_at + AGAIN):
+            self.after[SURPLUS], self._surplus_at, self._is_for_missed = b"", now, self.has_missed_surplus
+            self.has_missed_surplus = self.has_met_surplus = False
+
+    def go_on_with(self, walk: WalkRecord) -> None:
+        """The sweep of the chunks goes back to the place of this record, if it is further or was not under way."""
+        if walk.stage is Stage.WALKING:
+            self.after[SWEEP] = min(walk.at, self.after.get(SWEEP, walk.at))
+
+    @property
+    def is_counting(self) -> bool:
+        """Whether more replicas may be surplus than is known."""
+        return self.has_missed_surplus or (self._is_for_missed and SURPLUS in self.after)
+
+
+def begin_if_due(
+    walk: WalkRecord, views: Sequence[NodeView], now_ms: int, first_unfinished: int, wants_new: bool
+) -> tuple[WalkRecord, bool]:
+    """The record of the sweep of the chunks, given the nodes as they are now, and whether a sweep begins.
+
+    :param first_unfinished: see dfs.metaserver.tables.walks.
+    :param wants_new: it is time for a sweep of the new chunks.
+    """
+    known = walk.sweep or SweepRecord()
+    staying = [view for view in views if view.state not in (NodeState.DEAD, *LEAVING)]
+    racks, usable = {view.rack for view in staying}, Racks(staying)
+    nodes = _checksums([f"{view.number} {view.rack}" for view in staying])
+    with_room = _checksums([rack for rack in racks if usable.has(rack)])
+    start, owed = None, known.owed_from
+    if not set(nodes) <= set(known.nodes) or (walk.stage is Stage.RESTING and walk.due_ms <= now_ms):
+        start = b""
+    elif owed is not None and not set(with_room) <= set(known.racks):
+        start = owed
+    elif wants_new and len(racks) > 1 and walk.stage is Stage.RESTING:
+        start = known.new_from
+    if start is not None:
+        at = min(start, walk.at) if walk.stage is Stage.WALKING else start
+        due_ms = now_ms + ROUTINE_MS if walk.due_ms <= now_ms else walk.due_ms
+        walk = evolve(walk, stage=Stage.WALKING, at=at, due_ms=due_ms)
+    if len(racks) < 2 or all(map(usable.has, racks)):
+        owed = None
+    else:
+        places = [known.new_from, *([walk.at] if walk.stage is Stage.WALKING else [])]
+        owed = min(places if owed is None else [*places, owed])
+    new_from = known.new_from if start is None else just_before((first_unfinished, 0))
+    return evolve(walk, sweep=SweepRecord(nodes, with_room, new_from, owed)), start is not None
+
+
+def _checksums(texts: Sequence[str]) -> tuple[int, ...]:
+    return tuple(sorted({crc32(text.encode()) for text in texts}))

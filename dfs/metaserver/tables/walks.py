@@ -1,0 +1,44 @@
+"""Reads of what the leader's long jobs have left to do: the places of walks, and the files that are marked."""
+
+from __future__ import annotations
+
+from dfs.kv.interfaces import IKeyValueStore
+from dfs.metaserver.tables import schema
+from dfs.metaserver.tables.records import Check, Stage, Walker, WalkRecord
+from dfs.metaserver.tables.transaction import Transaction
+
+ROUTINE_MS = 30 * 86_400_000
+"""From one walk to the next if nothing asks for one.  Such a walk is expected to find nothing."""
+
+NEVER_WALKED = WalkRecord(stage=Stage.TRACING)
+"""Tables of a released format have no marks, so their first walk is due at once."""
+
+
+def conversions_walk(state: Transaction) -> WalkRecord | None:
+    """None while some member is too old to keep places and marks."""
+    return (state.get(schema.WALKS, Walker.CONVERSIONS) or NEVER_WALKED) if state.has_level(6) else None
+
+
+def read_conversions_walk(store: IKeyValueStore) -> WalkRecord | None:
+    return conversions_walk(Transaction.for_reading(store))
+
+
+def is_traced(state: Transaction) -> bool:
+    """Whether it is known, since the last change of a policy, which folders show shared bytes."""
+    walk = conversions_walk(state)
+    return walk is None or walk.stage is not Stage.TRACING
+
+
+def marked(store: IKeyValueStore, check: Check, after: int, limit: int, has_policies: bool) -> list[int]:
+    """The next ids of files that are marked.  While the tables keep no marks, all files count as marked, if there is
+    a policy."""
+    if not has_policies or Transaction.for_reading(store).has_level(6):
+        return [file_id for file_id, _ in schema.MARKS.page(store, limit, check, start=(check, after + 1))]
+    return [schema.file_id_of(key) for key, _ in schema.FILES.scan(store, limit, after=after.to_bytes(8))]
+
+
+def first_unfinished(store: IKeyValueStore) -> int:
+    """Every file with a lower id is committed or has ended."""
+    head = Transaction.for_reading(store).head
+    unfinished: list[int] = [key for each in (schema.UPLOADS, schema.OPEN_RANGES) for key, _ in each.page(store, 1)]
+    return min([(head.incarnation << 48 | head.file_counter) + 1, *unfinished])
