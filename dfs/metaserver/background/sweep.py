@@ -6,7 +6,6 @@ from attrs import evolve
 
 from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import KeepPlace
-from dfs.metaserver.background.walk import KEEP_EVERY
 from dfs.metaserver.healing import trimmer
 from dfs.metaserver.healing.scans import SWEEP
 from dfs.metaserver.healing.sweeps import AGAIN, begin_if_due
@@ -14,6 +13,7 @@ from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.placement.policy import NodeView
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.records import Stage, Walker, WalkRecord
+from dfs.metaserver.tables.walks import KEEP_EVERY
 from dfs.protocol.values import NodeState
 
 

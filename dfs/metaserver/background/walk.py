@@ -16,11 +16,10 @@ from dfs.metaserver.leader.conversions import Walk
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.tables import conversions, schema
 from dfs.metaserver.tables.records import Stage, Walker, WalkRecord
-from dfs.metaserver.tables.walks import ROUTINE_MS
+from dfs.metaserver.tables.walks import KEEP_EVERY, ROUTINE_MS
 
 SLICE = 0.05  # seconds after which a round reads no further page, so that the tables mostly serve others
 PAGES = 20  # of a round at most
-KEEP_EVERY = 30.0  # seconds of work that an election may cost
 
 
 async def round(leader: Leader) -> bool:

@@ -5,19 +5,26 @@ counted within the request, and a client that asks for a recount waits a moment 
 goes on in the background, and rests between two counts; meanwhile clients get the last count with its age.  A count is
 void as soon as a disk is lost, falls silent or returns.
 
+A long count keeps its place and its result in the tables.  They hold for any leader that finds the same disks.
+
 Rejected: sums that each command keeps up to date.  They would slow every upload, and a lost disk changes them all.
 """
 
 from __future__ import annotations
 
-from collections.abc import Hashable, Mapping
+from collections.abc import Callable, Mapping
 
 from attrs import define, field
 from twisted.internet.task import deferLater
 
+from dfs.metaserver.apply.answers import Changed
+from dfs.metaserver.apply.commands import KeepPlace
 from dfs.metaserver.services import Services
-from dfs.metaserver.tables.census import Place, Tally, changes, count_page
-from dfs.protocol.messages import Census, ChunkGroup
+from dfs.metaserver.tables import schema
+from dfs.metaserver.tables.census import Place, Tally, changes, count_page, digest
+from dfs.metaserver.tables.records import CensusRecord, Walker, WalkRecord
+from dfs.metaserver.tables.walks import KEEP_EVERY
+from dfs.protocol.messages import Census
 from dfs.protocol.messages.safety import MAX_GROUPS
 
 PAGES = 10  # of one step
@@ -32,38 +39,85 @@ class _Count:
     """``after`` is where it goes on, and None once it is finished.  Until ``hurries_until`` it does not pause."""
 
     places: Mapping[int, Place]
-    changes: Hashable
+    changes: bytes
     began: float
     after: bytes | None = b""
     steps: int = 0
     hurries_until: float = 0.0
     tally: Tally = field(factory=Tally)
 
-    def is_due(self, changes: Hashable, may_recount: bool) -> bool:
+    def is_due(self, changes: bytes, may_recount: bool) -> bool:
         """Whether it is to be repeated although the disks are the same."""
         is_old = self.after is None and self.changes != changes
         return is_old and (self.steps == 1 or may_recount)
 
 
 class CensusTaker:
-    """For one leadership."""
+    """For one leadership.
 
-    def __init__(self, services: Services) -> None:
-        self._services = services
+    :param now_ms: gives the cluster time.
+    :param allows: whether a command may be proposed now.
+    """
+
+    def __init__(self, services: Services, now_ms: Callable[[], int], allows: Callable[[KeepPlace], bool]) -> None:
+        self._services, self._now_ms, self._allows = services, now_ms, allows
+        self._kept: dict[Walker, WalkRecord] | None = None
+        self._kept_at = 0.0
         self._running: _Count | None = None
         self._finished: _Count | None = None
-        self._changes: Hashable = None  # as of the last request
+        self._changes = b""  # as of the last request
         self._next_due = float("-inf")
 
     async def begin_if_due(self, places: Mapping[int, Place], recount: bool) -> bool:
         """Returns whether a count is in its first step, which is worth waiting for."""
         self._changes = await self._services.database.look(changes)
+        if self._kept is None:
+            rows = await self._services.database.look(schema.WALKS.page, len(Walker))
+            self._kept = self._kept or {Walker(walker): row for walker, row in rows if row.census}
+        if (last := self._running or self._finished) is None or last.places != places:
+            self._resume(places, self._kept)
         now, last = self._services.seconds(), self._running or self._finished
         if last is None or last.places != places or last.is_due(self._changes, recount and now >= self._next_due):
             self._running = _Count(places, self._changes, now)
         if recount and self._running is not None:
             self._running.hurries_until = self._running.began + WAIT
         return self._running is not None and not self._running.steps
+
+    def _resume(self, places: Mapping[int, Place], kept: Mapping[Walker, WalkRecord]) -> None:
+        """Take over the long counts that were made with these disks."""
+        counts, zero = {}, self._services.seconds() - self._now_ms() / 1000
+        for walker, walk in kept.items():
+            if (sums := walk.census) is not None and sums.places == digest(sorted(places.items())):
+                after, began = walk.at if walker is Walker.CENSUS else None, zero + sums.began_ms / 1000
+                counts[walker] = _Count(places, sums.changes, began, after, steps=2, tally=Tally.of(sums))
+                self._next_due = max(self._next_due, zero + sums.rests_until_ms / 1000)
+        if counts:
+            self._running, self._finished = counts.get(Walker.CENSUS), counts.get(Walker.LAST_CENSUS, self._finished)
+
+    async def _keep(self, count: _Count) -> None:
+        """Record a long count now and then, and at its end.  The end of any count outdates what was recorded."""
+        now, groups = self._services.seconds(), tuple(count.tally.groups())
+        walk, is_long = WalkRecord(), now - count.began >= KEEP_EVERY and len(groups) <= MAX_GROUPS
+        if is_long:
+            began_ms, rests_until_ms = (self._cluster_ms(each) for each in (count.began, max(now, self._next_due)))
+            sums = groups, count.tally.lost_files(), count.tally.last_lost
+            census = CensusRecord(digest(sorted(count.places.items())), count.changes, began_ms, rests_until_ms, *sums)
+            walk = WalkRecord(at=count.after or b"", census=census)
+        if count.after is None:
+            await self._record(Walker.CENSUS, WalkRecord())
+            await self._record(Walker.LAST_CENSUS, walk)
+        elif is_long and now - self._kept_at >= KEEP_EVERY:
+            self._kept_at = now
+            await self._record(Walker.CENSUS, walk)
+
+    def _cluster_ms(self, seconds: float) -> int:
+        return max(0, self._now_ms() + int(1000 * (seconds - self._services.seconds())))
+
+    async def _record(self, walker: Walker, walk: WalkRecord) -> None:
+        assert self._kept is not None
+        if self._kept.get(walker, WalkRecord()) != walk and self._allows(command := KeepPlace(walker, walk)):
+            self._kept[walker] = walk
+            await self._services.database.propose(command, Changed)
 
     async def wait(self, until: float) -> None:
         """For the end of a count that hurries, but not beyond that time."""
@@ -94,6 +148,8 @@ class CensusTaker:
                 self._running, self._finished = None, count
                 break
         count.steps += 1
+        if count is self._running or count is self._finished:
+            await self._keep(count)
         return self._running is not None and self._services.seconds() < self._running.hurries_until
 
     def result(self, places: Mapping[int, Place]) -> Census | None:
@@ -101,7 +157,5 @@ class CensusTaker:
         count = self._finished
         if count is None or count.places != places:
             return None
-        groups = [ChunkGroup(*each, chunks, count.tally.bytes[each]) for each, chunks in count.tally.chunks.items()]
-        groups.sort(key=lambda group: (group.left >= group.scheme.data, group.disks, group.machines, group.sure))
         age_ms = 0 if count.changes == self._changes else max(1, int(1000 * (self._services.seconds() - count.began)))
-        return Census(tuple(groups[:MAX_GROUPS]), age_ms, count.tally.lost_files())
+        return Census(tuple(count.tally.groups()[:MAX_GROUPS]), age_ms, count.tally.lost_files())

@@ -2,7 +2,8 @@
 
 Each node is asked once in each leadership when its process is new to this leader, and again now and then, a few nodes
 at a time.  An inventory is whole when the compared ranges and the listed pages together cover everything, from the
-first place to the last.
+first place to the last.  A node whose last inventory agreed with the record, and that has stored and removed nothing
+since, is asked much more rarely, so that idle disks can rest.
 
 No order to delete goes to a node before this leader has seen its whole inventory, and none to any node once one of them
 holds what this history never issued: then metadata was put back to an older state, and its file ids may mean the bytes
@@ -20,6 +21,7 @@ from dfs.metaserver.tables.schema import LAST_PLACE
 AT_ONCE = 4  # nodes that send an inventory at a time
 GIVE_UP = 120.0  # seconds without a page until its turn is over
 EVERY = 6 * 3600.0  # seconds between two inventories of one node
+EVERY_IDLE = 30 * 86_400.0  # the same while it holds what it held, and that is as recorded
 QUIET = 2.0  # seconds from the last file that a rebuild recorded until inventories are asked for
 SETTLING = 600.0  # seconds for which healing waits for these inventories at most
 FIRST_PLACE = bytes(12)  # where every inventory begins
@@ -29,12 +31,13 @@ FIRST_PLACE = bytes(12)  # where every inventory begins
 class Turn:
     """One node's inventory.  ``unknown`` counts the listed replicas that metadata does not know.  Everything up to
     ``covered`` is compared, and so are the ``spans`` above it, end by beginning.  ``cut``: the node's connection broke,
-    so it is asked again."""
+    so it is asked again.  ``number`` was that of its last change when it was asked; it is None once a range differs."""
 
     heard: float
     unknown: int = 0
     covered: bytes = FIRST_PLACE
     cut: bool = False
+    number: int | None = None
     spans: dict[bytes, bytes] = field(factory=dict)
 
     def begin(self) -> None:
@@ -56,6 +59,7 @@ class InventoryTurns:
         self._due: dict[int, float] = {}
         self._turns: dict[int, Turn] = {}
         self._seen: set[int] = set()
+        self._agreed: dict[int, tuple[int, float]] = {}  # the node's number then, and until when that spares it a turn
         self._all_are_due = self._is_recovering = False
         self._quiet_at = 0.0
         self.is_behind = False
@@ -64,12 +68,16 @@ class InventoryTurns:
     def wanted(self, node: int) -> None:
         """The node may hold other replicas than recorded: its turn comes soon."""
         self._due[node] = 0.0
+        self._agreed.pop(node, None)
         self._seen.discard(node)
         self._turns.pop(node, None)
 
     def due_by(self, latest: float) -> None:
         """Any node may hold bytes that are garbage now: each has its next turn by then."""
         self._due = {node: min(due, latest) for node, due in self._due.items()}
+        self._agreed.clear()
+        for turn in self._turns.values():
+            turn.number = None
 
     def registered(self, node: int, is_new_process: bool) -> None:
         """It registered because it is new, or because its connection broke: then what it was sending was cut off."""
@@ -97,8 +105,11 @@ class InventoryTurns:
         """Whether orders to delete may go to the node."""
         return node in self._seen and not self.is_behind
 
-    def ask(self, node: int, now: float) -> bool:
-        """Whether the answer to this heartbeat asks for an inventory."""
+    def ask(self, node: int, now: float, number: int | None = None) -> bool:
+        """Whether the answer to this heartbeat asks for an inventory.
+
+        :param number: of the last replica that the node has added or removed.
+        """
         for other in [other for other, turn in self._turns.items() if now - turn.heard >= GIVE_UP]:
             del self._turns[other]
             self._due[other] = now
@@ -111,10 +122,14 @@ class InventoryTurns:
                 return False  # an inventory that is under way was begun before the last file was recorded
             self._all_are_due = False
             self._due.clear()
+            self._agreed.clear()
             self._seen.clear()
         if node in self._turns or now < self._due.get(node, 0.0) or len(self._turns) >= AT_ONCE:
             return False
-        self._turns[node] = Turn(now)
+        if (agreed := self._agreed.get(node)) is not None and agreed[0] == number and now < agreed[1]:
+            return False
+        self._agreed.pop(node, None)
+        self._turns[node] = Turn(now, number=number)
         self._due[node] = now + EVERY
         return True
 
@@ -130,4 +145,6 @@ class InventoryTurns:
             return False
         del self._turns[node]
         self._seen.add(node)
+        if turn.number is not None:
+            self._agreed[node] = turn.number, turn.heard + EVERY_IDLE
         return True

@@ -12,6 +12,7 @@ from collections.abc import Iterable
 from twisted.logger import Logger
 
 from dfs.metaserver.apply.cluster import events as eventlog
+from dfs.metaserver.apply.commands import KeepPlace
 from dfs.metaserver.cluster.disk_space import ClusterDiskSpace
 from dfs.metaserver.cluster.feature_level import FeatureLevel
 from dfs.metaserver.cluster.roster import Opinions
@@ -91,7 +92,7 @@ class Leader:
         self.conversions = Conversions(first_job(term, JobKind.COPY) + (1 << 29))
         self.probe_numbers = itertools.count(first_job(term, JobKind.COPY) + (3 << 28))
         self.removals = Removals()
-        self.census = CensusTaker(services)
+        self.census = CensusTaker(services, self.now_ms, self._may_keep)
         self.unused_folders: dict[str, tuple[float, tuple[UnusedFolder, ...]]] = {}
         self.returning = ReturningSpace()
         self.copies.on_surplus = self.trims.offer
@@ -261,6 +262,10 @@ class Leader:
         for number in self.services.roster.numbers():
             if self.state(number) is not self._states.get(number):
                 self.node_changed(number)
+
+    def _may_keep(self, command: KeepPlace) -> bool:
+        """Status must work while the metadata is read-only, and during an upgrade."""
+        return self.feature_level.allows(command) and not self.disk_space.is_read_only
 
     def _unplaceable(self, chunk: queries.ChunkCopies, reason: str) -> None:
         self.activity.unplaceable(chunk, reason)

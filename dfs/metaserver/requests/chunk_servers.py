@@ -215,7 +215,7 @@ class ChunkServerRequests:
             term=leader.term,
             cluster_time_ms=leader.now_ms(),
             register=register,
-            inventory=beat is not None and leader.inventories.ask(beat.node, now),
+            inventory=beat is not None and leader.inventories.ask(beat.node, now, beat.number),
             jobs=jobs,
             next_ms=int(1000 * self._interval(leader, beat)),
             tables=self._services.roster.tables,

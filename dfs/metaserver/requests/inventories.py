@@ -89,6 +89,8 @@ class InventoryRequests:
         if page.after == FIRST_PLACE and turn.covered == FIRST_PLACE:
             turn.unknown = 0
         turn.unknown += unknown
+        if page.replicas or missing:  # only ranges that differ are listed
+            turn.number = None
         turn.cover(page.after, page.upto)
         self._end_if_whole(leader, page.node, turn)
         return InventoryTaken(unknown, missing, added)

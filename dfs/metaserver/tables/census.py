@@ -5,15 +5,16 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Hashable, Iterable, Mapping, Sequence
 from functools import cache
+from hashlib import blake2b
 from typing import Literal, NamedTuple
 
 from attrs import define, field, frozen
 
 from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.tables import queries, schema
-from dfs.metaserver.tables.records import FileRecord, FileState
+from dfs.metaserver.tables.records import CensusRecord, FileRecord, FileState
 from dfs.protocol.limits import MAX_CHUNK_SERVERS
-from dfs.protocol.messages import LostFiles
+from dfs.protocol.messages import ChunkGroup, LostFiles
 from dfs.protocol.redundancy import Scheme, is_shard, losses_survived
 
 PAGE = 200  # rows that are read at a time; meanwhile no command is applied
@@ -58,13 +59,29 @@ class Tally:
     chunks: Counter[Margin] = field(factory=Counter)
     bytes: Counter[Margin] = field(factory=Counter)
     _lost: Counter[Loss] = field(factory=Counter)
-    _last_lost: int = -1  # the chunks of this file may go on in the next page
+    last_lost: int = 0  # the chunks of this file may go on in the next page
+
+    @classmethod
+    def of(cls, kept: CensusRecord) -> Tally:
+        lost = kept.lost or LostFiles()
+        groups = {Margin(each.scheme, each.left, each.sure, each.disks, each.machines): each for each in kept.groups}
+        return cls(
+            Counter({margin: group.chunks for margin, group in groups.items()}),
+            Counter({margin: group.bytes for margin, group in groups.items()}),
+            +Counter[Loss]({"present": lost.present, "past": lost.past, "shared": lost.shared}),
+            kept.last_lost,
+        )
 
     def add(self, page: Page) -> None:
         self.chunks.update(page.chunks)
         self.bytes.update(page.bytes)
-        self._lost.update(loss for file_id, loss in page.lost.items() if file_id != self._last_lost)
-        self._last_lost = max(page.lost, default=self._last_lost)
+        self._lost.update(loss for file_id, loss in page.lost.items() if file_id != self.last_lost)
+        self.last_lost = max(page.lost, default=self.last_lost)
+
+    def groups(self) -> list[ChunkGroup]:
+        """The weakest first."""
+        groups = [ChunkGroup(*each, chunks, self.bytes[each]) for each, chunks in self.chunks.items()]
+        return sorted(groups, key=lambda each: (each.left >= each.scheme.data, each.disks, each.machines, each.sure))
 
     def lost_files(self) -> LostFiles | None:
         return LostFiles(self._lost["present"], self._lost["past"], self._lost["shared"]) if self._lost else None
@@ -122,9 +139,14 @@ def _loss(store: IKeyValueStore, file_id: int, file: FileRecord) -> Loss:
     return "present" if file.state is FileState.LIVE else "past"
 
 
-def changes(store: IKeyValueStore) -> Hashable:
+def digest(value: object) -> bytes:
+    """Of numbers and texts, the same in every process."""
+    return blake2b(repr(value).encode(), digest_size=16).digest()
+
+
+def changes(store: IKeyValueStore) -> bytes:
     """A value that differs once a file or a replica was added or removed."""
     head = queries.head(store)
     nodes = queries.nodes_page(store, 0, MAX_CHUNK_SERVERS)
     files = head and (head.stamp, head.files, head.uploads, head.garbage, head.chunks)
-    return files, tuple((number, node.chunks, node.highest) for number, node in nodes)
+    return digest((files, [(number, node.chunks, node.highest) for number, node in nodes]))

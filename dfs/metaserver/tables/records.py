@@ -19,6 +19,7 @@ from dfs.protocol.messages import Expiry, FolderRename, FolderSettings, KeepBack
 from dfs.protocol.messages.folders import PastUsage
 from dfs.protocol.messages.history import MAX_SNAPSHOTS, Snapshot
 from dfs.protocol.messages.notify import MAX_TARGETS, NotifyTarget
+from dfs.protocol.messages.safety import MAX_GROUPS, ChunkGroup, LostFiles
 from dfs.protocol.messages.trends import SPACE_HOURS, SpaceSample
 from dfs.protocol.messages.users import MAX_CHOSEN, MAX_KEYS, KeyInfo, User
 from dfs.protocol.redundancy import Scheme
@@ -292,6 +293,8 @@ class Walker(enum.IntEnum):
 
     CONVERSIONS = 0
     SWEEP = 1
+    CENSUS = 2
+    LAST_CENSUS = 3  # the last long count that was finished
 
 
 class Stage(enum.IntEnum):
@@ -321,6 +324,23 @@ class SweepRecord:
 
 
 @frozen
+class CensusRecord:
+    """The sums of a long count; see dfs.metaserver.leader.census.  Times are cluster times.
+
+    :ivar places, changes: digests of the disks that it counts with, and of the files when it began.
+    :ivar last_lost: the last file that is counted in ``lost``.
+    """
+
+    places: Bytes16
+    changes: Bytes16
+    began_ms: U64
+    rests_until_ms: U64
+    groups: Annotated[tuple[ChunkGroup, ...], AtMost(MAX_GROUPS)]
+    lost: LostFiles | None
+    last_lost: U64
+
+
+@frozen
 class WalkRecord:
     """Where a walk goes on, whoever leads.
 
@@ -337,6 +357,7 @@ class WalkRecord:
     is_routine: bool = False
     folder: Name = ""
     sweep: SweepRecord | None = None
+    census: CensusRecord | None = None
 
 
 @frozen

@@ -164,16 +164,16 @@ def _under(store: IKeyValueStore, prefix: str, within: bytes) -> Iterator[tuple[
     for number, table in enumerate(BY_NAME[first:], first):
         begin = table.prefix(prefix)
         start = table.letter + within[_WITHIN.size :] if number == first else b""
-        for key, value in _rows(store, max(begin, start), prefix_end(begin)):
+        for key, value in _rows(store, max(begin, start), begin):
             section, row = resumed if key == start else (0, 0)
             for at, file_id in _shown(store, table, key, value, (section, row)):
                 yield file_id, not at[0], _WITHIN.pack(number, at[0], at[1] + 1) + key[1:]
 
 
-def _rows(store: IKeyValueStore, start: bytes, end: bytes) -> Iterator[tuple[bytes, bytes]]:
-    while start < end and (pairs := store.scan(start, end, FEW)):
+def _rows(store: IKeyValueStore, start: bytes, prefix: bytes) -> Iterator[tuple[bytes, bytes]]:
+    while start.startswith(prefix) and (pairs := store.scan(start, prefix_end(prefix), FEW)):
         yield from pairs
-        start = pairs[-1][0] + b"\0" if len(pairs) == FEW else end
+        start = pairs[-1][0] + b"\0" if len(pairs) == FEW else b""
 
 
 def _shown(
@@ -196,7 +196,7 @@ def _shown(
     for section, (rows, holder) in enumerate(sections, 1):
         if holder and section >= start[0]:
             begin = rows.key(holder, start[1] if section == start[0] else 0)
-            for row_key, raw in _rows(store, begin, prefix_end(rows.prefix(holder))):
+            for row_key, raw in _rows(store, begin, rows.prefix(holder)):
                 row = rows.codec.decode(raw)
                 if file and rows is schema.EXTENTS and row.end - row.length >= file.size:
                     break

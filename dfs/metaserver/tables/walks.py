@@ -10,6 +10,9 @@ from dfs.metaserver.tables.transaction import Transaction
 ROUTINE_MS = 30 * 86_400_000
 """From one walk to the next if nothing asks for one.  Such a walk is expected to find nothing."""
 
+KEEP_EVERY = 30.0
+"""Seconds between two records of a walk's place, and so the work that an election may cost."""
+
 NEVER_WALKED = WalkRecord(stage=Stage.TRACING)
 """Tables of a released format have no marks, so their first walk is due at once."""
 

@@ -1,8 +1,8 @@
 """When the leader has to look at a name because of a rule of expiry, so that it reads no others (doc/adr/walks.md).
 
 Invariant: once a folder's names are scheduled, nothing of a name expires more than one rest before its due time.  A
-time that is too early costs only a look.  The time of the present file is known here.  Those of older versions depend on
-all versions of the name, so after a change the leader reads these, and tells the result with PostponeNames.
+time that is too early costs only a look.  The time of the present file is known here.  Those of older versions
+depend on all versions of the name, so after a change the leader reads these, and tells the result with PostponeNames.
 """
 
 from __future__ import annotations

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.metaserver.leader.inventories import EVERY, FIRST_PLACE, QUIET, SETTLING, InventoryTurns
+from dfs.metaserver.leader.inventories import EVERY, EVERY_IDLE, FIRST_PLACE, QUIET, SETTLING, InventoryTurns
 from dfs.metaserver.tables.schema import LAST_PLACE
 
 NODES = (1, 2, 3)
@@ -35,6 +35,17 @@ class TurnsCase(SynchronousTestCase):
 
 
 class AskTests(TurnsCase):
+    def test_idle_node(self) -> None:
+        """A node that agreed with the record is spared until it changes, may hold garbage, or a long time is over."""
+        for number, later, may_hold_garbage in ((7, 0, False), (8, 0, False), (8, EVERY_IDLE, False), (8, 0, True)):
+            self.now += EVERY + later
+            if may_hold_garbage:
+                self.turns.due_by(self.now)
+            self.assertTrue(self.turns.ask(1, self.now, number))
+            self.send(1)
+            self.now += EVERY
+            self.assertFalse(self.turns.ask(1, self.now, number))
+
     def test_now_and_then(self) -> None:
         """A node whose inventory is whole may delete, and is asked again much later."""
         self.assertTrue(self.turns.may_delete(1))

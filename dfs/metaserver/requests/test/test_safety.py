@@ -125,6 +125,30 @@ class CensusTests(SafetyCase):
             fresh += not self.health().counted_ago
         self.assertIn(fresh, range(5, 15))
 
+    def test_long_count_outlives_its_leader(self):
+        """The next leader goes on with a long count, and the one after it has its result without counting."""
+        pages, count_page = [], census.count_page
+        self.patch(taker, "count_page", lambda *words: pages.append(words[1]) or count_page(*words))
+        for name, value in (("PAGES", 1), ("WAIT", 0.0), ("KEEP_EVERY", 0.5)):
+            self.patch(taker, name, value)
+        self.patch(census, "PAGE", 1)
+        for number in range(16):
+            self.do(self.fs.upload(bytes(1000), f"box/{number}"))
+        self.wait(1)
+        self.assertIsNone(self.counted())
+        self.wait(2.5)
+        for most in (8, 0):
+            former = self.cluster.leader()
+            former.crash()
+            pages.clear()
+            self.wait(3)
+            former.start()
+            self.wait(3)
+            self.counted(counts=False)
+            self.wait(2)
+            self.assertEqual(self.counted(counts=False), [("3", 3, 2, 16, 16_000)])
+            self.assertLessEqual(len(pages), most)
+
     def test_large_cluster(self):
         """It is counted in steps, and anew only for a client that asks for that.  Until then the count has an age."""
         self.patch(census, "PAGE", 3)
