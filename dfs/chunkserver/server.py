@@ -234,7 +234,7 @@ class ChunkServer(Service):
         compactor = Compactor(runtime, store, config.compaction)
         self._upkeep = [quarantine, compactor]
         store.disk.on_short += [quarantine.make_room, compactor.make_room]
-        self._upkeep.append(Rounds(runtime, saved.INTERVAL, store.saved.save_if_due, "saving of the index"))
+        self._upkeep.append(Rounds(runtime, saved.INTERVAL, store.saved.save, "saving of the index"))
         remover = Remover(
             runtime.reactor, store, quarantine, keys, self.clock, lambda: status.number, lambda: status.term,
             service.wait_for_puts,
@@ -372,8 +372,8 @@ class ChunkServer(Service):
             if self._probing is not None:
                 self.store.disk.watch = None
                 await deadline(self._probing[1].stop(), DRAIN, self.runtime.reactor, "the last probe")
-            with suppress(DFSError):  # the next start then reads the files
-                saving = Deferred.fromCoroutine(self.store.saved.save())
+            with suppress(DFSError):  # the markers then tell the next start what to read
+                saving = Deferred.fromCoroutine(self.store.close())
                 await deadline(saving, DRAIN, self.runtime.reactor, "saving the index")
         except DeadlineExceeded:
             _log.error("the disk does not answer: {data} stays locked until the process ends", data=self.config.data)

@@ -8,7 +8,8 @@
   :mod:`~dfs.chunkserver.files.footer`;
 - small replicas in segments: ``segment_format``, ``segment_writer``, ``segment_reader``, ``segment_scan``,
   ``segment_summary``;
-- :mod:`~dfs.chunkserver.files.startup`: what a start checks, unless ``saved_index`` spares it that;
+- :mod:`~dfs.chunkserver.files.startup`: what a start checks;
+- what spares it most of that: ``saved_index``, which holds ``index_block``, and ``markers``;
 - :mod:`~dfs.chunkserver.files.numbers`: the numbers of adds and removes;
 - :mod:`~dfs.chunkserver.files.quarantine`: what was set aside;
 - :mod:`~dfs.chunkserver.files.inspect`: for ``dfs store replicas``, beside a running server.

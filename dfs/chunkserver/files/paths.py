@@ -6,6 +6,7 @@
     DATA/lock                                        held by the one process that uses it
     DATA/numbers                                     the reservation of add and remove numbers
     DATA/index                                       a recent list of the replicas (dfs.chunkserver.files.saved_index)
+    DATA/changed/                                    what has changed since then (dfs.chunkserver.files.markers)
     DATA/founding                                    which cluster of the key it belongs to
     DATA/scrub                                       how far the scrub has come
     DATA/probe                                       written and read back to test the disk (see dfs.disk.probe)
@@ -69,6 +70,11 @@ class Layout:
     @property
     def index(self) -> str:
         return f"{self.root}/index"
+
+    @property
+    def changed(self) -> str:
+        """The folder of markers; it is made with the first saved index."""
+        return f"{self.root}/changed"
 
     @property
     def scrub(self) -> str:

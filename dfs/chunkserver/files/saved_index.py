@@ -1,95 +1,252 @@
-"""The list of replicas at some earlier time, so that a start need not open every file.
+"""The index on disk, so that a start lists no folder and opens only what has changed (doc/adr/chunk-index.md).
 
-The file ``index`` is only a copy of what the footers say.  A start compares it with the names in the 256 folders, and
-opens just the files that it does not list.  That is right as long as no listed name was given to a new file, which has
-another number.  dfs.chunkserver.store.saved deletes the index before that happens.
+The file ``index`` is only a copy of what footers and segments say: a snapshot, and behind it batches of changes.  What
+has changed since the last batch has a marker (dfs.chunkserver.files.markers).
 
-Earlier releases do not know this rule.  But the first add or remove after any start makes a new reservation of numbers
-durable, and only releases that keep the rule copy it to the end of this file.  So the index is believed only if the two
-are equal.  Everything here blocks.  Big endian::
+Earlier releases leave no markers.  But the first add or remove after any start makes a new reservation of numbers
+durable, and only releases that leave markers announce it in this file first.  So the index is believed only if it names
+the reservation.  Everything here blocks.  Big endian::
 
     offset size
-         0    1   version, 1
+         0    1   version, 2
          1    3   magic, "DFL"
          4   16   cluster id
-        20        blocks: length u32, the sum of the replicas' hashes (16), records of dfs.chunkserver.store.index
-    end-12    4   CRC-32C of all before
-     end-8    8   the reservation of numbers; rewritten in place, and not synced
+        20    8   where the frames end; what lies behind is an unfinished batch
+        28   16   two reservations of numbers: the present one, and the one that may follow
+        44    4   CRC-32C of bytes 0 to 43, which are rewritten in place
+      4096        frames, each at a multiple of 512: kind u8, length u32, so many bytes, CRC-32C of these three
+
+    kind
+       1   blocks of the snapshot (dfs.chunkserver.files.index_block)
+       2   the end of the snapshot: bytes of all replicas u64, replicas with a file of their own u64
+       3   a batch: whether a start must list the folders u8, count of segments u32; of each segment its number u32,
+           length u64 (0: no longer known), removed bytes u64 and whether it has a summary u8; then changes, each a
+           length u8 and a record or a key
+
+Version 1 is still read.  It lists only replicas with a file of their own and has no markers: behind the cluster id come
+blocks of length u32, sum of hashes (16) and records of 72 bytes, then a CRC-32C of all that, and the reservation u64.
 """
 
 from __future__ import annotations
 
 import struct
-from collections.abc import Sequence
+from collections.abc import Iterator, Mapping, Sequence
 from contextlib import closing, suppress
+from itertools import chain
+from typing import NamedTuple
 
+from attrs import frozen
 from crc32c import crc32c
 
+from dfs.chunkserver.files.index_block import Block, block_of, decode_blocks
 from dfs.chunkserver.files.numbers import read_reserved
 from dfs.chunkserver.files.paths import Layout
+from dfs.chunkserver.files.writer import sync_file
 from dfs.disk.errors import DiskError, NotFound
-from dfs.disk.interfaces import IDisk
+from dfs.disk.interfaces import IDisk, IDiskFile
 
-MAGIC = b"\x01DFL"
-STEP = 1 << 20  # bytes of one read or write
-_BLOCK = struct.Struct(">I16s")
-_END = struct.Struct(">IQ")
+MAGIC = b"\x02DFL"
+START, SECTOR = 4096, 512
+STEP = 128  # blocks in one frame, about 1 MiB
+BLOCKS, TOTALS, BATCH = 1, 2, 3
+_HEAD = struct.Struct(">4s16sQQQ")
+_FRAME = struct.Struct(">BI")
+_TOTALS = struct.Struct(">QQ")
+_BATCH = struct.Struct(">?I")
+_BLOCK_1 = struct.Struct(">I16s")
+_RECORD_1 = struct.Struct(">32s32x8s")
+_SEGMENT = struct.Struct(">IQQ?")
 
-Block = tuple[bytearray, bytes]
-"""Records, and the sum of their hashes."""
+
+@frozen
+class Snapshot:
+    """``length``: of all replicas together.  ``files``: how many have a file of their own."""
+
+    blocks: Sequence[Block]
+    length: int
+    files: int
 
 
-def save(disk: IDisk, layout: Layout, blocks: Sequence[Block]) -> None:
-    """Replace the index durably.  It is not believed before :func:`follow`.  Raises DiskError."""
-    content, new = bytearray(MAGIC + layout.cluster), f"{layout.index}.new"
-    for records, total in blocks:
-        content += _BLOCK.pack(len(records), total) + records
-    content += _END.pack(crc32c(content), (1 << 64) - 1)
+class KnownSegment(NamedTuple):
+    """A whole segment whose replicas the index lists exactly.  ``gone``: the bytes of removed records."""
+
+    length: int
+    gone: int
+    is_summarised: bool
+
+
+_UNKNOWN = KnownSegment(0, 0, False)
+
+
+@frozen
+class Batch:
+    """``changes`` as in the file.  ``segments``: all that are known.  ``must_list``: there may be files that neither
+    the index nor a marker names."""
+
+    changes: bytes
+    segments: Mapping[int, KnownSegment]
+    must_list: bool
+
+    def each_change(self) -> Iterator[bytes]:
+        at = 0
+        while at < len(self.changes):
+            start, at = at + 1, at + 1 + self.changes[at]
+            yield self.changes[start:at]
+
+
+@frozen
+class Loaded:
+    """``batch``: all batches in one.  The snapshot ends at ``base``, the file at ``end``; both are 0 in
+    version 1."""
+
+    snapshot: Snapshot
+    batch: Batch
+    base: int
+    end: int
+
+
+def write(disk: IDisk, layout: Layout, snapshot: Snapshot, batch: Batch) -> int:
+    """Write a new index beside the present one, for :func:`replace`.  Returns its end.  Raises DiskError."""
+    blocks, at = snapshot.blocks, START
+    frames = chain(
+        ((BLOCKS, b"".join(map(Block.encode, blocks[first : first + STEP]))) for first in range(0, len(blocks), STEP)),
+        [(TOTALS, _TOTALS.pack(snapshot.length, snapshot.files)), (BATCH, _encode(batch, {}))],
+    )
     try:
-        with closing(disk.open(new, create=True)) as file:
+        with closing(disk.open(_new(layout), create=True)) as file:
             file.truncate(0)
-            for at in range(0, len(content), STEP):
-                file.pwrite([bytes(content[at : at + STEP])], at)
-            file.sync()
-        disk.rename(new, layout.index)
+            for kind, content in frames:
+                start, at = at, _write_frame(file, at, kind, content)
+                file.begin_writeback(at - start, start)
+            sync_file(file)
     except DiskError:
         with suppress(DiskError):
-            disk.unlink(new)
+            disk.unlink(_new(layout))
         raise
+    return at
+
+
+def replace(disk: IDisk, layout: Layout, end: int, announced: int) -> None:
+    """Put the new index in force, durably.  Raises DiskError."""
+    _write_head(disk, layout, _new(layout), end, announced)
+    disk.rename(_new(layout), layout.index)
     disk.sync_folder(layout.root)
 
 
-def follow(disk: IDisk, layout: Layout) -> None:
-    """Copy the present reservation to the index.  If that fails, the next start reads all files."""
-    with suppress(DiskError):
-        if (reserved := read_reserved(disk, layout.numbers)) is not None:
-            with closing(disk.open(layout.index)) as file:
-                file.pwrite([reserved.to_bytes(8, "big")], file.size() - 8)
+def append(disk: IDisk, layout: Layout, end: int, batch: Batch, known: Mapping[int, KnownSegment]) -> int:
+    """Write a batch behind the others, for :func:`confirm`.  Returns the new end.  Raises DiskError.
+
+    :param known: the segments that the file has so far.
+    """
+    with closing(disk.open(layout.index)) as file:
+        end = _write_frame(file, end, BATCH, _encode(batch, known))
+        sync_file(file)
+    return end
+
+
+def confirm(disk: IDisk, layout: Layout, end: int, announced: int) -> None:
+    """Say durably where the frames end, and which reservation may follow.  Needs no space.  Raises DiskError."""
+    _write_head(disk, layout, layout.index, end, announced)
 
 
 def delete(disk: IDisk, layout: Layout) -> None:
     """Durably.  Raises DiskError."""
-    with suppress(NotFound):
-        disk.unlink(layout.index)
+    for path in (layout.index, _new(layout)):
+        with suppress(NotFound):
+            disk.unlink(path)
     disk.sync_folder(layout.root)
 
 
-def load(disk: IDisk, layout: Layout) -> list[Block] | None:
-    """None if all files have to be read."""
-    head = MAGIC + layout.cluster
+def load(disk: IDisk, layout: Layout) -> Loaded | None:
+    """None if it is missing, damaged or out of date.  Raises DiskError."""
     try:
-        with closing(disk.open(layout.index, writable=False)) as file:
-            content = memoryview(b"".join(file.pread(STEP, at) for at in range(0, file.size(), STEP)))
-        end = len(content) - _END.size
-        if end < len(head) or content[: len(head)] != head:
-            return None
-        if _END.unpack_from(content, end) != (crc32c(content[:end]), read_reserved(disk, layout.numbers)):
-            return None
-    except DiskError:  # if it is the disk's fault, reading the files will tell
+        file = disk.open(layout.index, writable=False)
+    except NotFound:
         return None
-    blocks, at = [], len(head)
+    with closing(file):
+        if file.pread(20, 0) == b"\x01DFL" + layout.cluster:
+            return _read_version_1(file, read_reserved(disk, layout.numbers))
+        head = _checked(file.pread(_HEAD.size + 4, 0))
+        if len(head) != _HEAD.size:
+            return None
+        magic, cluster, end, *reservations = _HEAD.unpack(head)
+        if (magic, cluster) != (MAGIC, layout.cluster) or read_reserved(disk, layout.numbers) not in reservations:
+            return None
+        return _read_frames(file, end) if end <= file.size() else None
+
+
+def _read_frames(file: IDiskFile, end: int) -> Loaded | None:
+    blocks: list[Block] = []
+    changes: list[bytes] = []
+    segments: dict[int, KnownSegment] = {}
+    at, base, totals, must_list = START, 0, (0, 0), False
     while at < end:
-        length, total = _BLOCK.unpack_from(content, at)
-        at += _BLOCK.size + length
-        blocks.append((bytearray(content[at - length : at]), total))
-    return blocks
+        kind, length = _FRAME.unpack(file.pread(_FRAME.size, at).ljust(_FRAME.size, b"\0"))
+        frame = _checked(file.pread(_FRAME.size + length + 4, at)) if at + length < end else b""
+        if not frame:
+            return None
+        at, content = at + _padded(len(frame) + 4), frame[_FRAME.size :]
+        if kind == BLOCKS:
+            blocks += decode_blocks(content)
+        elif kind == TOTALS:
+            totals = _TOTALS.unpack(content)
+        else:
+            must_list, count = _BATCH.unpack_from(content)
+            rows = content[_BATCH.size : _BATCH.size + count * _SEGMENT.size]
+            segments |= {row[0]: KnownSegment(*row[1:]) for row in _SEGMENT.iter_unpack(rows)}
+            changes.append(content[_BATCH.size + len(rows) :])
+            base = base or at
+    known = {number: each for number, each in segments.items() if each != _UNKNOWN}
+    return Loaded(Snapshot(blocks, *totals), Batch(b"".join(changes), known, must_list), base, end)
+
+
+def _read_version_1(file: IDiskFile, reserved: int | None) -> Loaded | None:
+    whole = b"".join(file.pread(1 << 20, at) for at in range(0, file.size(), 1 << 20))
+    content, at = _checked(whole[:-8]), 20
+    if not content or int.from_bytes(whole[-8:], "big") != reserved:
+        return None
+    blocks, length = [], 0
+    while at < len(content):
+        size, total = _BLOCK_1.unpack_from(content, at)
+        at += _BLOCK_1.size + size
+        records = list(_RECORD_1.iter_unpack(content[at - size : at]))
+        length += sum(int.from_bytes(start[20:24], "big") for start, _ in records)
+        blocks.append(block_of(b"".join(chain(*records)), int.from_bytes(total, "big")))
+    return Loaded(Snapshot(blocks, length, sum(block.size for block in blocks)), Batch(b"", {}, True), 0, 0)
+
+
+def _encode(batch: Batch, known: Mapping[int, KnownSegment]) -> bytes:
+    rows = dict.fromkeys(known.keys() - batch.segments.keys(), _UNKNOWN)
+    rows |= {number: each for number, each in batch.segments.items() if known.get(number) != each}
+    segments = b"".join(_SEGMENT.pack(number, *each) for number, each in sorted(rows.items()))
+    return _BATCH.pack(batch.must_list, len(rows)) + segments + batch.changes
+
+
+def _write_head(disk: IDisk, layout: Layout, path: str, end: int, announced: int) -> None:
+    reserved = read_reserved(disk, layout.numbers) or 0
+    with closing(disk.open(path)) as file:
+        file.pwrite([_summed(_HEAD.pack(MAGIC, layout.cluster, end, reserved, max(reserved, announced)))], 0)
+        sync_file(file)
+
+
+def _write_frame(file: IDiskFile, at: int, kind: int, content: bytes) -> int:
+    frame = _summed(_FRAME.pack(kind, len(content)) + content)
+    return at + file.pwrite([frame.ljust(_padded(len(frame)), b"\0")], at)
+
+
+def _padded(length: int) -> int:
+    return length + -length % SECTOR
+
+
+def _summed(content: bytes) -> bytes:
+    return content + crc32c(content).to_bytes(4, "big")
+
+
+def _checked(content: bytes) -> bytes:
+    """Without its checksum; empty if that is wrong."""
+    body = content[:-4]
+    return body if crc32c(body).to_bytes(4, "big") == content[-4:] else b""
+
+
+def _new(layout: Layout) -> str:
+    return f"{layout.index}.new"

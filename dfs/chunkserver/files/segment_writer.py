@@ -162,6 +162,12 @@ class SegmentWriter:
         segment = self._open  # a thread may end it meanwhile
         return 0 if segment is None else segment.head.number
 
+    @property
+    def lowest_open(self) -> int:
+        """No segment below this number is appended to any more."""
+        last = self._last  # read first: a thread may begin the next one meanwhile
+        return last if self._open is not None else last + 1
+
     def append(self, added: Sequence[Record]) -> list[Place | DiskError]:
         """Make replicas durable; for each its place, or why it is not stored.  Raises SyncFailed."""
         if self._version < segment_format.MEDIUM_VERSION and any(each.held.length > SMALL for each in added):
@@ -250,8 +256,8 @@ class SegmentWriter:
         self._forget()
         number = self._last + 1
         file = self._disk.open(self._layout.segment(name_of(number)), create=True, exclusive=True)
-        self._last = number
         self._open = _Open(file, SegmentHead(number, self._layout.cluster, self._entropy(8), self._version), PAGE)
+        self._last = number  # only now, for lowest_open
         return self._open
 
     def _forget(self) -> None:

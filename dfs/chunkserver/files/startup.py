@@ -5,7 +5,7 @@ Only the tail of each file is read: names, lengths and footers are compared here
 bytes when they are read, copied or verified.  What does not hold is moved to the
 quarantine with its reason and never outranks a good replica elsewhere; a
 left-over temporary file was never acknowledged and is removed.  Files that
-a saved index lists are not opened.
+a saved index lists are not opened, and with many of them only those that have a marker are looked for.
 
 Only bytes that were read are judged.  A file with a media error (dfs.disk.errors) stays where it is
 and is not listed, so that it is repaired from elsewhere and counts again when it can be
@@ -27,7 +27,7 @@ from dfs.chunkserver.files.footer import BadFooter, Footer
 from dfs.chunkserver.files.paths import Layout
 from dfs.chunkserver.files.quarantine import set_aside
 from dfs.chunkserver.files.reader import read_footer
-from dfs.disk.errors import MEDIA_ERRORS, DiskError
+from dfs.disk.errors import MEDIA_ERRORS, DiskError, NotFound
 from dfs.disk.interfaces import IDisk
 from dfs.protocol.messages import HeldReplica
 from dfs.protocol.values import ChunkRef, chunk_id
@@ -75,6 +75,21 @@ def slices(
             yield scan(disk, layout, folder, listed[at : at + SLICE], entropy)
         if number % FOLDERS == 0:
             yield NOTHING
+
+
+def marked(
+    disk: IDisk, layout: Layout, entropy: Callable[[int], bytes], refs: Iterable[ChunkRef]
+) -> Iterator[FolderScan]:
+    """Examine the files of these replicas, as far as they exist; each step is one call's worth."""
+    for path in sorted(map(layout.path, refs)):
+        folder, _, name = path.rpartition("/")
+        try:
+            found = scan(disk, layout, folder, [name], entropy)
+        except NotFound:
+            if not disk.exists(folder):
+                raise
+        else:
+            yield found
 
 
 def sync_folders(disk: IDisk, folders: Sequence[str]) -> None:

@@ -7,7 +7,7 @@ makes a replica whole or absent after a crash at any step:
    that the sync of a chunk waits for little more than its end;
 2. the client's SHA-256 is compared with ours, unless the chunk server that forwards the bytes did that;
 3. the footer is written behind the bytes;
-4. fdatasync: bytes and footer are durable;
+4. fdatasync: bytes and footer are durable, and then the marker, if the saved index needs one;
 5. rename to the final name;
 6. fsync of the folder: the name is durable.
 
@@ -23,6 +23,7 @@ from collections.abc import Sequence
 from attrs import frozen
 
 from dfs.chunkserver.files import footer as footers
+from dfs.chunkserver.files import markers
 from dfs.chunkserver.files.paths import Layout
 from dfs.chunkserver.files.room import Room
 from dfs.chunkserver.files.segment_format import SMALL
@@ -71,6 +72,7 @@ class ChunkWriter:
     :param hashes: False compares only the CRCs of a chunk above SMALL bytes (doc/adr/checksums.md).
     :param is_spare: readers will ask another replica first, so this one need not stay in the kernel's cache.
     :param is_upload: the bytes come from a client, so they stop at a higher mark than those of healing.
+    :param is_marking: the temporary file lies among the markers (dfs.chunkserver.files.markers).
     """
 
     def __init__(
@@ -87,6 +89,7 @@ class ChunkWriter:
         hashes: bool = True,
         is_spare: bool = False,
         is_upload: bool = True,
+        is_marking: bool = False,
     ) -> None:
         self._disk = disk
         self._layout = layout
@@ -97,6 +100,8 @@ class ChunkWriter:
         self._room, self._is_upload = room, is_upload
         self._description = description
         self._temporary = layout.temporary(ref, nonce)
+        if is_marking:
+            self._temporary = f"{layout.changed}/{self._temporary.rpartition('/')[2]}"
         self._file: IDiskFile | None = None
         self._hash = hashlib.sha256()
         self._hashes, self._is_spare = hashes, is_spare
@@ -130,14 +135,14 @@ class ChunkWriter:
             if self._rules.durable:
                 file.begin_writeback(self._length - start, start)
 
-    def finish(self, blocks: Sequence[Block], length: int, sha256: bytes, number: int) -> None:
+    def finish(self, blocks: Sequence[Block], length: int, sha256: bytes, number: int, marker: str = "") -> None:
         """Append the last blocks, compare, and make the replica durable under its final name.
 
         When this returns, file and name are on disk.  Raises as :meth:`append`; SyncFailed is final for the disk.
         """
         self.append(blocks)
         self.compare(length, sha256)
-        self._publish(sha256, number)
+        self._publish(sha256, number, marker)
 
     def compare(self, length: int, sha256: bytes) -> None:
         """Raises BadRequest or ReplicaCorrupt unless what was appended is what the sender says.  Does not block."""
@@ -193,7 +198,7 @@ class ChunkWriter:
         if len(block.crcs) != footers.piece_count(block.length):
             raise BadRequest(f"a block of {block.length} bytes came with {len(block.crcs)} checksums")
 
-    def _publish(self, sha256: bytes, number: int) -> None:
+    def _publish(self, sha256: bytes, number: int, marker: str) -> None:
         file, ref = self._file, self._ref
         assert file is not None
         footer = footers.Footer(
@@ -208,9 +213,13 @@ class ChunkWriter:
             description=self._description,
         )
         file.pwrite([footers.encode(footer)], self._length)
+        if marker:
+            markers.create(self._disk, self._layout, marker)
         if self._rules.durable:
             sync_file(file)
         file.close()
+        if marker and self._rules.durable:
+            self._disk.sync_folder(self._layout.changed)
         self._disk.rename(self._temporary, self._layout.path(ref))
         if self._rules.durable:
             self._disk.sync_folder(self._layout.folder(ref))

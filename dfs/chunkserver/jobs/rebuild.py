@@ -13,11 +13,11 @@ from collections.abc import Callable
 
 from dfs.chunkserver.errors import Unreadable
 from dfs.chunkserver.store.founding import Founding
+from dfs.chunkserver.store.index import ListedReplica
 from dfs.chunkserver.store.store import ChunkStore
 from dfs.protocol.errors import BadRequest, Busy, Forbidden, ReplicaCorrupt, ReplicaNotFound, WrongCluster
 from dfs.protocol.limits import MAX_REPLICA_PAGE
-from dfs.protocol.messages import AdoptCluster, DescribedReplica, Done, HeldReplica, ListReplicas, ReplicaPage
-from dfs.protocol.values import ChunkRef, Description
+from dfs.protocol.messages import AdoptCluster, DescribedReplica, Done, ListReplicas, ReplicaPage
 
 SILENCE = 10.0
 """Seconds without an answer from the metadata that is said to be lost."""
@@ -71,16 +71,16 @@ class RebuildRequests:
         replicas = []
         for held in listed[:MAX_REPLICA_PAGE]:
             try:
-                replicas.append(DescribedReplica(held, await self._described(held)))
+                replicas.append(await self._described(held))
             except (ReplicaCorrupt, ReplicaNotFound, Unreadable):
                 continue  # it is set aside, or was removed meanwhile
         unreadable = len(listed) - len(replicas)
         return ReplicaPage(self._node, self._founding.known, upto, tuple(replicas), unreadable)
 
-    async def _described(self, held: HeldReplica) -> Description | None:
-        reading = await self._store.open_reader(ChunkRef(held.file_id, held.index, held.generation))
+    async def _described(self, listed: ListedReplica) -> DescribedReplica:
+        reading = await self._store.open_reader(listed.ref)
         try:
-            return reading.footer.description
+            return DescribedReplica(listed.held(reading.footer.sha256), reading.footer.description)
         finally:
             reading.close()
 

@@ -31,7 +31,7 @@ from dfs.chunkserver.store.store import ChunkStore
 from dfs.chunkserver.upkeep.scrub import Scrubber
 from dfs.disk.interfaces import Space
 from dfs.disk.probe import DiskState
-from dfs.protocol.errors import Advice, DeadlinePassed, DFSError, Disconnected, NotLeader, Unavailable
+from dfs.protocol.errors import Advice, DeadlinePassed, DFSError, Disconnected, DiskFailed, NotLeader, Unavailable
 from dfs.protocol.interfaces import IConnection
 from dfs.protocol.messages import (
     BadPath,
@@ -387,13 +387,16 @@ class Reporter:
             self._listing = True
             status, store = self._status, self._status.store
             who = status.number, status.who.incarnation
-            listing = InventoryReport(connection, store.index, store.numbers, *who, lambda: not self._stopped)
+            held = store.hashes.of_all
+            listing = InventoryReport(connection, store.index, store.numbers, held, *who, lambda: not self._stopped)
             inventory = Deferred.fromCoroutine(listing.send())
             self._inventory = inventory.addErrback(self._inventory_failed).addCallback(self._inventory_ended)
 
     def _inventory_failed(self, failure: Failure) -> None:
-        """Register again with the next heartbeat: metadata asks anew, if it wants one."""
-        self._registered = False
+        """Register again with the next heartbeat: metadata asks anew, if it wants one.  With a failed disk the turn
+        is left to run out instead, so that other servers get theirs."""
+        if not failure.check(DiskFailed):
+            self._registered = False
         if failure.check(DFSError):
             _log.warn("an inventory was interrupted: {error}", error=failure.value)
         else:

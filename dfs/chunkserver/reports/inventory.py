@@ -2,28 +2,42 @@
 
 A node whose record is right sends 32 bytes for each thousand replicas, however long it was away.  What is listed is
 listed as of the number when its page is made; what is not listed is equal to the record, or is none.
+
+A listed replica costs a seek, because its SHA-256 is read from the disk.  So a range that differs is compared once more
+in small parts, and only those parts are listed that differ too.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable, Sequence
 
 from twisted.logger import Logger
 
-from dfs.chunkserver.store.index import FIRST, LAST, ReplicaIndex
+from dfs.chunkserver.store.index import FIRST, LAST, ListedReplica, ReplicaIndex
 from dfs.chunkserver.store.numbers import Numbers
+from dfs.protocol.digests import digest_of, replica_hash
 from dfs.protocol.errors import Disconnected
 from dfs.protocol.interfaces import IConnection
-from dfs.protocol.messages import CompareInventory, Inventory, InventoryDiffers, InventoryTaken, RangeDigest
+from dfs.protocol.messages import (
+    CompareInventory,
+    HeldReplica,
+    Inventory,
+    InventoryDiffers,
+    InventoryTaken,
+    RangeDigest,
+)
 from dfs.protocol.values import NodeNumber
 
 _log = Logger()
 
-PAGE = 1000
+PAGE = 256
 """Replicas in one page of an inventory."""
 
 RANGE = 1024
 """Replicas in one range."""
+
+PART = 16
+"""Replicas in one part of a range that differs."""
 
 RANGES = 64
 """Ranges in one comparison: metadata looks at as many thousand records before it answers."""
@@ -34,6 +48,7 @@ CALL_TIMEOUT = 30.0
 class InventoryReport:
     """One inventory, to one metadata server.
 
+    :param held: reads the hashes of replicas, and leaves out those that are no longer listed.
     :param going_on: whether it is still wanted.
     """
 
@@ -42,11 +57,12 @@ class InventoryReport:
         connection: IConnection,
         index: ReplicaIndex,
         numbers: Numbers,
+        held: Callable[[Sequence[ListedReplica]], Awaitable[list[HeldReplica]]],
         node: NodeNumber,
         incarnation: bytes,
         going_on: Callable[[], bool],
     ) -> None:
-        self._connection, self._index, self._numbers = connection, index, numbers
+        self._connection, self._index, self._numbers, self._held = connection, index, numbers, held
         self._node, self._incarnation, self._going_on = node, incarnation, going_on
 
     async def send(self) -> None:
@@ -55,7 +71,7 @@ class InventoryReport:
         while self._going_on() and after != LAST:
             ranges = self._index.ranges(_start(after), RANGES, RANGE)
             for begin, upto in await self._differing(after, ranges):
-                await self._list(begin, upto)
+                await self._narrow(begin, upto)
             after = ranges[-1].upto
 
     async def _differing(self, after: bytes, ranges: list[RangeDigest]) -> list[tuple[bytes, bytes]]:
@@ -67,15 +83,43 @@ class InventoryReport:
             raise Disconnected("the leader gave an unexpected answer to an inventory")
         return [(ends[at], ends[at + 1]) for at in answer.ranges]
 
+    async def _narrow(self, after: bytes, upto: bytes) -> None:
+        """List the parts of a range that differ."""
+        if after == FIRST:  # a comparison from there would tell metadata that the inventory begins again
+            after = self._index.page(b"", PART, upto)[1]
+            await self._list(FIRST, after)
+        while self._going_on() and after != upto:
+            parts = self._parts(after, upto)
+            spans = await self._differing(after, parts) if len(parts) > 1 else [(after, parts[0].upto)]
+            for begin, end in _joined(spans):
+                await self._list(begin, end)
+            after = parts[-1].upto
+
+    def _parts(self, after: bytes, upto: bytes) -> list[RangeDigest]:
+        parts: list[RangeDigest] = []
+        while after != upto and len(parts) < RANGES:
+            replicas, after = self._index.page(after, PART, upto)
+            total = sum(replica_hash(each.file_id, each.index, each.number) for each in replicas)
+            parts.append(RangeDigest(after, len(replicas), digest_of(total)))
+        return parts
+
     async def _list(self, after: bytes, upto: bytes) -> None:
         """One range, in pages; each is as of the number when it was made."""
         while self._going_on() and after != upto:
-            replicas, end = self._index.page(_start(after), PAGE, upto)
-            page = Inventory(self._node, self._incarnation, self._numbers.as_of, after, end, tuple(replicas))
+            (listed, end), as_of = self._index.page(_start(after), PAGE, upto), self._numbers.as_of
+            page = Inventory(self._node, self._incarnation, as_of, after, end, tuple(await self._held(listed)))
             taken = await self._connection.call(page, CALL_TIMEOUT)
             if isinstance(taken, InventoryTaken) and taken.unknown:
                 _log.info("metadata has no record of {count} replicas here: they are kept", count=taken.unknown)
             after = end
+
+
+def _joined(spans: list[tuple[bytes, bytes]]) -> list[tuple[bytes, bytes]]:
+    """Neighbours as one."""
+    joined: list[tuple[bytes, bytes]] = []
+    for begin, end in spans:
+        joined.append((joined.pop()[0] if joined and joined[-1][1] == begin else begin, end))
+    return joined
 
 
 def _start(after: bytes) -> bytes:

@@ -8,7 +8,8 @@
       group_sync    one sync for many small replicas
       damage        what was read wrongly is looked at again, then set aside
       index         which replicas are held; numbers.py: the numbers of adds and removes
-      saved         when the index is saved for the next start, and when that copy must go
+      saved         when the index is saved for the next start, and which changes need a marker
+      hashes        the SHA-256 of listed replicas, which the index does not keep
       ended         files that were lately ordered deleted, whose late puts are discarded
       locks         one for each chunk that is worked on
       disk          calls on threads, failure of the disk, free space

@@ -32,13 +32,14 @@ from dfs.chunkserver.files.paths import generation_of
 from dfs.chunkserver.files.quarantine import Entry, Quarantine
 from dfs.chunkserver.files.segment_format import Place
 from dfs.chunkserver.store.disk import StoreDisk
-from dfs.chunkserver.store.index import ReplicaIndex
+from dfs.chunkserver.store.index import ListedReplica, ReplicaIndex
 from dfs.chunkserver.store.locks import RefLocks
 from dfs.chunkserver.store.numbers import Numbers
 from dfs.chunkserver.store.packed import PackedReplicas
+from dfs.chunkserver.store.saved import SavedIndex
 from dfs.disk.probe import describe
 from dfs.protocol.errors import DFSError, ReplicaCorrupt, ReplicaNotFound
-from dfs.protocol.messages import DamageKind, HeldReplica
+from dfs.protocol.messages import DamageKind
 from dfs.protocol.values import ChunkRef, FileId, Generation, chunk_id
 
 _log = Logger()
@@ -60,7 +61,7 @@ MOST_FILES = 65_536
 class Damage:
     """``offset`` is that of the first bad piece, None where it is not known."""
 
-    replica: HeldReplica
+    replica: ListedReplica
     kind: DamageKind
     offset: int | None
 
@@ -71,15 +72,21 @@ class UnreadableFiles:
     :ivar paths: of the files, the one that was tried longest ago first.
     """
 
-    def __init__(self, disk: StoreDisk, index: ReplicaIndex, locks: RefLocks, quarantine: Quarantine) -> None:
+    def __init__(
+        self, disk: StoreDisk, index: ReplicaIndex, locks: RefLocks, quarantine: Quarantine, saved: SavedIndex
+    ) -> None:
         self.paths: dict[str, None] = {}
         self._disk, self._index, self._locks, self._quarantine = disk, index, locks, quarantine
+        self._saved = saved
+        self._has_forgotten = False
+        saved.must_list = lambda: self._has_forgotten or bool(self.paths)
 
     def add(self, path: str) -> None:
         """It is off the list and stays where it is."""
         if len(self.paths) < MOST_FILES:
             self.paths[path] = None
         elif path not in self.paths:
+            self._has_forgotten = True
             _log.warn("{node} will find {path} again at its next start", node=self._disk.node, path=path)
 
     def found(self, scanned: startup.FolderScan) -> None:
@@ -116,6 +123,7 @@ class UnreadableFiles:
         except ReplicaNotFound:
             pass  # it was ordered away
         except (BadFooter, RefusedStart) as error:
+            self._has_forgotten = True
             _log.error("{path} stays where it is until the next start: {error}", path=path, error=error)
         self.paths.pop(path, None)
         return entry
@@ -125,7 +133,9 @@ class UnreadableFiles:
         None if it is gone already.  Raises DFSError."""
         disk, at_ms = self._disk, self._quarantine.time_ms()
         path, nonce = disk.layout.path(ref), disk.entropy(8)
-        entry: Entry | None = await disk.with_files(quarantine_files.set_aside, path, reason, at_ms, ref, nonce)
+        with self._saved.changing(ref) as marker:
+            await self._saved.before_removal(marker)
+            entry: Entry | None = await disk.with_files(quarantine_files.set_aside, path, reason, at_ms, ref, nonce)
         if entry is not None:
             self._quarantine.add(entry)
         return entry
@@ -146,12 +156,13 @@ class DamageCheck:
         locks: RefLocks,
         packed: PackedReplicas,
         files: UnreadableFiles,
+        saved: SavedIndex,
     ) -> None:
         self.unreadable = 0
         self.corrupt = 0
         self.on_damage: Callable[[Damage], None] = lambda damage: None
         self._disk, self._index, self._numbers, self._locks = disk, index, numbers, locks
-        self._packed, self._files = packed, files
+        self._packed, self._files, self._saved = packed, files, saved
 
     @property
     def trouble(self) -> str:
@@ -202,7 +213,8 @@ class DamageCheck:
                 offset=damage.offset,
                 why=why,
             )
-            await self._take_off(ref, damage)
+            with self._saved.changing(place.segment if (place := index.place(ref)) else ref):
+                await self._take_off(ref, damage)
         self.on_damage(damage)
         return None
 
@@ -216,6 +228,7 @@ class DamageCheck:
             self._index.remove(ref)
             if damage.kind is DamageKind.MISSING:
                 if place is not None:
+                    self._packed.doubted.add(place.segment)
                     await self._packed.abandon(place.segment)
             elif self.unreadable > MOST_UNREADABLE:
                 self._leave(ref, place, length)

@@ -15,6 +15,7 @@ from dfs.chunkserver.files.segment_writer import SmallPut
 from dfs.chunkserver.files.writer import ChunkWriter
 from dfs.chunkserver.store.damage import DamageCheck
 from dfs.chunkserver.store.disk import StoreDisk
+from dfs.chunkserver.store.hashes import Hashes
 from dfs.chunkserver.store.index import ReplicaIndex
 from dfs.chunkserver.store.locks import RefLocks
 from dfs.chunkserver.store.numbers import Numbers
@@ -38,11 +39,12 @@ class WriteHandle:
         numbers: Numbers,
         locks: RefLocks,
         saved: SavedIndex,
+        hashes: Hashes,
         ref: ChunkRef,
         writer: ChunkWriter,
     ) -> None:
         self._disk, self._index, self._numbers, self._locks = disk, index, numbers, locks
-        self._saved, self._ref, self._writer = saved, ref, writer
+        self._saved, self._hashes, self._ref, self._writer = saved, hashes, ref, writer
 
     def append(self, blocks: Sequence[Block]) -> Deferred[None]:
         """Check, hash and write blocks that follow one another."""
@@ -65,22 +67,22 @@ class WriteHandle:
         disk, ref = self._disk, self._ref
         async with self._locks.hold(ref):
             disk.check_writable()
-            there = self._index.get(ref)
-            if there is not None:
+            if (listed := self._index.get(ref)) is not None:
+                there = await self._hashes.of_locked(listed)
                 await disk.run(self._writer.check, blocks, length, sha256)
                 if there.sha256 != sha256:
                     raise StaleGeneration(
                         f"{disk.node} already holds different bytes for this generation", nodes=(disk.node,)
                     )
                 return there
-            await self._saved.before_publish(ref)
             number = await self._numbers.take()
             try:
-                await disk.run(self._writer.finish, blocks, length, sha256, number)
-                disk.check_writable()  # a sync that failed beside ours may have been ours: errors are told once
-                held = HeldReplica(ref.file_id, ref.index, ref.generation, length, sha256, number)
-                self._index.add(held)
-                return held
+                with self._saved.changing(ref) as marker:
+                    await disk.run(self._writer.finish, blocks, length, sha256, number, marker)
+                    disk.check_writable()  # a sync that failed beside ours may have been ours: errors are told once
+                    held = HeldReplica(ref.file_id, ref.index, ref.generation, length, sha256, number)
+                    self._index.add(held)
+                    return held
             finally:
                 self._numbers.settle(number)
 

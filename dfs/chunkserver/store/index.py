@@ -1,293 +1,242 @@
-"""The list of replicas that this server holds, in memory: ordered, 72 bytes each.
+"""The list of replicas that this server holds, in memory: ordered, about 20 bytes each.
 
-A dict of objects would take 500 bytes a replica; 2.6 million replicas (10 TiB in
-4 MiB chunks) fit in 190 MB here.  Records are kept in key order in blocks of at
-most 512, so that an inventory page is a slice and an insert moves at most 36 KiB.
+Records are kept in key order in blocks of at most 512 (dfs.chunkserver.files.index_block).  Each block keeps the sum of
+its replicas' hashes, so the digests that an inventory begins with cost no look at the replicas.
 
-Each block keeps the sum of its replicas' hashes (dfs.protocol.digests), so the digests that an inventory begins with
-cost no look at the replicas.
-
-Record: file id u64, index u32, generation u64 (the key), length u32, number u64, SHA-256; segment u32 and offset u32
-of a packed replica, 0 where it has a file of its own.
-Pure; used on the reactor thread only.
+Pure; used on the reactor thread only, once the store is open.
 """
 
 from __future__ import annotations
 
 import struct
 from bisect import bisect_right
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Sequence, Set
 from itertools import takewhile
+from typing import NamedTuple
 
-from dfs.chunkserver.files.saved_index import Block
+from dfs.chunkserver.files.index_block import EMPTY, KEY, RECORD, SEGMENT, WIDTH, Block, block_of, sum_of
+from dfs.chunkserver.files.saved_index import Snapshot
 from dfs.chunkserver.files.segment_format import Place
-from dfs.protocol.digests import digest_of, replica_hash
+from dfs.protocol.digests import digest_of
 from dfs.protocol.messages import HeldReplica, RangeDigest
 from dfs.protocol.redundancy import FIRST_SHARD, MAX_CODED_CHUNKS
 from dfs.protocol.values import ChunkRef, FileId, Generation
 
-RECORD = struct.Struct(">QIQIQ32sII")
-PLACE = struct.Struct(">II")
-KEY = struct.Struct(">QIQ")
 POSITION = struct.Struct(">QI")  # of a page: file id, index
-WIDTH = RECORD.size
-_KEYS = struct.Struct(f">QIQ{WIDTH - KEY.size}x")
 BLOCK_RECORDS = 512
 FIRST = b"\0" * POSITION.size  # no replica has it
 LAST = b"\xff" * POSITION.size  # above every position
+Position = bytes
+Change = bytes  # a record, or a key
+_LISTED = struct.Struct(">QIQIQ8x")
+_PLACE = struct.Struct(">32xII")
+_NO_SEGMENT = bytes(4)
+
+
+class ListedReplica(NamedTuple):
+    """What the index knows of a replica.  ``number`` is the one of its durable add."""
+
+    file_id: FileId
+    index: int  # type: ignore[assignment]  # as in HeldReplica; nobody searches in this tuple
+    generation: Generation
+    length: int
+    number: int
+
+    @property
+    def ref(self) -> ChunkRef:
+        return ChunkRef(self.file_id, self.index, self.generation)
+
+    @property
+    def position(self) -> bytes:
+        return POSITION.pack(self.file_id, self.index)
+
+    def held(self, sha256: bytes) -> HeldReplica:
+        return HeldReplica(self.file_id, self.index, self.generation, self.length, sha256, self.number)
 
 
 class ReplicaIndex:
-    """An ordered map from ChunkRef to HeldReplica."""
+    """An ordered map from ChunkRef to ListedReplica.
+
+    :ivar bytes: the length of all held chunks together.
+    :ivar files: replicas that have a file of their own.
+    :ivar on_change: told of each change, in the form that :meth:`apply` takes.
+    """
 
     def __init__(self) -> None:
-        self._blocks: list[bytearray] = [bytearray()]
-        self._firsts: list[bytes] = [b""]  # the lowest key that belongs to each block
-        self._sums: list[int] = [0]  # of each block
-        self._count = 0
-        self.bytes = 0
-        """Length of all held chunks together."""
-        self.files = self.file_changes = 0
-        """Replicas that have a file of their own, and how often one was added or removed."""
-        self.on_file_removed: Callable[[ChunkRef], None] = lambda ref: None
+        self._blocks = [EMPTY]
+        self._firsts = [b""]  # the lowest key that belongs to each block
+        self._count = self.bytes = self.files = 0
+        self.on_change: Callable[[Change], None] = lambda change: None
 
     def __len__(self) -> int:
         return self._count
 
-    def get(self, ref: ChunkRef) -> HeldReplica | None:
+    def get(self, ref: ChunkRef) -> ListedReplica | None:
         """The replica of exactly this generation, or None."""
-        key = KEY.pack(ref.file_id, ref.index, ref.generation)
-        block = self._blocks[self._block_of(key)]
-        at = _search(block, key)
-        if block[at : at + KEY.size] != key:
-            return None
-        return _held(block, at)
+        record = self._record(ref)
+        return _listed(record) if record else None
 
     def place(self, ref: ChunkRef) -> Place | None:
         """Where the replica is packed; None where it has a file of its own, or is not held."""
-        key = KEY.pack(ref.file_id, ref.index, ref.generation)
-        block = self._blocks[self._block_of(key)]
-        at = _search(block, key)
-        if block[at : at + KEY.size] != key:
-            return None
-        segment, offset = PLACE.unpack_from(block, at + WIDTH - PLACE.size)
-        return Place(segment, offset) if segment else None
+        record = self._record(ref)
+        return Place(*_PLACE.unpack(record)) if record and record[SEGMENT] != _NO_SEGMENT else None
 
-    def generations(self, file_id: FileId, index: int) -> list[HeldReplica]:
+    def generations(self, file_id: FileId, index: int) -> list[ListedReplica]:
         """Every generation held of a chunk, lowest first; looks at no more than these and the next record."""
-        high = KEY.pack(file_id, index, (1 << 64) - 1)
-        return list(takewhile(lambda held: _key(held) <= high, self._from(KEY.pack(file_id, index, 0))))
+        return list(takewhile(lambda each: each[:2] == (file_id, index), self._from(KEY.pack(file_id, index, 0))))
 
-    def shards(self, file_id: FileId, chunk: int) -> list[HeldReplica]:
+    def shards(self, file_id: FileId, chunk: int) -> list[ListedReplica]:
         """Every shard held of a chunk, of any scheme and generation."""
         if chunk >= MAX_CODED_CHUNKS:
             return []
         low = FIRST_SHARD | chunk << 8
-        high = KEY.pack(file_id, low | 0xFF, (1 << 64) - 1)
-        return list(takewhile(lambda held: _key(held) <= high, self._from(KEY.pack(file_id, low, 0))))
+        return list(takewhile(lambda each: each[:2] <= (file_id, low | 0xFF), self._from(KEY.pack(file_id, low, 0))))
 
-    def add(self, held: HeldReplica, place: Place | None = None) -> None:
+    def add(self, held: HeldReplica | ListedReplica, place: Place | None = None) -> None:
         """Add the replica, or replace the record of the same generation.
 
         :param place: where it is packed.
         """
         where = (0, 0) if place is None else (place.segment, place.offset)
-        record = RECORD.pack(held.file_id, held.index, held.generation, held.length, held.number, held.sha256, *where)
-        key = record[: KEY.size]
-        position = self._block_of(key)
-        block = self._blocks[position]
-        at = _search(block, key)
-        if block[at : at + KEY.size] == key:
-            former = _held(block, at)
-            self.bytes -= former.length
-            self._sums[position] -= _hash(former)
-            self._count_removal(block, at, former)
-            block[at : at + WIDTH] = record
-        else:
-            block[at:at] = record
-            self._count += 1
-        if place is None:
-            self.files, self.file_changes = self.files + 1, self.file_changes + 1
-        self.bytes += held.length
-        self._sums[position] += _hash(held)
-        if len(block) > BLOCK_RECORDS * WIDTH:
-            self._split(position)
+        self.apply(RECORD.pack(held.file_id, held.index, held.generation, held.length, held.number, *where))
 
     def remove(self, ref: ChunkRef) -> bool:
         """Take the replica out; False if it was not there."""
-        key = KEY.pack(ref.file_id, ref.index, ref.generation)
+        return self.apply(KEY.pack(ref.file_id, ref.index, ref.generation))
+
+    def apply(self, change: Change) -> bool:
+        """Add a record, or remove the one of a key.  Returns whether that key was there."""
+        key, record = change[: KEY.size], change if len(change) == WIDTH else b""
         position = self._block_of(key)
         block = self._blocks[position]
-        at = _search(block, key)
-        if block[at : at + KEY.size] != key:
+        at, is_there = block.search(key)
+        if not is_there and not record:
             return False
-        former = _held(block, at)
-        self.bytes -= former.length
-        self._sums[position] -= _hash(former)
-        self._count_removal(block, at, former)
-        del block[at : at + WIDTH]
-        self._count -= 1
-        if not block and len(self._blocks) > 1:
-            del self._blocks[position], self._firsts[position], self._sums[position]
+        total = block.total + (self._counted(block.record(at), -1) if is_there else 0)
+        total += self._counted(record, 1) if record else 0
+        block = self._blocks[position] = block.spliced(at, is_there, record, total)
+        if block.size > BLOCK_RECORDS:
+            self._blocks[position : position + 1] = _, upper = block.halves()
+            self._firsts.insert(position + 1, upper.record(0)[: KEY.size])
+        elif not block.size and len(self._blocks) > 1:
+            del self._blocks[position], self._firsts[position]
             self._firsts[0] = b""
-        return True
+        elif not record and block.size <= BLOCK_RECORDS // 8:
+            self._merge(position)
+        self.on_change(change)
+        return is_there
 
-    def page(self, after: bytes, limit: int, upto: bytes = LAST) -> tuple[list[HeldReplica], bytes]:
+    def page(self, after: Position, limit: int, upto: Position = LAST) -> tuple[list[ListedReplica], Position]:
         """Replicas above position ``after`` (12 bytes; b"" is the start) up to and including ``upto``, and the last
         position covered: ``upto`` at the end.  All generations of one chunk are on one page, so a page may pass
         ``limit`` by a few."""
-        low = after + b"\xff" * 8 if after else b""
-        replicas: list[HeldReplica] = []
-        for held in self._from(low):
-            if _position(held) > upto:
+        replicas: list[ListedReplica] = []
+        end = POSITION.unpack(upto)
+        for each in self._from(_above(after)):
+            if each[:2] > end:
                 break
-            if len(replicas) >= limit and _position(held) != _position(replicas[-1]):
-                return replicas, _position(replicas[-1])
-            replicas.append(held)
+            if len(replicas) >= limit and each[:2] != replicas[-1][:2]:
+                return replicas, replicas[-1].position
+            replicas.append(each)
         return replicas, upto
 
-    def count_above(self, after: bytes) -> int:
+    def count_above(self, after: Position) -> int:
         """How many replicas lie above a position."""
-        low = after + b"\xff" * 8
-        position = self._block_of(low)
-        return (sum(map(len, self._blocks[position:])) - _search(self._blocks[position], low)) // WIDTH
+        position = self._block_of(low := _above(after))
+        return sum(block.size for block in self._blocks[position:]) - self._blocks[position].search(low)[0]
 
-    def ranges(self, after: bytes, limit: int, size: int) -> list[RangeDigest]:
+    def ranges(self, after: Position, limit: int, size: int) -> list[RangeDigest]:
         """Digests of at most ``limit`` ranges that follow one another above position ``after`` (b"" is the start), of
         ``size`` replicas or a block more each; all generations of a chunk are in one.  The last of all ends at
         12 x ff."""
-        low = after + b"\xff" * 8 if after else b""
-        position = self._block_of(low)
-        at = _search(self._blocks[position], low)
+        blocks, position = self._blocks, self._block_of(low := _above(after))
+        at = blocks[position].search(low)[0]
         found: list[RangeDigest] = []
         count = total = 0
-        while position < len(self._blocks):
-            block = self._blocks[position]
-            count += (len(block) - at) // WIDTH
-            total += self._sums[position] if at == 0 else _sum(block, at)
+        while position < len(blocks):
+            block = blocks[position]
+            count += block.size - at
+            total += block.total if at == 0 else sum_of(block.records()[at * WIDTH :])
             position, at = position + 1, 0
-            last = bytes(block[-WIDTH:][: POSITION.size])
-            if count >= size and position < len(self._blocks) and last != self._first(position):
-                found.append(RangeDigest(last, count, digest_of(total)))
-                count = total = 0
-                if len(found) == limit:
-                    return found
+            if count >= size and position < len(blocks):
+                last = block.record(block.size - 1)[: POSITION.size]
+                if not blocks[position].record(0).startswith(last):
+                    found.append(RangeDigest(last, count, digest_of(total)))
+                    count = total = 0
+                    if len(found) == limit:
+                        return found
         found.append(RangeDigest(LAST, count, digest_of(total)))
         return found
 
-    def copied(self) -> list[Block]:
-        """All records as they are now, for :func:`unpacked` on a thread."""
-        return [(block.copy(), digest_of(total)) for block, total in zip(self._blocks, self._sums, strict=True)]
+    def snapshot(self) -> Snapshot:
+        """All records as they are now.  It shares its blocks with the index."""
+        return Snapshot(tuple(self._blocks) if self._count else (), self.bytes, self.files)
 
-    def restore(self, blocks: Sequence[Block]) -> None:
-        """Fill an empty index with what :func:`unpacked` gave."""
+    def restore(self, snapshot: Snapshot) -> None:
+        """Fill an empty index."""
         assert not self._count
-        if blocks:
-            self._blocks = [records for records, _ in blocks]
-            self._firsts = [b"", *(bytes(records[: KEY.size]) for records in self._blocks[1:])]
-            self._sums = [int.from_bytes(total, "big") for _, total in blocks]
-            self.files = self._count = sum(map(len, self._blocks)) // WIDTH
-            self.bytes = sum(record[3] for records in self._blocks for record in RECORD.iter_unpack(records))
+        if snapshot.blocks:
+            self._blocks = list(snapshot.blocks)
+            self._firsts = [b"", *(block.record(0)[: KEY.size] for block in self._blocks[1:])]
+            self._count = sum(block.size for block in self._blocks)
+            self.bytes, self.files = snapshot.length, snapshot.files
 
-    def _count_removal(self, block: bytearray, at: int, former: HeldReplica) -> None:
-        if not _is_packed(block, at):
-            self.files, self.file_changes = self.files - 1, self.file_changes + 1
-            self.on_file_removed(ChunkRef(former.file_id, former.index, former.generation))
+    def _counted(self, record: Change, sign: int) -> int:
+        """Count a record in or out.  Returns what that adds to the sum of its block."""
+        self._count += sign
+        self.bytes += sign * _LISTED.unpack(record)[3]
+        self.files += sign * (record[SEGMENT] == _NO_SEGMENT)
+        return sign * sum_of(record)
 
-    def _first(self, position: int) -> bytes:
-        """The lowest position in a block."""
-        return bytes(self._blocks[position][: POSITION.size])
+    def _merge(self, position: int) -> None:
+        """Join a small block to the one before it, so that a thinned index does not consist of blocks' overhead."""
+        if position and self._blocks[position - 1].size <= BLOCK_RECORDS // 2:
+            lower, upper = self._blocks[position - 1 : position + 1]
+            self._blocks[position - 1] = block_of(lower.records() + upper.records(), lower.total + upper.total)
+            del self._blocks[position], self._firsts[position]
 
-    def _from(self, low: bytes) -> _Scan:
-        return _Scan(self._blocks, self._block_of(low), low)
+    def _record(self, ref: ChunkRef) -> Change:
+        """Empty where there is none."""
+        key = KEY.pack(ref.file_id, ref.index, ref.generation)
+        block = self._blocks[self._block_of(key)]
+        at, is_there = block.search(key)
+        return block.record(at) if is_there else b""
 
-    def _block_of(self, key: bytes) -> int:
-        return max(0, bisect_right(self._firsts, key) - 1)
+    def _from(self, low: Change) -> Iterator[ListedReplica]:
+        """The replicas from the first key at or above ``low``; the index must not change meanwhile."""
+        first = self._block_of(low)
+        for position in range(first, len(self._blocks)):
+            block = self._blocks[position]
+            for at in range(block.search(low)[0] if position == first else 0, block.size):
+                yield _listed(block.record(at))
 
-    def _split(self, position: int) -> None:
-        block = self._blocks[position]
-        middle = len(block) // WIDTH // 2 * WIDTH
-        upper = block[middle:]
-        del block[middle:]
-        self._blocks.insert(position + 1, upper)
-        self._firsts.insert(position + 1, bytes(upper[: KEY.size]))
-        moved = _sum(upper, 0)
-        self._sums[position] -= moved
-        self._sums.insert(position + 1, moved)
-
-
-class _Scan:
-    """Iterates the records from the first key at or above ``low``; the index must not change meanwhile."""
-
-    def __init__(self, blocks: list[bytearray], position: int, low: bytes) -> None:
-        self._blocks, self._position = blocks, position
-        self._at = _search(blocks[position], low)
-
-    def __iter__(self) -> _Scan:
-        return self
-
-    def __next__(self) -> HeldReplica:
-        while self._at >= len(self._blocks[self._position]):
-            if self._position + 1 >= len(self._blocks):
-                raise StopIteration
-            self._position, self._at = self._position + 1, 0
-        self._at += WIDTH
-        return _held(self._blocks[self._position], self._at - WIDTH)
+    def _block_of(self, key: Change) -> int:
+        return bisect_right(self._firsts, key) - 1
 
 
-def unpacked(blocks: Sequence[Block]) -> list[Block]:
-    """The records of the replicas that have a file of their own."""
-    found = []
-    for block, digest in blocks:
-        kept, total = bytearray(), int.from_bytes(digest, "big")
-        for at in range(0, len(block), WIDTH):
-            if _is_packed(block, at):
-                total -= _hash(_held(block, at))
-            else:
-                kept += block[at : at + WIDTH]
-        if kept:
-            found.append((kept, digest_of(total)))
+def file_keys(blocks: Sequence[Block]) -> Iterator[tuple[int, int, int]]:
+    """File id, index and generation of each replica that has a file of its own."""
+    for block in blocks:
+        if 0 in block.segments():
+            yield from (record[:3] for record in RECORD.iter_unpack(block.records()) if not record[5])
+
+
+def packed_outside(blocks: Sequence[Block], segments: Set[int]) -> dict[int, bytearray]:
+    """The records of the replicas that are packed in other segments than these, by segment."""
+    found: dict[int, bytearray] = {}
+    known = {0, *segments}
+    for block in blocks:
+        if not block.segments() <= known:
+            for record in RECORD.iter_unpack(block.records()):
+                if record[5] not in known:
+                    found.setdefault(record[5], bytearray()).extend(RECORD.pack(*record))
     return found
 
 
-def keys(blocks: Sequence[Block]) -> Iterator[tuple[int, int, int]]:
-    """File id, index and generation of each record."""
-    return (key for block, _ in blocks for key in _KEYS.iter_unpack(block))
+def _above(position: bytes) -> bytes:
+    """A key behind all of that position, and before those of the next; the lowest key for b""."""
+    return position + b"\xff" * 8 if position else bytes(KEY.size)
 
 
-def _is_packed(block: bytearray, at: int) -> bool:
-    return bool(PLACE.unpack_from(block, at + WIDTH - PLACE.size)[0])
-
-
-def _search(block: bytearray, key: bytes) -> int:
-    """Offset of the first record whose key is at or above ``key``."""
-    low, high = 0, len(block) // WIDTH
-    while low < high:
-        middle = (low + high) // 2
-        if block[middle * WIDTH : middle * WIDTH + KEY.size] < key:
-            low = middle + 1
-        else:
-            high = middle
-    return low * WIDTH
-
-
-def _held(block: bytearray, at: int) -> HeldReplica:
-    file_id, index, generation, length, number, sha256, _, _ = RECORD.unpack_from(block, at)
-    return HeldReplica(FileId(file_id), index, Generation(generation), length, sha256, number)
-
-
-def _hash(held: HeldReplica) -> int:
-    return replica_hash(held.file_id, held.index, held.number)
-
-
-def _sum(block: bytearray, at: int) -> int:
-    """Of the records from offset ``at`` on."""
-    return sum(_hash(_held(block, place)) for place in range(at, len(block), WIDTH))
-
-
-def _key(held: HeldReplica) -> bytes:
-    return KEY.pack(held.file_id, held.index, held.generation)
-
-
-def _position(held: HeldReplica) -> bytes:
-    return POSITION.pack(held.file_id, held.index)
+def _listed(record: bytes) -> ListedReplica:
+    return ListedReplica._make(_LISTED.unpack(record))

@@ -17,11 +17,11 @@ _log = Logger()
 class Numbers:
     """Gives numbers, each backed by a durable reservation.  :meth:`open` comes first.
 
-    :param reserved: is awaited after each new reservation.
+    :param reserving: is awaited before each new reservation, with its number.
     """
 
-    def __init__(self, disk: StoreDisk, reserved: Callable[[], Awaitable[None]]) -> None:
-        self._disk, self._path, self._reserved = disk, disk.layout.numbers, reserved
+    def __init__(self, disk: StoreDisk, reserving: Callable[[int], Awaitable[None]]) -> None:
+        self._disk, self._path, self._reserving = disk, disk.layout.numbers, reserving
         self._range = NumberRange(0, 0)
         self._extending = Lock()
 
@@ -64,8 +64,8 @@ class Numbers:
         """Reserve more, unless another did while we waited for the lock."""
         if self._range.left == 0:
             wanted = self._range.reserved + RANGE
+            await self._reserving(wanted)
             await self._disk.run(number_files.reserve, self._disk.files, self._path, wanted)
-            await self._reserved()
             self._range.reserved = wanted
 
     def settle(self, number: int) -> None:

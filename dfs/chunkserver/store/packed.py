@@ -7,7 +7,8 @@ durable, each add and remove has its number, one publish or removal of a generat
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from functools import partial
 from typing import Any
 
@@ -26,17 +27,20 @@ from dfs.chunkserver.files import (
     segment_writer,
 )
 from dfs.chunkserver.files.footer import BadFooter
+from dfs.chunkserver.files.index_block import RECORD
 from dfs.chunkserver.files.paths import Layout
 from dfs.chunkserver.files.quarantine import Entry, Quarantine
+from dfs.chunkserver.files.saved_index import KnownSegment
 from dfs.chunkserver.files.segment_format import ASIDE, BODY, REMOVED, Place, RecordHead
 from dfs.chunkserver.files.segment_scan import SegmentContent
 from dfs.chunkserver.files.segment_writer import Exclusive, Mark, NewRecord, SegmentWriter, SmallPut, Work
 from dfs.chunkserver.files.writer import WriteRules
 from dfs.chunkserver.store.disk import StoreDisk
 from dfs.chunkserver.store.group_sync import GroupSync
-from dfs.chunkserver.store.index import ReplicaIndex
+from dfs.chunkserver.store.index import ListedReplica, ReplicaIndex, packed_outside
 from dfs.chunkserver.store.locks import RefLocks
 from dfs.chunkserver.store.numbers import Numbers
+from dfs.chunkserver.store.saved import SavedIndex
 from dfs.disk.errors import MEDIA_ERRORS, DiskError
 from dfs.disk.interfaces import IDisk, Space
 from dfs.protocol.errors import DFSError, NoSpace, StaleGeneration
@@ -66,6 +70,7 @@ class PackedReplicas:
     :ivar duplicates: what :meth:`open` found in two places: the older place, and what it has.
     :ivar groups: what shares syncs.
     :ivar removals: how many records were removed since the start.
+    :ivar doubted: segments that may hold other replicas than the index lists, and that the next start has to read.
     """
 
     def __init__(
@@ -76,36 +81,48 @@ class PackedReplicas:
         locks: RefLocks,
         quarantine: Quarantine,
         rules: WriteRules,
+        saved: SavedIndex,
+        held: Callable[[ListedReplica], Awaitable[HeldReplica]],
     ) -> None:
         self.usage: dict[int, Usage] = {}
         self.removals = 0
         self.unreadable: dict[Place, tuple[ChunkRef, int]] = {}
-        self.duplicates: list[tuple[Place, HeldReplica]] = []
+        self.duplicates: list[tuple[Place, HeldReplica | ListedReplica]] = []
+        self.doubted: set[int] = set()
         self._disk, self._index, self._numbers, self._locks = disk, index, numbers, locks
-        self._quarantine, self._rules = quarantine, rules
+        self._quarantine, self._rules, self._saved, self._held = quarantine, rules, saved, held
+        self._appends: list[int] = []  # of each append under way, the lowest segment that it may go to
+        saved.known_segments = self._known
         self._writer: SegmentWriter | None = None
         self._marking: Counter[int] = Counter()  # marks under way, by segment
         self.groups = GroupSync(self._perform, disk.translate)
 
     # ---- start ----------------------------------------------------------------------------------
 
-    async def open(self) -> tuple[int, int]:
-        """List what the segments hold.  The highest number of an add, and how many records are bad and kept.  Raises
-        DFSError, RefusedStart."""
+    async def open(self, known: Mapping[int, KnownSegment]) -> tuple[int, int]:
+        """List what the segments hold; the index has that already for the ``known`` ones.  The highest number of an add
+        among the others, and how many records are bad and kept.  Raises DFSError, RefusedStart."""
         disk = self._disk
         numbers: Sequence[int] = await disk.with_files(segment_scan.numbers_of)
         if numbers or self._rules.segments:
             await disk.with_files(_make_folder)
         highest = bad = 0
+        former: dict[int, bytearray] = {}
+        if len(self._index) > self._index.files:
+            former = await disk.run(packed_outside, self._index.snapshot().blocks, known.keys() & numbers)
+        last = max((*numbers, *known, *former), default=0)
+        for number in sorted(former.keys() - numbers):
+            await disk.run(self._list_all, SegmentContent(number), former.pop(number))
         for number in numbers:
+            if (each := known.get(number)) is not None:
+                self.usage[number] = Usage(each.length, each.gone, True, each.is_summarised)
+                continue
             found: SegmentContent = await disk.with_files(segment_summary.read_segment, number, self._rules.durable)
             self.usage[number] = Usage(found.length, found.gone, found.whole, True)
             bad += self._tell(found)
             self.unreadable |= {head.place: (head.ref, head.held.length) for head in found.aside}
-            for head in found.replicas:
-                highest = max(highest, head.held.number)
-                self._list(head)
-        last = max(numbers, default=0)
+            highest = max((highest, *(head.held.number for head in found.replicas)))
+            await disk.run(self._list_all, found, former.pop(number, b""))
         self._writer = SegmentWriter(disk.files, disk.layout, self._rules, disk.entropy, last, disk.room)
         return highest, bad
 
@@ -126,6 +143,27 @@ class PackedReplicas:
             _log.error("{name} cannot be read at {offset}: {reason}", name=name, offset=offset, reason=reason)
         return len(found.damaged) + len(found.unreadable)
 
+    def _list_all(self, found: SegmentContent, former: bytes) -> None:
+        """Make the index agree with a segment, for which it had the ``former`` records.  On a thread: nobody else uses
+        the index before the store is open."""
+        new = {(head.place.offset, head.held.number): head for head in found.replicas}
+        for *key, _, number, segment, offset in RECORD.iter_unpack(former):
+            ref = ChunkRef(*key)
+            if self._index.place(ref) == Place(segment, offset) and not new.pop((offset, number), None):
+                self._index.remove(ref)
+        for head in new.values():
+            self._list(head)
+
+    def _known(self) -> dict[int, KnownSegment]:
+        """The segments that a start need not read, if none has a marker by then."""
+        below = min((*self._appends, self._next_segment()))
+        doubted = self.doubted | {place.segment for place in self.unreadable}
+        return {
+            number: KnownSegment(each.length, each.gone, each.summarised)
+            for number, each in self.usage.items()
+            if number < below and each.whole and number not in doubted
+        }
+
     def _list(self, head: RecordHead) -> None:
         """Into the index; a replica that is there twice is listed where it is newer."""
         index, ref = self._index, head.ref
@@ -138,6 +176,18 @@ class PackedReplicas:
         index.add(head.held, head.place)
 
     # ---- writing --------------------------------------------------------------------------------
+
+    def _next_segment(self) -> int:
+        return 0 if self._writer is None else self._writer.lowest_open
+
+    @contextmanager
+    def appending(self) -> Iterator[None]:
+        """Within, a record may be in its segment and not yet in the index."""
+        self._appends.append(lowest := self._next_segment())
+        try:
+            yield
+        finally:
+            self._appends.remove(lowest)
 
     def _perform(self, work: Sequence[Work]) -> Deferred[Any]:
         assert self._writer is not None, "the store is not open"
@@ -153,11 +203,13 @@ class PackedReplicas:
             try:
                 self._disk.check_writable()
                 if not any(held):
-                    return await self._store(puts)
-                again = [(each, there) for each, there in zip(puts, held, strict=True) if there is not None]
+                    with self.appending():
+                        return await self._store(puts)
+                again = [(each, await self._held(there)) for each, there in zip(puts, held, strict=True) if there]
                 new = [each for each, there in zip(puts, held, strict=True) if there is None]
                 compared = iter(await self._disk.run(_compare, again, self._disk.node))
-                stored = iter(await self._store(new))
+                with self.appending():
+                    stored = iter(await self._store(new))
                 return [next(stored if there is None else compared) for there in held]
             except DFSError as error:
                 return [error] * len(puts)
@@ -222,7 +274,12 @@ class PackedReplicas:
         number = place.segment
         self._marking[number] += 1
         try:
-            freed: int = await self.groups.add(Mark(place, ref, kind))
+            with self._saved.changing(number) as marker:
+                await self._saved.before_removal(marker)
+                freed: int = await self.groups.add(Mark(place, ref, kind))
+        except BaseException:
+            self.doubted.add(number)
+            raise
         finally:
             self._marking -= Counter((number,))  # keeps no zeros
             usage = self.usage.get(number)

@@ -1,76 +1,241 @@
 """Keeps the saved index (dfs.chunkserver.files.saved_index) recent, and never wrong.
 
-Invariant: while an index lies on the disk that a start would believe, no file gets a name that it lists.  Such a name
-is free only after its replica was removed, so the removals since the last save are remembered.
+Invariant: whatever differs between the folder and an index that a start would believe has a durable marker
+(dfs.chunkserver.files.markers), or lies in a segment that the index does not call known.
+
+One exception keeps a full disk usable: a removal goes on if there is no room for its marker.  After a crash the index
+may then list a replica that is gone.  Nothing is acknowledged or reported by the index alone, so that replica counts as
+missing when it is first asked for.
 """
 
 from __future__ import annotations
 
-from dfs.chunkserver.files import saved_index
-from dfs.chunkserver.files.saved_index import Block
+from collections import Counter
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager, suppress
+
+from attrs import frozen
+from twisted.logger import Logger
+
+from dfs.chunkserver.files import markers, saved_index
+from dfs.chunkserver.files.index_block import WIDTH
+from dfs.chunkserver.files.markers import Marked
+from dfs.chunkserver.files.paths import Layout
+from dfs.chunkserver.files.saved_index import Batch, KnownSegment, Loaded
 from dfs.chunkserver.store.disk import StoreDisk
-from dfs.chunkserver.store.index import ReplicaIndex, unpacked
+from dfs.chunkserver.store.index import ReplicaIndex
 from dfs.chunkserver.store.locks import RefLocks
+from dfs.disk.errors import DiskError, DiskFull, SyncFailed
+from dfs.disk.interfaces import IDisk, Space
+from dfs.protocol.errors import DFSError, NoSpace
 from dfs.protocol.values import ChunkRef, FileId, Generation
 
-LEAST = 5000  # fewer files are read within moments, and are checked by that
-INTERVAL = 60.0  # seconds between two looks whether a save is due
-PART = 20  # it is due when one in so many files has changed
-MOST_REMOVED = 200_000  # with more, any name may be a listed one
-_WHOLE = ChunkRef(FileId(0), 0, Generation(0))  # its lock is held while the file is replaced or deleted
+_log = Logger()
+
+LEAST = 5000  # fewer replicas are read within moments, and are checked by that
+LISTED = 20_000  # with fewer files a start lists the folders all the same, and so sees what was changed by hand
+INTERVAL = 10.0  # seconds between two batches
+LEAST_LOG = 256 << 10  # bytes of batches after which a snapshot is due; one for each replica if that is more
+MOST_CHANGES = 4 << 20  # bytes of one batch
+MOST_MARKERS = 100_000  # with more, an index that cannot be written is given up
+_SAVE, _HEAD = (ChunkRef(FileId(0), at, Generation(0)) for at in (0, 1))  # locks: of a whole save, of the file's head
+
+
+@frozen
+class Resumed:
+    """What a start still has to look at.  ``refs``: files that the index does not list now and that may be there;
+    ``segments``: those that need not be read."""
+
+    must_list: bool = True
+    refs: frozenset[ChunkRef] = frozenset()
+    segments: Mapping[int, KnownSegment] = {}
+    cleaned: int = 0
 
 
 class SavedIndex:
+    """:ivar known_segments: tells the segments whose replicas the index lists exactly.
+    :ivar must_list: tells whether the index lacks a file that may be there, which the next start has to find.
+    :ivar is_marking: changes need markers.
+    """
+
     def __init__(self, disk: StoreDisk, index: ReplicaIndex) -> None:
+        self.known_segments: Callable[[], Mapping[int, KnownSegment]] = dict
+        self.must_list: Callable[[], bool] = bool
+        self.is_marking = False
         self._disk, self._index, self._locks = disk, index, RefLocks()
-        self._removed: list[set[ChunkRef]] = []  # since each save whose file may be on the disk
-        self._is_ours = False  # the file on the disk is certainly one of these
-        self._changes = 0  # of the index at the latest save
-        index.on_file_removed = self._file_removed
+        self._changes: bytearray | None = None  # since the last batch; None if a snapshot is due
+        self._last = Batch(b"", {}, False)  # what the file says of segments and of listing
+        self._base = self._end = 0  # of the snapshot and of the file; 0 without a file that is certainly ours
+        self._announced = self._epoch = 0
+        self._markers: dict[str, bool] = {}  # those that may be on the disk, and whether each is durable
+        self._busy: Counter[str] = Counter()  # changes under way by their marker; "" for those without one
+        self._is_due = False
 
-    async def load(self) -> list[Block] | None:
-        """Fill the empty index, if a saved one can be believed."""
-        blocks: list[Block] | None = await self._disk.with_files(saved_index.load)
-        if blocks is not None:
-            self._index.restore(blocks)
-            self._removed, self._is_ours = [set()], True
-        return blocks
+    # ---- start
 
-    async def save_if_due(self) -> None:
-        if PART * (self._index.file_changes - self._changes) >= self._index.files or not self._is_ours:
-            await self.save()
+    async def load(self) -> Resumed:
+        """Fill the empty index, if a saved one can be believed.  Raises DFSError."""
+        index = self._index
+        found: tuple[int, Marked | None, Loaded | None] = await self._disk.with_files(_resume, index)
+        cleaned, marked, loaded = found
+        if marked is not None:
+            self._markers, self._epoch = dict.fromkeys(marked.names, True), marked.epoch
+        if loaded is None or marked is None or not loaded.end:  # the first reservation outdates a file that is there
+            return Resumed(cleaned=cleaned)
+        self._base, self._end, self._last = loaded.base, loaded.end, Batch(b"", loaded.batch.segments, False)
+        self._changes, index.on_change = bytearray(), self._changed
+        self.is_marking = self._is_due = True
+        for ref in marked.refs:
+            if index.place(ref) is None:
+                index.remove(ref)
+        segments = {number: each for number, each in loaded.batch.segments.items() if number not in marked.segments}
+        return Resumed(loaded.batch.must_list or index.files < LISTED, marked.refs, segments, cleaned)
+
+    # ---- changes
+
+    @contextmanager
+    def changing(self, what: ChunkRef | int) -> Iterator[str]:
+        """Within, the index and a replica's file or a segment may disagree.  Gives the marker that has to be durable
+        before the disk is changed; "" if none is needed."""
+        name = markers.name_of(self._epoch, what) if self.is_marking else ""
+        if name:
+            self._markers.setdefault(name, False)
+        self._busy[name] += 1
+        try:
+            yield name
+        finally:
+            self._busy[name] -= 1
+            if not self._busy[name]:
+                del self._busy[name]
+
+    async def before_removal(self, name: str) -> None:
+        """Leave a marker of :meth:`changing`, if there is room for it.  Raises DFSError."""
+        if name and not self._markers[name]:
+            self._markers[name] = await self._disk.with_files(_leave_if_room, name)
+
+    async def before_reserving(self, wanted: int) -> None:
+        """A new reservation of numbers is about to be made.  Raises DFSError."""
+        self._announced = wanted
+        if self.is_marking:
+            async with self._locks.hold(_HEAD):
+                if self._end:
+                    await self._disk.with_files(_announce, self._end, wanted)
+
+    def _changed(self, change: bytes) -> None:
+        if self._changes is not None:
+            self._changes += bytes((len(change),)) + change
+            if len(self._changes) > MOST_CHANGES:
+                self._changes = None
+
+    # ---- saving
 
     async def save(self) -> None:
-        """Does nothing for few files, or if none has changed.  Raises DFSError."""
-        index, disk = self._index, self._disk
-        if index.files < LEAST or disk.failure or (self._is_ours and index.file_changes == self._changes):
+        """Does nothing for few replicas, or if nothing has changed.  Raises DFSError."""
+        disk = self._disk
+        if disk.failure or not (self.is_marking or len(self._index) >= LEAST):
             return
-        async with self._locks.hold(_WHOLE):
-            blocks, self._changes, self._is_ours = index.copied(), index.file_changes, False
-            self._removed = [*self._removed[:1], set()]  # the oldest set has all that a later one has
-            await disk.with_files(saved_index.save, await disk.run(unpacked, blocks))
-            self._removed, self._is_ours = self._removed[-1:], True
-        await self.reserved()
+        async with self._locks.hold(_SAVE):
+            if not self.is_marking:
+                await disk.run(disk.files.make_folders, disk.layout.changed)
+                self.is_marking, self._index.on_change = True, self._changed
+            has_news = self._changes is None or self._changes or self._markers or self._is_due
+            if "" in self._busy or not (has_news or self.must_list() != self._last.must_list):
+                return
+            try:
+                await self._save()
+            except DFSError:
+                self._is_due = True
+                if len(self._markers) > MOST_MARKERS:
+                    await self._give_up()
+                raise
 
-    async def reserved(self) -> None:
-        """A new reservation of numbers is durable."""
-        if self._is_ours:
-            await self._disk.with_files(saved_index.follow)
+    def segments_changed(self) -> None:
+        """Other segments are known, although no replica has changed."""
+        self._is_due = True
 
-    async def before_publish(self, ref: ChunkRef) -> None:
-        """A file is about to get this replica's name.  Raises DFSError."""
-        if not self._may_list(ref):
-            return
-        async with self._locks.hold(_WHOLE):
-            if self._may_list(ref):
-                self._is_ours = False
-                await self._disk.with_files(saved_index.delete)
-                self._removed = []
+    async def _save(self) -> None:
+        disk = self._disk
+        if self._changes is None or self._end - self._base + len(self._changes) > max(LEAST_LOG, len(self._index)):
+            space: Space = await disk.run(disk.room.measure)
+            if space.writable > WIDTH * len(self._index) + 2 * disk.room.marks.log:
+                self._changes = None
+            elif self._changes is None:
+                raise NoSpace(f"{disk.node} has no room to save its index")
+        changes, snapshot = self._changes, self._index.snapshot()
+        batch = Batch(bytes(changes or b""), self.known_segments(), self.must_list())
+        busy, done = list(self._busy), [name for name in self._markers if name not in self._busy]
+        self._changes, self._epoch, self._is_due = bytearray(), self._epoch + 1, False
+        try:
+            if busy:
+                await disk.with_files(markers.leave, busy)
+            if changes is None:
+                end = await disk.with_files(saved_index.write, snapshot, batch)
+            else:
+                end = await disk.with_files(saved_index.append, self._end, batch, self._last.segments)
+        except BaseException:
+            self._changes = None if changes is None or self._changes is None else changes + self._changes
+            raise
+        async with self._locks.hold(_HEAD):
+            try:
+                step = saved_index.replace if changes is None else saved_index.confirm
+                await disk.with_files(step, end, self._announced)
+            except BaseException:
+                self._changes, self._end = None, 0
+                raise
+            self._base, self._end = end if changes is None else self._base, end
+        self._last = Batch(b"", batch.segments, batch.must_list)
+        await self._remove(done)
 
-    def _may_list(self, ref: ChunkRef) -> bool:
-        return any(ref in each or len(each) >= MOST_REMOVED for each in self._removed)
+    async def _give_up(self) -> None:
+        _log.warn("{node} cannot save its index, so its next start will read every file", node=self._disk.node)
+        async with self._locks.hold(_HEAD):
+            self._changes, self._end = None, 0
+            await self._disk.with_files(saved_index.delete)
+        self.is_marking = False
+        self._epoch += 1
+        await self._remove([name for name in self._markers if name not in self._busy])
 
-    def _file_removed(self, ref: ChunkRef) -> None:
-        for each in self._removed:
-            if len(each) < MOST_REMOVED:
-                each.add(ref)
+    async def _remove(self, done: list[str]) -> None:
+        await self._disk.with_files(markers.remove, done)
+        for name in done:
+            del self._markers[name]
+
+
+def _resume(disk: IDisk, layout: Layout, index: ReplicaIndex) -> tuple[int, Marked | None, Loaded | None]:
+    """The count of temporary files that were removed, the markers if their folder exists, and the saved index."""
+    if not disk.exists(layout.changed):
+        return 0, None, _load(disk, layout, index)
+    return markers.clean(disk, layout), markers.read(disk, layout), _load(disk, layout, index)
+
+
+def _load(disk: IDisk, layout: Layout, index: ReplicaIndex) -> Loaded | None:
+    """Into the index.  A file that cannot be believed is deleted, because no markers are left for it from now on."""
+    try:
+        loaded = saved_index.load(disk, layout)
+    except DiskError as error:  # if it is the disk's fault, reading the files will tell
+        _log.warn("{path} cannot be read: {error}", path=layout.index, error=error)
+        loaded = None
+    if loaded is not None:
+        index.restore(loaded.snapshot)
+        for change in loaded.batch.each_change():
+            index.apply(change)
+    elif disk.exists(layout.index):
+        _log.warn("{path} is damaged or out of date, so every file is read", path=layout.index)
+        saved_index.delete(disk, layout)
+    return loaded
+
+
+def _leave_if_room(disk: IDisk, layout: Layout, name: str) -> bool:
+    with suppress(DiskFull):
+        markers.leave(disk, layout, [name])
+        return True
+    return False
+
+
+def _announce(disk: IDisk, layout: Layout, end: int, wanted: int) -> None:
+    try:
+        saved_index.confirm(disk, layout, end, wanted)
+    except SyncFailed:
+        raise
+    except DiskError as error:
+        _log.warn("{path} is out of date until it can be written: {error}", path=layout.index, error=error)

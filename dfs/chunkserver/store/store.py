@@ -32,7 +32,8 @@ from dfs.chunkserver.store.damage import DamageCheck, UnreadableFiles
 from dfs.chunkserver.store.disk import StoreDisk
 from dfs.chunkserver.store.ended import EndedFiles
 from dfs.chunkserver.store.handles import ReadHandle, SmallWriteHandle, WriteHandle
-from dfs.chunkserver.store.index import ReplicaIndex, keys
+from dfs.chunkserver.store.hashes import Hashes
+from dfs.chunkserver.store.index import ListedReplica, ReplicaIndex, file_keys
 from dfs.chunkserver.store.locks import RefLocks
 from dfs.chunkserver.store.numbers import Numbers
 from dfs.chunkserver.store.packed import PackedReplicas
@@ -72,13 +73,19 @@ class ChunkStore:
         self.disk = StoreDisk(runtime, files, layout, node, rules.marks)
         self.index = ReplicaIndex()
         self.saved = SavedIndex(self.disk, self.index)
-        self.numbers = Numbers(self.disk, self.saved.reserved)
+        self.numbers = Numbers(self.disk, self.saved.before_reserving)
         self.locks = RefLocks()
         self.quarantine = Quarantine()
         self.ended = EndedFiles(runtime.reactor)
-        self.packed = PackedReplicas(self.disk, self.index, self.numbers, self.locks, self.quarantine, rules)
-        self.unreadable = UnreadableFiles(self.disk, self.index, self.locks, self.quarantine)
-        self.damage = DamageCheck(self.disk, self.index, self.numbers, self.locks, self.packed, self.unreadable)
+        self.packed = PackedReplicas(
+            self.disk, self.index, self.numbers, self.locks, self.quarantine, rules, self.saved,
+            lambda listed: self.hashes.of_locked(listed),
+        )  # fmt: skip
+        self.unreadable = UnreadableFiles(self.disk, self.index, self.locks, self.quarantine, self.saved)
+        self.damage = DamageCheck(
+            self.disk, self.index, self.numbers, self.locks, self.packed, self.unreadable, self.saved
+        )
+        self.hashes: Hashes = Hashes(self.disk, self.index, self.damage)
 
     # ---- start ----------------------------------------------------------------------------------
 
@@ -89,8 +96,12 @@ class ChunkStore:
         disk = self.disk
         if doubt := await disk.run(failed_sync.reason_to_refuse, disk.files, disk.layout.root):
             raise RefusedStart(doubt)
-        cleaned = set_aside = highest = 0
-        slices = startup.slices(disk.files, disk.layout, disk.entropy, keys(await self.saved.load() or ()))
+        resumed = await self.saved.load()
+        cleaned, set_aside, highest = resumed.cleaned, 0, 0
+        if resumed.must_list:
+            slices = startup.slices(disk.files, disk.layout, disk.entropy, file_keys(self.index.snapshot().blocks))
+        else:
+            slices = startup.marked(disk.files, disk.layout, disk.entropy, resumed.refs)
         while (found := await disk.run(next, slices, None)) is not None:
             for ref in found.missing:
                 self.index.remove(ref)
@@ -104,7 +115,7 @@ class ChunkStore:
             self.unreadable.found(found)
         if self._rules.durable:
             await self._sync_names([] if fresh else chunk_folders(disk.layout.root))
-        packed, damaged = await self.packed.open()
+        packed, damaged = await self.packed.open(resumed.segments)
         await self.numbers.open(max(highest, packed))
         for entry in await disk.with_files(quarantine_files.entries):
             self.quarantine.add(entry)
@@ -112,6 +123,13 @@ class ChunkStore:
             await self._remove_duplicate(*self.packed.duplicates.pop())
         unreadable = len(self.unreadable.paths)
         return OpenReport(len(self.index), cleaned, set_aside, len(self.quarantine), unreadable, damaged)
+
+    async def close(self) -> None:
+        """Nothing is written after this: save the index, so that the next start reads no segment.  Raises DFSError."""
+        if self.packed.current:
+            await self.packed.abandon(self.packed.current)
+            self.saved.segments_changed()
+        await self.saved.save()
 
     async def _sync_names(self, folders: list[str]) -> None:
         """The process before may have died between a rename and the sync of its folder: the name that we see may be in
@@ -125,7 +143,7 @@ class ChunkStore:
             if not synced:
                 result.raiseException()
 
-    async def _remove_duplicate(self, place: Place, held: HeldReplica) -> None:
+    async def _remove_duplicate(self, place: Place, held: HeldReplica | ListedReplica) -> None:
         """A crash left a replica in two places: the older one goes when the newer one was read whole, so that it
         does not come back after a removal; where that is bad, it takes its place."""
         ref = ChunkRef(held.file_id, held.index, held.generation)
@@ -135,6 +153,7 @@ class ChunkStore:
             _log.error("{ref} is stored twice and one copy is bad: {error}", ref=ref, error=error)
             if self.index.get(ref) is None:
                 self.index.add(held, place)
+            self.packed.doubted.add(place.segment)
             return
         await self.packed.mark(place, ref, REMOVED)
 
@@ -165,9 +184,9 @@ class ChunkStore:
         disk, nonce = self.disk, self.disk.entropy(8)
         writer = ChunkWriter(
             disk.files, disk.layout, ref, limit, expected, nonce, self._rules, disk.room, description, hashes, is_spare,
-            is_upload,
+            is_upload, self.saved.is_marking,
         )  # fmt: skip
-        return WriteHandle(disk, self.index, self.numbers, self.locks, self.saved, ref, writer)
+        return WriteHandle(disk, self.index, self.numbers, self.locks, self.saved, self.hashes, ref, writer)
 
     def _dated(self, description: Description | None) -> Description | None:
         """With the time of now, where it has none yet."""
@@ -212,7 +231,8 @@ class ChunkStore:
             self.index.remove(ref)
             try:
                 if there is not None:
-                    await self.damage.set_aside(ref, place, there.length, reason)
+                    with self.saved.changing(place.segment if place else ref):
+                        await self.damage.set_aside(ref, place, there.length, reason)
             except BaseException:
                 if there is not None:
                     self.index.add(there, place)
@@ -237,7 +257,9 @@ class ChunkStore:
                 if place is not None:
                     await self.packed.mark(place, ref, REMOVED)
                 else:
-                    await self.disk.with_files(remove, ref, self._rules.durable)
+                    with self.saved.changing(ref) as marker:
+                        await self.saved.before_removal(marker)
+                        await self.disk.with_files(remove, ref, self._rules.durable)
             except BaseException:
                 if there is not None:
                     self.index.add(there, place)

@@ -16,12 +16,14 @@ from zope.interface import implementer
 from dfs.chunkserver.files import encryption, identity
 from dfs.chunkserver.files.identity import FolderIdentity, claim, open_folder
 from dfs.chunkserver.files.paths import Layout
+from dfs.chunkserver.files.reader import footer_of
 from dfs.chunkserver.files.writer import WriteRules
 from dfs.chunkserver.store.store import ChunkStore
 from dfs.disk.interfaces import IDisk, IDiskFile
 from dfs.disk.keys import DiskKeys
 from dfs.disk.marks import Marks
 from dfs.protocol.interfaces import Block
+from dfs.protocol.messages import HeldReplica
 from dfs.protocol.values import BLOCK, PIECE, ChunkRef, FileId, Generation
 from dfs.runtime.interfaces import ILane, IThreads, Runtime
 from dfs.simulation.world.disk import SimulatedDisk
@@ -204,6 +206,12 @@ async def opened(
     store = store_on(runtime, disk, root, node, rules)
     await store.open(fresh)
     return store
+
+
+def held_by(store: ChunkStore, ref: ChunkRef) -> HeldReplica | None:
+    """What the store lists, with the hash that its disk has."""
+    listed, disk = store.index.get(ref), store.disk
+    return listed and listed.held(footer_of(disk.files, disk.layout, ref, store.index.place(ref)).sha256)
 
 
 async def put(store: ChunkStore, ref: ChunkRef, content: bytes) -> None:

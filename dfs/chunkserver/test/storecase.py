@@ -6,10 +6,10 @@ from twisted.internet.defer import Deferred
 from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
+from dfs.chunkserver.store.index import ListedReplica
 from dfs.chunkserver.store.store import ChunkStore
 from dfs.chunkserver.test.fakes import REF, InlineThreads, content_of, fake_runtime, faulty, opened, put
 from dfs.disk.real import RealDisk
-from dfs.protocol.messages import HeldReplica
 from dfs.protocol.values import PIECE, ChunkRef
 
 CONTENT = content_of(3 * PIECE + 5)
@@ -29,7 +29,7 @@ class StoreCase(SynchronousTestCase):
         """The store as a new process would see the folder."""
         return self.successResultOf(Deferred.fromCoroutine(opened(self.runtime, self.disk, self.root)))
 
-    def put(self, ref: ChunkRef = REF, content: bytes = CONTENT) -> HeldReplica:
+    def put(self, ref: ChunkRef = REF, content: bytes = CONTENT) -> ListedReplica:
         self.successResultOf(Deferred.fromCoroutine(put(self.store, ref, content)))
         held = self.store.index.get(ref)
         assert held is not None

@@ -13,7 +13,7 @@ from dfs.chunkserver.files import startup
 from dfs.chunkserver.files.paths import Layout
 from dfs.chunkserver.server import ChunkServer
 from dfs.chunkserver.store import saved
-from dfs.chunkserver.test.fakes import blocks_of, content_of, sha256_of
+from dfs.chunkserver.test.fakes import blocks_of, content_of, held_by, sha256_of
 from dfs.chunkserver.test.world import CLUSTER, DATA, NOW_MS, Cluster, chunk
 from dfs.protocol import messages as m
 from dfs.protocol.errors import (
@@ -118,7 +118,7 @@ class JobTests(SynchronousTestCase):
         self.assertEqual((result.code, result.node), (0, 2))
         store = self.cluster.servers[2].store
         assert store is not None
-        held = store.index.get(chunk(1))
+        held = held_by(store, chunk(1))
         assert held is not None
         self.assertEqual((held.sha256, held.number), (sha256_of(CONTENT), result.number))
         _, got = self.cluster.get(2, chunk(1), 0, len(CONTENT))

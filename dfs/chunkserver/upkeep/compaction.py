@@ -23,6 +23,7 @@ from twisted.logger import Logger
 
 from dfs.chunkserver.errors import Unreadable
 from dfs.chunkserver.files import reader, segment_reader, segment_scan, segment_writer
+from dfs.chunkserver.files.footer import Footer
 from dfs.chunkserver.files.paths import Layout
 from dfs.chunkserver.files.segment_format import PAGE, REMOVED, Place, RecordHead
 from dfs.chunkserver.files.segment_scan import SegmentContent
@@ -237,7 +238,8 @@ class Compactor:
     async def _move(self, head: RecordHead) -> None:
         """Give one record another place, if it is listed there and whole; one that is not is set aside and told.
         Raises DFSError."""
-        why = await self._moved(head)
+        with self._store.packed.appending():
+            why = await self._moved(head)
         if why:
             await self._store.damage.look_again(head.ref, why)
 
@@ -269,15 +271,15 @@ class Compactor:
         """Where a former round gave it another place and could not mark it here, that is made up for; what is not
         listed, or is not whole where it is, stays.  Whoever asks holds the lock."""
         store, ref = self._store, head.ref
-        listed = store.index.get(ref)
-        if listed is None or listed.sha256 != head.held.sha256:
+        if store.index.get(ref) is None:
             return
         try:
-            await store.disk.with_files(reader.verify, ref, store.index.place(ref))
+            footer: Footer = await store.disk.with_files(reader.verify, ref, store.index.place(ref))
         except DFSError as error:
             _log.warn("{ref} is left in two segments: {error}", ref=ref, error=error)
             return
-        await store.packed.mark(head.place, ref, REMOVED)
+        if footer.sha256 == head.held.sha256:
+            await store.packed.mark(head.place, ref, REMOVED)
 
 
 def read_body(disk: IDisk, layout: Layout, ref: ChunkRef, place: Place) -> bytes:

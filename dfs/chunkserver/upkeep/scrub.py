@@ -45,12 +45,11 @@ from twisted.logger import Logger
 from dfs.chunkserver.files.reader import READ, Digest, WantedRange
 from dfs.chunkserver.files.segment_format import Place
 from dfs.chunkserver.store.handles import ReadHandle
-from dfs.chunkserver.store.index import FIRST, LAST, POSITION
+from dfs.chunkserver.store.index import FIRST, LAST, ListedReplica
 from dfs.chunkserver.store.store import ChunkStore
 from dfs.disk.errors import NotFound
 from dfs.disk.interfaces import IDisk
 from dfs.protocol.errors import DFSError, DiskFailed, ReplicaCorrupt, ReplicaNotFound
-from dfs.protocol.messages import HeldReplica
 from dfs.protocol.values import ChunkRef
 from dfs.runtime.interfaces import Runtime
 
@@ -238,7 +237,7 @@ class Scrubber:
                 self._estimate()
             return
         batch, upto = self._store.index.page(b"" if state.after == FIRST else state.after, BATCH)
-        ends = [POSITION.pack(held.file_id, held.index) for held in batch]
+        ends = [held.position for held in batch]
         for at, held in enumerate(batch):
             if held.number > state.top:
                 continue
@@ -279,9 +278,9 @@ class Scrubber:
         self._counted = now
         return self.state
 
-    async def _scrub(self, held: HeldReplica) -> None:
+    async def _scrub(self, held: ListedReplica) -> None:
         """Verify one replica.  What is bad was told when this returns; what is deleted meanwhile is no matter."""
-        ref = ChunkRef(held.file_id, held.index, held.generation)
+        ref = held.ref
         if self._store.index.get(ref) != held:
             return
         digest, place = hashlib.sha256(), self._store.index.place(ref)

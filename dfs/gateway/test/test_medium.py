@@ -3,6 +3,7 @@
 from hashlib import sha256
 
 from dfs.chunkserver.files.segment_format import MAX_PACKED
+from dfs.chunkserver.test.fakes import held_by
 from dfs.client.concurrency import gather
 from dfs.client.test.fakes import sample
 from dfs.gateway.memory import Share
@@ -10,7 +11,6 @@ from dfs.gateway.test.simulated import BOX, GatewayCase
 from dfs.metaserver.cluster.feature_level import FeatureLevel
 from dfs.metaserver.requests import uploads
 from dfs.protocol.limits import MAX_MEDIUM, MAX_SMALL, MEDIUM_LEVEL
-from dfs.protocol.values import ChunkRef
 from dfs.simulation.cluster.cluster import ClusterSettings
 
 
@@ -23,12 +23,12 @@ class MediumTests(GatewayCase):
 
     def packed(self, content):
         """For each replica with these bytes, whether it is in a segment."""
-        indexes = [server.store.index for _, server in self.cluster.chunk_servers()]
+        stores = [server.store for _, server in self.cluster.chunk_servers()]
         return [
-            index.place(ChunkRef(held.file_id, held.index, held.generation)) is not None
-            for index in indexes
-            for held in index.page(b"", 100)[0]
-            if held.sha256 == sha256(content).digest()
+            store.index.place(listed.ref) is not None
+            for store in stores
+            for listed in store.index.page(b"", 100)[0]
+            if held_by(store, listed.ref).sha256 == sha256(content).digest()
         ]
 
     def round_trip(self, length):

@@ -9,11 +9,11 @@ from weakref import WeakKeyDictionary
 
 from attrs import frozen
 
-from dfs.chunkserver.files import segment_format
+from dfs.chunkserver.files import footer, segment_format
 from dfs.chunkserver.files.paths import Layout
 from dfs.chunkserver.files.segment_format import BODY, PAGE, REPLICA, Place, RecordHead
 from dfs.chunkserver.files.segment_writer import name_of, number_of
-from dfs.protocol.messages import HeldReplica
+from dfs.chunkserver.store.index import ListedReplica
 from dfs.protocol.values import ChunkRef, chunk_id
 from dfs.simulation.cluster.cluster import DATA, SimulatedCluster
 from dfs.simulation.cluster.disk_view import length_of, overwrite, paths, peek_part
@@ -108,6 +108,12 @@ def stored(disk: SimulatedDisk, cluster_id: bytes) -> list[StoredReplica]:
     return sorted(found, key=lambda each: (each.name, each.path, each.start))
 
 
+def _is_whole(disk: SimulatedDisk, path: str, start: int, length: int) -> bool:
+    """Whether the footer behind these bytes names their SHA-256."""
+    sha256 = hashlib.sha256(peek_part(disk, path, start, length)).digest()
+    return sha256 in peek_part(disk, path, start + length, footer.footer_length(length) + footer.MAX_DESCRIPTION)
+
+
 class ReplicaView:
     """The replicas of a cluster's chunk servers."""
 
@@ -136,6 +142,7 @@ class ReplicaView:
         not list."""
         disk = self._cluster.chunks[node].host.disk
         left = [path for path in paths(disk, CHUNKS) if not path.endswith(".chunk")]
+        left += [path for path in paths(disk, self._layout.changed) if path.endswith(".tmp")]
         listed = {(path, start) for _, path, start in self._listed(node)}
         for each in self.stored(node):
             if each.sha256 is not None and (each.path, each.start) not in listed:
@@ -158,10 +165,10 @@ class ReplicaView:
         return [
             f"file {held.file_id:x} chunk {held.index} at {path} {start}"
             for held, path, start in self._listed(node)
-            if hashlib.sha256(peek_part(disk, path, start, held.length)).digest() != held.sha256
+            if not _is_whole(disk, path, start, held.length)
         ]
 
-    def _listed(self, node: str) -> Iterator[tuple[HeldReplica, str, int]]:
+    def _listed(self, node: str) -> Iterator[tuple[ListedReplica, str, int]]:
         """What the server lists, each with its file and offset."""
         store = dict(self._cluster.chunk_servers())[node].store
         assert store is not None, f"{node} is not ready"

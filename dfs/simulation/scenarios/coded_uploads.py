@@ -8,10 +8,10 @@ from functools import partial
 
 from attrs import evolve
 
+from dfs.chunkserver.store.index import ListedReplica
 from dfs.client.api import Client
 from dfs.client.progress import Progress
 from dfs.client.upload_route import LEAST_CODED
-from dfs.protocol.messages import HeldReplica
 from dfs.protocol.redundancy import is_shard
 from dfs.protocol.values import Properties
 from dfs.simulation.cluster.cluster import HostDown
@@ -33,7 +33,7 @@ async def forms(client: Client, name: str) -> str:
     return "".join(["s" if chunk.stripe else "c" async for chunk in client.chunks(await client.stat(name))])
 
 
-def held(env: Environment) -> list[HeldReplica]:
+def held(env: Environment) -> list[ListedReplica]:
     stores = [server.store for _, server in env.cluster.chunk_servers() if server.store]
     return [each for store in stores for each in store.index.page(b"", 999)[0]]
 

@@ -29,8 +29,9 @@ class InventoryTests(SynchronousTestCase):
         cluster = Cluster(1)
         store = cluster.servers[1].store
         assert store is not None
-        for number in range(1, 20_001):
+        for number in range(1, 5001):
             store.index.add(m.HeldReplica(FileId(number), 0, Generation(1), 10, bytes(32), number))
+        self.patch(store.hashes, "of_all", lambda listed: succeed([each.held(bytes(32)) for each in listed]))
         reactor = cluster.world.hosts["meta-1"].reactor
         taken: list[m.Inventory] = []
         beats: list[float] = []
@@ -51,7 +52,8 @@ class InventoryTests(SynchronousTestCase):
 
         self.patch(cluster.meta, "handle", slowly)
         cluster.world.run_until(lambda: bool(taken) and taken[-1].upto == b"\xff" * 12)
-        self.assertEqual(sum(len(page.replicas) for page in taken), 20_000)
+        self.assertEqual(sum(len(page.replicas) for page in taken), 5000)
+        self.assertGreaterEqual(len(taken), 20)
         self.assertLess(max(later - earlier for earlier, later in pairwise(beats)), 5.0)
 
 

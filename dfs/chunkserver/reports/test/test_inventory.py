@@ -2,15 +2,17 @@
 
 from __future__ import annotations
 
+from itertools import pairwise
 from random import Random
 from typing import Any
 
 from twisted.internet.defer import Deferred, succeed
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.chunkserver.reports.inventory import FIRST, InventoryReport
+from dfs.chunkserver.reports.inventory import FIRST, PART, InventoryReport
 from dfs.chunkserver.store import index as indexes
 from dfs.chunkserver.store.index import LAST, ReplicaIndex
+from dfs.metaserver.leader.inventories import Turn
 from dfs.protocol import messages as m
 from dfs.protocol.digests import digest_of, replica_hash
 from dfs.protocol.errors import Disconnected
@@ -64,21 +66,34 @@ class RangeTests(SynchronousTestCase):
 
 
 class FakeConnection:
-    """A metadata server that says which ranges differ, by position in the whole inventory."""
+    """A metadata server whose record differs at some files."""
 
     def __init__(self, differing: set[int]) -> None:
-        self.differing = differing
+        self.differing = [place(held(file_id)) for file_id in differing]
         self.pages: list[m.Inventory] = []
         self.ranges = 0
         self.answer: Any = None
+        self.turn = Turn(0.0)
 
     def call(self, request: Any, timeout: float) -> Deferred[Any]:
         if isinstance(request, m.Inventory):
             self.pages.append(request)
+            self.turn.cover(request.after, request.upto)
             return succeed(m.InventoryTaken(0, 0, 0))
-        first, self.ranges = self.ranges, self.ranges + len(request.ranges)
-        differing = tuple(at for at in range(len(request.ranges)) if first + at in self.differing)
-        return succeed(self.answer or m.InventoryDiffers(differing))
+        self.ranges += len(request.ranges)
+        if request.after == FIRST:
+            self.turn.begin()
+        differing = []
+        for at, (after, upto) in enumerate(pairwise([request.after, *(one.upto for one in request.ranges)])):
+            if any(after < each <= upto for each in self.differing):
+                differing.append(at)
+            else:
+                self.turn.cover(after, upto)
+        return succeed(self.answer or m.InventoryDiffers(tuple(differing)))
+
+
+async def with_hashes(listed: Any) -> list[m.HeldReplica]:
+    return [each.held(b"s" * 32) for each in listed]
 
 
 class FakeNumbers:
@@ -93,7 +108,7 @@ class ListingTests(SynchronousTestCase):
 
     def listing(self, connection: Any) -> Deferred[None]:
         numbers: Any = FakeNumbers()
-        listing = InventoryReport(connection, self.index, numbers, NodeNumber(1), b"i" * 16, lambda: True)
+        listing = InventoryReport(connection, self.index, numbers, with_hashes, NodeNumber(1), b"i" * 16, lambda: True)
         return Deferred.fromCoroutine(listing.send())
 
     def test_nothing_differs(self) -> None:
@@ -103,16 +118,18 @@ class ListingTests(SynchronousTestCase):
         self.assertEqual((connection.pages, connection.ranges), ([], 20))
 
     def test_only_what_differs(self) -> None:
-        """S06: the replicas of a differing range are listed, all of them, as of the number, and no others."""
-        connection = FakeConnection({3, 19})
+        """S06: the replicas around each difference are listed, all of them, as of the number, and no others.  Metadata
+        sees the whole key space covered."""
+        differing = {2, 500, 4000, 4020, 20_000, 30_000}
+        connection = FakeConnection(differing)
         self.successResultOf(self.listing(connection))
-        ranges = self.index.ranges(b"", 64, 1024)
-        for at in (3, 19):
-            pages = [page for page in connection.pages if ranges[at - 1].upto <= page.after < ranges[at].upto]
-            self.assertEqual(pages[0].after, ranges[at - 1].upto)
-            self.assertEqual(pages[-1].upto, ranges[at].upto)
-            self.assertEqual(sum(len(page.replicas) for page in pages), ranges[at].count)
-        self.assertLess(sum(len(page.replicas) for page in connection.pages), 3000)
+        for page in connection.pages:
+            inside = [number for number in range(1, 20_001) if page.after < place(held(number)) <= page.upto]
+            self.assertEqual([each.file_id for each in page.replicas], inside)
+        for each in connection.differing:
+            self.assertEqual(sum(page.after < each <= page.upto for page in connection.pages), 1)
+        self.assertLessEqual(sum(len(page.replicas) for page in connection.pages), len(differing) * PART)
+        self.assertEqual(connection.turn.covered, LAST)
         self.assertEqual({page.number for page in connection.pages}, {FakeNumbers.as_of})
 
     def test_nonsense(self) -> None:

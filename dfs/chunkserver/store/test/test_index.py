@@ -3,17 +3,19 @@
 from __future__ import annotations
 
 import random
+import tracemalloc
 
 from twisted.trial.unittest import SynchronousTestCase
 
+from dfs.chunkserver.files.segment_format import Place
 from dfs.chunkserver.store import index as index_module
-from dfs.chunkserver.store.index import ReplicaIndex
-from dfs.protocol.messages import HeldReplica
+from dfs.chunkserver.store.index import ListedReplica, ReplicaIndex
+from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import ChunkRef, FileId, Generation
 
 
-def held(file_id: int, index: int, generation: int, number: int = 1) -> HeldReplica:
-    return HeldReplica(FileId(file_id), index, Generation(generation), 100, b"s" * 32, number)
+def held(file_id: int, index: int, generation: int, number: int = 1) -> ListedReplica:
+    return ListedReplica(FileId(file_id), index, Generation(generation), 100, number)
 
 
 class ReplicaIndexTests(SynchronousTestCase):
@@ -21,7 +23,7 @@ class ReplicaIndexTests(SynchronousTestCase):
         """After thousands of random adds and removes it holds exactly what a dict would, in order."""
         chance = random.Random(5)
         index = ReplicaIndex()
-        model: dict[ChunkRef, HeldReplica] = {}
+        model: dict[ChunkRef, ListedReplica] = {}
         for number in range(6000):
             ref = ChunkRef(FileId(chance.randrange(40)), chance.randrange(60), Generation(1 + chance.randrange(2)))
             if chance.random() < 0.3:
@@ -62,12 +64,44 @@ class ReplicaIndexTests(SynchronousTestCase):
         self.assertEqual(found, [(2, 4), (2, 9)])
 
     def test_memory(self) -> None:
-        """A replica costs at most 100 bytes."""
-        index = ReplicaIndex()
-        for number in range(5000):
-            index.add(held(1, number, 1))
-        spent = sum(block.__sizeof__() for block in index._blocks)
-        self.assertLess(spent / 5000, 100)
+        """A mixture of packed copies and shards, as one of twelve disks gets it, costs at most 25 bytes a replica."""
+        chance, index, count = random.Random(1), ReplicaIndex(), 5000
+        tracemalloc.start()
+        self.addCleanup(tracemalloc.stop)
+        for number in range(count):
+            file_id, generation = FileId(7 << 48 | 3 * number + 10**7), Generation(4 * number + 10**8)
+            shard = Scheme(4, 2).indexes(chance.randrange(8))[chance.randrange(6)]
+            place = Place(250 + number // 500, 4096 * chance.randrange(16384)) if number % 2 else None
+            length = chance.randrange(1 << 16 if place else 1 << 24)
+            index.add(ListedReplica(file_id, 0 if place else shard, generation, length, 10**7 + number), place)
+        spent = tracemalloc.get_traced_memory()[0]
+        del index
+        self.assertLess((spent - tracemalloc.get_traced_memory()[0]) / count, 25)
+
+    def test_any_values(self) -> None:
+        """Fields of any size come back as they went in, through splits and merges; a snapshot stays as it was."""
+        self.patch(index_module, "BLOCK_RECORDS", 16)
+        chance, index = random.Random(2), ReplicaIndex()
+
+        def draw(bits: int) -> int:
+            return chance.choice((0, 1, 255, 256, 2**bits - 1, chance.getrandbits(bits)))
+
+        model: dict[ChunkRef, tuple[ListedReplica, Place | None]] = {}
+        for step in range(1500):
+            one = ListedReplica(FileId(draw(64)), draw(32), Generation(draw(64)), draw(32), draw(64))
+            self.assertEqual((index.get(one.ref), index.place(one.ref)), model.get(one.ref, (None, None)))
+            if model and chance.random() < (0.2 if step < 800 else 0.8):
+                self.assertTrue(index.remove(ref := chance.choice(sorted(model))))
+                del model[ref]
+            else:
+                model[one.ref] = one, chance.choice((None, Place(draw(32) or 1, draw(32))))
+                index.add(*model[one.ref])
+            if step == 800:
+                snapshot, then = index.snapshot(), index.page(b"", 9999)
+        self.assertEqual(index.page(b"", 9999)[0], [model[ref][0] for ref in sorted(model)])
+        self.assertEqual(index.files, sum(place is None for _, place in model.values()))
+        (restored := ReplicaIndex()).restore(snapshot)
+        self.assertEqual(restored.page(b"", 9999), then)
 
     def test_generations_look_at_few_records(self) -> None:
         """To tell the generations of one chunk takes the same few records however many replicas there are."""
@@ -75,14 +109,14 @@ class ReplicaIndexTests(SynchronousTestCase):
         for file_id in range(3000):
             for generation in (1, 2):
                 index.add(held(file_id, 0, generation))
-        looked: list[int] = []
-        real = index_module._held
+        looked: list[bytes] = []
+        real = index_module._listed
 
-        def counted(block: bytearray, at: int) -> HeldReplica:
-            looked.append(at)
-            return real(block, at)
+        def counted(record: bytes) -> ListedReplica:
+            looked.append(record)
+            return real(record)
 
-        self.patch(index_module, "_held", counted)
+        self.patch(index_module, "_listed", counted)
         found = index.generations(FileId(5), 0)
         self.assertEqual([each.generation for each in found], [1, 2])
         self.assertLessEqual(len(looked), 3)

@@ -18,7 +18,7 @@ class NumbersTests(SynchronousTestCase):
         threads = InlineThreads()
         threads.held = True
         disk = StoreDisk(fake_runtime(threads=threads), RealDisk(), Layout(self.mktemp(), CLUSTER), "chunk-1", 0)
-        numbers = Numbers(disk, lambda: succeed(None))
+        numbers = Numbers(disk, lambda wanted: succeed(None))
         dropped = numbers.take()
         dropped.send(None)
         second = Deferred.fromCoroutine(numbers.take())

@@ -16,7 +16,7 @@ from dfs.chunkserver.files.segment_writer import SmallPut
 from dfs.chunkserver.files.writer import WriteRules
 from dfs.chunkserver.store.handles import SmallWriteHandle, WriteHandle
 from dfs.chunkserver.store.test.test_crash import keeper_of
-from dfs.chunkserver.test.fakes import InlineThreads, blocks_of, keeping, put, sha256_of
+from dfs.chunkserver.test.fakes import InlineThreads, blocks_of, held_by, keeping, put, sha256_of
 from dfs.chunkserver.test.packed import PACK, ROOT, PackedCase, bytes_of, open_packed, ref, small
 from dfs.disk.errors import DiskFull, SyncFailed
 from dfs.protocol.errors import (
@@ -180,7 +180,7 @@ class StoreTests(PackedCase):
         """A trimmed replica is kept in the quarantine, with its bytes, and served again from there under a new number
         (S16, S17)."""
         self.put(1, 2)
-        former = self.store.index.get(ref(1))
+        former = held_by(self.store, ref(1))
         assert former is not None
         self.run_now(self.store.trim(ref(1), former.number, "surplus"))
         self.assertEqual((self.held(), len(self.store.quarantine)), ([2], 1))

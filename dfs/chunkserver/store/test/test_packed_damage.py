@@ -8,7 +8,7 @@ from twisted.internet.defer import Deferred
 from dfs.chunkserver.files.segment_format import BODY
 from dfs.chunkserver.store.damage import Damage
 from dfs.chunkserver.store.test.test_crash import keeper_of
-from dfs.chunkserver.test.fakes import sha256_of
+from dfs.chunkserver.test.fakes import held_by, sha256_of
 from dfs.chunkserver.test.packed import PackedCase, bytes_of, ref, small
 from dfs.chunkserver.upkeep.quarantine import MOST_FAILURES
 from dfs.protocol.errors import DiskFailed, ReplicaCorrupt, ReplicaNotFound
@@ -50,7 +50,7 @@ class DamageTests(PackedCase):
         self.disk.flip_bits(self.segment(), self.offset(1) + 20)
         self.failureResultOf(Deferred.fromCoroutine(self.store.verify(ref(1))), ReplicaCorrupt)
         again = self.run_now(keeper_of(self.store).restore(ref(1), sha256_of(bytes_of(1))))
-        self.assertEqual((again, self.holds(1)), (self.store.index.get(ref(1)), True))
+        self.assertEqual((again, self.holds(1)), (held_by(self.store, ref(1)), True))
         self.assertEqual(self.run_now(self.store.verify(ref(1))).description, described)
         self.flushLoggedErrors()
 
@@ -58,7 +58,7 @@ class DamageTests(PackedCase):
         """A record that the disk does not read is set aside in its place, over restarts, and the disk is not given up;
         as soon as it can be read it is in the quarantine, where it is offered and served again (S11)."""
         self.put(1, 2)
-        before = self.store.index.get(ref(1))
+        before = held_by(self.store, ref(1))
         assert before is not None
         at = self.offset(1)
         fault = self.disk.inject("pread", self.segment(), count=None, area=(at + BODY, at + BODY + 1))

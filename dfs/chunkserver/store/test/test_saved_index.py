@@ -2,9 +2,11 @@
 
 from __future__ import annotations
 
+import struct
 from pathlib import Path
 from random import Random
 
+from crc32c import crc32c
 from twisted.internet.defer import Deferred
 
 from dfs.chunkserver.files import numbers, startup
@@ -85,7 +87,7 @@ class SavedIndexTests(StoreCase):
         """An empty, cut or damaged index is ignored."""
         self.save()
         whole = Path(self.layout.index).read_bytes()
-        for content in (b"", whole[:-80], whole[:-19] + bytes([whole[-19] ^ 1]) + whole[-18:]):
+        for content in (b"", whole[:-80], whole[:4200] + bytes([whole[4200] ^ 1]) + whole[4201:]):
             Path(self.layout.index).write_bytes(content)
             self.restart()
         self.assertEqual(self.examined, 3 * len(REFS))
@@ -109,6 +111,20 @@ class SavedIndexTests(StoreCase):
         self.examined = 0
         self.restart()
         self.assertEqual(self.examined, len(REFS) - 1)
+
+    def test_version_1(self) -> None:
+        """The index of the last release spares the first start its reading."""
+        listed = self.store.index.page(b"", 99)[0]
+        records = b"".join(struct.pack(">QIQIQ40x", *each) for each in listed)
+        digest = self.store.index.ranges(b"", 1, 99)[0].digest
+        content = b"\x01DFL" + self.layout.cluster + struct.pack(">I", len(records)) + digest + records
+        reserved = numbers.read_reserved(self.disk, self.layout.numbers)
+        Path(self.layout.index).write_bytes(content + struct.pack(">IQ", crc32c(content), reserved))
+        self.restart()
+        self.assertEqual(self.examined, 0)
+        self.delete(REFS[2])
+        self.put(REFS[2])
+        self.restart()
 
     def test_any_order(self) -> None:
         """Whatever is saved, deleted, made anew and killed, in any order, a start lists exactly what is there."""

@@ -11,7 +11,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from zope.interface.verify import verifyObject
 
 from dfs.chunkserver.store.store import ChunkStore
-from dfs.chunkserver.test.fakes import InlineThreads, content_of, fake_runtime, faulty, opened, sha256_of
+from dfs.chunkserver.test.fakes import InlineThreads, content_of, fake_runtime, faulty, held_by, opened, sha256_of
 from dfs.chunkserver.test.packed import PACK
 from dfs.chunkserver.test.streams import FakeIncoming, FakePool, FakePut
 from dfs.chunkserver.transfer.put import GRACE, PATIENCE, Put, PutServices
@@ -372,5 +372,5 @@ class TroubleTests(BatchCase):
         numbers = [each.replicas[0].number for each in self.written(put).outcomes]
         self.assertEqual(len(set(numbers)), len(LENGTHS))
         self.assertEqual(self.store.numbers.as_of, max(numbers))
-        held = self.store.index.get(ChunkRef(FileId(1), 0, Generation(9)))
+        held = held_by(self.store, ChunkRef(FileId(1), 0, Generation(9)))
         self.assertEqual(held, HeldReplica(FileId(1), 0, Generation(9), 10, sha256_of(self.contents[0]), numbers[0]))

@@ -14,7 +14,7 @@ from dfs.chunkserver.files.segment_writer import Record
 from dfs.chunkserver.store.damage import Damage
 from dfs.chunkserver.store.store import ChunkStore
 from dfs.chunkserver.store.test.test_crash import DyingThreads
-from dfs.chunkserver.test.fakes import fake_runtime, keeping
+from dfs.chunkserver.test.fakes import fake_runtime, held_by, keeping
 from dfs.chunkserver.test.packed import PACK, PackedCase, ref, small
 from dfs.chunkserver.upkeep import compaction
 from dfs.chunkserver.upkeep.compaction import INTERVAL, Compactor, read_body
@@ -305,7 +305,7 @@ class TwiceTests(PackedCase):
         """Replica 1 in two places with one number, as a compaction leaves it that was cut short; one is spoilt."""
         self.put(1, 2)
         first = self.content()
-        held = self.store.index.get(ref(1))
+        held = held_by(self.store, ref(1))
         assert held is not None
         body = read_body(self.disk, self.layout, ref(1), Place(1, PAGE))
         self.restart()

@@ -10,7 +10,7 @@ from twisted.internet.defer import Deferred
 from dfs.chunkserver.files import quarantine
 from dfs.chunkserver.files.paths import Layout
 from dfs.chunkserver.files.quarantine import Entry, parse
-from dfs.chunkserver.test.fakes import CLUSTER, REF, sha256_of
+from dfs.chunkserver.test.fakes import CLUSTER, REF, held_by, sha256_of
 from dfs.chunkserver.test.storecase import CONTENT, StoreCase
 from dfs.chunkserver.upkeep.quarantine import BATCH, QuarantineReview
 from dfs.disk.errors import DiskFull
@@ -189,7 +189,7 @@ class VerdictTests(KeepingCase):
         self.verdict = ADMIT
         self.age(30)
         (again,) = self.served
-        self.assertEqual(self.store.index.get(REF), again)
+        self.assertEqual(held_by(self.store, REF), again)
         self.assertGreater(again.number, held.number)
         self.assertEqual((self.read(), self.files()), (CONTENT, []))
         self.assertTrue(self.asked[0].whole)
@@ -297,7 +297,7 @@ class OrderTests(KeepingCase):
                 self.failureResultOf(Deferred.fromCoroutine(self.store.trim(REF, number, "surplus")), Forbidden)
             numbers.add(held.number)
         self.restart()
-        self.assertEqual(self.store.index.get(REF), held)
+        self.assertEqual(held_by(self.store, REF), held)
 
     def test_restore_refuses(self) -> None:
         """S07: other bytes than the committed ones, rotten ones and absent ones are not served again."""

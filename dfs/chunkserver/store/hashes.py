@@ -1,0 +1,75 @@
+"""The SHA-256 of listed replicas.  The index has no room for it, so it is read from the footer."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from contextlib import suppress
+
+from twisted.internet.defer import Deferred
+from twisted.logger import Logger
+
+from dfs.chunkserver.errors import Unreadable
+from dfs.chunkserver.files import reader
+from dfs.chunkserver.files.paths import Layout
+from dfs.chunkserver.files.segment_format import Place
+from dfs.chunkserver.store.damage import DamageCheck
+from dfs.chunkserver.store.disk import StoreDisk
+from dfs.chunkserver.store.index import ListedReplica, ReplicaIndex
+from dfs.disk.errors import DiskError
+from dfs.disk.interfaces import IDisk
+from dfs.protocol.errors import Busy, DFSError, ReplicaCorrupt, ReplicaNotFound
+from dfs.protocol.messages import HeldReplica
+from dfs.protocol.values import ChunkRef
+
+_log = Logger()
+
+STEP = 32
+"""Footers read by one call on a thread."""
+
+
+class Hashes:
+    """A replica whose footer cannot be read takes the way of every other that was read wrongly."""
+
+    def __init__(self, disk: StoreDisk, index: ReplicaIndex, damage: DamageCheck) -> None:
+        self._disk, self._index, self._damage = disk, index, damage
+        self._looks: dict[ChunkRef, Deferred[None]] = {}
+
+    async def of_all(self, listed: Sequence[ListedReplica]) -> list[HeldReplica]:
+        """Those that are still listed when their hash has been read.  Raises DiskFailed."""
+        found = []
+        for first in range(0, len(listed), STEP):
+            part = listed[first : first + STEP]
+            wanted = [(each.ref, self._index.place(each.ref)) for each in part]
+            for each, sha256 in zip(part, await self._disk.with_files(_read, wanted), strict=True):
+                footer = None if sha256 else await self._damage.look_again(each.ref, "its footer cannot be read")
+                if (sha256 or footer) and self._index.get(each.ref) == each:
+                    found.append(each.held(footer.sha256 if footer else sha256))
+        return found
+
+    async def of_locked(self, listed: ListedReplica) -> HeldReplica:
+        """For a caller who holds the replica's lock.  Raises Busy if the replica has to be checked first, which begins
+        when the lock is free; DiskFailed."""
+        ref = listed.ref
+        try:
+            return listed.held((await self._disk.with_files(reader.footer_of, ref, self._index.place(ref))).sha256)
+        except (ReplicaCorrupt, ReplicaNotFound, Unreadable) as error:
+            if ref not in self._looks:
+                self._looks[ref] = Deferred.fromCoroutine(self._look(ref, str(error)))
+            raise Busy(f"{self._disk.node} is checking the replica that it has of this chunk") from error
+
+    async def _look(self, ref: ChunkRef, why: str) -> None:
+        try:
+            await self._damage.look_again(ref, why)
+        except DFSError as error:
+            _log.warn("{ref} cannot be checked: {error}", ref=ref, error=error)
+        finally:
+            self._looks.pop(ref, None)
+
+
+def _read(disk: IDisk, layout: Layout, wanted: Sequence[tuple[ChunkRef, Place | None]]) -> list[bytes]:
+    """Empty for each that needs a second look, which then tells the reason."""
+    found = [b""] * len(wanted)
+    for at, (ref, place) in enumerate(wanted):
+        with suppress(DFSError, DiskError):
+            found[at] = reader.footer_of(disk, layout, ref, place).sha256
+    return found
