@@ -8,8 +8,9 @@ from functools import partial
 from attrs import evolve
 
 from dfs.client.errors import DFSError
-from dfs.metaserver.cluster.own_tables import HANG_TICKS
+from dfs.metaserver.cluster.own_tables import FIRST_SCRUB, HANG_TICKS
 from dfs.metaserver.damaged_tables import ASIDE
+from dfs.metaserver.tables.scrub import Scrub
 from dfs.protocol.messages import ProblemKind
 from dfs.simulation.cluster.cluster import DATA
 from dfs.simulation.cluster.inspection import store_of
@@ -78,6 +79,32 @@ async def damage_found_while_sending(env: Environment) -> None:
     await replaced(env, follower, 60.0)
 
 
+async def scrub_over_restarts(env: Environment) -> None:
+    """A member that never runs for a whole pass still completes one, and then reads nothing until the next is due."""
+    await env.put("file")
+    member = await env.leader()
+    for _ in range(8):
+        machine = member.program._machine
+        machine.scrub_next = partial(lambda read, limit, _: read(limit), machine.scrub_next, machine.store.count() // 4)
+        has_read = partial(has_moved, machine.scrub, machine.scrub.position)
+        await env.cluster.until(has_read, 2 * FIRST_SCRUB, "the scrub reads", interval=0.01)
+        await member.stop()
+        member.start()
+        await env.leader()
+        if member.program._machine.scrub.ended:
+            break
+    else:
+        check(False, "no pass was completed")
+    reads: list[int] = []
+    member.program._machine.scrub_next = reads.append
+    await env.sleep(2 * FIRST_SCRUB)
+    check(not reads, "another pass has begun")
+
+
+def has_moved(scrub: Scrub, position: bytes) -> bool:
+    return scrub.position != position
+
+
 async def slow_tables(env: Environment) -> None:
     """A call of 20 s changes nothing.  One of five minutes costs the lead, and neither the process nor the tables."""
     leader = await outgrow_the_log(env)
@@ -134,6 +161,7 @@ SCENARIOS = (
     Scenario("S80", "only the scrub sees the damage", partial(leader_replaces_its_tables, add_a_stray), SHORT_LOG),
     Scenario("S80", "a backup of damaged tables", backup_of_damaged_tables, NO_SCRUB),
     Scenario("S80", "damage is found while the tables are sent", damage_found_while_sending, NO_SCRUB),
+    Scenario("S80", "the scrub outlasts restarts", scrub_over_restarts, evolve(QUIET, meta_nodes=1, scrub_period=1e6)),
     Scenario("S81", "the tables spin", partial(leader_replaces_its_tables, spin), SHORT_LOG),
     Scenario("S81", "the tables are slow", slow_tables, QUIET),
     Scenario("S81", "the tables wait for ever", tables_wait_for_ever, QUIET),

@@ -22,6 +22,10 @@ class DamagedTablesScenarios(ScenarioCase):
         """A leader that cannot send its tables makes way for one that can (S80)."""
         self.play("S80", "damage is found while the tables are sent")
 
+    def test_scrub_over_restarts(self) -> None:
+        """The scrub ends on a machine that restarts often, and then leaves the disk alone (S80)."""
+        self.play("S80", "the scrub outlasts restarts")
+
     def test_spin(self) -> None:
         """Tables whose thread spins are replaced (S81)."""
         self.play("S81", "the tables spin")
