@@ -128,6 +128,7 @@ async def tables_wait_for_ever(env: Environment) -> None:
     blocked.program._lane.delay = 1e6
     await env.sleep(HANG_TICKS + 10.0)
     frozen.host.disk.thaw()
+    await env.sleep(5.0)  # a member records its damage before it ends, and that has waited for the disk
     await replaced(env, blocked, 60.0)
     check(not frozen.fatal, f"the member on a frozen disk has ended: {frozen.fatal}")
 
