@@ -33,6 +33,8 @@ from dfs.serve import network
 from dfs.serve.record import CHUNKS, KEY_FILES, METADATA
 
 POLL = 0.5
+LONGEST_REFUSAL = 60.0
+"""Seconds for which a removal may be refused in every round.  A change of the disk's state is listed much sooner."""
 TELL_EVERY = 10.0
 REPORTS = 15.0  # seconds that the first heartbeats of the disks are waited for
 LETTING_GO = 60.0  # seconds that `dfs serve` gets to delete the keys from a disk that the cluster has forgotten
@@ -112,10 +114,11 @@ async def retire(client: Client, options: argparse.Namespace, reactor: Any) -> i
     told, keyed = reactor.seconds(), [each for each in servers if each["name"] in names and each.get("label")]
     dead = {node.name for node in leaving if node.state is NodeState.DEAD}  # a look at them might hang
     here = {each["name"]: _path_of(each) for each in keyed if each["name"] not in dead and _is_here(each)}
+    unrefused = reactor.seconds()
     while leaving and not options.dry_run:
         seats = {disk_of(member.name) for member in (await client.membership.members()).members}
         dead = dead - {node.name for node in leaving} | {node.name for node in leaving if node.state is NodeState.DEAD}
-        refusal = ""
+        refusal = None
         for node in leaving:
             if node.state in STAYING:
                 await client.operator.change(f"{node.name}/{node.node}", NodeChange.DRAIN)
@@ -123,9 +126,13 @@ async def retire(client: Client, options: argparse.Namespace, reactor: Any) -> i
                 node.state is NodeState.DEAD or (node.state is NodeState.DRAINED and node.name not in seats)
             ):
                 refusal = await _remove(client, node) or refusal
+        if refusal is None:
+            unrefused = reactor.seconds()
+        elif reactor.seconds() - unrefused > LONGEST_REFUSAL:
+            raise refusal
         if reactor.seconds() - told > TELL_EVERY and not options.json:
             told, left = reactor.seconds(), sum(node.left_bytes for node in leaving)
-            why = refusal or "`dfs status` shows what the move waits for"
+            why = refusal.message if refusal else "`dfs status` shows what the move waits for"
             print(f"{format_size(left)} left; {why}", file=sys.stderr)
         await pause(reactor, POLL)
         leaving = [node for node in await client.operator.nodes() if node.name in names]
@@ -180,8 +187,8 @@ def _is_let_go(path: str) -> bool:
     return True
 
 
-async def _remove(client: Client, node: NodeInfo) -> str:
-    """Returns why the disk cannot be removed now, or "".
+async def _remove(client: Client, node: NodeInfo) -> BadRequest | None:
+    """Returns the refusal, if the disk cannot be removed now.
 
     A refusal means that its state has changed since it was listed, so the next round decides again.  A dead disk may
     have come back.  A drained one is drained anew whenever one of its chunks loses a replica elsewhere, which the
@@ -191,8 +198,8 @@ async def _remove(client: Client, node: NodeInfo) -> str:
     except FileNotFound:  # it is removed already, as when the request was sent again to a new leader
         pass
     except BadRequest as refusal:
-        return refusal.message
-    return ""
+        return refusal
+    return None
 
 
 async def _reported_nodes(client: Client, reactor: Any) -> Sequence[NodeInfo]:

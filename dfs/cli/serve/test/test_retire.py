@@ -99,13 +99,17 @@ class RemovalTests(SynchronousTestCase):
         )
         options = SimpleNamespace(names=["nas-1"], dry_run=False, json=False)
         retiring = Deferred.fromCoroutine(retire.retire(client, options, clock))
-        clock.pump([retire.POLL] * 60)
+        clock.pump([retire.POLL] * 200)
         return retiring
 
     def test_refused_again_and_again(self):
         """The command asks until the disk is removed, and meanwhile says why it waits."""
         self.assertEqual(self.successResultOf(self.retire(BadRequest, 15.0)), 0)
         self.assertEqual(sys.stderr.getvalue(), "0 B left; nas-1 is draining\n")
+
+    def test_refusal_that_lasts(self):
+        """It ends the command, so that a script does not wait for ever."""
+        self.failureResultOf(self.retire(BadRequest, 1000.0), BadRequest)
 
     def test_disk_is_gone_already(self):
         """A removal that is sent again, because the leader changed, is no failure."""
