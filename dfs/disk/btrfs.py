@@ -26,8 +26,11 @@ _FLAGS = Struct("=I4x")
 
 
 def keeps_one_copy(descriptor: int) -> bool:
-    """Whether the btrfs of this open folder keeps one copy of its data.  Raises OSError, also if it is no btrfs."""
-    answer = fcntl.ioctl(descriptor, SPACE_INFO, _HEADER.pack(SLOTS, 0) + bytes(SLOTS * _GROUP.size))
+    """Whether this open folder lies on a btrfs that keeps one copy of its data."""
+    try:
+        answer = fcntl.ioctl(descriptor, SPACE_INFO, _HEADER.pack(SLOTS, 0) + bytes(SLOTS * _GROUP.size))
+    except OSError:  # other file systems do not know the request, and say so with many different numbers
+        return False
     groups = list(_GROUP.iter_unpack(answer[_HEADER.size :]))[: _HEADER.unpack_from(answer)[1]]
     kinds = [kind for kind, _, _ in groups if kind & DATA]
     return bool(kinds) and not any(kind & REDUNDANT for kind in kinds)

@@ -149,7 +149,8 @@ class IDisk(Interface):
 
     def write_in_place(path: str) -> None:
         """Ask a file system that copies on write to overwrite the future files of this folder in place, so that they
-        can change on a full disk.  It is only a wish.  Such files must carry checksums of their own."""
+        can change on a full disk.  Such files must carry checksums of their own.  Raises DiskError if a file system
+        that could do it refuses."""
 
     def boot_id() -> str:
         """Which start of the machine this is, for a file's name: what the kernel remembers, it forgot when this

@@ -422,7 +422,7 @@ class RealDisk:
             return space_of(os.statvfs(path))
 
     def write_in_place(self, path: str) -> None:
-        with suppress(OSError):  # it is no btrfs, or the folder is compressed or another user's, or the disk is full
+        with translated(path):
             descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
             try:
                 if btrfs.keeps_one_copy(descriptor):

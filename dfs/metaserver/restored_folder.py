@@ -33,6 +33,7 @@ from dfs.metaserver.apply.machine import MetadataMachine
 from dfs.metaserver.apply.table import encode_command
 from dfs.metaserver.cluster.identity import FOUNDING
 from dfs.metaserver.config import OpenTables
+from dfs.metaserver.startup import make_folder
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.overlay import Overlay
 from dfs.metaserver.tables.records import UNENDING_MS, Head, MemberRecord, RebuildRecord
@@ -97,8 +98,7 @@ class RestoredFolder:
     def __init__(self, disk: IDisk, path: str, cluster_id: bytes, open_tables: OpenTables, engine: str) -> None:
         self._disk, self._path, self._cluster_id = disk, path, cluster_id
         disk.remove_tree(path)
-        disk.make_folders(path)
-        disk.write_in_place(path)
+        make_folder(disk, path)
         self._machine = MetadataMachine(open_tables(disk, f"{path}/tables", engine), cluster_id)
 
     def receive(self) -> ISnapshotSink:
