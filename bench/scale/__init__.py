@@ -1,5 +1,4 @@
 """`dfs serve` with very many objects.
 
 objects   real objects through S3, beside MinIO; `python -m bench.scale` runs it
-tables    tables that are filled directly: the start, status, an election, `du` and a new member
 """

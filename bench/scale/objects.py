@@ -1,11 +1,11 @@
-"""Store up to a million objects through S3, in `dfs serve` and in MinIO.  Prints the table of doc/limits.md.
+"""Store up to a million objects through S3, in `dfs serve` and in MinIO.  Prints a table.
 
 Each service gets one *store* of four disks for each size.  The stores are filled first, with names in random order, and
 any failed request ends the run.  Then they are started in turn, round after round, so that a change in the speed of the
 machine hits all alike.  Run it with a plain install to measure what happens without Berkeley DB.
 
-A million objects take about an hour for each service, and MinIO needs 32 GB and 8 million inodes for them.  With
---folder the stores are kept, and another run goes on where this one ended.
+By extrapolation a million objects take up to an hour for each service, and MinIO needs 32 GB and 8 million inodes.
+With --folder the stores are kept, and another run goes on where this one ended.
 """
 
 from __future__ import annotations
