@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 from functools import partial
 
+from attrs import evolve
 from twisted.internet.defer import Deferred
 
 from dfs.client.api import Client
@@ -17,6 +18,7 @@ from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import SkipIds
 from dfs.metaserver.healing.unplaceable import ROUND_SECONDS
 from dfs.metaserver.tables import schema
+from dfs.metaserver.tables.raft_snapshot import Source
 from dfs.protocol import messages as m
 from dfs.protocol.errors import ClusterFull, InternalError, PermissionDenied
 from dfs.protocol.security.keys import read_key_file
@@ -137,13 +139,22 @@ async def only_changes_count(env: Environment) -> None:
 
 
 async def wrong_tables_do_not_count(env: Environment) -> None:
-    """Tables that lack their state hash give no backup, and displace no good one however often it is tried."""
+    """Tables that lack their state hash give no backup, and displace no good one however often it is tried.
+
+    The member's own checks are off, as if the records were damaged after it had added them up (S80 has those)."""
     files = await env.client.enter()
     await env.put("f", 1000)
     await files.backups.make()
-    store = store_of((await env.leader()).program)
-    assert store is not None
-    store.apply(Batch({schema.DELETED.key(7): b"rot"}))
+    server = (await env.leader()).program
+    store_of(server).apply(Batch({schema.DELETED.key(7): b"rot"}))
+    open_backup = server._machine.open_backup
+
+    def open_unsummed() -> Source:
+        source: Source = open_backup()
+        source._snapshot._expected = b""
+        return source
+
+    server._machine.open_backup = open_unsummed
     for _ in range(4):
         await refused(files.backups.make(), InternalError)
     check((await files.backups.state()).count == 1, "a backup counts that failed its check")
@@ -378,7 +389,7 @@ async def lost_and_killed(env: Environment) -> None:
 SCENARIOS = (
     Scenario("S28", "a backup that nobody sees", nobody_sees_it),
     Scenario("S28", "an idle cluster needs no backup", only_changes_count, ONE, heals=False),
-    Scenario("S28", "a backup fails its check", wrong_tables_do_not_count, ONE, heals=False),
+    Scenario("S28", "a backup fails its check", wrong_tables_do_not_count, evolve(ONE, scrub_period=0.0), heals=False),
     Scenario("S28", "no backup on full disks", not_on_full_disks, heals=False),
     Scenario("S16", "a restore deletes nothing", nothing_is_deleted, ClusterSettings(keep_deleted=TRASH), heals=False),
     Scenario("S28", "restored after coding", partial(converted_since, "3", "4+2"), SIX, heals=False),
