@@ -18,10 +18,15 @@ class KnownServers:
         self._paths, self._seconds = context.pool.paths, context.runtime.reactor.seconds
         self._addresses: dict[str, str] = {}
         self._failed: dict[str, float] = {}
+        self._cut_off = ""
 
     def failed(self, names: Iterable[str]) -> None:
         """A put went on without these, or failed for them."""
         self._failed |= dict.fromkeys(names, self._seconds())
+
+    def cut_off(self, name: str) -> None:
+        """This primary reached none of the other servers.  It counts as distant, so that the next try has another."""
+        self._cut_off = name
 
     def could_be_better(self, placement: Placement) -> bool:
         """Whether it names a server that failed, or another of its servers would be a better primary."""
@@ -38,6 +43,8 @@ class KnownServers:
     def preference(self) -> Preference | None:
         """What the leader is told, if there is anything."""
         failed, distant = self._lately_failed(), tuple(filter(self._is_distant, self._addresses))
+        if self._cut_off in failed and self._cut_off not in distant:
+            distant = (*distant, self._cut_off)[-MAX_NODES:]
         return Preference(failed, distant) if failed or distant else None
 
     def _lately_failed(self) -> tuple[str, ...]:

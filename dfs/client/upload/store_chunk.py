@@ -198,6 +198,7 @@ class ChunkUploader:
         if placement.scheme is not None:
             return named
         if len(named) == len(placement.targets) - 1 > 1:
+            self._servers.cut_off(placement.targets[0].name)
             return [target.name for target in placement.targets]
         return named or [placement.targets[0].name]
 

@@ -54,11 +54,12 @@ class Allocation:
         chunk of the usual size gets no smaller one either."""
         self._refresh()
         failed = self._numbers(preference.failed) if preference else ()
-        last = (*failed, *self._numbers(preference.distant)) if preference else ()
+        distant = self._numbers(preference.distant) if preference else ()
         nodes = self._pools[size_for(length)].draw(count, avoid, self._draw, slow=failed)
         self._roster.promise(nodes, length)
         # A primary sends each byte twice, so its link would halve the rate of two chunks that are sent at once.
-        nodes = tuple(sorted(nodes, key=lambda node: (node in last, node in self._ailing, node in self._primaries)))
+        doubts = {node: (node in failed) + (node in distant) for node in nodes}
+        nodes = tuple(sorted(nodes, key=lambda node: (doubts[node], node in self._ailing, node in self._primaries)))
         self._primaries.extend(nodes[:1])
         return nodes
 
