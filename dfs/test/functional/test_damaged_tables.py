@@ -135,7 +135,7 @@ class DamagedTablesTests(ServeCase):
         key, data, pid_file = (Path(self.folder, name) for name in ("key", "data", "pid"))
         key.write_bytes(key_file_text(new_cluster_key(lambda length: bytes(range(length)))))
         words = ["-n", "--pidfile=pid", "--logfile=log", "dfs-meta", "--data=data", "--key-file=key", "--node-id=one"]
-        words.append(f"--peers=one={self.address(1)}:7001")
+        words += [f"--peers=one={self.address(1)}:7001", f"--listen=tcp:7001:interface={self.address(1)}"]
         script = PATCHED.replace("trailing_entries=1,", "")
         command = [sys.executable, "-c", script, "", "", "twisted.scripts.twistd", *words]
         process = subprocess.Popen(command, cwd=self.folder, env=self.environment)
