@@ -174,6 +174,7 @@ async def measured(cluster: SimulatedCluster, meter: Meter) -> Counts:
     content = bytes(range(256)) * (CHUNK // 256)
     await client.upload(content * 2, "first")  # connections are open, sessions too
     await client.download("first")  # and the codecs are compiled
+    await cluster.sleep(2.0)  # the first chunk of a cluster starts a sweep, which records its place
     found = {
         "chunk up": await meter.of(applied(cluster, client.upload(content * CHUNKS, "large")), CHUNKS),
         "chunk down": await meter.of(client.download("large"), CHUNKS),
@@ -195,7 +196,7 @@ def play(seed: int, meter: Meter) -> Counts:
     """One cluster, from its start."""
     world = World(seed)
     world.network.window = WINDOW
-    cluster = SimulatedCluster(world, ClusterSettings(chunk_size=CHUNK))
+    cluster = SimulatedCluster(world, ClusterSettings(chunk_size=CHUNK, scrubs_tables=False))  # no operation's cost
     cluster.start()
     found = cluster.run(measured(cluster, meter), timeout=600.0)
     assert found is not None

@@ -21,7 +21,7 @@ from collections.abc import Callable, Sequence
 from contextlib import suppress
 from typing import TypeAlias
 
-from attrs import define, evolve, frozen
+from attrs import define, evolve, field, frozen
 
 from dfs.chunkserver.files import footer as footers
 from dfs.chunkserver.files import segment_format
@@ -76,9 +76,10 @@ class Record:
     held: HeldReplica
     body: bytes
     is_spare: bool = False
+    size: int = field(init=False)
 
-    @property
-    def size(self) -> int:
+    @size.default
+    def _size(self) -> int:
         """Bytes that its record takes."""
         return segment_format.record_size(len(self.body))
 

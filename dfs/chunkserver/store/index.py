@@ -17,7 +17,7 @@ from typing import NamedTuple
 from dfs.chunkserver.files.index_block import EMPTY, KEY, RECORD, SEGMENT, WIDTH, Block, block_of, sum_of
 from dfs.chunkserver.files.saved_index import Snapshot
 from dfs.chunkserver.files.segment_format import Place
-from dfs.protocol.digests import digest_of
+from dfs.protocol.digests import digest_of, replica_hash
 from dfs.protocol.messages import HeldReplica, RangeDigest
 from dfs.protocol.redundancy import FIRST_SHARD, MAX_CODED_CHUNKS
 from dfs.protocol.values import ChunkRef, FileId, Generation
@@ -66,20 +66,25 @@ class ReplicaIndex:
         self._blocks = [EMPTY]
         self._firsts = [b""]  # the lowest key that belongs to each block
         self._count = self.bytes = self.files = 0
-        self.on_change: Callable[[Change], None] = lambda change: None
+        self.on_change: Callable[[Change], None] | None = None
 
     def __len__(self) -> int:
         return self._count
 
     def get(self, ref: ChunkRef) -> ListedReplica | None:
         """The replica of exactly this generation, or None."""
-        record = self._record(ref)
-        return _listed(record) if record else None
+        key = KEY.pack(ref.file_id, ref.index, ref.generation)
+        block = self._blocks[bisect_right(self._firsts, key) - 1]
+        at, is_there = block.search(key)
+        return _listed(block.record(at)) if is_there else None
 
     def place(self, ref: ChunkRef) -> Place | None:
         """Where the replica is packed; None where it has a file of its own, or is not held."""
-        record = self._record(ref)
-        return Place(*_PLACE.unpack(record)) if record and record[SEGMENT] != _NO_SEGMENT else None
+        key = KEY.pack(ref.file_id, ref.index, ref.generation)
+        block = self._blocks[bisect_right(self._firsts, key) - 1]
+        at, is_there = block.search(key)
+        segment, offset = _PLACE.unpack(block.record(at)) if is_there else (0, 0)
+        return Place(segment, offset) if segment else None
 
     def generations(self, file_id: FileId, index: int) -> list[ListedReplica]:
         """Every generation held of a chunk, lowest first; looks at no more than these and the next record."""
@@ -123,7 +128,8 @@ class ReplicaIndex:
             self._firsts[0] = b""
         elif not record and block.size <= BLOCK_RECORDS // 8:
             self._merge(position)
-        self.on_change(change)
+        if self.on_change is not None:
+            self.on_change(change)
         return is_there
 
     def page(self, after: Position, limit: int, upto: Position = LAST) -> tuple[list[ListedReplica], Position]:
@@ -184,9 +190,10 @@ class ReplicaIndex:
     def _counted(self, record: Change, sign: int) -> int:
         """Count a record in or out.  Returns what that adds to the sum of its block."""
         self._count += sign
-        self.bytes += sign * _LISTED.unpack(record)[3]
+        file_id, index, _, length, number = _LISTED.unpack(record)
+        self.bytes += sign * length
         self.files += sign * (record[SEGMENT] == _NO_SEGMENT)
-        return sign * sum_of(record)
+        return sign * replica_hash(file_id, index, number)
 
     def _merge(self, position: int) -> None:
         """Join a small block to the one before it, so that a thinned index does not consist of blocks' overhead."""
@@ -194,13 +201,6 @@ class ReplicaIndex:
             lower, upper = self._blocks[position - 1 : position + 1]
             self._blocks[position - 1] = block_of(lower.records() + upper.records(), lower.total + upper.total)
             del self._blocks[position], self._firsts[position]
-
-    def _record(self, ref: ChunkRef) -> Change:
-        """Empty where there is none."""
-        key = KEY.pack(ref.file_id, ref.index, ref.generation)
-        block = self._blocks[self._block_of(key)]
-        at, is_there = block.search(key)
-        return block.record(at) if is_there else b""
 
     def _from(self, low: Change) -> Iterator[ListedReplica]:
         """The replicas from the first key at or above ``low``; the index must not change meanwhile."""

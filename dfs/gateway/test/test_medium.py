@@ -60,6 +60,7 @@ class MediumTests(GatewayCase):
     def test_one_log_entry(self):
         """Medium files that are under way at the same time take one log entry together."""
         self.round_trip(100_000)
+        self.cluster.world.run_until(self.cluster.sleep(2.0))  # the first chunk starts a sweep, which logs its place
         raft = self.cluster.meta_servers()[0][1]._raft
         before, contents = raft.applied_index, [sample(200_000 + number, number) for number in range(8)]
         stores = (self.fs.upload(content, f"box/{number}") for number, content in enumerate(contents))

@@ -16,6 +16,7 @@ from __future__ import annotations
 
 from collections import deque
 from collections.abc import Sequence
+from operator import methodcaller
 
 from twisted.logger import Logger
 from zope.interface import implementer
@@ -159,7 +160,7 @@ class MetadataMachine:
             self._conversion.follow(batch)
         if self._backup is not None and self._backup.image_count > MAX_IMAGES:
             self._close_backup()
-        if any(key.startswith((schema.USERS.letter, schema.ACCESS.letter)) for key in batch.changes):
+        if any(map(methodcaller("startswith", (schema.USERS.letter, schema.ACCESS.letter)), batch.changes)):
             self.accounts = read_accounts(self._store)
         self._note(state)
         return answers

@@ -13,10 +13,10 @@ from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import KeepPlace, MarkFiles, UnmarkFiles
 from dfs.metaserver.tables.clock import DAY_MS
 from dfs.metaserver.tables.records import Check, FileRecord, MarkRecord, Stage, Walker, WalkRecord
-from dfs.metaserver.tables.schema import FOLDERS, FOLLOWED, MARKS, USAGE, WALKS
+from dfs.metaserver.tables.schema import FOLLOWED, MARKS, USAGE, WALKS
 from dfs.metaserver.tables.transaction import FileMoved, FileStored, Transaction
 from dfs.metaserver.tables.walks import conversions_walk
-from dfs.protocol.redundancy import Policy, follows_policy
+from dfs.protocol.redundancy import follows_policy
 from dfs.protocol.values import PIECE
 
 # ---- marks
@@ -50,16 +50,9 @@ def unmark_files(state: Transaction, command: UnmarkFiles) -> Changed:
     return Changed(count)
 
 
-def _policy(state: Transaction, name: str) -> Policy | None:
-    if (policy := state.folder(name).settings.policy) is not None:
-        return policy
-    default = state.get(FOLDERS, "")
-    return None if default is None else default.settings.policy
-
-
 def stored(state: Transaction, file_id: int, file: FileRecord, has_new_chunks: bool = False) -> None:
     """The file has got a name, or was uploaded.  Its writer may have followed a former policy, or none."""
-    policy = _policy(state, file.name)
+    policy = state.folder(file.name).settings.policy or state.default_policy()
     if policy is None or not follows_policy(file.replication, file.spec):
         return
     is_right = file.replication == policy.scheme.written_copies

@@ -62,7 +62,7 @@ JOBS: dict[str, tuple[float, Round]] = {
     "trims": (0.5, trims.round),
     "coding": (0.2, conversion.round),
     "walk": (0.2, walk.round),
-    "sweep": (0.5, sweep.round),
+    "sweep": (2.0, sweep.round),
     "node admin": (0.5, node_admin.round),
     "warnings": (2.0, warnings.round),
     "census": (0.2, lambda leader: leader.census.step()),

@@ -20,13 +20,15 @@ from dfs.protocol.values import NodeState
 async def round(leader: Leader) -> bool:
     sweeps, trims, services = leader.copies.sweeps, leader.trims, leader.services
     sweeps.has_missed_surplus, trims.has_missed = sweeps.has_missed_surplus or trims.has_missed, False
-    sweeps.is_held = trims.busy() > trimmer.MAX_WAITING // 2 or not _knows_room(leader.views())
+    views = leader.views()
+    knows_room = _knows_room(views)
+    sweeps.is_held = trims.busy() > trimmer.MAX_WAITING // 2 or not knows_room
     sweeps.begin_surplus_if_due(services.seconds())
     if sweeps.walk is None:
         sweeps.walk = sweeps.kept = await services.database.look(schema.WALKS.get, Walker.SWEEP) or WalkRecord()
         sweeps.kept_at = sweeps.new_at = services.seconds()
         sweeps.go_on_with(sweeps.walk)
-    walk = _advanced(leader, await _begun(leader, sweeps.walk))
+    walk = _advanced(leader, await _begun(leader, sweeps.walk, views) if knows_room else sweeps.walk)
     command, sweeps.walk = KeepPlace(Walker.SWEEP, walk), walk
     if walk != sweeps.kept and leader.feature_level.allows(command):
         await services.database.propose(command, Changed)
@@ -49,13 +51,11 @@ def _advanced(leader: Leader, walk: WalkRecord) -> WalkRecord:
     return evolve(walk, stage=Stage.RESTING, at=b"") if at is None else evolve(walk, at=at)
 
 
-async def _begun(leader: Leader, walk: WalkRecord) -> WalkRecord:
+async def _begun(leader: Leader, walk: WalkRecord, views: tuple[NodeView, ...]) -> WalkRecord:
     sweeps, head = leader.copies.sweeps, await leader.head.look()
     if head is None or not head.chunks:
         return walk
-    first_unfinished, views, now = await leader.first_unfinished.look(), leader.views(), leader.services.seconds()
-    if not _knows_room(views):
-        return walk
+    first_unfinished, now = await leader.first_unfinished.look(), leader.services.seconds()
     stored = head.generation, head.chunks
     wants_new = stored != sweeps.stored and now >= sweeps.new_at + AGAIN
     walk, begins = begin_if_due(walk, views, leader.now_ms(), first_unfinished, wants_new)

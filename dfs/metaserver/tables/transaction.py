@@ -33,6 +33,7 @@ from dfs.metaserver.tables.records import (
 from dfs.metaserver.tables.table import MARK, Record, Table
 from dfs.protocol.interfaces import LEVEL
 from dfs.protocol.messages.folders import top_folder
+from dfs.protocol.redundancy import Policy
 
 MAX_EVENTS = 10_000
 MOST_MS = 1 << 62  # of a time that others are added to
@@ -133,6 +134,7 @@ class Transaction:
         self._level = 0  # the highest that was found pinned
         self._folder_of: str | None = None
         self._folder = _NO_SETTINGS
+        self._default: FolderRecord | None = None
         self._saved = head
         self._saved_events = 0
 
@@ -154,7 +156,7 @@ class Transaction:
     def roll_back(self) -> None:
         """Undo the command."""
         self._overlay.roll_back()
-        self._folder_of = None
+        self._folder_of = self._default = None
         self.head, self._stamp = self._saved, 0
         self.floors.clear()
         while len(self.events) > self._saved_events:
@@ -225,9 +227,15 @@ class Transaction:
 
     def put_file(self, file_id: int, file: FileRecord | None) -> None:
         """With its copy in the row of its name, if it has that name."""
-        self._put_file(file_id, file)
         if file is not None and not file.ends_ms and self.name(file.name) == file_id:
-            self.put(schema.NAMES, file.name, NameRow(file_id, copy_of(file) if self.has_level(6) else b""))
+            self.put_named_file(file_id, file)
+        else:
+            self._put_file(file_id, file)
+
+    def put_named_file(self, file_id: int, file: FileRecord) -> None:
+        """Store a file, and give it its name."""
+        self._put_file(file_id, file)
+        self.put(schema.NAMES, file.name, NameRow(file_id, copy_of(file) if self.has_level(6) else b""))
 
     def names(self, prefix: str, after: str, limit: int) -> list[str]:
         """The first names with a prefix; behind ``after``, which has it too, unless that is ""."""
@@ -245,8 +253,14 @@ class Transaction:
             self._folder_of, self._folder = name, self.get(schema.FOLDERS, top_folder(name)) or _NO_SETTINGS
         return self._folder
 
+    def default_policy(self) -> Policy | None:
+        """That of the folders which have none of their own."""
+        if self._default is None:
+            self._default = self.get(schema.FOLDERS, "") or _NO_SETTINGS
+        return self._default.settings.policy
+
     def put_folder(self, folder: str, record: FolderRecord) -> None:
-        self._folder_of = None
+        self._folder_of = self._default = None
         self.put(schema.FOLDERS, folder, None if record == _NO_SETTINGS else record)
 
     def wall_ms(self) -> int:
@@ -297,10 +311,13 @@ class Transaction:
         if record is not None:
             self.put_node(node, record.counted(chunks, length, number))
 
-    def put_short(self, file_id: int, index: int, recorded: int, wanted: int, may_be_dead: bool = False) -> None:
+    def put_short(
+        self, file_id: int, index: int, recorded: int, wanted: int, may_be_dead: bool = False, had_none: bool = False
+    ) -> None:
         """Keep the tables of under-replicated and over-replicated chunks true.
 
         :param may_be_dead: some recorded replicas may be on dead nodes, so the planner is told in any case.
+        :param had_none: no replica was recorded until now, so the chunk was not over-replicated.
         """
         if recorded < wanted:
             self.put(schema.UNDER_REPLICATED, file_id, index, UnderReplicated(recorded, wanted))
@@ -308,7 +325,7 @@ class Transaction:
             self.put(schema.UNDER_REPLICATED, file_id, index, None)
         if 0 < wanted < recorded and self.has_level(6):
             self.put(schema.OVER_REPLICATED, file_id, index, MARK)
-        elif self.has(schema.OVER_REPLICATED, file_id, index):
+        elif not had_none and self.has(schema.OVER_REPLICATED, file_id, index):
             self.put(schema.OVER_REPLICATED, file_id, index, None)
         if recorded < wanted or may_be_dead:
             self.tell(ShortChunk(file_id, index))

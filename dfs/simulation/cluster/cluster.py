@@ -59,6 +59,7 @@ class ClusterSettings:
     :ivar shares_disks: each founding member lies on the disk and machine of a chunk server, as under `dfs serve`.
     :ivar lowers_quorum: see MetaConfig.
     :ivar convert_above: the members convert their tables a few times once they have more records; 0 for never.
+    :ivar scrubs_tables: the members do so six times in a ``scrub_period``, so that most runs see a pass.
     :ivar capacity: of each server's disk.
     """
 
@@ -91,6 +92,7 @@ class ClusterSettings:
     shares_disks: bool = False
     lowers_quorum: bool = False
     convert_above: int = 0
+    scrubs_tables: bool = True
     capacity: int = 1 << 40
 
 
@@ -349,7 +351,7 @@ class SimulatedCluster:
                 sync_interval=settings.sync_interval,
                 segment_length=settings.segment_length,
                 probe_interval=settings.probe_interval,
-                scrub_period=settings.scrub_period / 6,  # so that most runs see a pass
+                scrub_period=settings.scrub_period / 6 if settings.scrubs_tables else 0.0,
                 versions=self.versions.get(host.name, SPOKEN),
             )
             if settings.convert_above:

@@ -13,6 +13,8 @@ from __future__ import annotations
 
 from collections.abc import Callable, Container
 from functools import partial
+from itertools import filterfalse
+from operator import attrgetter
 from typing import TypeVar
 
 from dfs.metaserver.apply import commands, walks
@@ -179,7 +181,7 @@ def add_ordinary(
     state: Transaction, reserved: ReservedUpload, item: ChunkCommit, steady: set[NodeNumber], wall_ms: int
 ) -> bool:
     """Make the file if it has as many replicas at steady nodes as are wanted, a free name, and room in its quota."""
-    upload, nodes = reserved.upload, tuple([replica.node for replica in item.replicas])
+    upload, nodes = reserved.upload, tuple(map(attrgetter("node"), item.replicas))
     if not reserved.replication <= len(nodes) == len(steady.intersection(nodes)):
         return False
     if upload.replaces not in (NOTHING, ANYTHING) or state.name(upload.name) is not None:
@@ -188,7 +190,7 @@ def add_ordinary(
         return False
     if not quota.fits(state, upload.name, item.length):
         return False
-    tried = tuple([node for node in reserved.nodes if node not in nodes])
+    tried = tuple(filterfalse(nodes.__contains__, reserved.nodes))
     chunk = ChunkRecord(item.generation, 1, True, item.length, item.sha256, nodes, tried)
     stored = files.Stored(item.length, file_digest(item.sha256), reserved.replication, reserved.chunk_size, 1)
     state.add(schema.CHUNKS, item.file_id, 0, chunk)

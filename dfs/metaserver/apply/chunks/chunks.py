@@ -110,7 +110,7 @@ def _record(
         state.disturb((replica.node,))
     tried = tuple(node for node in chunk.tried if node not in nodes)
     state.put_chunk(item.file_id, item.index, evolve(chunk, nodes=nodes, tried=tried))
-    state.put_short(item.file_id, item.index, len(nodes), replication, has_died)
+    state.put_short(item.file_id, item.index, len(nodes), replication, has_died, had_none=not chunk.nodes)
     if not replication:
         walks.mark(state, Check.SCHEME, item.file_id)
         state.tell(SparePiece(item.file_id, chunk_of(item.index)))

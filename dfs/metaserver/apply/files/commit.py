@@ -55,7 +55,8 @@ def publish(state: Transaction, command: CommitFile, upload: UploadRecord, is_re
         if upload.replaces == APPEND:
             return _append(state, command, upload)
     file = names.link(state, command.file_id, _end_upload(state, command, upload), is_restoring=is_restoring)
-    walks.stored(state, command.file_id, file, has_new_chunks=True)
+    if file.count:  # the name has had all else checked
+        walks.stored(state, command.file_id, file, has_new_chunks=True)
     return describe(command.file_id, file)
 
 

@@ -25,11 +25,12 @@ STEP = 64  # names that one entry schedules.  Each may cost a seek, during which
 
 def changed(state: Transaction, name: str, file: FileRecord | None) -> None:
     """The name has another file, other versions or another lock.  ``file`` has the name now."""
-    if (record := state.get(EXPIRY, top_folder(name))) is None or not state.has_level(6):
+    folder = top_folder(name)
+    if not folder or (record := state.get(EXPIRY, folder)) is None or not state.has_level(6):
         return
     if rules := expiry.rules_for(record.expiry, name):
         due_ms = _file_due_ms(state, rules, file)
-        if quota.has_versions(state, top_folder(name)):
+        if quota.has_versions(state, folder):
             former = state.get(DUE_TIMES, name)
             due_ms = min(due_ms, state.head.time_ms + expiry.rest_ms(rules), former.due_ms if former else NEVER)
         _put(state, name, due_ms)

@@ -14,7 +14,6 @@ from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.commands import CopyFiles
 from dfs.metaserver.apply.files import due, feed, following, locks, past, quota, settings, versions
 from dfs.metaserver.tables.clock import DAY_MS
-from dfs.metaserver.tables.name_row import NameRow
 from dfs.metaserver.tables.records import KEPT, FileRecord, FileState, History, Holder
 from dfs.metaserver.tables.schema import ALL_COUNTED, COPIED, NAMES
 from dfs.metaserver.tables.transaction import MOST_MS, Transaction
@@ -161,8 +160,7 @@ def copy_files(state: Transaction, command: CopyFiles) -> Changed:
 def _give_name(state: Transaction, file_id: int, file: FileRecord, checks_quota: bool) -> FileRecord:
     if quota.count(state, file.name, 1, file.size) and file.size and checks_quota:
         quota.check(state, file.name, 0)
-    state.put(NAMES, file.name, NameRow(file_id))
-    state.put_file(file_id, file)
+    state.put_named_file(file_id, file)
     state.head.files += 1
     state.head.file_bytes += file.size
     walks.stored(state, file_id, file)
