@@ -310,6 +310,7 @@ class FullDisksCase(ServeCase):
         self.assertIn("other programs have stored", self.fill())
         for file in files:
             file.unlink()
+            subprocess.run(["sync", "-f", file.parent], check=True)  # btrfs may give the space back only after 30 s
         self.until(lambda: not self.refusal("probe", MIB), "an upload", 15)
 
     def runaway_program(self) -> None:
