@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections import Counter
 
+from attrs import evolve
 from twisted.internet.defer import Deferred, gatherResults
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -192,6 +193,23 @@ class SweepTests(WalkCase):
         self.assertGreater(min(pages), schema.place(files[3], 0))
         for file_id in files:
             self.assertIn(self.cluster.chunks[0].node, queries.chunk(self.tables, file_id, 0).nodes)
+
+    def test_sweep_waits_for_heartbeats(self):
+        """While the room on a node is not known, no page is read: no chunk would seem to have a better place there."""
+        files = [self.cluster.store(f"file {number}").file_id for number in range(12)]
+        self.run_for(3.0)
+        self.patch(scans, "PAGE", 1)
+        self.patch(sweep, "KEEP_EVERY", 0.5)
+        self.cluster.chunks[0].rack, self.cluster.chunks[0].node = "new", 0
+        self.until(lambda: schema.WALKS.get(self.tables, Walker.SWEEP).at > schema.place(files[0], 0))
+        pages, read, knows_room = [], queries.all_chunks_page, sweep._knows_room
+        self.patch(sweep, "_knows_room", lambda views: knows_room([evolve(view, total=0) for view in views]))
+        self.elect()
+        self.patch(queries, "all_chunks_page", lambda *words: pages.append(words[1]) or read(*words))
+        self.run_for(5.0)
+        self.assertEqual(pages, [])
+        self.patch(sweep, "_knows_room", knows_room)
+        self.until(lambda: pages)
 
 
 class ExpiryTests(WalkCase):
