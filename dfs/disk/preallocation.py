@@ -7,12 +7,25 @@ from __future__ import annotations
 
 from contextlib import suppress
 
-from dfs.disk.errors import DiskFull
+from twisted.logger import Logger
+
+from dfs.disk.errors import DiskError, DiskFull
 from dfs.disk.interfaces import IDisk, IDiskFile
+
+_log = Logger()
 
 LEAST = 16 << 10  # less than this behind the end is only the file system's rounding
 PIECE = 1 << 20
 TRIES = 4
+
+
+def make_folder_for_reserves(disk: IDisk, folder: str) -> None:
+    """Make a folder if it is new, so that its files can grow into such space on btrfs too."""
+    disk.make_folders(folder)
+    try:
+        disk.write_in_place(folder)
+    except DiskError as error:  # btrfs refuses it for a folder that is compressed, for example
+        _log.warn("btrfs copies the metadata on write, so a full disk may stop this member: {error}", error=error)
 
 
 def preallocate(disk: IDisk, file: IDiskFile, length: int) -> int:

@@ -22,6 +22,7 @@ from typing import Any
 from attrs import evolve, frozen
 
 from dfs.disk.interfaces import IDisk
+from dfs.disk.preallocation import make_folder_for_reserves
 from dfs.kv.interfaces import IKeyValueStore, prefix_end
 from dfs.kv.state_hash import updated
 from dfs.metaserver.apply.chunks.chunks import wanted
@@ -33,7 +34,6 @@ from dfs.metaserver.apply.machine import MetadataMachine
 from dfs.metaserver.apply.table import encode_command
 from dfs.metaserver.cluster.identity import FOUNDING
 from dfs.metaserver.config import OpenTables
-from dfs.metaserver.startup import make_folder
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.overlay import Overlay
 from dfs.metaserver.tables.records import UNENDING_MS, Head, MemberRecord, RebuildRecord
@@ -98,7 +98,7 @@ class RestoredFolder:
     def __init__(self, disk: IDisk, path: str, cluster_id: bytes, open_tables: OpenTables, engine: str) -> None:
         self._disk, self._path, self._cluster_id = disk, path, cluster_id
         disk.remove_tree(path)
-        make_folder(disk, path)
+        make_folder_for_reserves(disk, path)
         self._machine = MetadataMachine(open_tables(disk, f"{path}/tables", engine), cluster_id)
 
     def receive(self) -> ISnapshotSink:

@@ -10,11 +10,11 @@ from __future__ import annotations
 from contextlib import closing
 
 from twisted.internet.error import CannotListenError
-from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from dfs.disk.errors import DiskError, Locked, ReadOnly
 from dfs.disk.interfaces import IDisk, IDiskLock
+from dfs.disk.preallocation import make_folder_for_reserves
 from dfs.kv.errors import MarkerLost, StoreCorrupt, StoreError, StoreFailed
 from dfs.metaserver.apply.table import NotUnderstood
 from dfs.metaserver.cluster import ballast
@@ -25,8 +25,6 @@ from dfs.raft.errors import RaftError, StorageCorrupt, StorageFailed, WrongClust
 from dfs.raft.storage.identity import Identity, check_identity, check_members
 from dfs.raft.storage.storage import open_storage
 from dfs.runtime.errors import SettingError
-
-_log = Logger()
 
 
 class Removed(Exception):
@@ -84,19 +82,10 @@ def fatal_sentence(node: str, folder: str, failure: Failure, happens: str = "sto
     return f"{node} {happens}: {type(error).__name__}: {reason}; its log has the traceback, its data is in {folder}"
 
 
-def make_folder(disk: IDisk, folder: str) -> None:
-    """Make a member's data folder if it is new.  Blocks; raises DiskError."""
-    disk.make_folders(folder)
-    try:
-        disk.write_in_place(folder)
-    except DiskError as error:  # btrfs refuses it for a folder that is compressed, for example
-        _log.warn("btrfs copies the metadata on write, so a full disk may stop this member: {error}", error=error)
-
-
 def lock_folder(disk: IDisk, folder: str) -> IDiskLock:
     """Make the data folder if it is new, and keep other processes off.  On a full disk, make room for the start.
     Blocks; raises DiskError."""
-    make_folder(disk, folder)
+    make_folder_for_reserves(disk, folder)
     lock = disk.lock(f"{folder}/LOCK")
     try:
         ballast.before_start(disk, folder)
