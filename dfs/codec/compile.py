@@ -288,6 +288,8 @@ class _Source:
 
     def differs(self, value: str, field: Field) -> str:
         """Whether the field of an object is not its default."""
+        if field.default is None:  # ``!=`` would call a method of the value
+            return f"{value}.{field.name} is not None"
         return f"{value}.{field.name} != {self.constant('default', field.default)}"
 
     def split(self, layout: Layout) -> tuple[list[Field], list[Field]]:
@@ -304,6 +306,7 @@ class _Reader(_Source):
     def __init__(self, layout: Layout, version: int | None) -> None:
         super().__init__(layout)
         self._names["unpack_from"] = struct.unpack_from
+        self._assignable: set[int] = set()  # the ids of added fields whose classes are not frozen
         if version is not None:
             self.line(f"if data[at] != {version}: other_version(data[at], {version})")
             self._run.append(("x", ""))  # passes over it
@@ -376,6 +379,8 @@ class _Reader(_Source):
         name = self.fresh()
         self.line(f"{name} = {value}")
         self.late(late, name)
+        if not any("__setattr__" in vars(each) for each in layout.cls.__mro__[:-1]):
+            self._assignable.update(map(id, late))
         return name
 
     def maybe(self, kind: Maybe) -> str:
@@ -426,7 +431,10 @@ class _Reader(_Source):
             for each, field in self.late_fields():
                 value = self.read(field.kind)
                 self.flush()
-                self.line(f"fill({each}, {field.name!r}, {value})")
+                if id(field) in self._assignable:  # ten times as quick
+                    self.line(f"{each}.{field.name} = {value}")
+                else:
+                    self.line(f"fill({each}, {field.name!r}, {value})")
         self._depth = 2
         self.line("if not says: idle()")
         self._depth = 1

@@ -55,6 +55,8 @@ def copy_of(file: FileRecord) -> bytes:
     return copy if len(copy) <= MAX_COPY else b""
 
 
-def file_from(name: bytes, copy: bytes) -> FileRecord:
-    """The inverse of :func:`copy_of`."""
-    return _FILE.decode(b"\x01" + len(name).to_bytes(2) + name + copy)
+def copied_file(name: bytes, raw: bytes) -> tuple[int, FileRecord] | None:
+    """The id and the record in the bytes of a row, or None if it has no copy.  Raises Malformed."""
+    if raw[:1] != b"\x02":
+        return None
+    return int.from_bytes(raw[-8:]), _FILE.decode(b"\x01%b%b%b" % (len(name).to_bytes(2), name, raw[1:-8]))

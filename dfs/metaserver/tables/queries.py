@@ -12,7 +12,7 @@ from attrs import frozen
 
 from dfs.kv.interfaces import IKeyValueStore, prefix_end
 from dfs.metaserver.tables import schema
-from dfs.metaserver.tables.name_row import file_from
+from dfs.metaserver.tables.name_row import copied_file
 from dfs.metaserver.tables.paging import NO_LIMIT, PageRoom, TimeLimit
 from dfs.metaserver.tables.paging import PAGE_BYTES as PAGE_BYTES
 from dfs.metaserver.tables.records import (
@@ -51,8 +51,8 @@ from dfs.protocol.redundancy import FIRST_SHARD, Scheme, chunk_of, is_shard
 from dfs.protocol.values import FileId, Generation, NodeState, check_name, chunk_id, length_of
 
 MAX_PAGE = 1000
-SCAN = 128
-"""Names that a listing reads at once, about eight pages of the disk."""
+SCAN = 64
+"""Names that a listing reads at once, about six pages of the disk."""
 LEVEL_SCAN = 2
 """The same behind a folder, because the next names may all lie in another one."""
 AFTER_ALL = b"\xff"
@@ -134,8 +134,10 @@ def named(store: IKeyValueStore, name: str) -> int | None:
 
 def file_in_row(store: IKeyValueStore, name: bytes, value: bytes) -> tuple[int, FileRecord | None]:
     """The id and the record of the file in a row of NAMES.  Only a row without a copy costs a further read."""
-    row = schema.NAMES.codec.decode(value)
-    return row.number, file_from(name, row.copy) if row.copy else schema.FILES.get(store, row.number)
+    if (found := copied_file(name, value)) is not None:
+        return found
+    file_id = schema.NAMES.codec.decode(value).number
+    return file_id, schema.FILES.get(store, file_id)
 
 
 def named_file(store: IKeyValueStore, name: str) -> tuple[int, FileRecord] | None:
