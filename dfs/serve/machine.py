@@ -529,7 +529,8 @@ class Machine:
         named = [disk.contents for disk in self.disks if disk.contents]
         around = Surroundings(
             used={disk.path: disk.contents.file_system for disk, _ in self.in_use() if disk.contents},
-            absent=self.absent().values(),
+            # A metadata disk on the root file system cannot be unmounted.  It is gone, as after a reinstall.
+            absent=[at for name, at in self.absent().items() if not (is_metadata_disk(name) and at.mount == "/")],
             mount_points=self._mount_points,
             named_mounts=[each.path for each in named if each.file_system.mount == each.path],
         )

@@ -111,6 +111,22 @@ class MachineTests(SynchronousTestCase):
         self.start(self.a, self.c)
         self.assertEqual(self.told[-1], f"{self.c} is a new disk, nas-2")
 
+    def test_metadata_folder_is_gone(self):
+        """It is waited for, unless it lay on the root file system: there it is made anew, as a reinstall needs it."""
+        self.start(self.a, metadata=self.b)
+        self.stop()
+        shutil.rmtree(self.b)
+        for mount, is_made in (("/mnt/ssd", False), ("/", True)):
+            self.machine = machine = Machine(
+                ServeOptions((self.a,), "127.0.0.1", "nas", True, metadata=self.b), self.runtime, self.told.append
+            )
+            self.wait(machine.find_disks())
+            gone = {name: evolve(known, mount=mount) for name, known in machine.absent().items()}
+            machine.note(disks={**machine.notes.disks, **gone})
+            self.run_for(2)
+            self.assertEqual(self.b in self.names(), is_made)
+            self.stop()
+
     def test_state_is_on_the_disks(self):
         """Any disk alone, under another path and address, has the key, its name and what is missing."""
         key = self.start(self.a, self.b).key
