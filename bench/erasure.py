@@ -48,10 +48,10 @@ def s3_uploads(size: int, each: int, connections: int) -> None:
     work, body, costs = Workload("", each, 1, connections, {}), os.urandom(each), []
     for scheme in ("3", "4+2"):
         with Dfs([6]) as side:
-            side._dfs("redundancy", "/", scheme, "--wait")
+            side.command("redundancy", "/", scheme, "--wait")
             samples, before, bytes_before = Samples(), side.cpu(), written(side)
             run(side, work, "PUT", [f"{BUCKET}/{number}" for number in range(size // each)], body, samples)
-            side._dfs("redundancy", "--wait")
+            side.command("redundancy", "--wait")
             spent = {name: (now - before[name]) * GIB / size for name, now in side.cpu().items()}
             costs.append(sum(spent.values()))
             print(
@@ -101,7 +101,7 @@ def conversion(cluster: LocalCluster, path: str) -> None:
 
 def small_objects(count: int) -> None:
     with Dfs([6]) as side:
-        side._dfs("redundancy", "/", "4+2", "--wait")
+        side.command("redundancy", "/", "4+2", "--wait")
         names = [f"{BUCKET}/{number}" for number in range(count)]
         run(side, Workload("", OBJECT, 1, 4, {}), "PUT", names, os.urandom(OBJECT), Samples())
         side.settle()

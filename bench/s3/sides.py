@@ -150,26 +150,30 @@ class Dfs(Side):
             self._serve[-1] = MAIN
 
     def start(self, is_new: bool) -> None:
+        self.launch(is_new)
+        wait(self.is_whole, "every server of dfs")
+
+    def launch(self, is_new: bool = False) -> None:
+        """Start all machines, without waiting for their servers."""
         self.environment |= {name: value for name, value in os.environ.items() if name.startswith("DFS_")}
         for at, (host, disks) in enumerate(zip(self.hosts, self.disks, strict=True)):
-            join = ["--join", self._dfs("invite")["invitation"]] if is_new and at else []
+            join = ["--join", self.command("invite")["invitation"]] if is_new and at else []
             words = ["serve", "--json", "--any-folder", "--address", host, "--name", f"m{at}", *join, *disks]
             self.processes.start(f"m{at}", [*self._serve, *words], self.environment)
             if is_new:
                 wait(lambda at=at: '"urls"' in self.processes.log(f"m{at}"), "dfs serve")  # type: ignore[misc]
         if is_new:
-            login = self._dfs("login", "--s3")
+            login = self.command("login", "--s3")
             self.keys = login["access_key_id"], login["secret_access_key"]
-        wait(self._is_whole, "every server of dfs")
 
     def settle(self) -> None:
-        if obstacle := self._dfs("redundancy", "--wait")["obstacle"]:
+        if obstacle := self.command("redundancy", "--wait")["obstacle"]:
             raise RuntimeError(f"dfs cannot code its files: {obstacle}")
 
-    def _is_whole(self) -> bool:
+    def is_whole(self) -> bool:
         """Whether all disks are alive, and the metadata members vote and are on different machines where possible."""
         try:
-            status = self._dfs("status")
+            status = self.command("status")
         except subprocess.CalledProcessError:
             return False
         voters = [
@@ -180,9 +184,11 @@ class Dfs(Side):
             map(len, self.disks)
         )
 
-    def _dfs(self, *words: str) -> Any:
+    def command(self, *words: str) -> Any:
+        """What `dfs` prints as JSON; a list if that is several lines.  Raises CalledProcessError."""
         command = [sys.executable, "-c", MAIN, *words, "--json", "--dir", self.disks[0][0]]
-        return json.loads(subprocess.run(command, env=self.environment, capture_output=True, check=True).stdout)
+        lines = subprocess.run(command, env=self.environment, capture_output=True, check=True).stdout.splitlines()
+        return json.loads(lines[0]) if len(lines) == 1 else [json.loads(line) for line in lines]
 
 
 class Minio(Side):
