@@ -19,7 +19,8 @@ from dfs.cli.parse import parse
 from dfs.cli.run import exit_code_of
 from dfs.client.admin.status import status
 from dfs.metaserver.tables import history
-from dfs.protocol.messages import Right
+from dfs.protocol.errors import UnknownRequest
+from dfs.protocol.messages import Right, Survey
 from dfs.protocol.values import Properties
 from dfs.runtime.options import SHARED
 from dfs.runtime.settings import resolve
@@ -438,3 +439,32 @@ class KeepingTests(HistoryCase):
             self.dfs(line, code)
         self.assertIn("the snapshot s stays", self.dfs("history drop p --before now --yes"))
         self.assertIn("older versions are erased 2 d after", self.dfs("expire p --versions-after 2d"))
+
+
+class PrefixTests(HistoryCase):
+    def test_sum_of_a_top_folder(self):
+        """`dfs du -s` of a top folder lists nothing, and says what the listing of `dfs du` adds up to."""
+        self.put("pp/other", b"other")
+        listed = self.document("du p")[-1]
+        self.patch(self.fs, "list", None)
+        self.assertEqual(self.document("du -s p"), [listed])
+        self.assertEqual((listed["files"], listed["bytes"]), (3, 4))
+        self.dfs("du -s missing", 3)
+
+    def test_fsck_of_copies(self):
+        """Bytes that several files under the prefix share with a file elsewhere are checked, and only once."""
+        self.dfs("cp q/d r/one")
+        self.dfs("cp q/d r/two")
+        self.assertEqual(self.dfs("fsck --prefix r/"), "1 file, 1 chunk, 1 B: all whole\n")
+
+    def test_fsck_with_an_older_leader(self):
+        """A leader that cannot survey a prefix gives all files, and the client picks its own."""
+        ask = self.fs._context.ask
+
+        def older(request, *more):
+            if getattr(request, "prefix", "") and isinstance(request, Survey):
+                raise UnknownRequest("as a released server answers")
+            return ask(request, *more)
+
+        self.patch(type(self.fs._context), "ask", staticmethod(older))
+        self.assertEqual(self.dfs("fsck --prefix p/"), "3 files, 3 chunks, 4 B: all whole\n")

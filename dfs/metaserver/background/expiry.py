@@ -65,8 +65,6 @@ async def _expire(leader: Leader, folder: str, names: list[str]) -> list[Version
     while not all(look.is_over for look in looks):
         await database.look(expiry.read_versions, rules, looks, now_ms)
         await _erase(leader, folder, rules, looks)
-    if await database.look(expiry.get_expiry, folder) != rules:  # the new rules have to judge them again
-        return [VersionLook(name, due_ms=0) for name in names]
     return looks
 
 
