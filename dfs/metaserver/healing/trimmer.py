@@ -348,7 +348,7 @@ def _again(
     if len(others) < copies.wanted:
         return None  # the planner has it served again
     for node, record in row.retired.items():
-        if node in views and views[node].state is not NodeState.DEAD and may_delete(node):
+        if not record.gone_ms and node in views and views[node].state is not NodeState.DEAD and may_delete(node):
             survivors = _survivors(row, others)
             return Trim(copies, node, record.number, survivors, record.evidence, now + STEP_SECONDS)
     return None

@@ -82,6 +82,18 @@ class TrimmerTests(RetiringCase):
         self.assertEqual(self.bench.do(commands.TrimmedReplicas(self.trimmer.reports())).count, 1)
         self.assertEqual((self.trimmer.busy(), self.chunk.nodes), (0, (1, 3, 4)))
 
+    def test_second_trim(self) -> None:
+        """A replica that is reported as removed is not ordered away again after a failed copy to its node.  So the
+        chunk's next surplus replica goes."""
+        first = self.order()
+        self.trimmer.trimmed(first.job, True)
+        self.bench.do(commands.TrimmedReplicas(self.trimmer.reports()))
+        failed = commands.CopyTarget(first.trim.goes, self.file_id, 0)
+        self.bench.do(commands.BeginCopies((failed,)))
+        self.add(5, 50)
+        self.assertNotEqual(self.order().trim.goes, first.trim.goes)
+        self.assertEqual(len(self.chunk.nodes), 3)
+
     def test_offered_meanwhile(self) -> None:
         """A chunk that gets another surplus replica during its trim is looked at again at once."""
         order = self.order()
