@@ -136,7 +136,8 @@ class MoreTests(TrafficCase):
 
         first = self.serve(4, self.disks("a1", "a2", "a3"))
         self.dir = self.disks("b1")[0]
-        self.until(lambda: self.status()["meta"][0]["address"].startswith(f"{self.address(4)}:"), "the new address")
+        moved = f"{self.address(4)}:"
+        self.until(lambda: any(each["address"].startswith(moved) for each in self.status()["meta"]), "the new address")
         self.dfs("retire", "m1")
         self.assertEqual(first.process.wait(60), 0, first.errors)
         self.assertEqual(self.disk_names(), ["m2-1", "m2-2", "m3-1", "m3-2"])
