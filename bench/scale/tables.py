@@ -64,7 +64,7 @@ def add_files(store: IKeyValueStore, count: int) -> None:
 
 
 def fill(members: list[Path], count: int) -> None:
-    """Fill the tables of the member that has applied the least, and give all others a copy.  Their logs have the rest."""
+    """Fill the tables of the member that has applied least, and copy them to the others.  The logs have the rest."""
 
     def applied(member: Path) -> int:
         with closing(StoreFolder(RealDisk(), f"{member}/tables")) as folder:

@@ -18,3 +18,13 @@ class SmallTests(SynchronousTestCase):
         with redirect_stdout(StringIO()) as out:
             objects.main([*words, "--rounds", "1"])
         self.assertIn(f"| {objects.FULL} | ", out.getvalue())
+
+    def test_tables(self):
+        """The filled tables are served, and a lost member gets them."""
+        try:
+            from bench.scale import tables
+        except ImportError as error:
+            raise SkipTest(str(error)) from None
+        with redirect_stdout(StringIO()) as out:
+            tables.main(["--files", "2000"])
+        self.assertIn("| a lost member is replaced | ", out.getvalue())
