@@ -32,6 +32,8 @@ from dfs.kv.state_hash import updated
 from dfs.metaserver.tables.name_row import NameRow, copy_of
 from dfs.metaserver.tables.schema import FILES, HEAD, NAMES, USAGE
 from dfs.protocol.messages.folders import top_folder
+from dfs.raft.core.types import SnapshotMark
+from dfs.raft.survivor import open_log
 
 MODEL = f"{BUCKET}/model"
 IN_A_FOLDER = 10_000
@@ -63,15 +65,27 @@ def add_files(store: IKeyValueStore, count: int) -> None:
     store.apply(Batch({key: counted, HEAD.key(): HEAD.codec.encode(head)}))
 
 
+def applied_by(member: Path) -> SnapshotMark:
+    with closing(StoreFolder(RealDisk(), f"{member}/tables")) as folder:
+        head = HEAD.get(folder.open())
+    assert head is not None
+    return SnapshotMark(head.index, head.term)
+
+
+def compact(member: Path, mark: SnapshotMark) -> None:
+    """Otherwise a new member would replay the log from its first entry, and lack the files that are not in it."""
+    with closing(open_log(RealDisk(), f"{member}/raft")) as log:
+        earlier = [entry.payload for entry in log.view().configurations if entry.index <= mark.index]
+        log.compact(mark, earlier[-1] if earlier else log.configuration)
+
+
 def fill(members: list[Path], count: int) -> None:
     """Fill the tables of the member that has applied least, and copy them to the others.  The logs have the rest."""
-
-    def applied(member: Path) -> int:
-        with closing(StoreFolder(RealDisk(), f"{member}/tables")) as folder:
-            head = HEAD.get(folder.open())
-            return head.index if head else 0
-
-    first, *others = (member / "tables" for member in sorted(members, key=applied))
+    members = sorted(members, key=lambda member: applied_by(member).index)
+    mark = applied_by(members[0])
+    for member in members:
+        compact(member, mark)
+    first, *others = (member / "tables" for member in members)
     marker = read_marker(RealDisk(), str(first))
     if marker and marker.engine == SEMIDBM:
         convert(str(first), SQLITE)
@@ -121,7 +135,7 @@ class Jobs:
         print(self.rows[-1], file=sys.stderr)
 
     def applied(self) -> list[int]:
-        return [member["applied"] for member in self._side.command("status")["meta"]]
+        return [member.get("applied") or 0 for member in self._side.command("status")["meta"]]
 
     def elect(self) -> None:
         self._side.command("meta", "transfer-leader")
@@ -130,9 +144,13 @@ class Jobs:
     def du(self, *words: str) -> None:
         self._side.command("du", *words)
 
+    def start_without_a_member(self) -> None:
+        self._side.launch()
+        self._side.wait_for("PUT", f"{BUCKET}/without-a-member")
+
     def wait_for_members(self) -> None:
-        end = time.monotonic() + LONGEST_JOB
-        while not self._side.is_whole():
+        end, newest = time.monotonic() + LONGEST_JOB, max(self.applied())
+        while not (self._side.is_whole() and min(self.applied()) >= newest):
             if time.monotonic() > end:
                 raise TimeoutError(f"the member was not replaced:\n{self._side.processes.log('m0')}")
             pause(2)
@@ -150,13 +168,13 @@ class Jobs:
         self.measure("election", self.elect)
         self.measure("`dfs du -s BUCKET`", lambda: self.du("-s", BUCKET))
         self.measure("`dfs du` of a folder with 10,000 files", lambda: self.du(name_of(0).rpartition("/")[0]))
-        self.measure("`dfs du BUCKET`, for each of its folders", lambda: self.du(BUCKET))
         self.measure("`dfs redundancy --wait`", side.settle)
         side.stop()
         shutil.rmtree(self.members()[-1])
-        side.launch()
-        side.wait_for("PUT", f"{BUCKET}/without-a-member")
+        self.measure("start without one member", self.start_without_a_member, is_serving=False)
         self.measure("a lost member is replaced", self.wait_for_members)
+        if "differ" in (log := side.processes.log("m0")):
+            raise RuntimeError(f"the new member has other tables:\n{log}")
         self.measure("`dfs meta backup`", lambda: side.command("meta", "backup"))
 
 

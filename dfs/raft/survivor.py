@@ -57,7 +57,8 @@ class LogEnd:
     base: int = 0
 
 
-def _open(disk: IDisk, folder: str) -> LogStorage:
+def open_log(disk: IDisk, folder: str) -> LogStorage:
+    """The storage of a stopped member.  Raises StorageCorrupt if the folder has none."""
     if not disk.exists(f"{folder}/{identities.FILE_NAME}"):
         raise StorageCorrupt(f"{folder} holds no log")
     return open_storage(disk, folder, identities.Identity("", b"", b"", b""))
@@ -82,7 +83,7 @@ def log_end(disk: IDisk, folder: str, is_interrupted: bool = False) -> LogEnd:
     :param is_interrupted: a recovery was begun on it and not finished.  What :func:`go_on_alone` has appended is then
         left out, because its term is the highest although it holds no change.
     """
-    storage = _open(disk, folder)
+    storage = open_log(disk, folder)
     try:
         return _end_of(storage, is_interrupted)
     finally:
@@ -92,7 +93,7 @@ def log_end(disk: IDisk, folder: str, is_interrupted: bool = False) -> LogEnd:
 def needs_tables(disk: IDisk, folder: str) -> bool:
     """Whether a stopped member could not replace its state machine: it is the only voter, and its log lacks the first
     entries. Raises RaftError, DiskError."""
-    storage = _open(disk, folder)
+    storage = open_log(disk, folder)
     try:
         return storage.base.index > 0 and _end_of(storage).configuration.voters == (storage.identity.node,)
     finally:
@@ -101,7 +102,7 @@ def needs_tables(disk: IDisk, folder: str) -> bool:
 
 def last_commands(disk: IDisk, folder: str) -> Generator[bytes, None, None]:
     """Those in the log of a stopped member, the latest first. Close it. Raises RaftError, DiskError."""
-    storage = _open(disk, folder)
+    storage = open_log(disk, folder)
     try:
         for index in range(storage.last_index, storage.base.index, -1):
             (entry,) = storage.read(index, index, 0)
@@ -117,7 +118,7 @@ def go_on_alone(disk: IDisk, folder: str, name: str, command: bytes, epoch: int 
     :param command: for the state machine; it is applied before anything that is proposed later. It may be empty.
     :param epoch: from :func:`next_epoch`. It gets a higher one if it has seen this one.
     """
-    storage = _open(disk, folder)
+    storage = open_log(disk, folder)
     try:
         end, identity = _end_of(storage), storage.identity
         former = end.configuration
