@@ -17,6 +17,9 @@ MIB = 1 << 20
 LOG_SEGMENT = 8 * MIB
 """The Raft log grows by so much at a time."""
 
+LONGEST_BACKLOG = 1024 * MIB
+"""The leader keeps at most so much log for a member that is away."""
+
 LOG_MARK = 8 * MIB
 """The tables cannot wait for space, and the log can.  So it leaves this much to the entries that it holds already."""
 
@@ -78,6 +81,11 @@ class Marks:
     def fullness(self, free: int) -> Fullness:
         marks = self.warning, self.quarantine, self.uploads, self.healing, self.member // 2
         return Fullness(sum(free < mark for mark in marks))
+
+    def backlog(self, free: int, tables: int) -> int:
+        """How long the log may be for a member that is away.  It gives way before anything else does, and a log that is
+        longer than the tables is slower than their snapshot."""
+        return max(0, min(LONGEST_BACKLOG, tables, (free - self.warning) // 2))
 
     def scratch(self, free: int) -> int:
         """How many of the free bytes may be used for a moment by work that then gives back more.  Such work is the way

@@ -80,7 +80,7 @@ class MetaConfig:
     scrub_period: float = from_setting(options.SCRUB_PERIOD)
     tick: float = 0.05
     election_ticks: int = 10
-    trailing_entries: int = 10_000
+    trailing_entries: int | None = None
     sync_interval: float = 10.0
     segment_length: int = 0  # bytes of one segment of the log; 0: Raft's own default
     marks: MarksOf = marks_of

@@ -1,8 +1,13 @@
 """When the state machine is synced and how much of the log goes after it.
 
-The log keeps ``trailing_entries`` behind what is durable in the state machine, and
-whatever a snapshot transfer will need.  A log that falls idle gets a
-commit marker, so that damage to its last entries is seen.
+Of what is durable in the state machine, the log keeps:
+
+- its last ``trailing_length`` bytes, so that any new leader can feed a member that is a little behind;
+- on the leader, what a lagging or absent member needs, up to :attr:`Compactor.backlog` bytes;
+- whatever a snapshot transfer will need, however long that takes.
+
+It keeps no more, because a start reads the whole log.  A log that falls idle gets a commit marker, so that damage to
+its last entries is seen.
 """
 
 from __future__ import annotations
@@ -17,6 +22,7 @@ from dfs.raft.apply import Applier
 from dfs.raft.config import NodeConfig
 from dfs.raft.core import RaftCore
 from dfs.raft.core.types import SnapshotMark
+from dfs.raft.snapshot_sender import SnapshotSender
 from dfs.raft.storage.lane import StorageLane
 from dfs.raft.storage.segment import NoSpace
 from dfs.raft.storage.storage import LogStorage
@@ -27,7 +33,10 @@ IDLE_TIME = 1.0
 
 
 class Compactor:
-    """Decides when the log is compacted.  Used on the reactor thread."""
+    """Decides when the log is compacted.  Used on the reactor thread.
+
+    :ivar backlog: how many bytes of log the disk can spare for lagging members.
+    """
 
     def __init__(
         self,
@@ -35,6 +44,7 @@ class Compactor:
         storage: LogStorage,
         lane: StorageLane,
         applier: Applier,
+        sender: SnapshotSender,
         config: NodeConfig,
         seconds: Callable[[], float],
         durable_index: int,
@@ -44,6 +54,8 @@ class Compactor:
         self._storage = storage
         self._lane = lane
         self._applier = applier
+        self._sender = sender
+        self.backlog = 0
         self._config = config
         self._seconds = seconds
         self._failed = failed
@@ -75,24 +87,24 @@ class Compactor:
             self._watch(self._lane.run(self._storage.mark_commit, self._marked))
         due = now - self._synced_at >= self._config.sync_interval
         if not self._busy and self._applied_since and (due or self._applied_since >= self._config.sync_entries):
-            self._begin(self._config.trailing_entries)
+            self._begin(has_room=True)
 
     def disk_full(self) -> None:
         """The log has no room: sync the state machine, and compact all that may go."""
         if not self._busy:
-            self._begin(0)
+            self._begin(has_room=False)
 
-    def _begin(self, trailing: int) -> None:
+    def _begin(self, has_room: bool) -> None:
         self._busy = True
         self._applied_since = 0
         self._synced_at = self._seconds()
-        self._watch(Deferred.fromCoroutine(self._sync_and_compact(trailing)))
+        self._watch(Deferred.fromCoroutine(self._sync_and_compact(has_room)))
 
-    async def _sync_and_compact(self, trailing: int) -> None:
+    async def _sync_and_compact(self, has_room: bool) -> None:
         try:
             self._durable_index = max(self._durable_index, await self._applier.run(self._applier.machine.sync))
-            kept = self._core.keep_from(for_late=trailing > 0)
-            index = min(self._durable_index - trailing, kept - 1, self._core.applied_index)
+            index = await self._last_unneeded() if has_room else self._durable_index
+            index = min(index, self._core.keep_from(for_late=has_room) - 1, self._core.applied_index)
             term = self._core.term_at(index) if index > self._boundary else None
             if term is None or self._lane.stopped:
                 return
@@ -103,6 +115,23 @@ class Compactor:
                 self._core.compacted(mark)
         finally:
             self._busy = False
+
+    async def _last_unneeded(self) -> int:
+        """Apart from transfers in progress."""
+        config = self._config
+        if self._lane.stopped:
+            return 0
+        ends: list[int] = await self._lane.run(self._before_last, config.trailing_length, self.backlog)
+        trailing, backlog = ends
+        index = min(self._durable_index, trailing, max(backlog, self._core.lagging_from() - 1))
+        if config.trailing_entries is not None:
+            index = max(index, self._durable_index - config.trailing_entries)
+        parked = self._sender.parked_index
+        return index if parked is None else min(index, parked)
+
+    def _before_last(self, *lengths: int) -> list[int]:
+        """On the lane."""
+        return [self._storage.before_last(length) for length in lengths]
 
     def _watch(self, done: Deferred[Any]) -> None:
         when(done, lambda _: None, self._ended)

@@ -26,7 +26,9 @@ class NodeConfig:
         ``cluster_id``, which must be given; a folder that holds a log already goes on as what it is.  Its
         ``members`` have to name whoever may lead when it is added: before it holds a log it answers only those.
     :ivar tick: seconds; the other times are in ticks.
-    :ivar trailing_entries: how many entries behind the durable state stay in the log.
+    :ivar patience: seconds for which a leader's slow disk may lag behind those of the others.
+    :ivar trailing_length: so many bytes at the end of the log stay, also when the state machine holds them durably.
+    :ivar trailing_entries: for tests: at most so many entries stay behind the durable state, also for lagging members.
     :ivar sync_interval: seconds between syncs of the state machine, if something was applied.
     :ivar sync_entries: so many applied entries also cause a sync.
     :ivar piece_length: bytes of one piece of a snapshot, at most 1 MiB.
@@ -44,7 +46,9 @@ class NodeConfig:
     tick: float = 0.05
     heartbeat_ticks: int = 2
     election_ticks: int = 10
-    trailing_entries: int = 10_000
+    patience: float = 10.0
+    trailing_length: int = SEGMENT_LENGTH
+    trailing_entries: int | None = None
     sync_interval: float = 10.0
     sync_entries: int = 50_000
     piece_length: int = field(default=256 << 10)
@@ -87,6 +91,7 @@ class NodeConfig:
             me=self.node,
             election_ticks=self.election_ticks,
             heartbeat_ticks=self.heartbeat_ticks,
+            patience_ticks=round(self.patience / self.tick),
             message_bytes=self.append_length,
             window_messages=self.append_window,
         )

@@ -120,6 +120,11 @@ class RaftNode:
         if self._storage is not None and self._running is not None and self._running.serving:
             await self._log_lane.run(self._storage.reserve, length)
 
+    def allow_backlog(self, length: int) -> None:
+        """The log may grow to so many bytes for members that lag or are away, to spare them a snapshot."""
+        if self._running is not None:
+            self._running.compactor.backlog = length
+
     def stop(self) -> Deferred[None]:
         """A leader first hands over to a member that has caught up, for at most an election time-out.  Then
         end every waiting Deferred, finish what the disk is doing, close."""

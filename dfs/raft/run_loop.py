@@ -28,7 +28,7 @@ from dfs.raft.apply import Applier
 from dfs.raft.codec import encode_message
 from dfs.raft.compaction import Compactor
 from dfs.raft.config import NodeConfig
-from dfs.raft.core.types import EntryRead, Membership, Ready, Refusal, Role, SnapshotMark
+from dfs.raft.core.types import EntryRead, Membership, Ready, Refusal, Role, SnapshotMark, SoftState
 from dfs.raft.errors import NotLeader, RaftError, TransferFailed, UnknownMember
 from dfs.raft.interfaces import IRaftTransport, IStateMachine
 from dfs.raft.leadership import Leadership
@@ -47,6 +47,13 @@ _log = Logger()
 
 HELD_UP = 0.5
 """Seconds by which a tick comes too late that are told in the log: nothing may hold the loop for long."""
+
+RESTED = 30.0
+"""Seconds without a write after which a disk may have spun down."""
+SPIN_UP = 20.0
+"""Seconds for which a leader's first write after that does not count as slow."""
+HANG = 60.0
+"""Seconds after which a write hangs.  A leader then steps down, even if no other member could do better."""
 
 
 class RunLoop:
@@ -74,6 +81,7 @@ class RunLoop:
         self._reached: dict[str, str] | None = None
         self.stopping = False
         self.serving = self._turn_asked = self._disk_slow = self._held = False
+        self._led_term: int | None = None
         self._replies: list[tuple[str, SnapshotReply]] = []
         self._quiet = 1
         self._ticker = Ticker(clock, config.tick, self.tick, f"raft {config.node}")
@@ -82,11 +90,11 @@ class RunLoop:
         self.changes, self._transfers = Changes(), Transfers(core, config.election_ticks)
         self.lane = StorageLane(lanes[0], storage, clock, self._ready_durable, self.fatal, self._disk_is_full)
         self.applier = Applier(lanes[1], machine, self._batch_applied, self.fatal)
-        self._compactor = Compactor(
-            core, storage, self.lane, self.applier, config, clock.seconds, opened.durable_index, self.fatal
-        )
         self.sender = SnapshotSender(
             core, self.applier, self._send, config.piece_length, config.window_pieces, config.election_ticks
+        )
+        self.compactor = Compactor(
+            core, storage, self.lane, self.applier, self.sender, config, clock.seconds, opened.durable_index, self.fatal
         )
         self._receiver = SnapshotReceiver(
             core, self.applier, self._note_incoming, self._reply_after_term, self._snapshot_installed, self.fatal
@@ -242,9 +250,10 @@ class RunLoop:
         for number in ready.reads_lost:
             self.reads.lost(number, core.leader)
         if ready.soft_state is not None:
+            self._tell_step_down(ready.soft_state)
             self._leadership.stands(ready.soft_state)
             if ready.soft_state.role is not Role.LEADER:
-                self.sender.stop()
+                self.sender.deposed()
                 self.changes.deposed(core.commit_index)
         if ready.writes or ready.messages_after:
             self.lane.submit(ready)
@@ -259,9 +268,16 @@ class RunLoop:
             self.sender.wanted(snapshot.member, snapshot.index)
         for received in ready.snapshot_messages:
             if isinstance(received.message, SnapshotPiece):
+                self.sender.stop()  # the tables that a parked transfer reads are about to be replaced
                 self._receiver.received(received.sender, received.message)
             else:
                 self.sender.answered(received.sender, received.message)
+
+    def _tell_step_down(self, now: SoftState) -> None:
+        led, self._led_term = self._led_term, now.term if now.role is Role.LEADER else None
+        if led is not None and led != self._led_term:
+            node, why = self._config.node, self.core.why_resigned
+            _log.info("{node} steps down as the leader of term {term}: {why}", node=node, term=led, why=why)
 
     def tick(self, ticks: int) -> None:
         """The ticker's body: after a stall the core counts it once and drains its sockets first."""
@@ -270,10 +286,7 @@ class RunLoop:
             _log.warn(
                 "the process stalled for {late:.3f} s: the machine is busy, or was paused", late=self._ticker.late
             )
-        slow = self.lane.outstanding() > config.election_timeout
-        if slow != self._disk_slow:
-            self._disk_slow = slow
-            self._tell(core.disk_slow, slow)
+        self._watch_disk()
         if ticks > max(self._quiet, config.election_ticks // 2):  # what it slept through is no stall
             self._tell(core.stalled, ticks)
             ticks = 1
@@ -283,8 +296,20 @@ class RunLoop:
             self._transfers.look(ticks)
             self.reads.tick(ticks, core.role is Role.LEADER, core.leader)
             self.sender.tick(ticks)
-            self._compactor.tick()
+            self.compactor.tick()
             self._rest()
+
+    def _watch_disk(self) -> None:
+        core, lane, waited = self.core, self.lane, self.lane.outstanding()
+        may_spin_up = core.role is Role.LEADER and lane.rested > RESTED and waited < SPIN_UP and not lane.is_full
+        slow = waited > self._config.election_timeout and not may_spin_up
+        if slow != self._disk_slow:
+            self._disk_slow = slow
+            self._tell(core.disk_slow, slow)
+        if slow and lane.is_full:
+            self._tell(core.step_aside, "its disk is full")
+        elif slow and waited > HANG:
+            self._tell(core.step_aside, f"its disk has not answered for {HANG:g} s")
 
     def _rest(self) -> None:
         """Until the core has to do something by itself, or hears something."""
@@ -303,7 +328,7 @@ class RunLoop:
                 self.input(self.core.disk_slow, False)
 
     def _disk_is_full(self) -> None:
-        self._compactor.disk_full()
+        self.compactor.disk_full()
 
     def _read_entries(self, wanted: EntryRead) -> None:
         done = self.lane.run(self._storage.read, wanted.first, wanted.last, wanted.limit)
@@ -319,7 +344,7 @@ class RunLoop:
                 self.proposals.applied(entry.index, entry.term, answers[entry.index])
             else:
                 self.changes.applied(entry.index, entry.term)
-        self._compactor.applied(len(entries))
+        self.compactor.applied(len(entries))
         self.reads.applied(core.applied_index)
         if core.role is Role.LEADER and core.term == entries[-1].term:
             self._leadership.applied(core.term)
@@ -327,7 +352,7 @@ class RunLoop:
     def _snapshot_installed(self, mark: SnapshotMark) -> None:
         self.proposals.unknown(0, mark.index, "a snapshot replaced the entry")
         self.changes.unknown(0, mark.index, "a snapshot replaced the entry")
-        self._compactor.installed(mark.index)
+        self.compactor.installed(mark.index)
         self.reads.applied(mark.index)
         self.ask_turn()
 

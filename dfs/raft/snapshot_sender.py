@@ -5,9 +5,9 @@ The snapshot is read on the state machine's lane, ``piece_length`` bytes at a ti
 After ``RESEND_TICKS`` without an answer the window is sent again.  After ``GIVE_UP_TIMEOUTS`` election time-outs the
 transfer ends, and the core asks for another if it still needs one.
 
-A transfer that timed out is parked: its source and its window are kept for ``PARK_TIMEOUTS`` election time-outs.  If
-the same follower needs a snapshot again and the log still continues from this one, the transfer resumes where it
-stopped.
+A transfer that timed out, or whose leader stepped down, is parked: its source, its window and the log after it are kept
+for ``PARK_TIMEOUTS`` election time-outs.  If the same follower needs a snapshot from this member again, in any term,
+the transfer resumes where it stopped.  A snapshot holds only committed entries, so no election makes it wrong.
 
 A transfer also fails if the follower has no room or finds damage, or if the leader cannot read the snapshot.  The
 follower then waits for its next one, longer after each failure, and :attr:`SnapshotSender.troubles` says why.
@@ -112,6 +112,11 @@ class SnapshotSender:
         return sum(len(data) for transfer in held for _, data, _ in transfer.window)
 
     @property
+    def parked_index(self) -> int | None:
+        """The last entry in the snapshot of a parked transfer.  The core does not know of it."""
+        return None if self._parked is None else self._parked.mark.index
+
+    @property
     def troubles(self) -> dict[str, str]:
         """Why members could not be given a snapshot twice or more in a row."""
         mute = {
@@ -158,6 +163,7 @@ class SnapshotSender:
             window = transfer.window
             while window and window[0][0] < reply.offset:
                 window.popleft()
+                self._mute.pop(member, None)
             if window and reply.offset < window[0][0]:
                 self._give_up(
                     transfer, f"the follower asks again for offset {reply.offset}, which is no longer in memory"
@@ -181,44 +187,46 @@ class SnapshotSender:
         transfer.quiet_ticks += ticks
         transfer.stuck_ticks += ticks
         if transfer.stuck_ticks > self._give_up_ticks:
+            _log.warn("{member} does not answer: it will be sent its snapshot later", member=transfer.member)
+            self._mute[transfer.member] = self._mute.get(transfer.member, 0) + 1
             self._park(transfer)
+            self._core.snapshot_failed(transfer.member)
         elif transfer.quiet_ticks >= RESEND_TICKS:
             transfer.quiet_ticks = 0
             for piece in transfer.window:
                 self._send_piece(transfer, *piece)
 
-    def stop(self) -> None:
-        """This member leads no more: end the transfer without a word to the core."""
+    def deposed(self) -> None:
+        """This member leads no more: park the transfer without a word to the core."""
         self._rests.clear()
         self._mute.clear()
-        self._drop_parked()
         if self._transfer is not None:
-            self._end(self._transfer)
+            self._park(self._transfer)
+
+    def stop(self) -> None:
+        """End the transfer for good, without a word to the core."""
+        self.deposed()
+        self._drop_parked()
 
     def _end_former_term(self) -> None:
-        """A transfer belongs to the term that it began in."""
+        """The core of a later term has to ask for the transfer again."""
         if self._transfer is not None and self._transfer.term != self._core.term:
-            self._end(self._transfer)
-        if self._parked is not None and self._parked.term != self._core.term:
-            self._drop_parked()
+            self.deposed()
 
     def _park(self, transfer: _Transfer) -> None:
-        """Nobody answers: keep what there is for a while."""
-        _log.warn("{member} does not answer: it will be sent its snapshot later", member=transfer.member)
-        self._mute[transfer.member] = self._mute.get(transfer.member, 0) + 1
+        """Keep what there is for a while."""
         self._drop_parked()
         self._transfer = None
         if transfer.source is not None:
             self._parked = transfer
             transfer.stuck_ticks = 0
-        self._core.snapshot_failed(transfer.member)
 
     def _resumed(self, member: str, index: int) -> bool:
         """Go on with the parked transfer if it is for this member and still brings enough."""
         transfer = self._parked
         if transfer is None or transfer.member != member or transfer.mark.index < index:
             return False
-        self._parked, self._transfer = None, transfer
+        self._parked, self._transfer, transfer.term = None, transfer, self._core.term
         transfer.quiet_ticks = transfer.stuck_ticks = 0
         self._core.snapshot_started(member, transfer.mark)
         _log.info(

@@ -52,3 +52,10 @@ class MarksTests(SynchronousTestCase):
         marks = marks_of(512 * MIB)
         free = marks.warning, marks.quarantine, marks.uploads, marks.healing, marks.member // 2, 0
         self.assertEqual([marks.fullness(each) for each in free], list(Fullness))
+
+    def test_backlog(self):
+        """The log for an absent member is bounded by 1 GiB and by the tables, and ends before the owner is warned."""
+        marks, large = marks_of(16 * 10**12), 100 << 30
+        self.assertEqual(marks.backlog(10**13, large), 1 << 30)
+        self.assertEqual(marks.backlog(10**13, 50 * MIB), 50 * MIB)
+        self.assertEqual([marks.backlog(marks.warning + more, large) for more in (2 * MIB, 0, -1)], [MIB, 0, 0])

@@ -95,7 +95,9 @@ class DiskSpace:
         if not self._is_running:
             return
         own = space.writable + self._held + self._raft.reserved + self._machine.reserved
-        part = self._marks(space.total, self.tables).member
+        marks = self._marks(space.total, self.tables)
+        self._raft.allow_backlog(marks.backlog(space.writable, self.tables))
+        part = marks.member
         is_bare = space.writable + self._held < LOG_MARK + LOG_SEGMENT  # a small disk, whose reserve lasts only seconds
         self.is_short = is_bare or own < (part if self.is_short else part * 3 // 4)
         if self.is_short:

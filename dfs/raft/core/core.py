@@ -123,6 +123,10 @@ class RaftCore:
         """A sync has been out for longer than an election time-out, or has come back."""
         self._guard(election.disk_slow, self._enter(), slow)
 
+    def step_aside(self, why: str) -> None:
+        """A leader stops leading at once, whether or not another member can take over."""
+        self._guard(replication.step_aside, self._enter(), why)
+
     def member_refused(self, member: str) -> None:
         """The connection to ``member`` was refused or reset.  A follower of it asks for votes at once; a leader
         sends again what was in flight."""
@@ -265,6 +269,11 @@ class RaftCore:
         return self._state.leader
 
     @property
+    def why_resigned(self) -> str:
+        """The reason for which this member's last leadership ended."""
+        return self._state.why_resigned
+
+    @property
     def commit_index(self) -> int:
         """The last entry known to be committed."""
         return self._state.commit
@@ -336,6 +345,11 @@ class RaftCore:
         """Compaction must leave this entry and all later ones: a transfer in progress needs them next.  So does a
         member that still catches up after one, which only costs another transfer where there is no room."""
         return snapshots.keep_from(self._state, for_late)
+
+    def lagging_from(self) -> int:
+        """The first entry that a member may still need and that the log can still bring it; beyond the log where there
+        is none.  Only a leader knows of any."""
+        return snapshots.lagging_from(self._state)
 
     # For tests and exhaustive search
 

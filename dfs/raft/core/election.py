@@ -146,11 +146,11 @@ def stalled(s: State, ticks: int) -> None:
 
 
 def disk_slow(s: State, slow: bool) -> None:
-    """A sync is out for longer than an election time-out: do not lead and do not campaign."""
+    """A sync is out for longer than an election time-out: do not campaign.  A leader stays for now, because all disks
+    stall at times, and an election costs more than a stall (see replication.tick_leader)."""
     s.disk_slow = slow
-    if slow and s.role is not Role.FOLLOWER:
-        s.trace(f"steps down in term {s.term}: the disk is slow")
-        s.follow(s.term, None)
+    if slow and s.role in (Role.PRE_CANDIDATE, Role.CANDIDATE):
+        s.step_down("the disk is slow")
 
 
 def removed(s: State, sender: str) -> None:

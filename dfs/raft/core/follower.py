@@ -109,7 +109,7 @@ def installed(s: State, mark: SnapshotMark) -> None:
         raise CoreHalted(f"{mark} was installed and {s.installing} was to be")
     configuration, s.installing, s.installing_configuration = s.installing_configuration, None, b""
     if s.role is Role.LEADER:
-        s.follow(s.term, None)  # it was elected without tables, to hand over only: now it may be to serve
+        s.follow(s.term, None, "it was elected without tables, and has them now")  # so it may be elected to serve
     adopt(s, mark, configuration)
     s.trace(f"installed a snapshot at {mark.index}/{mark.term}")
     if s.role is Role.FOLLOWER and s.leader is not None:

@@ -87,8 +87,7 @@ def _last_resort(s: State) -> None:
     begin(s, None)
     s.elapsed += 1
     if s.elapsed > LAST_RESORT_TIMEOUTS * s.config.election_ticks:
-        s.trace(f"steps down in term {s.term}: nobody can take over")
-        s.follow(s.term, None)
+        s.step_down("nobody can take over")
 
 
 def end(s: State) -> None:

@@ -279,30 +279,36 @@ def advance_commit(s: State) -> None:
         while s.uncommitted and s.uncommitted[0][0] <= index:
             s.uncommitted_bytes -= s.uncommitted.popleft()[1]
         if not s.is_voter and config_change.settled(s):
-            _step_aside(s)
+            step_aside(s, "it was removed")
 
 
-def _step_aside(s: State) -> None:
-    """This leader's own removal is committed: it says so, asks the one that holds most to take over, and leads no
-    more."""
+def step_aside(s: State, why: str) -> None:
+    """A leader tells what is committed, asks the one that holds most to take over, and leads no more."""
+    if s.role is not Role.LEADER:
+        return
     heartbeat(s)
     successor = leader_transfer.best(s)
     if successor is not None:
         s.send(successor, TimeoutNow(s.term))
-    s.trace(f"steps down in term {s.term}: it was removed")
-    s.follow(s.term, None)
+    s.step_down(why)
 
 
 def tick_leader(s: State) -> None:
-    """Check-quorum: a leader unheard by a majority for an election time-out steps down (thesis 6.2)."""
+    """Check-quorum: a leader unheard by a majority for an election time-out steps down (thesis 6.2).
+
+    A leader with a slow disk hands over only if the others commit without it, so that they can do better.  Its lag
+    adds up over syncs: a disk that is always slow loses the lead, and one that stalls now and then does not."""
     heard = 1 if s.is_voter else 0
     for progress in s.progress.values():
         progress.silent_ticks += 1
         if progress.voter and progress.silent_ticks < s.config.election_ticks:
             heard += 1
     if heard < s.configuration.quorum:
-        s.trace(f"steps down in term {s.term}: no quorum answered")
-        s.follow(s.term, None)
+        s.step_down("no quorum answered")
+        return
+    s.lag_ticks = s.lag_ticks + 1 if s.disk_slow and s.commit > s.log.durable else max(0, s.lag_ticks - 1)
+    if s.lag_ticks > s.config.patience_ticks:
+        step_aside(s, "its disk does not keep up with the others")
         return
     leader_transfer.tick(s)
     if s.role is not Role.LEADER:

@@ -51,3 +51,9 @@ def keep_from(s: State, for_late: bool) -> int:
         needed = [p.next if p.mode is Mode.PROBE else p.match + 1 for m, p in late if config_change.alive(s, m)]
         marks += [index for index in needed if index > s.log.boundary.index]
     return min(marks, default=s.log.last_index + 1)
+
+
+def lagging_from(s: State) -> int:
+    """Of a member that was not heard in this term, the match is unknown, so it may need the whole log."""
+    fed = [p for p in s.progress.values() if p.next > s.log.boundary.index and not p.leaving_index]
+    return min((progress.match + 1 for progress in fed), default=s.log.last_index + 1)

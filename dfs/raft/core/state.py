@@ -75,6 +75,8 @@ class State:
     :ivar awaited: the last entry that a read waits for, or that was committed at the latest heartbeat.
     :ivar elapsed: ticks of the election timer, which fires at ``timeout``.
     :ivar heard_ticks: since the leader was heard, for vote stickiness; not reset by elections.
+    :ivar lag_ticks: how long a leader's slow disk has lagged behind the others, less the time in which it kept up.
+    :ivar why_resigned: the reason for which its last leadership ended.
     :ivar round: the number of heartbeat rounds begun in this term.
     :ivar round_reads: (round, commit index captured, ids) of each round awaiting a quorum.
     :ivar uncommitted: (index, bytes) of each proposal not committed, in order.
@@ -125,6 +127,8 @@ class State:
         self.heard_ticks = config.election_ticks
         self.heartbeat_elapsed = 0
         self.disk_slow = False
+        self.lag_ticks = 0
+        self.why_resigned = ""
         self.round = 0
         self.waiting_reads: list[int | Forwarded] = []
         self.round_reads: list[tuple[int, int, tuple[int | Forwarded, ...]]] = []
@@ -184,7 +188,7 @@ class State:
             self.told_removed, self.needs_snapshot, self.installing_configuration, self.reset_configuration,
             self.last_forward, tuple(self.forward_waiting), self.forward_out, self.forward_elapsed,
             self.transferee, self.transfer_elapsed, self.commit_before, self.commit_then, self.is_appending,
-            max(self.awaited, self.handed_apply),
+            max(self.awaited, self.handed_apply), self.lag_ticks,
         )  # fmt: skip
 
     @property
@@ -265,9 +269,16 @@ class State:
         self.elapsed = 0
         self.timeout = least + int(self.chance.random() * (least + 1))
 
-    def follow(self, term: int, leader: str | None) -> None:
+    def step_down(self, why: str) -> None:
+        """Stop leading or campaigning by this member's own decision."""
+        self.trace(f"steps down in term {self.term}: {why}")
+        self.follow(self.term, None, why)
+
+    def follow(self, term: int, leader: str | None, why: str = "another member is in a later term") -> None:
         """Become a follower in ``term``, at least the present one; what only a leader or candidate has is dropped."""
         if self.role is Role.LEADER:
+            is_planned = self.transferee is not None and term > self.term
+            self.why_resigned = f"it was asked to hand over to {self.transferee}" if is_planned else why
             self._resign()
         if term > self.term or leader != self.leader:
             self.lose_forwarded()
@@ -299,7 +310,7 @@ class State:
         self.fetches = {number: member for number, member in self.fetches.items() if member is None}
         self.entry_reads = [read for read in self.entry_reads if read.number in self.fetches]
         self.snapshots_wanted = []
-        self.transferee = None
+        self.transferee, self.lag_ticks = None, 0
         self.membership_changed = self.membership_changed or any(p.leaving_index for p in self.progress.values())
         self.progress = {}
         self.heard_ticks = self.config.election_ticks  # a leader that steps down insists on nobody

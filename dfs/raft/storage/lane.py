@@ -5,8 +5,8 @@ Order is everything here: Readys are made durable in their order, and their
 durable.  Memory is bounded by the core's limits: it takes no more
 proposals than ``uncommitted_bytes``, and a follower's leader no more than its window.
 
-A full disk is treated as a slow write.  The batch is kept and retried every second while space is freed, and a leader
-steps down until the disk answers.  Any other error is fatal.
+A full disk is treated as a write that hangs.  The batch is kept and retried every second while space is freed, and a
+leader steps down until the disk answers.  Any other error is fatal.
 """
 
 from __future__ import annotations
@@ -58,6 +58,8 @@ class StorageLane:
     :param durable: called with each Ready, in order, when it is durable.
     :param failed: called once with the Failure that ends the storage.
     :param full: called at each attempt that found the disk full.
+    :ivar is_full: the present write waits for space.
+    :ivar rested: for how many seconds nothing had been written when the present write began.
     """
 
     def __init__(
@@ -79,7 +81,8 @@ class StorageLane:
         self._writing: list[Ready] = []
         self._since: float | None = None
         self._retry: IDelayedCall | None = None
-        self._was_full = False
+        self.is_full = False
+        self.rested, self._written_at = 0.0, clock.seconds()
         self._idle_waiters: list[Deferred[None]] = []
         self._submitted = 0
         self._reported = 0
@@ -135,6 +138,7 @@ class StorageLane:
             self._writing = self._take()
             if any(ready.writes for ready in self._writing):
                 self._since = self._clock.seconds()
+                self.rested = self._since - self._written_at
                 self._write()
             else:
                 self._report()
@@ -159,7 +163,7 @@ class StorageLane:
     def _written(self, result: object) -> None:
         if result is _NOT_WRITTEN:
             return
-        self._since, self._was_full = None, False
+        self._since, self.is_full, self._written_at = None, False, self._clock.seconds()
         self._report()
         self._begin()
 
@@ -181,9 +185,9 @@ class StorageLane:
             self._tell_idle()
             self._failed(failure)
             return _NOT_WRITTEN
-        if not self._was_full:
+        if not self.is_full:
             _log.error("the disk is full; nothing is acknowledged until there is room: {reason}", reason=failure.value)
-        self._was_full = True
+        self.is_full = True
         self._retry = self._clock.callLater(RETRY_DELAY, self._write)
         self._full()
         return _NOT_WRITTEN

@@ -20,6 +20,7 @@ begins, big endian::
 
 from __future__ import annotations
 
+import math
 import struct
 from collections.abc import Sequence
 
@@ -166,6 +167,12 @@ class Log:
     def fresh_at(self) -> SnapshotMark | None:
         """The base of a log without entries, else None."""
         return self.base if self.last_index == self.base.index and not len(self._spans) else None
+
+    def before_last(self, length: int) -> int:
+        """The last entry before the segments that hold the last ``length`` bytes."""
+        earlier = math.ceil(max(0, length - self._end) / self._segment_length)
+        span = self._spans.first_in(max(self._segments) - earlier)
+        return self.last_index if span is None else max(self.base.index, span.first - 1)
 
     def compact(self, mark: SnapshotMark, configuration: bytes) -> None:
         """Give up the entries at or below ``mark``, as of which ``configuration`` counted: the boundary, which keeps

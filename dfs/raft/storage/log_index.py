@@ -8,7 +8,7 @@ the next batch begins a new one: what a span still covers is never superseded.
 
 from __future__ import annotations
 
-from bisect import bisect_right
+from bisect import bisect_left, bisect_right
 from collections.abc import Iterator
 
 from attrs import define
@@ -46,9 +46,11 @@ class LogIndex:
     def append(self, sequence: int, start: int, end: int, cut: int, count: int) -> None:
         """A batch of ``count`` entries after ``cut`` now lies at ``start``; it supersedes everything above ``cut``."""
         was_cut = self.cut(cut)
-        if not count:
-            return
         tail = self._spans[-1] if self._spans else None
+        if not count:
+            if tail is not None and not was_cut and (tail.sequence, tail.end) == (sequence, start):
+                tail.end = end  # a commit marker, which follows each entry of a quiet log
+            return
         if (
             tail is None
             or was_cut
@@ -94,3 +96,8 @@ class LogIndex:
         if position < 0 or self._spans[position].last < index:
             return None
         return self._spans[position]
+
+    def first_in(self, sequence: int) -> Span | None:
+        """The first span in that segment or a later one."""
+        position = bisect_left(self._spans, sequence, key=lambda span: span.sequence)
+        return self._spans[position] if position < len(self._spans) else None

@@ -175,6 +175,10 @@ class LogStorage:
             return []
         return self._guarded(self._log.read, first, last, limit)
 
+    def before_last(self, length: int) -> int:
+        """The last entry that can go while at least ``length`` bytes of log stay.  It is the end of a segment."""
+        return self._log.before_last(length)
+
     def compact(self, mark: SnapshotMark, configuration: bytes) -> None:
         """Give up entries at or below ``mark``, which the state machine holds durably and as of which the
         configuration with this payload counted."""

@@ -324,19 +324,6 @@ class DiskTests(SynchronousTestCase):
         self.assertIsInstance(answer[0], OutcomeUnknown)
         self.assertEqual(sum(len(member.fatal) for member in cluster.members.values()), 2)
 
-    def test_slow_disk(self) -> None:
-        """R12: a leader whose sync takes longer than an election time-out steps down and lets others lead."""
-        cluster = Cluster()
-        cluster.propose(b"one")
-        leader = cluster.leader()
-        leader.host.disk.slowness = 20_000.0
-        node_of(leader).propose(b"slow").addErrback(lambda _: None)  # type: ignore[unused-awaitable]
-        cluster.world.run(3.0)
-        self.assertIsNot(cluster.leader(), leader)
-        leader.host.disk.slowness = 1.0
-        cluster.propose(b"two")
-        self.assertIn(b"two", cluster.settle(timeout=60.0))
-
     def test_full_disk(self) -> None:
         """R32: a member whose disk is full acknowledges nothing, steps aside, and goes on when there is room."""
         cluster = Cluster()

@@ -164,7 +164,7 @@ class SenderTests(SynchronousTestCase):
         self.assertEqual(self.events[-1], ("started", "b", 9))
 
     def test_new_term(self) -> None:
-        """A transfer of a former term of this leader ends without a word to the core."""
+        """A transfer of a former term of this leader is parked without a word to the core."""
         self.sender.wanted("b", 5)
         self.term = 6
         self.sender.tick(1)

@@ -109,6 +109,7 @@ def plan_of(seed: int) -> Plan:
         "?",
         election_ticks=election,
         heartbeat_ticks=1 if election == 3 else 2,
+        patience_ticks=election,
         message_bytes=dice.pick([1, 100, 256 << 10]),
         window_messages=dice.pick([1, 2, 8]),
         window_bytes=dice.pick([1, 4 << 20]),

@@ -112,6 +112,16 @@ def frozen_disk(context: FaultContext, rot_map: RotMap) -> None:
     context.later(0.5, 9.0, node.host.disk.thaw)
 
 
+def stalled_disks(context: FaultContext, rot_map: RotMap) -> None:
+    """The leader's disk and some others stall or spin up together, each for a time of its own (R12)."""
+    leader = context.cluster.leader()
+    nodes = [node for node in context.cluster.nodes.values() if node is leader or context.dice.chance(0.4)]
+    context.note("stalled disks", " ".join(node.name for node in nodes))
+    for node in nodes:
+        node.host.disk.freeze()
+        context.later(2.0, 14.0, node.host.disk.thaw)
+
+
 def read_only_disk(context: FaultContext, rot_map: RotMap) -> None:
     """The disk refuses writes for a while (S50).  A metadata server may end because of it."""
     node = context.any_node()
@@ -215,6 +225,7 @@ KINDS: dict[str, tuple[Kind, float]] = {
     "dead_disk": (dead_disk, 0.5),
     "unmounted_disk": (unmounted_disk, 0.5),
     "frozen_disk": (frozen_disk, 0.5),
+    "stalled_disks": (stalled_disks, 0.3),
     "read_only_disk": (read_only_disk, 0.5),
     "read_error": (read_error, 1.0),
     "rot": (rot, 1.5),
