@@ -8,12 +8,14 @@
     spinning.py        an emulated spinning disk, with its knobs and counters
     spinning.c         the drive under it
     full_disks.py      `dfs serve` on small loop devices, and the ways to fill them
+    slow_disks.py      `python -m bench.lab.slow_disks`: `dfs serve` on disks that stall or sleep
     transfer.py        one timed transfer, by dfs or by a plain socket, run on a host
     __main__.py        `python -m bench.lab`: the table of figures
     test_accidents.py  `make lab`: the accidents as tests
     test_disks.py      `make lab`: disks that are shut down, unmounted, read-only, frozen or full
     test_full_disks.py  `make lab`: full disks never stop a cluster
     test_install.py    `make lab`: `dfs serve --install` under a real systemd, in a container
+    test_slow_disks.py  `make lab`: stalls cause no election, and idle disks rest
     test_spinning.py   `make lab`: the emulated disk itself
     test_stolen_disk.py  `make lab`: a search of the raw image of a plain and an encrypted disk
 """

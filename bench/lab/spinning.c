@@ -29,7 +29,7 @@
 
 /* spinning.py has the same fields in the same order, and says what they mean.  Times are microseconds. */
 struct panel {
-    int64_t seek, rate, stall_every, next_stall, spin_down_after, spin_up;
+    int64_t seek, rate, stall_every, next_stall, spin_up;
     int64_t reads, read_seeks, writes, write_extents, flushes, bytes_read, bytes_written, busy, stalls, spin_ups;
 };
 
@@ -39,7 +39,6 @@ static off_t size;
 static int64_t head = -1;            /* where the last read ended, or -1 if the head has moved since */
 static int64_t extent_ends[EXTENTS]; /* of the writes since the last flush */
 static int64_t extents;
-static int64_t last_used;
 
 static void die(const char *what) {
     perror(what);
@@ -72,9 +71,11 @@ static void transfer(int64_t length) {
 }
 
 static void wake(void) {
-    if (!panel->spin_down_after || now() - last_used < panel->spin_down_after) return;
+    int64_t time = panel->spin_up;
+    if (!time) return;
+    panel->spin_up = 0;
     panel->spin_ups++;
-    pause_for(panel->spin_up);
+    pause_for(time);
 }
 
 static void stall_if_due(void) {
@@ -154,7 +155,6 @@ static void serve(const struct fuse_in_header *request) {
         if (request->opcode == FUSE_READ) serve_read(request, (const void *)(request + 1));
         else if (request->opcode == FUSE_WRITE) serve_write(request, (const void *)(request + 1));
         else serve_flush(request);
-        last_used = now();
         return;
     case FUSE_INIT: {
         struct fuse_init_out init = {.major = 7, .minor = 31, .flags = FUSE_BIG_WRITES | FUSE_MAX_PAGES,
@@ -200,7 +200,6 @@ int main(int count, char **arguments) {
     puts("");
     fflush(stdout);
     srand48(getpid());
-    last_used = now();
     for (;;) {
         if (read(fuse, &request, sizeof request) >= 0) serve(&request.header);
         else if (errno == ENODEV) return 0;

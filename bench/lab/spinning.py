@@ -25,7 +25,7 @@ from bench.lab.disks import SIZE, LoopDisk, run
 from bench.lab.network import NotPermitted
 
 MICROSECONDS = 1_000_000
-KNOBS = ("seek", "rate", "stall_every", "next_stall", "spin_down_after", "spin_up")
+KNOBS = ("seek", "rate", "stall_every", "next_stall", "spin_up")
 
 
 @attrs.frozen
@@ -79,24 +79,18 @@ class SpinningDisk(LoopDisk):
         super().__init__(folder, name, cleanup, size, kind)
         self.set()
 
-    def set(
-        self,
-        seek: float = 0.010,
-        rate: int = 180_000_000,
-        stall_every: float = 0,
-        spin_down_after: float = 0,
-        spin_up: float = 12,
-    ) -> None:
+    def set(self, seek: float = 0.010, rate: int = 180_000_000, stall_every: float = 0) -> None:
         """Set all knobs; those that are not given return to their defaults.
 
         :param rate: bytes a second, or 0 for no limit.
         :param stall_every: the mean time from one stall to the next, or 0.  A stall holds a flush for 2 to 8 s.
-        :param spin_down_after: after so long without a request, the next one waits for ``spin_up``.  0 is never.
         """
         self._panel.rate = rate
-        times = {"seek": seek, "stall_every": stall_every, "spin_down_after": spin_down_after, "spin_up": spin_up}
-        for knob, seconds in times.items():
-            setattr(self._panel, knob, round(seconds * MICROSECONDS))
+        self._panel.seek, self._panel.stall_every = round(seek * MICROSECONDS), round(stall_every * MICROSECONDS)
+
+    def spin_down(self, spin_up: float = 12) -> None:
+        """The next request of any kind waits for so many seconds."""
+        self._panel.spin_up = round(spin_up * MICROSECONDS)
 
     def stall(self, seconds: float) -> None:
         """The next flush, and all that comes behind it, waits so long."""

@@ -51,9 +51,9 @@ class SpinningDiskTests(SynchronousTestCase):
     def test_stall_and_spin_up(self) -> None:
         """A stall is served once, and a disk that has spun down spins up for the next request."""
         self.disk.stall(0.01)
-        self.disk.set(spin_down_after=1e-6, spin_up=0.001)
+        self.disk.spin_down(0.01)
         for _ in range(2):
             self.file.write_bytes(b"new")
             run("sync", self.file)
         self.assertEqual(self.disk.counts().stalls, 1)
-        self.assertGreater(self.disk.counts().spin_ups, 0)
+        self.assertEqual(self.disk.counts().spin_ups, 1)

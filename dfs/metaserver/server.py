@@ -14,6 +14,7 @@ from attrs import evolve
 from twisted.application.service import Service
 from twisted.internet.defer import Deferred
 from twisted.internet.interfaces import IListeningPort
+from twisted.internet.task import deferLater
 from twisted.logger import Logger
 from twisted.python.failure import Failure
 
@@ -24,6 +25,7 @@ from dfs.metaserver.access.audit import AuditLog
 from dfs.metaserver.apply.machine import MetadataMachine
 from dfs.metaserver.background.leadership import Leadership
 from dfs.metaserver.cluster.alarms import Alarms
+from dfs.metaserver.cluster.clock import MAX_LAG_MS, Timekeeper
 from dfs.metaserver.cluster.disk_space import DiskSpace
 from dfs.metaserver.cluster.identity import MemberIdentities, founding_of, members
 from dfs.metaserver.cluster.members import Members
@@ -41,6 +43,7 @@ from dfs.metaserver.services import Services
 from dfs.metaserver.startup import FolderGone, OtherFolder, Removed, fatal_sentence, is_foreseen, lock_folder
 from dfs.protocol.connecting.listen import ServerFactory, server_factory
 from dfs.protocol.counters import CountedService
+from dfs.protocol.errors import DFSError
 from dfs.protocol.interfaces import Identity
 from dfs.protocol.limits import MAX_SENTENCE
 from dfs.protocol.messages import Done, ReportStop
@@ -48,13 +51,17 @@ from dfs.protocol.security.ring_store import RingStore
 from dfs.protocol.values import Role
 from dfs.raft.errors import RaftError, StorageCorrupt
 from dfs.raft.node import RaftNode
+from dfs.runtime.errors import DeadlineExceeded
 from dfs.runtime.interfaces import ILane, Runtime
 from dfs.runtime.listening import server_endpoint
+from dfs.runtime.timeout import deadline
 
 _log = Logger()
 
 LINGER = 2.0
 """Seconds from hearing that this member was removed until it stops."""
+RECORD_TIMEOUT, LAST_ENTRY = 2.0, 0.2
+"""Seconds for which a leader that stops waits for its last entry, and a follower."""
 
 
 class MetaServer(Service):
@@ -155,6 +162,7 @@ class MetaServer(Service):
         self.rings.changed = self._factory.close_retired
         self._port = await server_endpoint(self._runtime.reactor, config.listen).listen(self._factory)
         service.status.start()
+        services.clock.start()
         self._transport.start(raft, identity, service, self.cluster_time_ms)
         self._peers.start(identity)
         self._growth.start(lane, machine)
@@ -186,6 +194,7 @@ class MetaServer(Service):
             disk_space=self._disk_space,
             own_disk=self._own_disk,
             growth=self._growth,
+            clock=Timekeeper(runtime.reactor, machine, raft.status, self._peers),
         )
 
     async def _not_started_cleanly(self, failure: Failure) -> None:
@@ -206,8 +215,23 @@ class MetaServer(Service):
     async def _stop(self) -> None:
         if self._starting is not None:
             await self._starting
+        await self._record_time()
         await self._hand_over()
         await self._close()
+
+    async def _record_time(self) -> None:
+        """The whole cluster may be stopping, and its idle time is only in memory.  So a leader records it, and a
+        follower stays a moment to get that entry."""
+        service, reactor = self._service, self._runtime.reactor
+        if service is None or self.stopped or self._failed or service.services.clock.unrecorded_ms() < MAX_LAG_MS:
+            return
+        try:
+            if service.leader is None:
+                await deferLater(reactor, LAST_ENTRY)
+            else:
+                await deadline(Deferred.fromCoroutine(service.leader.record_time()), RECORD_TIMEOUT, reactor)
+        except (DFSError, DeadlineExceeded) as error:
+            _log.info("cluster time could not be recorded: {error}", error=error)
 
     async def _hand_over(self) -> None:
         """A planned stop costs no election time-out: who has caught up furthest leads before we fall silent."""
@@ -235,6 +259,7 @@ class MetaServer(Service):
             self._factory.stop()
         if self._service is not None:
             self._service.status.stop()
+            self._service.services.clock.stop()
             self._service.keys.exchange.stop()
         self._end_leadership()
         if self._raft is not None:
@@ -272,12 +297,7 @@ class MetaServer(Service):
             self._service.leader = None
 
     def cluster_time_ms(self) -> int:
-        """The leader's clock; elsewhere what was last seen applied."""
-        service = self._service
-        if service is None:
-            return 1
-        leader = service.leader
-        return max(1, leader.now_ms()) if leader is not None and leader.loaded else service.status.cluster_time_ms
+        return 1 if self._service is None else self._service.services.clock.now_ms()
 
     def _removed(self, _: object) -> None:
         """See RaftNode.when_removed.  For a moment it still shows clients the way to the others."""

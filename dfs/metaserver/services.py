@@ -6,6 +6,7 @@ from attrs import frozen
 
 from dfs.metaserver.apply.machine import MetadataMachine
 from dfs.metaserver.cluster.alarms import Alarms
+from dfs.metaserver.cluster.clock import Timekeeper
 from dfs.metaserver.cluster.disk_space import DiskSpace
 from dfs.metaserver.cluster.identity import MemberIdentities
 from dfs.metaserver.cluster.members import Members
@@ -38,6 +39,7 @@ class Services:
     disk_space: DiskSpace
     own_disk: OwnDisk
     growth: StoreGrowth
+    clock: Timekeeper
 
     @property
     def page_time(self) -> TimeLimit:

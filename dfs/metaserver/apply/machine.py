@@ -8,7 +8,7 @@ Invariants:
 - one batch carries the changes, the answers that are remembered, the applied index and the hash; it ends
   at a checkpoint, so that the hash is known there on every replica;
 - an entry that is refused changes nothing but the applied index, the clock and (if final) its remembered answer;
-- cluster time never goes back, and one entry moves it by at most MAX_STEP_MS;
+- cluster time never goes back, and one entry moves it by at most MAX_IDLE_MS, or MAX_STEP_MS below IDLE_LEVEL;
 - no entry costs more as files or tables grow.
 """
 
@@ -48,6 +48,9 @@ from dfs.raft.interfaces import Command, ISnapshotSink, ISnapshotSource, IStateM
 _log = Logger()
 
 MAX_STEP_MS = 5_000
+IDLE_LEVEL = 6
+MAX_IDLE_MS = 25 * 3_600_000
+"""From IDLE_LEVEL on, one entry can bring all the time for which the cluster was idle."""
 
 MAX_CHANGES = 4096
 """Changed keys after which a batch ends.  An entry of a few bytes may rewrite hundreds of the largest records, and the
@@ -113,6 +116,12 @@ class MetadataMachine:
         """A copy of the counters as of the last apply."""
         return self._head.copied()
 
+    @property
+    def time(self) -> tuple[int, int]:
+        """Cluster time as of the last apply, and the term of that entry.  Any thread may read this."""
+        head = self._head
+        return head.time_ms, head.term
+
     def applied(self) -> SnapshotMark:
         return SnapshotMark(self._head.index, self._head.term)
 
@@ -123,6 +132,10 @@ class MetadataMachine:
         """32 bytes: equal on two replicas at the same index, or one of them is wrong.  Covers the head too."""
         key = schema.HEAD.letter
         return updated(self._head.hash, {key: None}, {key: schema.HEAD.codec.encode(self._head)})
+
+    def latest_hashes(self, limit: int) -> dict[int, bytes]:
+        """By index: those of the last checkpoints and the present one, since an idle cluster reaches no checkpoint."""
+        return self.checkpoints.latest(limit - 1) | {self._head.index: self.state_hash()}
 
     def apply(self, entries: Sequence[Command]) -> list[bytes]:
         answers: list[bytes] = []
@@ -173,7 +186,8 @@ class MetadataMachine:
         except Malformed as error:  # the same on every replica
             return encode_answer(BadRequest(f"entry {entry.index} is malformed: {error}"))
         head = state.head
-        head.time_ms = max(head.time_ms, min(time_ms, head.time_ms + MAX_STEP_MS))
+        step_ms = MAX_IDLE_MS if time_ms - head.time_ms > MAX_STEP_MS and state.has_level(IDLE_LEVEL) else MAX_STEP_MS
+        head.time_ms = max(head.time_ms, min(time_ms, head.time_ms + step_ms))
         state.begin(entry.index)
         operation = getattr(command, "operation", None)
         try:

@@ -1,25 +1,28 @@
-"""A leader keeps cluster time going, tells the tables the wall time, and reports a clock that is plainly wrong."""
+"""A leader records cluster time, tells the tables the wall time, and reports a clock that is plainly wrong."""
 
 from __future__ import annotations
 
 from dfs.metaserver.apply.answers import Changed
-from dfs.metaserver.apply.commands import AdvanceTime, SetClock
+from dfs.metaserver.apply.commands import SetClock
+from dfs.metaserver.apply.machine import IDLE_LEVEL, MAX_IDLE_MS
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.tables import clock
 from dfs.metaserver.tables.history import present_stamp
 from dfs.protocol.messages import ProblemKind
 
 MAX_DRIFT_MS = 500
-MAX_LAG_MS = 2_000  # of the applied time behind the leader's clock: more is worth a log entry
+IDLE_LAG_MS = 3_600_000  # of the tables' time behind the leader's
+LONGEST_LAG_MS = MAX_IDLE_MS - 600_000
 
 
 async def advance_time(leader: Leader) -> bool:
-    """Cluster time goes on while nothing else is proposed, and the leader's clock follows what was applied."""
-    head = await leader.head.look()
-    if head is not None:
-        leader.clock.applied(head.time_ms, leader.services.seconds())
-        if leader.now_ms() - head.time_ms >= MAX_LAG_MS:
-            await leader.services.database.propose(AdvanceTime(), Changed)
+    """An idle cluster records its time now and then, so that a power cut loses little of it.  It does so right after a
+    probe, which has woken the disk anyway.  Older members take no long steps, so they need an entry every 2 s."""
+    services = leader.services
+    lag_ms = services.clock.unrecorded_ms()
+    is_due = lag_ms >= LONGEST_LAG_MS or (lag_ms >= IDLE_LAG_MS and services.own_disk.was_just_probed)
+    if is_due or not leader.feature_level.has(IDLE_LEVEL):
+        await leader.record_time()
     return False
 
 

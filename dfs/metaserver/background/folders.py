@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from attrs import evolve
 from twisted.internet.task import deferLater
 
 from dfs.kv.interfaces import IKeyValueStore
@@ -59,7 +60,7 @@ async def tend_history(leader: Leader) -> bool:
     database, worked = leader.services.database, False
     for table in (schema.FOLDERS, schema.REMOVALS):
         after = ""
-        while page := await database.look(_history_due, table, after):
+        while page := await database.look(_history_due, table, after, leader.now_ms()):
             for after, is_due in page:
                 if is_due:
                     if (await database.propose(TendHistory(after), Changed)).count:
@@ -68,8 +69,12 @@ async def tend_history(leader: Leader) -> bool:
     return worked
 
 
-def _history_due(store: IKeyValueStore, table: Table[Any], after: str) -> list[tuple[str, bool]]:
+def _history_due(store: IKeyValueStore, table: Table[Any], after: str, time_ms: int) -> list[tuple[str, bool]]:
     """:param table: its keys begin with a top folder."""
     pairs = table.scan(store, FOLDERS_AT_ONCE, after=after.encode() + b"\0\xff")
     folders = dict.fromkeys(table.parse(key)[0] for key, _ in pairs)
-    return [(folder, snapshots.is_due(Transaction.for_reading(store), folder)) for folder in folders]
+    if not folders:
+        return []
+    state = Transaction.for_reading(store)
+    state.head = evolve(state.head, time_ms=time_ms)
+    return [(folder, snapshots.is_due(state, folder)) for folder in folders]

@@ -1,8 +1,4 @@
-"""Small periodic jobs of a leader: uploads expire, deleted files are kept for a while, events are recorded.
-
-Uploads expire by the applied time: the clock of a leader that stood still jumps when it wakes up, the applied time does
-not, so no upload expires because of a stall before its writer could renew it.
-"""
+"""Small periodic jobs of a leader: uploads expire, deleted files are kept for a while, events are recorded."""
 
 from __future__ import annotations
 
@@ -18,10 +14,12 @@ from dfs.metaserver.apply.commands import (
 from dfs.metaserver.background.clock import set_clock
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.tables import multipart, queries
+from dfs.protocol.messages import Done, RecordSpace
 
 MAX_EXPIRED = 100  # uploads in one round
 MAX_LISTS = 64  # lists of extents that are taken apart in one round
 MAX_ENDED = 256  # deleted files whose waiting ends in one round
+JUST_WRITTEN_MS = 5_000
 SPARED_MS = 600_000  # a file stays in the trash for so long, however many are there
 
 
@@ -31,7 +29,7 @@ async def expire_uploads(leader: Leader) -> bool:
     head = await leader.head.look()
     if head is None or not leader.active:
         return False
-    due = leases.expired(min(head.time_ms, leader.now_ms()), MAX_EXPIRED)
+    due = leases.expired(head.time_ms, MAX_EXPIRED)
     for file_id, epoch in due:
         expired = await database.propose(ExpireUpload(file_id, epoch), Changed)
         if not leader.active:
@@ -116,3 +114,12 @@ async def record_events(leader: Leader) -> bool:
     for event in leader.activity.take():
         await leader.services.database.propose(event, Changed)
     return False
+
+
+async def record_space(leader: Leader) -> bool:
+    """Samples of the used space are written only right after another entry, so that they wake no disk."""
+    if not leader.space_samples or leader.services.clock.unrecorded_ms() > JUST_WRITTEN_MS:
+        return False
+    await leader.services.database.propose(RecordSpace(leader.space_samples[0]), Done)
+    leader.space_samples.popleft()
+    return True

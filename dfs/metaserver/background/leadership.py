@@ -38,11 +38,9 @@ from dfs.metaserver.background import (
 )
 from dfs.metaserver.cluster import disk_space
 from dfs.metaserver.cluster.identity import members as pinned_members
-from dfs.metaserver.leader.clock import ClusterClock
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.leader.periodic import Periodic
 from dfs.metaserver.services import Services
-from dfs.metaserver.tables import queries
 from dfs.protocol.errors import DFSError
 from dfs.protocol.messages import ProblemKind
 from dfs.raft.errors import RaftError
@@ -67,6 +65,7 @@ JOBS: dict[str, tuple[float, Round]] = {
     "warnings": (2.0, warnings.round),
     "census": (0.2, lambda leader: leader.census.step()),
     "events": (2.0, housekeeping.record_events),
+    "space samples": (2.0, housekeeping.record_space),
     "expired uploads": (1.0, housekeeping.expire_uploads),
     "multipart uploads": (5.0, housekeeping.end_multiparts),
     "reserved ids": (5.0, housekeeping.close_ranges),
@@ -133,8 +132,6 @@ class Leadership:
         leader, services = self.leader, self.leader.services
         database = services.database
         await database.look(lambda _: services.machine.take_events())  # what they say is in the tables, read next
-        head = await database.look(queries.head)
-        leader.clock = ClusterClock(head.time_ms if head is not None else 0, services.seconds())
         if not await database.look(founding.is_begun):
             await database.propose(founding.draw(services.runtime.entropy, services.config.protect), Changed)
         services.identities.read(await database.look(pinned_members))

@@ -11,7 +11,7 @@ from dfs.runtime.units import format_duration
 
 async def round(leader: Leader) -> bool:
     services = leader.services
-    mirrors = await services.database.look(list_mirrors, services.wall_ms())
+    mirrors = await services.database.look(list_mirrors, services.wall_ms(), leader.now_ms())
     if leader.active:
         found = {each.mirror.name: alarm for each in mirrors if (alarm := _alarm(each))}
         services.alarms.replace(ProblemKind.MIRROR, found, {each.mirror.name: each.mirror.folder for each in mirrors})

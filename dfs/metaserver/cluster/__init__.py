@@ -5,6 +5,7 @@
     members.py           names and addresses of the metadata members
     identity.py          which data folder belongs to which member
     raft_transport.py    Raft's messages between members; peers.py: other requests between them
+    clock.py             cluster time, which goes on in memory while nothing is written
     feature_level.py     which commands all members understand
     state_check.py       whether all members have the same tables
     disk_space.py        whether the members have free space, and this one's reserve; ballast.py: a part of that

@@ -6,6 +6,7 @@ stored, one that hangs, and a folder that was unmounted or deleted while the ope
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable
 
 from dfs.disk.interfaces import IDisk
@@ -18,6 +19,7 @@ from dfs.runtime.interfaces import ILane, Runtime
 from dfs.runtime.ticker import Ticker
 
 WITNESSES = ("raft/identity", "raft/term-and-vote")
+AWAKE = 5.0  # seconds after a probe
 
 
 class OwnDisk:
@@ -30,6 +32,7 @@ class OwnDisk:
         self._watch: DiskWatch | None = None
         self._ticker: Ticker | None = None
         self._lane: ILane | None = None
+        self._probed_at = -math.inf
 
     async def start(self, disk: IDisk) -> None:
         """Call this once the folder is locked and has its log.  Raises DiskError."""
@@ -54,7 +57,13 @@ class OwnDisk:
         """For status; None while the server starts."""
         return None if self._watch is None else disk_info(self._watch.probe, self._watch.condition)
 
+    @property
+    def was_just_probed(self) -> bool:
+        """Then the disk is awake."""
+        return bool(self._runtime.reactor.seconds() - self._probed_at < AWAKE)
+
     def _found(self, condition: Condition) -> None:
+        self._probed_at = self._runtime.reactor.seconds()
         info = self.info
         if info is None or condition.state is DiskState.SOUND:
             self._alarms.clear(ProblemKind.METADATA_DISK, self._config.node)

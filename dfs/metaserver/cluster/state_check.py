@@ -36,4 +36,4 @@ class StateCheck:
 
     def _own(self, _store: IKeyValueStore) -> dict[int, bytes]:
         """On the thread of the tables."""
-        return self._machine.checkpoints.latest(KEPT)
+        return self._machine.latest_hashes(KEPT)

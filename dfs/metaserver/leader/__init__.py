@@ -13,7 +13,6 @@
     conversions.py    chunks that wait for another scheme, and their jobs
     census.py         what the stored chunks survive
     space.py          whether space is on its way back
-    clock.py          cluster time
     activity.py       what healing did, for the log of events
     periodic.py       how a periodic job runs
 """

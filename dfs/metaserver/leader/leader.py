@@ -7,12 +7,16 @@ with each other and with the requests (dfs.metaserver.requests).
 from __future__ import annotations
 
 import itertools
+from collections import deque
 from collections.abc import Iterable
 
+from attrs import evolve
 from twisted.logger import Logger
 
+from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.cluster import events as eventlog
-from dfs.metaserver.apply.commands import KeepPlace
+from dfs.metaserver.apply.commands import AdvanceTime, KeepPlace
+from dfs.metaserver.cluster.clock import MAX_LAG_MS
 from dfs.metaserver.cluster.disk_space import ClusterDiskSpace
 from dfs.metaserver.cluster.feature_level import FeatureLevel
 from dfs.metaserver.cluster.roster import Opinions
@@ -30,7 +34,6 @@ from dfs.metaserver.healing.verifications import Verifications
 from dfs.metaserver.leader.activity import Activity
 from dfs.metaserver.leader.allocation import Allocation
 from dfs.metaserver.leader.census import CensusTaker
-from dfs.metaserver.leader.clock import ClusterClock
 from dfs.metaserver.leader.conversions import Conversions
 from dfs.metaserver.leader.grants import Grants
 from dfs.metaserver.leader.inventories import InventoryTurns
@@ -43,10 +46,11 @@ from dfs.metaserver.leader.space import ReturningSpace
 from dfs.metaserver.placement.policy import NodeView
 from dfs.metaserver.services import Services
 from dfs.metaserver.tables import conversions, expiry, queries, walks
-from dfs.metaserver.tables.records import NodeAdminRecord
+from dfs.metaserver.tables.records import Head, NodeAdminRecord
 from dfs.protocol.errors import NotReady, Unavailable
 from dfs.protocol.messages import FolderPolicy, Job, JobKind, PieceOrder, UnusedFolder
 from dfs.protocol.messages.chunks import MAX_PIECES
+from dfs.protocol.messages.trends import SPACE_HOURS, SpaceSample
 from dfs.protocol.redundancy import chunk_of
 from dfs.protocol.security.keys import Spread
 from dfs.protocol.values import GrantKind, NodeState
@@ -54,6 +58,18 @@ from dfs.protocol.values import GrantKind, NodeState
 _log = Logger()
 
 MOST_DOUBLINGS = 4  # of the time until a node that came back counts as settled
+
+
+class PresentHead:
+    """The head of the tables with the present cluster time, as the next entry will make it.  So what is due is seen to
+    be due on an idle cluster too."""
+
+    def __init__(self, services: Services) -> None:
+        self._clock, self._cached = services.clock, Cached(services.database, queries.head)
+
+    async def look(self) -> Head | None:
+        head = await self._cached.look()
+        return None if head is None else evolve(head, time_ms=self._clock.now_ms())
 
 
 class Leader:
@@ -65,6 +81,7 @@ class Leader:
     :ivar conversions: chunks that are to get another scheme.
     :ivar verifications: replicas that nodes are asked to read again.
     :ivar unused_folders: by host, when its `dfs serve` last reported, and the folders that it cannot use.
+    :ivar space_samples: those of the used space that are not in the tables yet.
     :ivar periodic: its periodic jobs by name.
     """
 
@@ -73,7 +90,7 @@ class Leader:
         self.active, self.loaded = True, False
         self.followed, self.is_current = 0, True
         config, roster, random = services.config, services.roster, services.runtime.random.random
-        self.clock = ClusterClock(0, services.seconds())
+        services.clock.lead(term)
         self.liveness = Liveness(config.suspect_after, config.dead_after)
         self.leases = LeaseTable(int(config.upload_ttl * 1000), int(config.lease * 1000))
         self.reserved_ids = ReservedIds(self.leases.lease_ms)
@@ -93,19 +110,21 @@ class Leader:
         self.probe_numbers = itertools.count(first_job(term, JobKind.COPY) + (3 << 28))
         self.removals = Removals()
         self.census = CensusTaker(services, self.now_ms, self._may_keep)
+        self.space_samples: deque[SpaceSample] = deque(maxlen=SPACE_HOURS)
         self.unused_folders: dict[str, tuple[float, tuple[UnusedFolder, ...]]] = {}
         self.returning = ReturningSpace()
         self.copies.on_surplus = self.trims.offer
         self.copies.on_unplaceable = self._unplaceable
-        self.head = Cached(services.database, queries.head)
         self.kept_walk = Cached(services.database, walks.read_conversions_walk)
         self.first_unfinished = Cached(services.database, walks.first_unfinished)
         self.expiry = Cached(services.database, expiry.agenda)
+        self.head = PresentHead(services)
         self.care = Cached(services.database, eventlog.care)
         database, peers, members = services.database, services.peers, services.members
         self.feature_level = FeatureLevel(services.identities, database, peers, members)
         self.disk_space = ClusterDiskSpace(services.disk_space, peers, members, services.alarms)
         database.check_level, database.check_space = self.feature_level.check, self.disk_space.check
+        services.clock.is_held = lambda: self.disk_space.is_read_only
         self.state_check = StateCheck(config.node, services.machine, database, peers, members, services.alarms)
         self.periodic: dict[str, Periodic] = {}
         self._states: dict[int, NodeState] = {}
@@ -117,7 +136,12 @@ class Leader:
 
     def now_ms(self) -> int:
         """Cluster time."""
-        return self.clock.now_ms(self.services.seconds())
+        return self.services.clock.now_ms()
+
+    async def record_time(self) -> None:
+        """Bring the time in the tables up to date, unless they are read-only.  Raises DFSError."""
+        if self.services.clock.unrecorded_ms() >= MAX_LAG_MS and not self.disk_space.is_read_only:
+            await self.services.database.propose(AdvanceTime(), Changed)
 
     # ---- periodic jobs
 

@@ -47,9 +47,9 @@ class BackupRequests:
 
     async def backups(self, request: m.GetBackups) -> m.Backups:
         leader, services = self._leading(), self._services
-        wall_ms, key_number = services.wall_ms(), services.keys.current
+        wall_ms, key_number, time_ms = services.wall_ms(), services.keys.current, leader.now_ms()
         found = await self._database.look(
-            lambda store: backups.describe(store, services.machine.changes, wall_ms, key_number)
+            lambda store: backups.describe(store, services.machine.changes, wall_ms, key_number, time_ms)
         )
         if not found.is_due:
             self._due = None

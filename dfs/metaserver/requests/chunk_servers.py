@@ -159,10 +159,11 @@ class ChunkServerRequests:
 
     async def protection(self, request: GetProtection) -> Protection:
         """Any member answers, once it has caught up."""
+        await self._services.clock.follow()
         head = await self._services.database.read(queries.head)
         if head is None or not await self._services.database.look(founding.is_begun):  # so long it looks open
             raise NotReady("the cluster is still being created")
-        return self._protection(head.time_ms)
+        return self._protection(self._services.clock.now_ms())
 
     def _protection(self, time_ms: int) -> Protection:
         accounts = self._services.machine.accounts

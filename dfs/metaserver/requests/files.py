@@ -93,6 +93,7 @@ class FileRequests:
         return self._services.config.cluster_id, request.file_id, request.first_index, request.limit, states
 
     async def _read_at(self, at_least: int, question: Callable[..., Found], *arguments: Any) -> tuple[int, Found]:
+        await self._services.clock.follow()  # the answer's grants end by it
         index, found = await self._database.read(with_index, question, arguments)
         if index < at_least:
             raise Unavailable(

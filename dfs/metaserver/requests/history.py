@@ -24,8 +24,12 @@ class HistoryRequests:
         self._services, self._database, self._leading = services, services.database, leading
 
     async def moment(self, request: m.GetMoment) -> m.Moment:
-        await self._leading().feature_level.check(SetClock(0))  # the past is recorded from that level on
-        return await self._database.read(history.get_moment, request, self._services.wall_ms() + AHEAD_MS)
+        leader = self._leading()
+        await leader.feature_level.check(SetClock(0))  # the past is recorded from that level on
+        if request.wall_ms is not None:  # no stamp is given out that the tables have not reached
+            await leader.record_time()
+        latest_ms = self._services.wall_ms() + AHEAD_MS
+        return await self._database.read(history.get_moment, request, latest_ms, leader.now_ms())
 
     async def former(self, request: m.ListFormer) -> m.FormerPage:
         self._leading()

@@ -21,7 +21,7 @@ from dfs.protocol.messages import (
     ReportGateway,
 )
 from dfs.protocol.messages.metrics import MAX_GATEWAYS, GatewayInfo
-from dfs.protocol.messages.trends import GetTrends, RecordSpace, Trends
+from dfs.protocol.messages.trends import SPACE_HOURS, GetTrends, RecordSpace, SpaceSample, Trends
 from dfs.protocol.values import NodeState
 
 GATEWAY_SILENCE = 10.0
@@ -95,13 +95,20 @@ class MetricsRequests:
         return found
 
     async def record_space(self, request: RecordSpace) -> Done:
-        self._leading()
-        return await self._services.database.propose(request, Done)
+        """The sample waits in memory until the disks are awake anyway."""
+        leader = self._leading()
+        await leader.feature_level.check(request)
+        leader.space_samples.append(request.sample)
+        leader.wake("space samples")
+        return Done()
 
     async def trends(self, _: GetTrends) -> Trends:
-        self._leading()
+        waiting = tuple(self._leading().space_samples)
         stored = await self._services.database.look(schema.SPACE.get)
-        space = sorted(stored.samples if stored else (), key=lambda sample: sample.hour)
+        first: dict[int, SpaceSample] = {}  # of each hour
+        for sample in (*(stored.samples if stored else ()), *waiting):
+            first.setdefault(sample.hour, sample)
+        space = sorted(list(first.values())[-SPACE_HOURS:], key=lambda sample: sample.hour)
         return Trends(tuple(space), self._traffic.samples(self._services.runtime.wall_time()))
 
     async def overview(self, _: GetOverview) -> Overview:

@@ -19,8 +19,8 @@ class MirrorRequests:
         self._services, self._database, self._leading = services, services.database, leading
 
     async def mirrors(self, request: m.ListMirrors, user: m.User) -> m.MirrorList:
-        self._leading()
-        found = await self._database.read(list_mirrors, self._services.wall_ms())
+        time_ms = self._leading().now_ms()
+        found = await self._database.read(list_mirrors, self._services.wall_ms(), time_ms)
         return m.MirrorList(tuple(each for each in found if user.may(m.Right.LIST, each.mirror.folder)))
 
     async def add(self, request: m.AddMirror) -> m.Mirror:

@@ -71,7 +71,7 @@ class MetaService:
         self.status = status = StatusRequests(services, raft.status, self._leader, self.metrics.gateways)
         self.guard = Guard(services, audit, self.leading)
         self.keys = KeyRequests(services, rings, self.leading)
-        self._grants = SessionGrants(services, lambda: status.cluster_time_ms)
+        self._grants = SessionGrants(services, services.clock.now_ms)
         self._space = SpaceRequests(self.leading)
         self._handlers = handlers_of(
             self,

@@ -231,7 +231,7 @@ class StatusRequests:
 
     async def checkpoints(self, _: GetCheckpoints) -> Checkpoints:
         """See GetCheckpoints."""
-        found = await self._services.database.look(lambda _: self._services.machine.checkpoints.latest(MAX_CHECKPOINTS))
+        found = await self._services.database.look(lambda _: self._services.machine.latest_hashes(MAX_CHECKPOINTS))
         return Checkpoints(tuple(Checkpoint(index, state_hash) for index, state_hash in found.items()))
 
     def _chunk_servers(self) -> tuple[ChunkServerInfo, ...]:

@@ -9,11 +9,10 @@ With right clocks the offset only grows, by the length of each outage.  Where it
 
 from __future__ import annotations
 
-from bisect import bisect_right
+from bisect import bisect_left, bisect_right
 from collections.abc import Sequence
 from datetime import UTC, datetime, timedelta
-from functools import cache
-from itertools import pairwise
+from itertools import accumulate, pairwise
 
 from attrs import frozen
 
@@ -118,16 +117,34 @@ def stamp_at(clocks: Clocks, wall_ms: int, present: int) -> int:
 def _without_corrected(spans: list[Span]) -> list[Span]:
     """After a long outage the present clock no longer contradicts one that was ahead.  The clock that corrected it
     still does, if that has run for longer and was not behind the first one."""
+    by_offset = sorted(spans, key=lambda span: span.offset_ms)
+    offsets = [span.offset_ms for span in by_offset]
+    sums = [0, *accumulate(span.length_ms for span in by_offset)]
 
-    @cache
     def run_ms(span: Span) -> int:
-        return sum(each.length_ms for each in spans if abs(each.offset_ms - span.offset_ms) <= MINUTE_MS)
+        low, high = span.offset_ms - MINUTE_MS, span.offset_ms + MINUTE_MS
+        return sums[bisect_right(offsets, high)] - sums[bisect_left(offsets, low)]
 
-    backs = [back for span, back in pairwise(spans) if span.is_ahead_of(back) and not spans[0].is_ahead_of(back)]
-    return [
-        span for span in spans
-        if not any(span.first < back.first and span.is_ahead_of(back) and run_ms(span) < run_ms(back) for back in backs)
-    ]  # fmt: skip
+    kept = []
+    backs: list[tuple[int, int]] = []  # offset and run of the later corrections that no other outdoes; both ascend
+    for at in reversed(range(len(spans))):
+        span = spans[at]
+        behind = bisect_left(backs, (span.offset_ms - MINUTE_MS,))
+        if not behind or backs[behind - 1][1] <= run_ms(span):
+            kept.append(span)
+        if at and spans[at - 1].is_ahead_of(span) and not spans[0].is_ahead_of(span):
+            _add_correction(backs, span.offset_ms, run_ms(span))
+    return kept[::-1]
+
+
+def _add_correction(backs: list[tuple[int, int]], offset_ms: int, run_ms: int) -> None:
+    """One correction outdoes another if its offset is no higher and it has run at least as long."""
+    start = end = bisect_right(backs, (offset_ms, run_ms))
+    if start and backs[start - 1][1] >= run_ms:
+        return
+    while end < len(backs) and backs[end][1] <= run_ms:
+        end += 1
+    backs[start:end] = [(offset_ms, run_ms)]
 
 
 # ---- ages

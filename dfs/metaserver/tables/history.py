@@ -57,10 +57,11 @@ def floor_of(get: Get, folder: str, head: Head) -> int:
     return max(head.first_stamp, head.highest_floor if not folder else usage.floor if usage else head.floor)
 
 
-def get_moment(store: IKeyValueStore, request: m.GetMoment, latest_ms: int = NEVER) -> m.Moment:
+def get_moment(store: IKeyValueStore, request: m.GetMoment, latest_ms: int = NEVER, time_ms: int = 0) -> m.Moment:
     """Raises FileNotFound for an unknown snapshot, BadRequest, NotReady.
 
     :param latest_ms: a later time lies in the future, unless the clock has shown it before.
+    :param time_ms: cluster time, if it is later than that of the tables.  It only names the present moment.
     """
     folder, head, clocks = request.folder, queries.head(store), clock.read(store)
     if folder != top_folder(folder):
@@ -78,7 +79,7 @@ def get_moment(store: IKeyValueStore, request: m.GetMoment, latest_ms: int = NEV
         if request.wall_ms > latest_ms and not clock.has_shown(clocks, request.wall_ms, stamp):
             raise BadRequest("that time lies in the future", hint="check its time zone, and this machine's clock")
         stamp = clock.stamp_at(clocks, request.wall_ms, stamp)
-    wall_ms = wall_time(clocks, stamp) if request.wall_ms is None else request.wall_ms
+    wall_ms = wall_time(clocks, max(stamp, time_ms * 1000 - 1)) if request.wall_ms is None else request.wall_ms
     return m.Moment(folder, stamp, wall_ms, _is_exact(store, folder, stamp, head), wall_time(clocks, floor))
 
 

@@ -8,16 +8,19 @@ from dfs.metaserver.tables.records import FolderRecord
 from dfs.protocol.messages.mirrors import MAX_MIRRORS, RESTORED, Mirror, MirrorLag
 
 
-def list_mirrors(store: IKeyValueStore, wall_ms: int) -> list[MirrorLag]:
+def list_mirrors(store: IKeyValueStore, wall_ms: int, time_ms: int = 0) -> list[MirrorLag]:
     """All mirrors by name, with their lag at this wall time.  A wrong clock cannot make it less than the cluster has
-    run since."""
+    run since.
+
+    :param time_ms: cluster time, if it is later than that of the tables.
+    """
     head = queries.head(store)
 
     def lag_ms(mirror: Mirror) -> int | None:
         if head is None or (change := _oldest_change(store, mirror)) is None:
             return None
         stamp, at_ms = change
-        return max(0, wall_ms - at_ms, clock.age_ms(stamp, head.time_ms))
+        return max(0, wall_ms - at_ms, clock.age_ms(stamp, max(time_ms, head.time_ms)))
 
     return [MirrorLag(mirror, lag_ms(mirror)) for _, mirror in schema.MIRRORS.page(store, MAX_MIRRORS)]
 

@@ -105,21 +105,17 @@ def unmounted_disk(context: FaultContext, rot_map: RotMap) -> None:
 
 
 def frozen_disk(context: FaultContext, rot_map: RotMap) -> None:
-    """The disk answers nothing for a while (S49)."""
-    node = context.any_node()
-    context.note("frozen disk", node.name)
-    node.host.disk.freeze()
-    context.later(0.5, 9.0, node.host.disk.thaw)
-
-
-def stalled_disks(context: FaultContext, rot_map: RotMap) -> None:
-    """The leader's disk and some others stall or spin up together, each for a time of its own (R12)."""
-    leader = context.cluster.leader()
-    nodes = [node for node in context.cluster.nodes.values() if node is leader or context.dice.chance(0.4)]
-    context.note("stalled disks", " ".join(node.name for node in nodes))
+    """A disk answers nothing for a while (S49).  At times the leader's disk and others stall or spin up with it, each
+    for a time of its own, which may outlast the leader's patience (R12)."""
+    nodes, longest = [context.any_node()], 9.0
+    if context.dice.chance(0.4):
+        leader, longest = context.cluster.leader(), 14.0
+        everyone = context.cluster.nodes.values()
+        nodes = [node for node in everyone if node in (*nodes, leader) or context.dice.chance(0.3)]
+    context.note("frozen disk", " ".join(node.name for node in nodes))
     for node in nodes:
         node.host.disk.freeze()
-        context.later(2.0, 14.0, node.host.disk.thaw)
+        context.later(0.5, longest, node.host.disk.thaw)
 
 
 def read_only_disk(context: FaultContext, rot_map: RotMap) -> None:
@@ -225,7 +221,6 @@ KINDS: dict[str, tuple[Kind, float]] = {
     "dead_disk": (dead_disk, 0.5),
     "unmounted_disk": (unmounted_disk, 0.5),
     "frozen_disk": (frozen_disk, 0.5),
-    "stalled_disks": (stalled_disks, 0.3),
     "read_only_disk": (read_only_disk, 0.5),
     "read_error": (read_error, 1.0),
     "rot": (rot, 1.5),

@@ -11,7 +11,7 @@ from dfs.kv.memory import MemoryStore
 from dfs.kv.state_hash import EMPTY, updated
 from dfs.metaserver.apply import commands, table
 from dfs.metaserver.apply.answers import decode_answer
-from dfs.metaserver.apply.machine import MAX_STEP_MS, MetadataMachine
+from dfs.metaserver.apply.machine import IDLE_LEVEL, MAX_IDLE_MS, MAX_STEP_MS, MetadataMachine
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.records import Head
 from dfs.metaserver.tables.transaction import FileEnded, NodeChanged, ShortChunk, UploadBegan
@@ -96,6 +96,14 @@ class MachineTests(SynchronousTestCase):
         self.bench.time_ms = 1
         self.bench.do(commands.AdvanceTime())
         self.assertEqual(self.bench.machine.head.time_ms, before + MAX_STEP_MS)
+
+    def test_idle_time(self) -> None:
+        """Once all members know of idle clusters, the step is a little more than a day."""
+        self.bench.do(commands.PinMember(schema.pin_of(IDLE_LEVEL), bytes(16)))
+        before = self.bench.machine.head.time_ms
+        self.bench.time_ms = 10**15
+        self.bench.do(commands.AdvanceTime())
+        self.assertEqual(self.bench.machine.head.time_ms, before + MAX_IDLE_MS)
 
     def test_hash_is_that_of_the_tables(self) -> None:
         """The running hash equals one computed from nothing over every record (S38)."""

@@ -5,8 +5,6 @@ from __future__ import annotations
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.metaserver.apply.answers import LEASE_MS
-from dfs.metaserver.apply.machine import MAX_STEP_MS
-from dfs.metaserver.leader.clock import ClusterClock
 from dfs.metaserver.leader.leases import MAX_ENDED, RETRY_MS, LeaseTable
 from dfs.metaserver.leader.liveness import GRACE, Beat, Liveness
 from dfs.protocol.errors import StaleEpoch, UploadGone
@@ -145,28 +143,3 @@ class LeaseTests(SynchronousTestCase):
             self.assertLessEqual(len(page), 100)
             found += [file_id for file_id, _ in page]
         self.assertEqual(sorted(found), [7, *range(100, 350)])
-
-
-class ClusterClockTests(SynchronousTestCase):
-    """S34."""
-
-    def test_reckons(self) -> None:
-        """From what was applied on, with the monotonic clock, never back."""
-        clock = ClusterClock(5_000, 100.0)
-        self.assertEqual(clock.now_ms(101.5), 6_500)
-        self.assertEqual(clock.now_ms(101.0), 6_500)
-        clock.applied(6_000, 102.0)
-        self.assertEqual(clock.now_ms(102.0), 7_000)
-
-    def test_stopped_for_an_hour(self) -> None:
-        """A process that slept comes back to what is applied: an hour of sleep is no hour of cluster time."""
-        clock = ClusterClock(0, 0.0)
-        self.assertEqual(clock.now_ms(3600.0), 3_600_000)
-        clock.applied(MAX_STEP_MS, 3600.0)
-        self.assertEqual(clock.now_ms(3601.0), MAX_STEP_MS + 1_000)
-
-    def test_state_is_ahead(self) -> None:
-        """A state that is ahead of the reckoning is followed at once."""
-        clock = ClusterClock(0, 0.0)
-        clock.applied(9_000, 1.0)
-        self.assertEqual(clock.now_ms(1.0), 9_000)

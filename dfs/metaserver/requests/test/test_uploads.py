@@ -9,7 +9,6 @@ from twisted.trial.unittest import SynchronousTestCase
 from dfs.metaserver.apply import commands
 from dfs.metaserver.background import failure_detector, housekeeping
 from dfs.metaserver.config import MetaConfig
-from dfs.metaserver.leader.clock import ClusterClock
 from dfs.metaserver.placement.policy import NodeView
 from dfs.metaserver.test.cluster import Cluster
 from dfs.protocol import messages as m
@@ -123,12 +122,12 @@ class UploadingTests(SynchronousTestCase):
         self.assertIs(stale, m.CommitOutcome.STALE)
 
     def test_stall_expires_nothing(self) -> None:
-        """An upload whose time-out passed while the leader stood still lives on: applied time counts (S34, S40)."""
+        """An upload whose time-out passed while the leader stood still lives on (S34, S40)."""
         cluster = self.cluster(3, short=True)
         granted = cluster.create("a")
         term = cluster.leader().term
         assert term is not None
-        term.clock = ClusterClock(term.now_ms() + 60_000, term.services.seconds())
+        term.services.clock._clock._since -= 60.0  # its last tick was a minute ago
         _ = Deferred.fromCoroutine(housekeeping.expire_uploads(term))
         cluster.world.run(0.3)
         cluster.done(m.RenewLease(granted.file_id, granted.epoch), m.Lease)

@@ -1,0 +1,99 @@
+"""`dfs serve` on emulated spinning disks that stall or spin down.
+
+    python -m bench.lab.slow_disks stalls [--minutes 10]    elections and failed requests under uploads
+    python -m bench.lab.slow_disks idle [--minutes 10]      what each disk is asked while nobody uses the cluster
+
+``test_slow_disks`` has a short form of each.
+"""
+
+from __future__ import annotations
+
+import argparse
+import json
+import time
+from typing import Any
+
+from bench.lab.case import LabCase
+from bench.lab.network import address
+from bench.lab.spinning import Counts
+from dfs.test.functional.served import Traffic
+
+SETTLE = 45.0
+"""Seconds after a change within which the servers, and then the kernel, have written all that follows from it.  The
+ids that were reserved for small files are given back after two leases."""
+
+
+class SlowDisksCase(LabCase):
+    def boot(self, disks: int = 4, /, **settings: str) -> None:
+        """Three of the disks get a member."""
+        self.spinning = [self.spinning_disk(f"disk{number}") for number in range(1, disks + 1)]
+        self.dir = str(self.spinning[0].path)
+        words = [str(disk.path) for disk in self.spinning]
+        self.running = self.serving(self.start(words, self.on(1), **settings))
+        self.until(lambda: len(self.seats()) == 3, "all members", 120)
+        self.client = self.s3(f"http://{address(1)}:9000", send_timeout=40)
+        self.term = self.status()["term"]
+
+    def counts(self) -> list[Counts]:
+        return [disk.counts() for disk in self.spinning]
+
+    def elections(self) -> int:
+        return int(self.status()["term"] - self.term)
+
+    def deaths(self) -> int:
+        return self.dfs("events", "--json").count('"dead"')
+
+    def under_stalls(self, seconds: float, every: float = 30.0) -> dict[str, Any]:
+        """Each disk stalls for 2 to 8 s, on average ``every`` so many seconds.  The client never tries again."""
+        traffic = Traffic(self.client, pause=0.2)
+        try:
+            for disk in self.spinning:
+                disk.set(stall_every=every)
+            time.sleep(seconds)
+        finally:
+            for disk in self.spinning:
+                disk.set()
+            traffic.stop()
+        for name in traffic.stored:
+            traffic.verify(name)
+        return {
+            "stalls": sum(counts.stalls for counts in self.counts()),
+            "uploads": len(traffic.stored),
+            "failed requests": traffic.refused + len(traffic.wrong),
+            "elections": self.elections(),
+            "dead disks": self.deaths(),
+        }
+
+    def at_rest(self, seconds: float) -> list[Counts]:
+        """Start a cluster that lets its disks rest.  Returns what they are asked in so many seconds after an upload."""
+        self.boot(DFS_PROBE_INTERVAL="12h", DFS_LEASE="10")
+        self.client.create_bucket(Bucket="rest")
+        self.client.put_object(Bucket="rest", Key="first", Body=bytes(300_000))
+        time.sleep(SETTLE)
+        before = self.counts()
+        time.sleep(seconds)
+        return [after - earlier for after, earlier in zip(self.counts(), before, strict=True)]
+
+
+def main() -> None:
+    parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
+    parser.add_argument("what", choices=("stalls", "idle"))
+    parser.add_argument("--minutes", type=float, default=10.0)
+    options, case = parser.parse_args(), SlowDisksCase()  # type: ignore[no-untyped-call]
+    try:
+        case.setUp()
+        if options.what == "stalls":
+            case.boot()
+            print(json.dumps(case.under_stalls(60 * options.minutes)))
+        else:
+            for counts in case.at_rest(60 * options.minutes):
+                print(f"{counts.reads} reads, {counts.writes} writes, {counts.flushes} flushes")
+        print(*(line for line in case.running.errors.splitlines() if "steps down" in line), sep="\n")
+    finally:
+        while case._cleanups:  # trial runs them only under its own runner
+            function, arguments, keywords = case._cleanups.pop()
+            function(*arguments, **keywords)
+
+
+if __name__ == "__main__":
+    main()

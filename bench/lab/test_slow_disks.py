@@ -1,0 +1,26 @@
+"""Disks that stall or sleep, under `dfs serve`."""
+
+from __future__ import annotations
+
+from bench.lab import slow_disks
+
+
+class SlowDiskTests(slow_disks.SlowDisksCase):
+    def test_stalls(self) -> None:
+        """Stalls of up to 8 s on every disk cause no election, no failed request and no dead disk."""
+        self.boot()
+        found = self.under_stalls(40.0)
+        self.assertGreaterEqual(found.pop("stalls"), 3)
+        self.assertGreater(found.pop("uploads"), 0)
+        self.assertEqual(found, {"failed requests": 0, "elections": 0, "dead disks": 0})
+
+    def test_spin_down(self) -> None:
+        """With a long probe interval an idle cluster writes nothing.  An upload then waits for the disks to spin up,
+        each in its own time, and nothing else happens."""
+        self.assertEqual([counts.writes + counts.flushes for counts in self.at_rest(65.0)], [0, 0, 0, 0])
+        for disk, seconds in zip(self.spinning, (16, 10, 12, 14), strict=True):
+            disk.spin_down(seconds)
+        self.client.put_object(Bucket="rest", Key="second", Body=b"2" * 300_000)
+        self.assertEqual(self.client.get_object(Bucket="rest", Key="second")["Body"].read(), b"2" * 300_000)
+        self.assertGreaterEqual(sum(counts.spin_ups for counts in self.counts()), 3)
+        self.assertEqual((self.elections(), self.deaths(), self.status()["alarms"]), (0, 0, []))

@@ -1,0 +1,130 @@
+"""Cluster time: milliseconds since the founding, by the leaders' monotonic clocks (doc/adr/idle-disks.md).
+
+Each command carries the leader's time into the tables.  An idle cluster writes nothing, so its time goes on in memory:
+the leader counts it, and the other members ask the leader and count on from there.  The next leader continues where its
+own count stands.  Only if that member has just started, the time since the last entry is lost like an outage.
+
+Cluster time never runs fast.  It stands still while nobody leads, and a process that was stopped for an hour counts
+MAX_STEP_MS for that.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+from contextlib import suppress
+
+from twisted.internet.defer import CancelledError, Deferred
+from twisted.internet.interfaces import IReactorTime
+
+from dfs.metaserver.apply.machine import MAX_STEP_MS, MetadataMachine
+from dfs.metaserver.cluster.peers import Peers
+from dfs.protocol.errors import DFSError
+from dfs.protocol.messages import ListNodes, NodePage
+from dfs.raft.interfaces import RaftStatus
+from dfs.runtime.ticker import Ticker
+
+INTERVAL = 1.0
+MAX_LAG_MS = 2_000
+"""So far the time in the tables may be behind, and still counts as up to date."""
+ASK_AGAIN = 30.0
+"""Seconds after which a follower asks the same leader for the time again."""
+
+
+class ClusterClock:
+    """One member's count.  Pure: ``now`` is always monotonic seconds."""
+
+    def __init__(self, now: float) -> None:
+        self._base_ms, self._since, self._runs = 0.0, now, False
+        self._term = 0  # of the leader whose time it continues
+        self._applied_ms = 0
+
+    def now_ms(self, now: float) -> int:
+        """At least 1: a session that is born at 0 would count as forgotten."""
+        return max(1, int(self._exact_ms(now)))
+
+    def _exact_ms(self, now: float) -> float:
+        return self._base_ms + (min((now - self._since) * 1000, MAX_STEP_MS) if self._runs else 0)
+
+    def tick(self, now: float, runs: bool) -> None:
+        """Due more often than each MAX_STEP_MS.
+
+        :param runs: whether the time from now on counts.
+        """
+        self._base_ms, self._since, self._runs = self._exact_ms(now), now, runs
+
+    def told(self, time_ms: int, term: int, now: float) -> None:
+        """The leader of the present term says so."""
+        self._base_ms, self._since, self._term = time_ms, now, term
+
+    def applied(self, time_ms: int, term: int, now: float) -> None:
+        """The tables have this time, and their last entry has this term.
+
+        A command of a later leader can also set the count back.  That leader may have lost time, and what it stored
+        since would otherwise seem older than it is.
+        """
+        if time_ms != self._applied_ms and (term > self._term or time_ms > self.now_ms(now)):
+            self.told(time_ms, max(term, self._term), now)
+        self._applied_ms = time_ms
+
+    def lead(self, term: int, now: float) -> None:
+        """This member leads now.  Its first command changes the tables' time, by which the others notice it."""
+        self.told(max(self.now_ms(now), self._applied_ms + 1), term, now)
+        self._runs = True
+
+
+class Timekeeper:
+    """Keeps this member's clock going, and in step with the tables and the leader.
+
+    :ivar is_held: whether the time is to stand still although this member leads.
+    """
+
+    def __init__(
+        self, reactor: IReactorTime, machine: MetadataMachine, raft: Callable[[], RaftStatus], peers: Peers
+    ) -> None:
+        self._seconds, self._machine, self._raft, self._peers = reactor.seconds, machine, raft, peers
+        self._clock = ClusterClock(self._seconds())
+        self._ticker = Ticker(reactor, INTERVAL, self._tick, "cluster time")
+        self._told_term, self._told_at = 0, 0.0
+        self._asking: Deferred[None] | None = None
+        self.is_held: Callable[[], bool] = lambda: False
+
+    def start(self) -> None:
+        self._ticker.start(now=True)
+
+    def stop(self) -> None:
+        """Idempotent."""
+        self._ticker.stop()
+
+    def now_ms(self) -> int:
+        """Cluster time.  Within one leadership it never goes back."""
+        now = self._seconds()
+        self._clock.applied(*self._machine.time, now)
+        return self._clock.now_ms(now)
+
+    def unrecorded_ms(self) -> int:
+        """By how much the tables lag."""
+        return self.now_ms() - self._machine.time[0]
+
+    def lead(self, term: int) -> None:
+        """This member leads, and has applied all entries of former leaders."""
+        self.now_ms()
+        self._clock.lead(term, self._seconds())
+
+    async def follow(self) -> None:
+        """A follower asks its leader for the time, unless it has done so lately."""
+        raft = self._raft()
+        is_fresh = raft.term == self._told_term and self._seconds() - self._told_at < ASK_AGAIN
+        if is_fresh or raft.leader is None or raft.leader == raft.node:
+            return
+        with suppress(DFSError, CancelledError):  # its own count serves until the next try
+            page = await self._peers.ask(raft.leader, ListNodes(0, 1), NodePage)
+            if self._raft().term == raft.term:
+                self._told_term, self._told_at = raft.term, self._seconds()
+                self._clock.told(page.cluster_time_ms, raft.term, self._told_at)
+
+    def _tick(self, _ticks: int) -> None:
+        raft = self._raft()
+        self.now_ms()
+        self._clock.tick(self._seconds(), raft.leader is not None and not (raft.leader == raft.node and self.is_held()))
+        if self._asking is None or self._asking.called:
+            self._asking = Deferred.fromCoroutine(self.follow())
