@@ -14,13 +14,14 @@ import time
 from typing import Any
 
 from bench.lab.case import LabCase
+from bench.lab.disks import run
 from bench.lab.network import address
 from bench.lab.spinning import Counts
 from dfs.test.functional.served import Traffic
 
 SETTLE = 45.0
-"""Seconds after a change within which the servers, and then the kernel, have written all that follows from it.  The
-ids that were reserved for small files are given back after two leases."""
+"""Seconds after a change within which the servers have written all that follows from it: they code the file, give
+reserved ids back after two leases, and sync their tables."""
 
 
 class SlowDisksCase(LabCase):
@@ -70,6 +71,7 @@ class SlowDisksCase(LabCase):
         self.client.create_bucket(Bucket="rest")
         self.client.put_object(Bucket="rest", Key="first", Body=bytes(300_000))
         time.sleep(SETTLE)
+        run("sync", "--file-system", *(disk.path for disk in self.spinning))
         before = self.counts()
         time.sleep(seconds)
         return [after - earlier for after, earlier in zip(self.counts(), before, strict=True)]

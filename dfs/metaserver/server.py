@@ -19,7 +19,7 @@ from twisted.logger import Logger
 from twisted.python.failure import Failure
 
 from dfs.disk.interfaces import IDisk, IDiskLock
-from dfs.disk.probe import Condition
+from dfs.disk.probe import Condition, DiskState
 from dfs.kv.errors import StoreCorrupt
 from dfs.metaserver.access.audit import AuditLog
 from dfs.metaserver.apply.machine import MetadataMachine
@@ -51,6 +51,7 @@ from dfs.protocol.security.ring_store import RingStore
 from dfs.protocol.values import Role
 from dfs.raft.errors import RaftError, StorageCorrupt
 from dfs.raft.node import RaftNode
+from dfs.raft.run_loop import RESTED
 from dfs.runtime.errors import DeadlineExceeded
 from dfs.runtime.interfaces import ILane, Runtime
 from dfs.runtime.listening import server_endpoint
@@ -99,12 +100,12 @@ class MetaServer(Service):
         self.rings = RingStore(runtime, disk, config.folder, config.cluster_key)
         self._members = Members(config.peers)
         self._alarms = Alarms()
-        self._own_disk = OwnDisk(config, runtime, self._alarms, self._disk_unsound)
+        self._own_disk = OwnDisk(config, runtime, self._alarms, self._probed)
         self._own_tables = OwnTables(config, runtime, disk, self._alarms, self._own_disk, self._step_aside, self._fatal)
         self._disk_space = DiskSpace(config, runtime, disk, self._alarms)
         self._handing_over: Deferred[None] | None = None
         self._last_words: Deferred[Any] | None = None
-        self._audit = AuditLog(runtime, disk, config.folder, config.audit_size)
+        self._audit = AuditLog(runtime, disk, config.folder, config.audit_size, config.probe_interval > RESTED)
         self._identities = MemberIdentities(self._members, self._founding_learnt)
         self._transport = RaftTransport(
             runtime, config.node, self._members, self._identities.admits, self._alarms, self._foreign
@@ -311,6 +312,12 @@ class MetaServer(Service):
     def _foreign(self, sentence: str) -> None:
         """This folder is not the member that the others know."""
         self._fatal(Failure(OtherFolder(f"{sentence} than {self.config.folder}")))
+
+    def _probed(self, condition: Condition) -> None:
+        if condition.state is DiskState.SOUND:
+            self._audit.flush()  # the disk is awake
+        else:
+            self._disk_unsound(condition)
 
     def _disk_unsound(self, condition: Condition) -> None:
         """Without its folder a member would acknowledge entries that no later start finds, so it stops.  A leader whose

@@ -3,6 +3,8 @@
 Lines wait in memory for up to a second and are written on a thread, without a sync: the log never holds a request up.
 It is bounded: when ``audit.log`` has half of the size, it replaces ``audit.log.1``.  Refusals of strangers are bounded
 in each second too, so that they cannot push the history out quickly.  Lines that were left out are counted in the log.
+
+Where the disk is to rest, a login alone does not wake it, because gateways and monitors log in by themselves.
 """
 
 from __future__ import annotations
@@ -32,15 +34,19 @@ FILE_NAME = "audit.log"
 DELAY = 1.0
 MAX_WAITING = 8 << 20  # bytes
 LINE_LENGTH = 200  # about, without names
+MAX_HELD = 1 << 20  # bytes of lines that wait for a resting disk
 MAX_STRANGERS = 10  # lines in one DELAY
 
 Line = dict[str, Any]
 
 
 class AuditLog:
-    """:param size: bytes of both files together; with 0 nothing is written."""
+    """:param size: bytes of both files together; with 0 nothing is written.
+    :param disk_rests: lines that can wait do so until another line is written, or :meth:`flush` is called.
+    """
 
-    def __init__(self, runtime: Runtime, disk: IDisk, folder: str, size: int) -> None:
+    def __init__(self, runtime: Runtime, disk: IDisk, folder: str, size: int, disk_rests: bool = False) -> None:
+        self._disk_rests = disk_rests
         self._runtime, self._disk = runtime, disk
         self._path, self._size = f"{folder}/{FILE_NAME}", size
         self._waiting: list[tuple[float, Line]] = []
@@ -49,7 +55,7 @@ class AuditLog:
         self._writing = Lock()
         self._stopped = not size
 
-    def note(self, line: Line, is_stranger: bool = False) -> None:
+    def note(self, line: Line, is_stranger: bool = False, can_wait: bool = False) -> None:
         """Fields that are empty are not written."""
         if self._stopped:
             return
@@ -59,7 +65,12 @@ class AuditLog:
         else:
             self._waiting.append((self._runtime.wall_time(), line))
             self._length += LINE_LENGTH + sum(map(len, line.get("names", ())))
-        if self._timer is None:
+        if not (can_wait and self._disk_rests and self._length < MAX_HELD):
+            self.flush()
+
+    def flush(self) -> None:
+        """Write what waits, after DELAY."""
+        if self._timer is None and not self._stopped and (self._waiting or self._strangers):
             self._timer = self._runtime.reactor.callLater(DELAY, self._writing.run, self._flush)
 
     def stop(self) -> Deferred[None]:

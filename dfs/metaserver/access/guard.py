@@ -70,7 +70,7 @@ class Guard:
 
     def note_login(self, user: str, key: int, address: str, is_refused: bool = False) -> None:
         line: Line = {"user": user, "key": access_key_id(key), "address": address, "request": "Login"}
-        self._audit.note(line | {"outcome": "PermissionDenied" if is_refused else "ok"}, is_refused)
+        self._audit.note(line | {"outcome": "PermissionDenied" if is_refused else "ok"}, is_refused, not is_refused)
 
     async def serve(self, peer: PeerInfo, request: object, handler: Handler) -> object:
         """The handler's answer, as far as the peer may see it.  Raises PermissionDenied."""

@@ -23,12 +23,12 @@ AWAKE = 5.0  # seconds after a probe
 
 
 class OwnDisk:
-    """:param unsound: called after each probe that finds the disk not sound."""
+    """:param probed: called after each probe, and while one hangs."""
 
     def __init__(
-        self, config: MetaConfig, runtime: Runtime, alarms: Alarms, unsound: Callable[[Condition], None]
+        self, config: MetaConfig, runtime: Runtime, alarms: Alarms, probed: Callable[[Condition], None]
     ) -> None:
-        self._config, self._runtime, self._alarms, self._unsound = config, runtime, alarms, unsound
+        self._config, self._runtime, self._alarms, self._probed = config, runtime, alarms, probed
         self._watch: DiskWatch | None = None
         self._ticker: Ticker | None = None
         self._lane: ILane | None = None
@@ -64,6 +64,10 @@ class OwnDisk:
 
     def _found(self, condition: Condition) -> None:
         self._probed_at = self._runtime.reactor.seconds()
+        self._tell(condition)
+        self._probed(condition)
+
+    def _tell(self, condition: Condition) -> None:
         info = self.info
         if info is None or condition.state is DiskState.SOUND:
             self._alarms.clear(ProblemKind.METADATA_DISK, self._config.node)
@@ -75,4 +79,3 @@ class OwnDisk:
             " changes. Check the disk, its cable and its mount; if the disk is lost, replace the member"
             " (doc/machines.md)",
         )
-        self._unsound(condition)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+from itertools import pairwise
 
 from twisted.trial.unittest import SynchronousTestCase
 
@@ -42,6 +43,18 @@ class AuditTests(SynchronousTestCase):
         self.log.note({"user": "ann"})
         *_, user, gap = map(json.loads, self.written().splitlines())
         self.assertEqual((user["user"], gap["left_out"]), ("ann", 500))
+
+    def test_resting_disk(self):
+        """A login wakes no disk.  It is written with the next other line, or when the disk is awake anyway."""
+        log = AuditLog(self.world.hosts["meta"].runtime, self.disk, "/data", 4000, disk_rests=True)
+        lengths = [0]
+        for step in lambda: None, log.flush, lambda: None, lambda: log.note({"request": "DeleteFiles"}):
+            log.note({"request": "Login"}, can_wait=True)
+            step()
+            self.world.run(5.0)
+            lengths.append(self.disk.stat("/data/audit.log").length if self.disk.exists("/data/audit.log") else 0)
+        self.assertEqual([after > before for before, after in pairwise(lengths)], [False, True, False, True])
+        self.assertEqual(len(self.written().splitlines()), 5)
 
     def test_torn_line(self):
         """What a crash left of a line spoils no other."""
