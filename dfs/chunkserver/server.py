@@ -49,7 +49,7 @@ from dfs.chunkserver.upkeep.scrub import Scrubber
 from dfs.disk.errors import DiskError
 from dfs.disk.interfaces import IDisk
 from dfs.disk.keys import WARNING
-from dfs.disk.probe import SOUND, Condition, DiskWatch, Probe
+from dfs.disk.probe import DOUBT, SOUND, Condition, DiskWatch, Probe
 from dfs.protocol.connecting.leader import LeaderCaller
 from dfs.protocol.connecting.listen import ServerFactory
 from dfs.protocol.connecting.pool import BulkPool
@@ -191,7 +191,8 @@ class ChunkServer(Service):
             raise RefusedStart(explain(config.data, error)) from error
         lane = runtime.threads.lane(f"probe {config.node}")
         watch = store.disk.watch = DiskWatch(probe, lane.run, config.probe_interval, partial(self._probed, store))
-        ticker = Ticker(runtime.reactor, config.probe_interval, watch.tick, "probe")
+        watch.is_in_doubt = lambda: store.disk.waited > DOUBT or bool(store.disk.failure)
+        ticker = Ticker(runtime.reactor, watch.tick_length, watch.tick, "probe")
         self._probing = ticker, lane
         ticker.start()
         await watch.check()  # the first probe makes its file, and the first report tells the truth

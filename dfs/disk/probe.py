@@ -31,7 +31,11 @@ _log = Logger()
 NAME = "probe"
 PAGE = 4096
 PATIENCE = 3
-"""Intervals after which a disk that has not answered a probe hangs."""
+"""Ticks after which a disk that has not answered a probe hangs."""
+LONG_TICK = 20.0
+"""Seconds.  A longer interval is cut into ticks of at least this length, so that a disk can spin up within PATIENCE."""
+DOUBT = 5.0
+"""Seconds for which a call waits for the disk until that is a reason to probe it."""
 PROCESS_ERRORS = frozenset((errno.EMFILE, errno.ENFILE, errno.ENOMEM))
 
 
@@ -149,9 +153,14 @@ class DiskWatch:
 
     A hang is counted in ticks and not in seconds, so a process that was suspended does not blame its disk.
 
+    A long interval lets a disk rest, and must not hide one that hangs in use or has come back.  So a disk that is in
+    doubt, or is not sound, is probed at each tick.
+
     :param run: calls a function on a thread that does nothing else, because a hanging disk takes all other threads.
-    :param interval: seconds between two calls of :meth:`tick`.
+    :param interval: seconds between two probes of a sound disk.
     :param found: called after each probe, and at each tick while the disk hangs.
+    :ivar tick_length: seconds between two calls of :meth:`tick`.
+    :ivar is_in_doubt: tells whether ordinary calls wait for the disk, or have failed.
     """
 
     def __init__(
@@ -160,15 +169,20 @@ class DiskWatch:
         self.probe = probe
         self.condition = SOUND
         self._run, self._tell = run, found
-        self._hangs = Condition(DiskState.FAILED, f"it has not answered for more than {PATIENCE * interval:g} s")
+        self._interval_ticks, self._rested_ticks = max(1, int(interval // LONG_TICK)), 0
+        self.tick_length = length = interval / self._interval_ticks
+        self.is_in_doubt: Callable[[], bool] = bool
+        self._hangs = Condition(DiskState.FAILED, f"it has not answered for more than {PATIENCE * length:g} s")
         self._ticks: int | None = None  # since the running probe began
         self._waiting: list[Deferred[Condition]] = []  # for the running probe
         self._next: list[Deferred[Condition]] = []  # for the one after it
 
-    def tick(self, _ticks: int = 1) -> None:
-        """An interval has passed."""
+    def tick(self, ticks: int = 1) -> None:
+        """So many times :attr:`tick_length` have passed."""
+        self._rested_ticks += ticks
         if self._ticks is None:
-            self._begin()
+            if self._rested_ticks >= self._interval_ticks or self.condition != SOUND or self.is_in_doubt():
+                self._begin()
             return
         self._ticks += 1
         if self._ticks >= PATIENCE:
@@ -185,6 +199,7 @@ class DiskWatch:
 
     def _begin(self) -> None:
         self._ticks, self._waiting, self._next = 0, self._next, []
+        self._rested_ticks = 0
         self._probing = Deferred.fromCoroutine(self._probe())
 
     async def _probe(self) -> None:

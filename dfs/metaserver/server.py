@@ -153,7 +153,7 @@ class MetaServer(Service):
             raise StorageCorrupt(
                 f"{config.folder}/raft was lost or replaced: it does not belong to the tables beside it"
             )
-        await self._own_disk.start(self._disk)
+        await self._own_disk.start(self._disk, lambda: max(raft.waited, self._own_tables.waited))
         self._disk_space.start(lane, machine, raft)
         self._own_tables.start(raft)
         counted = CountedService(service, service.metrics.counters)

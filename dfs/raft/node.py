@@ -120,6 +120,11 @@ class RaftNode:
         if self._storage is not None and self._running is not None and self._running.serving:
             await self._log_lane.run(self._storage.reserve, length)
 
+    @property
+    def waited(self) -> float:
+        """For how many seconds the present write of the log has waited for the disk."""
+        return 0.0 if self._running is None else self._running.lane.outstanding()
+
     def allow_backlog(self, length: int) -> None:
         """The log may grow to so many bytes for members that lag or are away, to spare them a snapshot."""
         if self._running is not None:

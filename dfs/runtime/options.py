@@ -268,8 +268,8 @@ PROBE_INTERVAL: Setting[float] = Setting(
     "DFS_PROBE_INTERVAL",
     probe_interval,
     "5",
-    "How often a server tests its disk with a write. A disk that takes three times as long to answer has failed."
-    " Set hours to let idle disks spin down.",
+    "How often a server tests its disk with a write. A disk that takes three times as long to answer has failed,"
+    " or about a minute if that is less. Set hours to let idle disks spin down.",
     "seconds",
 )
 PROTECT: Setting[str] = Setting(

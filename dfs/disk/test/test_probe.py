@@ -8,7 +8,7 @@ from twisted.internet.defer import Deferred
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.disk.errors import DiskError, DiskFull, ReadOnly
-from dfs.disk.probe import PATIENCE, SOUND, DiskState, DiskWatch, Probe
+from dfs.disk.probe import PATIENCE, SOUND, Condition, DiskState, DiskWatch, Probe
 from dfs.disk.real import RealDisk
 
 
@@ -93,6 +93,26 @@ class WatchTests(ProbeCase):
         self.assertEqual((self.successResultOf(checked).state, len(self.calls)), (DiskState.FAILED, 1))
         self.calls[0].callback(SOUND)
         self.assertEqual(self.watch.condition, SOUND)
+
+    def ticks_until_a_probe(self):
+        probes = len(self.calls)
+        return next(count for count in range(1, 1000) if self.watch.tick() or len(self.calls) > probes)
+
+    def test_long_interval(self):
+        """A sound disk is left alone for the whole interval.  One that has failed is probed until it works again."""
+        self.watch = DiskWatch(self.probe, self.call, 3600.0, self.found.append)
+        for found, seconds in ((SOUND, 3600), (Condition(DiskState.FAILED), 3600), (SOUND, 20), (SOUND, 3600)):
+            self.assertEqual(self.ticks_until_a_probe() * self.watch.tick_length, seconds)
+            self.calls[-1].callback(found)
+
+    def test_hang_with_a_long_interval(self):
+        """A disk for which calls wait is probed at the next tick, and has failed a minute later."""
+        self.watch = DiskWatch(self.probe, self.call, 3600.0, self.found.append)
+        self.watch.is_in_doubt = lambda: True
+        self.assertEqual(self.ticks_until_a_probe(), 1)
+        for _ in range(PATIENCE):
+            self.watch.tick()
+        self.assertEqual(self.found, [Condition(DiskState.FAILED, "it has not answered for more than 60 s")])
 
     def test_check_is_fresh(self):
         """A check is not answered by a probe that began before it."""

@@ -36,7 +36,6 @@ async def expire_files(leader: Leader) -> bool:
     services, agenda = leader.services, await leader.expiry.look()
     if agenda.due_ms is None or agenda.due_ms > leader.now_ms():
         return False
-    await leader.record_time()  # the tables judge ages by their own time
     for folder, record in agenda.folders:
         if record.due_ms <= leader.now_ms():
             await _look_at_folder(leader, folder, record, agenda.keeps_times)

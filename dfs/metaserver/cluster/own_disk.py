@@ -10,7 +10,7 @@ import math
 from collections.abc import Callable
 
 from dfs.disk.interfaces import IDisk
-from dfs.disk.probe import Condition, DiskState, DiskWatch, Probe, describe
+from dfs.disk.probe import DOUBT, Condition, DiskState, DiskWatch, Probe, describe
 from dfs.metaserver.cluster.alarms import Alarms
 from dfs.metaserver.config import MetaConfig
 from dfs.protocol.messages import ProblemKind
@@ -34,14 +34,19 @@ class OwnDisk:
         self._lane: ILane | None = None
         self._probed_at = -math.inf
 
-    async def start(self, disk: IDisk) -> None:
-        """Call this once the folder is locked and has its log.  Raises DiskError."""
+    async def start(self, disk: IDisk, waited: Callable[[], float]) -> None:
+        """Call this once the folder is locked and has its log.  Raises DiskError.
+
+        :param waited: tells for how many seconds the log or the tables have been in their present call.
+        """
         config = self._config
         self._lane = lane = self._runtime.threads.lane(f"probe {config.node}")
         probe = await lane.run(Probe, disk, config.folder, "LOCK", WITNESSES)
-        self._watch = DiskWatch(probe, lane.run, config.probe_interval, self._found)
-        self._ticker = Ticker(self._runtime.reactor, config.probe_interval, self._watch.tick, "probe")
-        self._ticker.start(now=True)
+        self._watch = watch = DiskWatch(probe, lane.run, config.probe_interval, self._found)
+        watch.is_in_doubt = lambda: waited() > DOUBT
+        self._ticker = Ticker(self._runtime.reactor, watch.tick_length, watch.tick, "probe")
+        self._ticker.start()
+        self._first = watch.check()
 
     async def stop(self) -> None:
         """Waits for a running probe, unless the disk is known to have failed."""

@@ -80,6 +80,8 @@ class OwnTables:
         """Call this before any entry is applied.  Raises DiskError."""
         self._lane, self._machine = lane, machine
         self._has_aside = await lane.run(self._load)
+        if not machine.applied().index:  # new tables need no pass yet, and it would wake a disk that has come to rest
+            machine.scrub.ended = int(self._runtime.wall_time())
 
     def _load(self) -> bool:
         folder = self._config.folder
@@ -117,6 +119,11 @@ class OwnTables:
         self._alarms.replace(ProblemKind.METADATA_DAMAGED, {node: sentence} if is_stalled or self._has_aside else {})
 
     # ---- a call that does not return
+
+    @property
+    def waited(self) -> float:
+        """For how many seconds the thread has been in its present call."""
+        return self._ticks * INTERVAL
 
     def _watch(self) -> None:
         call, cpu = self._lane.busy_with()

@@ -122,9 +122,9 @@ class Leader:
         self.care = Cached(services.database, eventlog.care)
         database, peers, members = services.database, services.peers, services.members
         self.feature_level = FeatureLevel(services.identities, database, peers, members)
-        self.disk_space = ClusterDiskSpace(services.disk_space, peers, members, services.alarms)
+        self.disk_space = space = ClusterDiskSpace(services.disk_space, peers, members, services.alarms)
         database.check_level, database.check_space = self.feature_level.check, self.disk_space.check
-        services.clock.is_held = lambda: self.disk_space.is_read_only
+        services.clock.is_held = lambda: space.is_read_only  # it outlives the leader, so it must not hold `self`
         self.state_check = StateCheck(config.node, services.machine, database, peers, members, services.alarms)
         self.periodic: dict[str, Periodic] = {}
         self._states: dict[int, NodeState] = {}

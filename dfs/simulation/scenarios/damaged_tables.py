@@ -23,6 +23,7 @@ NO_SCRUB = evolve(SHORT_LOG, scrub_period=0.0)
 ALONE = evolve(SHORT_LOG, meta_nodes=1)
 LONG_LOG = evolve(ALONE, trailing_entries=10_000)
 QUIET = evolve(NO_SCRUB, tick=0.5, heartbeat_interval=5.0, suspect_after=15.0, dead_after=30.0)
+RESTING = evolve(QUIET, probe_interval=43_200.0)
 
 
 async def outgrow_the_log(env: Environment) -> SimulatedNode:
@@ -83,6 +84,9 @@ async def scrub_over_restarts(env: Environment) -> None:
     """A member that never runs for a whole pass still completes one, and then reads nothing until the next is due."""
     await env.put("file")
     member = await env.leader()
+    await member.stop()  # the start that made the tables begins no pass
+    member.start()
+    await env.leader()
     for _ in range(8):
         machine = member.program._machine
         machine.scrub_next = partial(lambda read, limit, _: read(limit), machine.scrub_next, machine.store.count() // 4)
@@ -166,6 +170,7 @@ SCENARIOS = (
     Scenario("S81", "the tables spin", partial(leader_replaces_its_tables, spin), SHORT_LOG),
     Scenario("S81", "the tables are slow", slow_tables, QUIET),
     Scenario("S81", "the tables wait for ever", tables_wait_for_ever, QUIET),
+    Scenario("S81", "the tables wait, and probes are rare", tables_wait_for_ever, RESTING),
     Scenario("S82", "the only member is damaged", only_member_is_damaged, ALONE, heals=False),
     Scenario("S82", "the only member has its whole log", only_member_has_its_whole_log, LONG_LOG),
 )

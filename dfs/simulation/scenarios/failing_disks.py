@@ -27,6 +27,7 @@ DEFAULTS = evolve(
     FOUR, meta_nodes=1, tick=0.5, heartbeat_interval=3.0, suspect_after=10.0, dead_after=30.0, probe_interval=INTERVAL
 )
 """The times of production."""
+RESTING = evolve(DEFAULTS, probe_interval=43_200.0)
 
 Accident = Callable[[SimulatedDisk], None]
 
@@ -95,6 +96,19 @@ async def failed_disk(accident: Accident, env: Environment) -> None:
     await env.until(lambda: _state(env) is NodeState.ALIVE, 20.0, "chunk-1 counts again")
     await env.sleep(7.0)  # two heartbeats, until the free space is known again
     check(node.boots == 1 and not (await _status(env))["alarms"], "it was restarted, or the alarm stays")
+
+
+async def hang_between_probes(env: Environment) -> None:
+    """The next probe is hours away.  A disk that hangs in use is replaced within minutes all the same."""
+    await _fill(env)
+    disk = env.cluster.chunks["chunk-1"].host.disk
+    disk.freeze()
+    for number in range(3):
+        await env.put(f"later{number}", 300_000)
+    await _alarm(env, "chunk-1", 100.0)
+    await env.until(lambda: _is_whole_without_it(env), 60.0, "the chunks are healed")
+    disk.recover()
+    await env.until(lambda: _state(env) is NodeState.ALIVE, 30.0, "chunk-1 counts again")
 
 
 async def only_copy(accident: Accident, env: Environment) -> None:
@@ -198,6 +212,7 @@ SCENARIOS = (
     Scenario("S49", "a disk that fails everything", partial(failed_disk, SimulatedDisk.shut_down), DEFAULTS),
     Scenario("S49", "a disk that is unmounted", partial(failed_disk, _unmount), DEFAULTS),
     Scenario("S49", "a disk that hangs", partial(failed_disk, SimulatedDisk.freeze), DEFAULTS),
+    Scenario("S49", "a disk that hangs between rare probes", hang_between_probes, RESTING),
     Scenario("S49", "the only copy on a failed disk", partial(only_copy, SimulatedDisk.shut_down), FOUR),
     Scenario("S49", "the only copy on an unmounted disk", partial(only_copy, _unmount), FOUR),
     Scenario("S49", "a failed disk stays dead", stays_dead, FOUR),

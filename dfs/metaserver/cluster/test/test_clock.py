@@ -8,6 +8,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from dfs.metaserver.apply.machine import MAX_STEP_MS
 from dfs.metaserver.background import clock as job
 from dfs.metaserver.cluster.clock import ClusterClock
+from dfs.metaserver.cluster.own_tables import FIRST_SCRUB
 from dfs.metaserver.test.cluster import Cluster, Meta
 from dfs.protocol import messages as m
 
@@ -80,6 +81,11 @@ class IdleTests(SynchronousTestCase):
         self.assertEqual(self.entries(), self.index)
         for meta in self.cluster.metas:
             self.assert_passed(meta, 60.0)
+
+    def test_new_tables_are_not_scrubbed(self) -> None:
+        """The scrub of the tables leaves a new cluster's disks alone."""
+        self.world.run(FIRST_SCRUB + 5.0)
+        self.assertEqual([meta for meta in self.cluster.metas if meta.host.disk.exists("/data/tables/SCRUB")], [])
 
     def test_recorded_after_a_probe(self) -> None:
         """Once the lag is long, the next probe is followed by one entry."""

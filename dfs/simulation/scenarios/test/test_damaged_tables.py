@@ -38,6 +38,10 @@ class DamagedTablesScenarios(ScenarioCase):
         """Tables that never answer are replaced, unless their whole disk hangs (S81)."""
         self.play("S81", "the tables wait for ever")
 
+    def test_blocked_with_rare_probes(self) -> None:
+        """A disk that hangs costs no tables either where the next probe is hours away (S81)."""
+        self.play("S81", "the tables wait, and probes are rare")
+
     def test_only_member(self) -> None:
         """It keeps its tables, and serves from them only if all of them are sound (S82)."""
         self.play("S82", "the only member is damaged")

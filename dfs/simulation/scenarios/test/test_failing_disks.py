@@ -20,6 +20,10 @@ class FailingDiskScenarios(ScenarioCase):
         """The same holds for a disk that never answers (S49)."""
         self.play("S49", "a disk that hangs")
 
+    def test_hanging_between_rare_probes(self) -> None:
+        """A long probe interval does not hide a disk that hangs under requests (S49)."""
+        self.play("S49", "a disk that hangs between rare probes")
+
     def test_only_copy_on_a_failed_disk(self) -> None:
         """Reads that meet a failed disk take no replica off the record (S49)."""
         self.play("S49", "the only copy on a failed disk")
