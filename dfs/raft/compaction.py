@@ -35,7 +35,7 @@ IDLE_TIME = 1.0
 class Compactor:
     """Decides when the log is compacted.  Used on the reactor thread.
 
-    :ivar backlog: how many bytes of log the disk can spare for lagging members.
+    :ivar backlog: tells how many bytes of log the disk can spare for lagging members.
     """
 
     def __init__(
@@ -55,7 +55,7 @@ class Compactor:
         self._lane = lane
         self._applier = applier
         self._sender = sender
-        self.backlog = 0
+        self.backlog: Callable[[], int] = int
         self._config = config
         self._seconds = seconds
         self._failed = failed
@@ -121,7 +121,8 @@ class Compactor:
         config = self._config
         if self._lane.stopped:
             return 0
-        ends: list[int] = await self._lane.run(self._before_last, config.trailing_length, self.backlog)
+        spared = self.backlog() if self._core.lagging_from() <= self._durable_index else 0
+        ends: list[int] = await self._lane.run(self._before_last, config.trailing_length, spared)
         trailing, backlog = ends
         index = min(self._durable_index, trailing, max(backlog, self._core.lagging_from() - 1))
         if config.trailing_entries is not None:

@@ -125,8 +125,8 @@ class RaftNode:
         """For how many seconds the present write of the log has waited for the disk."""
         return 0.0 if self._running is None else self._running.lane.outstanding()
 
-    def allow_backlog(self, length: int) -> None:
-        """The log may grow to so many bytes for members that lag or are away, to spare them a snapshot."""
+    def allow_backlog(self, length: Callable[[], int]) -> None:
+        """The log may grow to ``length()`` bytes for members that lag or are away, to spare them a snapshot."""
         if self._running is not None:
             self._running.compactor.backlog = length
 

@@ -60,6 +60,7 @@ class DiskSpace:
     def start(self, lane: ILane, machine: MetadataMachine, raft: RaftNode) -> None:
         """:param lane: that of the tables."""
         self._lane, self._machine, self._raft, self._is_running = lane, machine, raft, True
+        raft.allow_backlog(self._backlog)
         self._ticker.start(now=True)
 
     def stop(self) -> None:
@@ -80,6 +81,10 @@ class DiskSpace:
         free = self._space.writable + self._held if for_log + for_tables < MIB else 0
         return free + min(for_log, for_tables - self._marks(self._space.total, self.tables).log) < LAST_PART
 
+    def _backlog(self) -> int:
+        space, tables = self._space, self.tables
+        return 0 if space is None else self._marks(space.total, tables).backlog(space.writable, tables)
+
     def _tick(self, _ticks: int) -> None:
         if self._looking is None or self._looking.called:
             self._looking = Deferred.fromCoroutine(self._look())
@@ -95,9 +100,7 @@ class DiskSpace:
         if not self._is_running:
             return
         own = space.writable + self._held + self._raft.reserved + self._machine.reserved
-        marks = self._marks(space.total, self.tables)
-        self._raft.allow_backlog(marks.backlog(space.writable, self.tables))
-        part = marks.member
+        part = self._marks(space.total, self.tables).member
         is_bare = space.writable + self._held < LOG_MARK + LOG_SEGMENT  # a small disk, whose reserve lasts only seconds
         self.is_short = is_bare or own < (part if self.is_short else part * 3 // 4)
         if self.is_short:

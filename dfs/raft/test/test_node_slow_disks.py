@@ -105,7 +105,7 @@ class KeptLogTests(SynchronousTestCase):
         cluster.settle()
         self.leader = cluster.leader()
         self.behind, self.third = (member for member in cluster.members.values() if member is not self.leader)
-        node_of(self.leader).allow_backlog(backlog)
+        node_of(self.leader).allow_backlog(lambda: backlog)
         cluster.kill(self.behind.name)
         self.write()
 
