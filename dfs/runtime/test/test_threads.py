@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import subprocess
+import sys
 import threading
 from collections.abc import Callable
 from queue import Queue
@@ -16,6 +18,23 @@ from dfs.runtime.interfaces import ILane, IThreads
 from dfs.runtime.threads import PoolThreads
 
 PATIENCE = 20.0
+LOOKS_BESIDE_GARBAGE = """
+import gc, threading
+from unittest.mock import Mock
+from dfs.runtime.threads import PoolThreads
+
+lane = PoolThreads(Mock()).lane("tables")
+lane.run(threading.Event().wait)
+for threshold in range(1, 40):
+    gc.set_threshold(threshold)
+    for _ in range(50):
+        cycle = [threading.local()]  # to free it, the interpreter locks its list of threads
+        cycle.append(cycle)
+        del cycle
+        lane.busy_with()
+assert gc.isenabled()
+__import__("os")._exit(0)
+"""
 
 
 class Waker:
@@ -67,6 +86,10 @@ class PoolThreadsTests(SynchronousTestCase):
         self.waker.turn_until(calls[1])
         self.assertNotEqual(places[0], places[1])
         self.assertIsNone(lane.busy_with()[0])
+
+    def test_busy_with_beside_garbage(self) -> None:
+        """A look at a lane does not freeze the process if a collection falls due in the middle of it."""
+        subprocess.run([sys.executable, "-c", LOOKS_BESIDE_GARBAGE], check=True, timeout=PATIENCE)
 
     def result(self, deferred: Deferred[Any]) -> Any:
         self.waker.turn_until(deferred)
