@@ -6,6 +6,7 @@ has proven the new ones.
 
 If there is no such source, the tables stay where they are.  The start reads all of them, because the error may have
 been a passing one.  If they fail again, it writes the reason into DAMAGED, and no later start opens them.
+`dfs serve --recover` then gives the member the tables of a backup, if its log has all that came after them.
 
 Everything here blocks.
 """
@@ -80,10 +81,31 @@ def open_machine(config: MetaConfig, disk: IDisk) -> MetadataMachine:
             raise TablesLost(reason)
         return _open_if_sound(config, disk)
     _log.error("the tables are damaged and are fetched from the other members: {reason}", reason=reason)
+    _set_aside(disk, folder)
+    return _open(config, disk)
+
+
+def _set_aside(disk: IDisk, folder: str) -> None:
     remove_aside(disk, folder)  # of an earlier time: whole tables were fetched since
     disk.rename(f"{folder}/tables", f"{folder}/{ASIDE}")
     disk.sync_folder(folder)
-    return _open(config, disk)
+
+
+def take_tables(disk: IDisk, folder: str, draft: str) -> None:
+    """Move the tables in ``draft`` to a stopped member that lacks its own, and remove that folder.  After a crash the
+    member has these tables, or still none.  Raises DiskError."""
+    lock = disk.lock(f"{folder}/LOCK")
+    try:
+        if is_marked(disk, folder):
+            _set_aside(disk, folder)
+        elif disk.exists(f"{folder}/tables"):  # they have waited for a snapshot
+            disk.rename(f"{folder}/tables", f"{draft}/tables.empty")
+        disk.rename(f"{draft}/tables", f"{folder}/tables")
+        disk.sync_folder(folder)
+        disk.sync_folder(draft)
+        disk.remove_tree(draft)
+    finally:
+        lock.release()
 
 
 def remove_aside(disk: IDisk, folder: str) -> None:

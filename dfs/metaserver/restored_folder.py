@@ -105,6 +105,11 @@ class RestoredFolder:
         """For the snapshot stream of a backup.  Its commit compares the records with the state hash."""
         return self._machine.receive_snapshot()
 
+    @property
+    def mark(self) -> SnapshotMark:
+        """The last entry that the backup covers."""
+        return self._machine.applied()
+
     def chunk_servers(self) -> dict[str, str]:
         """The addresses that the backup has, by name."""
         return {node.name: node.address for _, node in schema.NODES.page(self._machine.store, NODE_LEAP)}

@@ -17,7 +17,7 @@ from attrs import evolve, frozen
 
 from dfs.disk.interfaces import IDisk
 from dfs.raft.codec import MAX_CONFIGURATION, encode_entry
-from dfs.raft.core.types import HardState
+from dfs.raft.core.types import HardState, SnapshotMark
 from dfs.raft.errors import StorageCorrupt
 from dfs.raft.membership import Configuration, decode_configuration, encode_configuration, fits
 from dfs.raft.messages import Entry, EntryKind
@@ -29,6 +29,7 @@ EPOCH = 1_000_000
 FIRST_SECOND = 1_577_836_800  # 2020; epochs count from then, so that terms stay exact in the numbers of JSON readers
 LAST_EPOCH = 1 << 32
 SPREAD = 100_000
+READ = 1 << 20  # bytes of entries at a time
 
 
 def epoch_of(term: int) -> int:
@@ -96,6 +97,25 @@ def needs_tables(disk: IDisk, folder: str) -> bool:
     storage = open_log(disk, folder)
     try:
         return storage.base.index > 0 and _end_of(storage).configuration.voters == (storage.identity.node,)
+    finally:
+        storage.close()
+
+
+def can_replay(disk: IDisk, folder: str, mark: SnapshotMark) -> bool:
+    """Whether the log of a stopped member holds this entry, and can be read from there.  Raises RaftError, DiskError.
+
+    The boundary of the log does not count.  A restored member begins at the mark of its backup, with another state.
+    """
+    storage = open_log(disk, folder)
+    try:
+        index, last = mark.index, storage.last_index
+        if not storage.base.index < index <= last or storage.read(index, index, 0)[0].term != mark.term:
+            return False
+        while index < last:
+            index = storage.read(index + 1, last, READ)[-1].index
+        return True
+    except StorageCorrupt:
+        return False
     finally:
         storage.close()
 

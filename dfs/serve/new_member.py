@@ -51,19 +51,26 @@ def doubts(machine: Machine) -> list[str]:
     ]  # fmt: skip
 
 
-async def make(machine: Machine, runtime: Runtime, tell: Callable[[str], None]) -> None:
-    """Make the only member, while no member runs.  Raises CommandFailed."""
+async def make(machine: Machine, runtime: Runtime, tell: Callable[[str], None], with_log: Disk | None) -> str:
+    """Make the only member, while no member runs.  Raises CommandFailed.
+
+    :param with_log: the disk of a member that lacks only its tables.  If its log goes on from the backup, no member is
+        made, and the result says so.  Otherwise the result is "".
+    """
     disks = _sound_disks(machine)
     if not any(record.has_chunks for _, record in disks):
         raise CommandFailed("none of these disks can be used", "name the disks that are left", 3)
     tell("no metadata member has survived on these disks; looking for a backup on the chunk servers")
+    logged = [each for each in disks if each[0] is with_log and not (with_log.contents and with_log.contents.is_full)]
+    disk, record = min(logged or disks, key=lambda each: _unfitness(*each))
+    name = member_name(record.name, record.member_number + 1)
+    place = evolve(_place(machine, disk), has_log=disk is with_log)
+    former = machine.notes.epoch
+    least = next_epoch(max(former, machine.served_epoch), runtime.wall_time(), runtime.random.random())
+    if (epoch := await restore.prepare(runtime, _cluster(machine), place, name, least, tell)) is None:
+        return f"the tables on {disk.path} are made anew from their backup and the log. No change is missing."
     if away := sorted({*machine.notes.disks} - {record.name for _, record in disks}):
         tell(f"this goes on without {', '.join(away)}; a member that returns with one of those disks is set aside")
-    disk, record = min(disks, key=lambda each: _unfitness(*each))
-    name, place = member_name(record.name, record.member_number + 1), _place(machine, disk)
-    former = machine.notes.epoch
-    epoch = next_epoch(max(former, machine.served_epoch), runtime.wall_time(), runtime.random.random())
-    epoch = await restore.prepare(runtime, _cluster(machine), place, name, epoch, tell)
     if disk.record is None or machine.notes.epoch != former:
         raise CommandFailed("the disks have changed just now", restore.AGAIN)
     port = disk.record.member_port  # other machines know that one
@@ -79,6 +86,7 @@ async def make(machine: Machine, runtime: Runtime, tell: Callable[[str], None]) 
         await disk.lane.run(restore.install, place)
     except DiskError as error:
         raise CommandFailed(f"the recovery failed: {error}", f"check the disk; {restore.AGAIN}") from error
+    return ""
 
 
 async def _saved(machine: Machine, disk: Disk) -> None:

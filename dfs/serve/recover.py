@@ -24,7 +24,7 @@ from dfs.codec.compile import Malformed
 from dfs.disk.errors import DiskError, NotFound
 from dfs.metaserver.apply.cluster.rebuild import draw_skip
 from dfs.metaserver.apply.table import NotUnderstood, decode_command, encode_command
-from dfs.metaserver.damaged_tables import has_tables
+from dfs.metaserver.damaged_tables import ASIDE, has_tables
 from dfs.metaserver.tables.transaction import MOST_MS
 from dfs.protocol.messages import Status
 from dfs.raft.errors import RaftError, StorageCorrupt
@@ -134,9 +134,7 @@ async def go_on(machine: Machine, servers: Servers, runtime: Runtime, tell: Call
     await _refuse_to_leave_out(machine, runtime)
     async with _members_stopped(servers, runtime):
         were_all_here = all(map(machine.is_local, machine.notes.members))
-        outcome = await _go_on(machine, [view for view in views if not machine.is_local(view.node)], runtime)
-        if not outcome:
-            await new_member.make(machine, runtime, tell)
+        outcome = await _go_on(machine, [view for view in views if not machine.is_local(view.node)], runtime, tell)
         if not (were_all_here and outcome):
             servers.restart_others()
     return outcome or await new_member.finish(machine, servers, runtime, tell)
@@ -232,20 +230,34 @@ def _refuse_restore(machine: Machine, others: list[Status], errors: Mapping[str,
         raise CommandFailed("no metadata member has survived on these disks", "; ".join(reasons), 3)
 
 
-async def _go_on(machine: Machine, others: list[Status], runtime: Runtime) -> str:
-    """Returns "" if no member is left."""
+def _there(best: Survivor, survivors: list[Survivor], others: list[Status]) -> set[str]:
+    """The voters in the log of ``best`` that can run."""
+    able = (each.name for each in survivors if each.disk.record and each.disk.record.recovery is None)
+    return {*able, *(view.node for view in others)}.intersection(best.end.configuration.voters)
+
+
+def _with_log(machine: Machine, survivors: list[Survivor], others: list[Status]) -> Disk | None:
+    """That of the longest log, if the members could go on as they are once it has tables."""
+    best = max(survivors, key=lambda each: (each.end.term, each.end.index), default=None)
+    if best is None or epoch_of(best.end.term) < max(machine.notes.epoch, machine.served_epoch):
+        return None
+    there = _there(best, survivors, others)
+    return best.disk if best.name in there and len(there) >= best.end.configuration.quorum else None
+
+
+async def _go_on(machine: Machine, others: list[Status], runtime: Runtime, tell: Callable[[str], None]) -> str:
+    """Returns "" if it has begun to restore a member."""
     epoch = machine.notes.epoch
     survivors, errors = await _survivors(machine, runtime)
     if epoch != machine.notes.epoch:
         raise CommandFailed("a disk with later metadata has appeared just now", NOT_NEEDED, 2)
     if not any(each.has_tables for each in survivors):
         _refuse_restore(machine, others, errors)
-        return ""
+        return await new_member.make(machine, runtime, tell, _with_log(machine, survivors, others))
     best = max(survivors, key=lambda each: (each.has_tables, each.end.term, each.end.index))
     voters = best.end.configuration.voters
     is_outdated = epoch_of(best.end.term) < max(epoch, machine.served_epoch)
-    able = (each.name for each in survivors if each.disk.record and each.disk.record.recovery is None)
-    there = {*able, *(view.node for view in others)}.intersection(voters)
+    there = _there(best, survivors, others)
     if len(there) >= best.end.configuration.quorum and not is_outdated:
         raise CommandFailed(
             f"the cluster needs no recovery: {len(there)} of {len(voters)} members are there", NOT_NEEDED, 2
@@ -278,7 +290,8 @@ def _inspect(folder: Folder, is_interrupted: bool) -> tuple[LogEnd, float | None
     """The end of the disk's log, and the time of its last entry that has one.  The time of the log's file would be that
     of the member's last start."""
     files, log = folder.files, f"{folder.root}/{METADATA}/raft"
-    files.stat(f"{folder.root}/{METADATA}/tables/STORE")
+    if not files.exists(f"{folder.root}/{METADATA}/{ASIDE}"):
+        files.stat(f"{folder.root}/{METADATA}/tables/STORE")
     end = log_end(files, log, is_interrupted)
     with closing(last_commands(files, log)) as payloads, suppress(NotUnderstood, Malformed):
         for payload in islice(payloads, SEARCHED):

@@ -6,6 +6,9 @@
 
 A kill before the end of step 2 leaves no member, so the next recovery begins again.  After it the file UNFINISHED says
 that step 3 is due, which may be repeated.
+
+If a member has lost only its tables, and its log reaches back to the backup, step 1 gives it the tables of the backup.
+Raft then replays the log, so the history stays the same and no further step is needed.
 """
 
 from __future__ import annotations
@@ -27,12 +30,14 @@ from dfs.disk.interfaces import IDisk
 from dfs.kv.engines import AUTO
 from dfs.kv.errors import StoreError
 from dfs.metaserver.config import open_tables
+from dfs.metaserver.damaged_tables import take_tables
 from dfs.metaserver.restored_folder import Held, Restored, RestoredFolder
 from dfs.protocol.backup_file import BackupHead, BackupReader, BadBackup, backup_key
 from dfs.protocol.security.ring import Ring
 from dfs.protocol.values import LOST
 from dfs.raft.errors import RaftError
 from dfs.raft.interfaces import ISnapshotSink
+from dfs.raft.survivor import can_replay
 from dfs.runtime.errors import CommandFailed
 from dfs.runtime.interfaces import ILane, Runtime
 
@@ -43,12 +48,16 @@ AGAIN = "nothing was deleted; run this command again, without any disk that is b
 
 @frozen
 class Place:
-    """The folder of a member, and the lane on which its disk is touched."""
+    """The folder of a member, and the lane on which its disk is touched.
+
+    :ivar has_log: a member without tables lies there, and its log may be replayed.
+    """
 
     disk: IDisk
     lane: ILane
     folder: str
     engine: str = AUTO
+    has_log: bool = False
 
     @property
     def draft(self) -> str:
@@ -81,8 +90,8 @@ class Progress:
 
 async def prepare(
     runtime: Runtime, cluster: Cluster, place: Place, member: str, epoch: int, tell: Callable[[str], None]
-) -> int:
-    """Step 1.  Returns the epoch of the new history.  Raises CommandFailed."""
+) -> int | None:
+    """Step 1.  Returns the epoch of the new history, or None if the log goes on.  Raises CommandFailed."""
     search = Rebuild(runtime, Settings(cluster.key, (), cluster.chunk_servers, True, False, PATIENCE), lambda _: None)
     try:
         folder, wall_ms = await _load_newest(search, await search.find_backups(), cluster, place, tell)
@@ -91,6 +100,8 @@ async def prepare(
             hint = "mount their disks on this machine too, and name them in this command"
             raise CommandFailed("these disks hold no usable backup of the metadata, but other machines may", hint, 3)
         try:
+            if place.has_log and await place.lane.run(_leave_to_the_log, folder, place):
+                return None
             known = await place.lane.run(folder.chunk_servers)
             absent = [name for name in known if name not in search.report.servers]
             more = [known[name] for name in absent if await search.answers(name, known[name])]
@@ -149,6 +160,15 @@ async def _load_newest(
         await place.lane.run(folder.close)
         raise
     return folder, 0
+
+
+def _leave_to_the_log(folder: RestoredFolder, place: Place) -> bool:
+    """Whether the log can go on from the backup.  The member then has its tables."""
+    if not can_replay(place.disk, f"{place.folder}/raft", folder.mark):
+        return False
+    folder.close()
+    take_tables(place.disk, place.folder, place.draft)
+    return True
 
 
 def _feed(reader: BackupReader, sink: ISnapshotSink, chunk: bytes) -> None:

@@ -3,9 +3,10 @@
 from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
+from dfs.raft.core.types import SnapshotMark
 from dfs.raft.errors import StorageCorrupt
 from dfs.raft.membership import AddLearner, Promote, fits, with_learner
-from dfs.raft.survivor import EPOCH, epoch_of, go_on_alone, log_end, next_epoch
+from dfs.raft.survivor import EPOCH, can_replay, epoch_of, go_on_alone, log_end, next_epoch
 from dfs.raft.test.shells import Cluster, Member
 
 
@@ -59,6 +60,18 @@ class SurvivorTests(SynchronousTestCase):
             for epoch in (1, 2):
                 go_on_alone(disk, "/raft", "s", b"skip")
                 self.assertEqual(log_end(disk, "/raft", is_interrupted=True), evolve(before, epoch=epoch))
+
+    def test_can_replay(self):
+        """Only from an entry that the log holds: not from its boundary, from another term or from beyond its end."""
+        self.lose_majority(trailing_entries=5, sync_interval=0.2)
+        disk = self.survivor.host.disk
+        end = log_end(disk, "/raft")
+        marks = (SnapshotMark(index, term) for index in range(end.index + 2) for term in (end.term, end.term + 1))
+        self.assertTrue(0 < end.base < end.index)
+        self.assertEqual(
+            [mark for mark in marks if can_replay(disk, "/raft", mark)],
+            [SnapshotMark(index, end.term) for index in range(end.base + 1, end.index + 1)],
+        )
 
     def test_again_and_again(self):
         """The names that are used up never leave it without room for new members."""

@@ -8,7 +8,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from dfs.client.watch import batches
 from dfs.disk.errors import DiskError
 from dfs.metaserver.config import MetaConfig
-from dfs.metaserver.damaged_tables import note_damage
+from dfs.metaserver.damaged_tables import ASIDE, note_damage
 from dfs.metaserver.requests import status
 from dfs.protocol.errors import HistoryGone
 from dfs.protocol.messages import MetaMember, ProblemKind
@@ -400,6 +400,56 @@ class RecoveryTests(ServeCase):
         self.recover(nas)
         self.assertEqual(self.ask(self.owner.read_all), {"files/0": b"content", "files/1": b"content"})
         self.assertEqual(self.kept(nas), [ONE, TWO, THREE])
+
+    def damaged_behind_a_backup(self, nas, *paths):
+        """Their logs lack the first entries, and reach back to the backup.  Returns the files, one of them renamed."""
+        raft = MetaConfig.raft
+        self.patch(MetaConfig, "raft", lambda self: raft(evolve(self, trailing_entries=40, sync_interval=1.0)))
+        self.boot(nas, *nas.drives)
+        for number in range(40):
+            self.ask(lambda client, number=number: client.folders.set_quota("files/", (1 << 30) + number))
+        self.ask(lambda client: client.backups.make())
+        self.ask(lambda client: client.rename("files/0", "files/renamed"))
+        self.wait(5.0)
+        nas.kill()
+        for path in paths:
+            note_damage(nas.drives[path].files, f"{ROOT}/{METADATA}", "a page fails its check")
+        return {"files/renamed": b"content"}
+
+    def check_replay(self, *paths):
+        nas = self.machine(len(paths))
+        files = self.damaged_behind_a_backup(nas, *paths)
+        self.boot(nas, *paths)
+        self.assertFalse(self.is_serving())
+        self.recover(nas)
+        self.assertEqual((self.ask(self.owner.read_all), self.kept(nas)), (files, []))
+        self.assertIn("No change is missing", "".join(nas.told))
+        self.store()
+
+    def test_log_of_the_only_member_is_replayed(self):
+        """The changes since the backup are not lost with the tables (S82)."""
+        self.check_replay(ONE)
+
+    def test_logs_of_three_members_are_replayed(self):
+        """The same if all members have lost their tables at once (S82)."""
+        self.check_replay(ONE, TWO, THREE)
+
+    def test_log_of_a_minority_is_not_replayed(self):
+        """It may lack changes, so the backup is restored and the chunk servers are searched (S82)."""
+        nas = self.machine(3)
+        self.damaged_behind_a_backup(nas, ONE)
+        nas.drives = {ONE: nas.drives[ONE]}
+        self.boot(nas, ONE)
+        self.recover(nas)
+        self.assertIn("restored from its backup", "".join(nas.told))
+
+    def test_power_cut_before_the_replay(self):
+        """The damaged tables are aside, and the new ones are not in place.  The next recovery loses nothing (S82)."""
+        nas = self.machine(1)
+        files, disk = self.damaged_behind_a_backup(nas, ONE), nas.drives[ONE].files
+        disk.rename(f"{ROOT}/{METADATA}/tables", f"{ROOT}/{METADATA}/{ASIDE}")
+        self.recover(nas)
+        self.assertEqual(self.ask(self.owner.read_all), files)
 
     def test_member_without_tables_counts_for_the_majority(self):
         """Its log may have changes that the other lacks, so the two need no recovery (S82)."""
