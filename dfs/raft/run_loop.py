@@ -277,7 +277,8 @@ class RunLoop:
         led, self._led_term = self._led_term, now.term if now.role is Role.LEADER else None
         if led is not None and led != self._led_term:
             node, why = self._config.node, self.core.why_resigned
-            _log.info("{node} steps down as the leader of term {term}: {why}", node=node, term=led, why=why)
+            tell = _log.warn if self._disk_slow else _log.info
+            tell("{node} steps down as the leader of term {term}: {why}", node=node, term=led, why=why)
 
     def tick(self, ticks: int) -> None:
         """The ticker's body: after a stall the core counts it once and drains its sockets first."""
