@@ -119,6 +119,8 @@ class ClientOptions:
     :ivar any_member: let every metadata server answer lookups, not only the leader.  Answers are still up to date.
     :ivar short_circuit: read directly from the files of chunk servers on this machine.
     :ivar login: a login, its text, or the path of a file that holds it.  The default is DFS_LOGIN or the saved login.
+    :ivar upload_memory: a ``ByteSemaphore`` of :mod:`dfs.client.concurrency` for the chunks in flight of all uploads.
+        By default the clients of a reactor share one of 96 MiB.
     """
 
     patience: float = 30.0
@@ -128,6 +130,7 @@ class ClientOptions:
     any_member: bool = False
     short_circuit: bool = True
     login: Login | str | None = field(default=None, repr=False)
+    upload_memory: ByteSemaphore | None = field(default=None, repr=False)
 
 
 def default_state_folder(environment: Any = None) -> str:
@@ -252,8 +255,8 @@ class Client:
         :param source: a path (which can be resumed), the bytes, a file object, or an async iterator of bytes.  Small
             files that are held in memory (bytes, BytesIO) travel together with others under way at the same time.
         :param replication: keep so many copies, whatever is set for the folder.  None follows the folder's redundancy.
-        :param chunk_size: bytes of each chunk but the last; None takes 4 MiB, and 16 MiB for the path of a file of
-            256 MiB or more.
+        :param chunk_size: bytes of each chunk but the last; None takes 32 MiB for a long file in a coded folder.
+            Otherwise it takes 4 MiB, and 16 MiB for the path of a file of 256 MiB or more.
         :param parallel: chunks in flight at once; None takes 8, and fewer while this process has many uploads.
         :param progress: called with :class:`dfs.client.progress.Progress` as bytes move.
         :param replace: replace a file that has the name, in one step.  Readers always find the old file or the new one.
@@ -692,7 +695,9 @@ def connect(
     options = evolve(options, login=login or options.login)
     addresses = find_meta(meta, options.login)
     context = make_context(addresses, runtime or real_runtime(reactor), disk or RealDisk(), options)
-    if runtime is None:
+    if options.upload_memory:
+        context = evolve(context, upload_memory=options.upload_memory)
+    elif runtime is None:
         context = evolve(context, upload_memory=_upload_memory.setdefault(reactor, ByteSemaphore(UPLOAD_MEMORY)))
     return Client(evolve(context, when=when), context.runtime.threads if runtime is None else None)
 

@@ -52,18 +52,27 @@ async def locked(lock: Lock | Semaphore, work: Callable[[], Coroutine[Deferred[A
 
 
 class ByteSemaphore:
-    """Bytes that several may hold at once, given in the order of asking.  Who asks for more than there are gets all."""
+    """Bytes that several may hold at once, given in the order of asking.  Who asks for more than there are gets all.
+
+    :ivar waits: how many have had to wait so far.
+    """
 
     def __init__(self, size: int) -> None:
         self.size = self._free = size
+        self.waits = 0
         self._is_giving = False
         self._waiting: deque[tuple[int, Deferred[None]]] = deque()
+
+    @property
+    def is_wanted(self) -> bool:
+        return bool(self._waiting)
 
     def acquire(self, count: int) -> Deferred[None]:
         """Fires when they are held; cancelling it asks no more."""
         waiting: Deferred[None] = Deferred(lambda _: self._forget(waiting))
         self._waiting.append((min(count, self.size), waiting))
         self._give()
+        self.waits += not waiting.called
         return waiting
 
     def release(self, count: int) -> None:

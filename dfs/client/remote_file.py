@@ -197,29 +197,37 @@ class RemoteFile:
         return await self._fetch(offset, _end_of(offset, length, self.size))
 
     async def stream(
-        self, write: Callable[[bytearray], Awaitable[None]], offset: int = 0, length: int | None = None
-    ) -> None:
-        """As :meth:`read_range`, but the bytes go to ``write`` in order, and only a few chunks are held in memory."""
-        await self._stream(MemoryDestination, lambda got: write(got.data), offset, length)
+        self, write: Callable[[bytearray], Awaitable[None]], offset: int = 0, length: int | None = None,
+        *, memory: int | None = None,
+    ) -> None:  # fmt: skip
+        """As :meth:`read_range`, but the bytes go to ``write`` in order, and only a few chunks are held in memory.
+
+        :param memory: hold at most so many bytes, or 64 KiB if that is more.
+        """
+        await self._stream(MemoryDestination, lambda got: write(got.data), offset, length, memory)
 
     async def stream_pieces(
-        self, write: Callable[..., Awaitable[None]], offset: int = 0, length: int | None = None
-    ) -> None:
-        """As :meth:`stream` with one copy less: ``write(*pieces)`` gets each chunk as memoryviews."""
-        await self._stream(PieceDestination, lambda got: write(*got.pieces), offset, length)
+        self, write: Callable[..., Awaitable[None]], offset: int = 0, length: int | None = None,
+        *, memory: int | None = None,
+    ) -> None:  # fmt: skip
+        """As :meth:`stream` with one copy less: ``write(*pieces)`` gets the bytes as memoryviews."""
+        await self._stream(PieceDestination, lambda got: write(*got.pieces), offset, length, memory)
 
     async def _stream(
-        self, kind: type[InMemory], write: Callable[[InMemory], Awaitable[None]], offset: int, length: int | None
-    ) -> None:
+        self, kind: type[InMemory], write: Callable[[InMemory], Awaitable[None]], offset: int, length: int | None,
+        memory: int | None,
+    ) -> None:  # fmt: skip
+        memory = None if memory is None else max(PIECE, memory)
         self._check_open()
         end = _end_of(offset, length, self.size)
-        is_batched = self._only is not None and end - offset == self.size <= MAX_BATCH
+        is_batched = self._only is not None and end - offset == self.size <= min(MAX_BATCH, memory or MAX_BATCH)
         if end > offset and (end - offset <= PIECE or is_batched):
             small = kind(0, end - offset)
             small.write(0, [memoryview(await self._fetch(offset, end))])
             await write(small)
         else:
-            await stream_chunks(self._context, self._chunks.walk(offset, end), kind, write, self._parallel)
+            chunks = self._chunks.walk(offset, end)
+            await stream_chunks(self._context, chunks, kind, write, self._parallel, memory=memory)
 
     async def read_some(self, size: int) -> bytes:
         """Like :meth:`read`, but it may return fewer bytes if those are at hand.  It returns b"" only at the end."""

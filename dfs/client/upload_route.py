@@ -57,10 +57,9 @@ def upload_any(
         small = partial(write_granted, requests) if saves_a_trip else None
         return upload_path(context, os.path.abspath(source), options, progress, small)
     if isinstance(source, AsyncIterator):
-        return upload_stream(context, from_iterator(source, options.chunk_size_for(None)), options, progress)
+        source = from_iterator(source, options.chunk_size_for(None))
     if isinstance(source, StreamSource):
-        options = evolve(options, chunk_size=options.chunk_size or source.chunk_size)
-        return upload_stream(context, source, options, progress)
+        return _upload_buffered(context, source, options, progress)
     if ISource.providedBy(source):
         return upload_stream(context, source, options, progress)
     check_source(source)
@@ -93,12 +92,35 @@ def _upload_batched(
     return store() if options.unshare is None else options.unsharing(store)
 
 
+async def _upload_buffered(
+    context: Context, stream: StreamSource, options: UploadOptions, progress: Observer | None
+) -> UploadResult:
+    """A program may have hundreds of streams open, and each gathers a chunk in memory.  So only a few get large chunks,
+    unless the stream's owner keeps its own account."""
+    places, has_place = context.long_streams, False
+
+    async def afford(large: int) -> int:
+        nonlocal has_place
+        if not large or not places.tokens:
+            return stream.chunk_size
+        has_place = True
+        await places.acquire()
+        return large
+
+    stream.afford = stream.afford or afford
+    try:
+        return await upload_stream(context, stream, options, progress)
+    finally:
+        if has_place:
+            places.release()
+
+
 async def _upload_file_object(
     context: Context, file: BinaryIO, options: UploadOptions, progress: Observer | None
 ) -> UploadResult:
     lane = context.runtime.threads.lane(f"upload {options.name}")  # a pipe may be quiet for hours
     stream = from_file_object(file, lane, options.chunk_size_for(None))
     try:
-        return await upload_stream(context, stream, options, progress)
+        return await _upload_buffered(context, stream, options, progress)
     finally:
         lane.stop()  # type: ignore[unused-awaitable]  # a read that is still blocked ends by itself

@@ -221,6 +221,21 @@ def decode_parts(shards: Mapping[int, Parts], length: int) -> list[memoryview]:
     return _first(chain(*slices), length)
 
 
+def recover(shards: Mapping[int, Parts], position: int) -> list[memoryview] | None:
+    """A range of one slice, from the same range of exactly ``k`` shards by position.  None if it fails its check.
+
+    No hash covers a range.  So the parity that was given is made again from the result.  Only the true slices give it,
+    and this direction does not use the inverted matrix."""
+    used, found = [at for at in shards if at >= len(shards)], []
+    for row in _rows(shards.values()):
+        given = dict(zip(shards, row, strict=True))
+        slices = decode(given)
+        if parity(slices, used) != [given[at] for at in used]:
+            return None
+        found.append(memoryview(slices[position]))
+    return found
+
+
 def is_proven(shards: Sequence[Parts], k: int, length: int, sha256: bytes) -> bool:
     """Whether any ``k`` of these shards, which are all of a chunk in order, give the bytes that have this hash.
 

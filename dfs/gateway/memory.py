@@ -1,14 +1,17 @@
 """One bound on the memory of all connections together.
 
 The bound is divided in four.  A quarter is for the connections themselves: each may hold ALLOWANCE bytes without
-asking, so small requests never wait.  UPLOAD_MEMORY is for the chunks that are on their way to the chunk servers.  A
+asking, so small requests never wait.  64 to 96 MiB are for the chunks that are on their way to the chunk servers.  A
 32nd is for the :class:`ContentCache`.  The rest is two pools: a quarter for guests, and the remainder for requests that
 have shown a key.  So guests can make only other guests wait.  A request takes a :class:`Share` of its pool until it
 ends:
 
 - A request with a large body waits for its share before the body is read.  It is refused after PATIENCE.
+- A long body for a coded folder wants a large chunk.  Only a few get one at a time (:class:`LargeShares`), and the
+  others get smaller chunks.
 - A download never waits.  It takes a part of what is spare, and reads in smaller pieces when that is little.
-  Downloads leave half of the pool to uploads, so readers that stall keep nobody from writing.
+  Downloads hold at most half of the pool and leave its last quarter free, so readers that stall keep nobody from
+  writing.
 """
 
 from __future__ import annotations
@@ -17,13 +20,15 @@ from collections import OrderedDict, deque
 from collections.abc import Awaitable, Callable
 from typing import Any
 
-from twisted.internet.defer import Deferred
+from twisted.internet.defer import CancelledError, Deferred
 
+from dfs.client.concurrency import ByteSemaphore, after, at_most
 from dfs.client.context import UPLOAD_MEMORY
 from dfs.client.download.chunk_map import is_composed
 from dfs.client.remote_file import RemoteFile
 from dfs.protocol.errors import Busy
 from dfs.protocol.limits import MAX_SMALL
+from dfs.protocol.redundancy import LARGE_CODED_CHUNK
 from dfs.protocol.values import CHUNK_SIZE
 from dfs.runtime.options import GATEWAY_MEMORY
 
@@ -31,19 +36,28 @@ DEFAULT_MEMORY = GATEWAY_MEMORY.parse(GATEWAY_MEMORY.default)
 ALLOWANCE = 128 << 10
 BODY_BUFFERS = 3 << 20  # what an upload holds beside its chunk: bytes that were received, and batches for hashing
 PART_CHUNK = 8 << 20  # the size of the parts and ranges of aws and boto3, so each is one chunk
+LONGEST_SHARD = LARGE_CODED_CHUNK // 2  # a download reads large chunks shard by shard
 MOST_AHEAD = 4  # chunks that one download fetches at once
 ENTRY = 400  # bytes that a cached file takes beside its content
 PATIENCE = 30.0  # seconds that a request waits for its share
+LEAST_UPLOADS = 64 << 20
+LONGEST_TURN = 15.0  # seconds that a request waits for a large share at most
+WORTH_A_SECOND = 4 << 20  # bytes of a body; a short one gives up sooner
+QUICK = 8  # times in that patience a large share must change hands, unless the cluster is what holds them up
 
 
 class Memory:
-    """:ivar connections: how many fit into their quarter."""
+    """:ivar connections: how many fit into their quarter.
+    :ivar uploads: for the chunks that are on their way.
+    """
 
     def __init__(self, reactor: Any, bound: int = DEFAULT_MEMORY) -> None:
-        pooled = bound - bound // 4 - UPLOAD_MEMORY - bound // 32
+        self.uploads = ByteSemaphore(max(LEAST_UPLOADS, min(UPLOAD_MEMORY, bound * 3 // 16)))
+        pooled = bound - bound // 4 - self.uploads.size - bound // 32
         self.cache = ContentCache(bound // 32)
         self.connections = bound // 4 // ALLOWANCE
-        self.guests, self.users = Pool(reactor, pooled // 4), Pool(reactor, pooled - pooled // 4)
+        self.guests = Pool(reactor, pooled // 4, self.uploads)
+        self.users = Pool(reactor, pooled - pooled // 4, self.uploads)
 
 
 class ContentCache:
@@ -75,12 +89,55 @@ class ContentCache:
             self.free += len(self._contents.popitem(last=False)[1]) + ENTRY
 
 
-class Pool:
-    """Those who wait are served in the order of asking."""
+class LargeShares:
+    """The part of a pool that bodies with large chunks may hold.
 
-    def __init__(self, reactor: Any, size: int) -> None:
+    The parts of one object come ten at a time.  The others lose nothing by waiting while those with a share end
+    quickly, or while their chunks queue for the cluster.  Nobody waits behind slow clients or endless bodies.
+
+    :param uploads: the memory for which chunks queue.
+    """
+
+    def __init__(self, reactor: Any, size: int, uploads: ByteSemaphore) -> None:
+        self._reactor, self._bytes, self._uploads = reactor, ByteSemaphore(size), uploads
+        self._changed = 0.0  # when a share was last taken
+
+    async def take(self, count: int, length: int | None) -> bool:
+        """Whether the request got so many bytes for its body of this length."""
+        if count > self._bytes.size:
+            return False
+        now, taking, uploads = self._reactor.seconds, self._bytes.acquire(count), self._uploads
+        patience = min(LONGEST_TURN, (length or 0) / WORTH_A_SECOND)
+        end, waits = now() + patience, uploads.waits
+        try:
+            while not taking.called:
+                is_queueing, waits = uploads.is_wanted or uploads.waits > waits, uploads.waits
+                left = min(end, self._changed + patience / (1 if is_queueing else QUICK)) - now()
+                if left < 0.001:
+                    break
+                await at_most(self._reactor, min(left, max(1.0, patience / QUICK)), after(taking))
+        finally:
+            if not (has_it := taking.called):
+                taking.addErrback(lambda failure: failure.trap(CancelledError)).cancel()
+        if has_it:
+            self._changed = now()
+        return has_it
+
+    def give_back(self, count: int) -> None:
+        self._reactor.callLater(0, self._bytes.release, count)  # so that one request never runs within another
+
+
+class Pool:
+    """Those who wait are served in the order of asking.
+
+    :ivar downloading: the bytes that downloads hold.
+    """
+
+    def __init__(self, reactor: Any, size: int, uploads: ByteSemaphore) -> None:
         self._reactor = reactor
         self.size = self.free = size
+        self.downloading = 0
+        self.large = LargeShares(reactor, size * 9 // 16, uploads)
         self._waiting: deque[tuple[int, Deferred[None]]] = deque()
 
     @property
@@ -128,6 +185,7 @@ class Share:
         self._memory, self._pool = memory, memory.guests
         self.cache = memory.cache
         self.held = 0
+        self._large = self._downloading = 0  # of what it holds
 
     @property
     def is_trusted(self) -> bool:
@@ -143,16 +201,33 @@ class Share:
         self.release()
         self._pool = self._memory.users
 
-    def chunk_size_for(self, length: int | None) -> int:
-        """Longer chunks need fewer syncs and log entries, so a long body gets them while memory is plentiful.  Chunks
-        of 16 MiB would save more, but a download could seldom hold two of them."""
-        is_plentiful = self._pool.free - PART_CHUNK - BODY_BUFFERS >= self._pool.size // 2
-        return PART_CHUNK if is_plentiful and (length or 0) >= 2 * PART_CHUNK else CHUNK_SIZE
+    async def for_chunks(self, length: int | None, large: int, usual: int | None = None) -> int:
+        """Get the memory for a body that is gathered in chunks, and return their size.  Raises Busy.
+
+        :param large: the size that is wanted if there is memory for it, or 0.
+        :param usual: the size otherwise.  None takes PART_CHUNK for a long body while memory is plentiful, since longer
+            chunks need fewer syncs and log entries.
+        """
+        pool, count = self._pool, min(large, length or large) + BODY_BUFFERS
+        if large and (length is None or length > PART_CHUNK) and await pool.large.take(count, length):
+            if not pool.is_wanted and count - self.held <= pool.free:
+                self._large = count
+                self._hold(max(0, count - self.held))
+                return large
+            pool.large.give_back(count)
+        if self.held:  # for chunks of this size
+            return CHUNK_SIZE
+        if usual is None:
+            is_plentiful = pool.free - PART_CHUNK - BODY_BUFFERS >= pool.size // (4 if large else 2)
+            usual = PART_CHUNK if is_plentiful and (large or (length or 0) >= 2 * PART_CHUNK) else CHUNK_SIZE
+        await self.for_body(length, usual)
+        return usual
 
     async def for_body(self, length: int | None, chunk_size: int = CHUNK_SIZE) -> None:
         """Wait for the memory that a body of this length needs, unless the request has its share.  Raises Busy."""
         if not self.held and (length is None or length > ALLOWANCE // 2):
-            count = min(chunk_size + BODY_BUFFERS, 3 * (length or chunk_size), self._pool.size)
+            longest = min(chunk_size, length or chunk_size)
+            count = min(longest + BODY_BUFFERS, 3 * (length or chunk_size), self._pool.size)
             await self._pool.take(count)
             self.held = count
 
@@ -166,12 +241,15 @@ class Share:
 
     def for_download(self, wanted: int) -> int:
         """How many bytes a download may hold now, in place of its former share: all that it wants, or a power of two
-        that is at most a quarter of what downloads may still take."""
+        that is at most a third of what downloads may still take."""
         self.release()
-        spare = 0 if self._pool.is_wanted else (self._pool.free - self._pool.size // 2) // 4
+        pool = self._pool
+        spare = 0 if pool.is_wanted else min(pool.size // 2 - pool.downloading, pool.free - pool.size // 4) // 3
         if wanted <= ALLOWANCE or spare < 2 * ALLOWANCE:
             return min(wanted, ALLOWANCE)
         self._hold(wanted if wanted <= spare else 1 << spare.bit_length() - 1)
+        self._downloading = self.held
+        pool.downloading += self.held
         return self.held
 
     def _hold(self, count: int) -> None:
@@ -180,6 +258,10 @@ class Share:
 
     def release(self) -> None:
         held, self.held = self.held, 0
+        self._pool.downloading -= self._downloading
+        if self._large:
+            self._pool.large.give_back(self._large)
+        self._large = self._downloading = 0
         if held:
             self._pool.give_back(held)
 
@@ -191,8 +273,9 @@ async def stream(
     info, parallel, only_chunk, _ = file.state
     if 0 < length == info.size <= MAX_SMALL:
         return await write(await share.cache.read(file))
-    ahead = min(parallel, max(2, parallel * CHUNK_SIZE // info.chunk_size))  # as dfs.client.download does
-    pipeline = ahead * (max(info.chunk_size, PART_CHUNK) if is_composed(info) else info.chunk_size)
+    size = min(info.chunk_size, LONGEST_SHARD)
+    ahead = min(parallel, max(2, parallel * CHUNK_SIZE // size))  # as dfs.client.download does
+    pipeline = ahead * (max(size, PART_CHUNK) if is_composed(info) else size)
     end = offset + length
     while offset < end:
         wanted = min(end - offset, pipeline)
@@ -200,5 +283,6 @@ async def stream(
         step = end - offset if granted == wanted else granted - offset % granted
         # Pieces save a copy, but each keeps a whole receive buffer of 1 MiB alive, however short it is.
         is_whole = only_chunk is not None and step == info.size  # then only the last piece can be short
-        await (file.stream_pieces if granted >= CHUNK_SIZE or is_whole else file.stream)(write, offset, step)
+        send = file.stream_pieces if granted >= CHUNK_SIZE or is_whole else file.stream
+        await send(write, offset, step, memory=granted)
         offset += step

@@ -7,7 +7,7 @@ from collections.abc import Callable
 from attrs import frozen
 from twisted.logger import Logger
 
-from dfs.client.api import Client, connect
+from dfs.client.api import Client, ClientOptions, connect
 from dfs.client.health import Health
 from dfs.client.recipes import close_queues
 from dfs.disk.errors import DiskError
@@ -44,6 +44,7 @@ class GatewayConfig:
     patience: float = 30.0
     memory: int = DEFAULT_MEMORY
     ready_file: str = ""
+    chunk_size: int | None = None
 
     def bucket_of(self, host: str) -> str:
         """The bucket that a Host header names, "" where the path names it."""
@@ -76,7 +77,8 @@ class Services:
         """The gateway's own.  It connects at its first use, so the gateway starts while the cluster is away."""
         await self._follow_key_file()
         if self._client is None:
-            client = connect(self.config.meta, runtime=self.runtime, patience=self.config.patience, login=self.login)
+            options = ClientOptions(self.config.patience, login=self.login, upload_memory=self.http.memory.uploads)
+            client = connect(self.config.meta, runtime=self.runtime, options=options)
             await client.__aenter__()
             if self._client is None:
                 self._client = client

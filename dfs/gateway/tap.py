@@ -24,7 +24,7 @@ from dfs.runtime.errors import SettingError
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.listening import check_port_free
 from dfs.runtime.memory import keep_freed_memory, release_when_idle
-from dfs.runtime.options import GATEWAY_MEMORY, LOG_FORMAT, META, PATIENCE, REPLICATION
+from dfs.runtime.options import CHUNK_SIZE, GATEWAY_MEMORY, LOG_FORMAT, META, PATIENCE, REPLICATION
 from dfs.runtime.owners import warn_of_open_key
 from dfs.runtime.real import serving_runtime
 from dfs.runtime.settings import Settings
@@ -51,7 +51,7 @@ class Options(DaemonOptions):
         ["external-url", None, None, "The address that clients use, where a proxy stands in between."],
         ["ready-file", None, None, "/health answers 503 until this file exists and is not empty."],
         ["config", None, None, "TOML file of settings."],
-        *setting_flags((META, REPLICATION, PATIENCE, GATEWAY_MEMORY, LOG_FORMAT)),
+        *setting_flags((META, REPLICATION, CHUNK_SIZE, PATIENCE, GATEWAY_MEMORY, LOG_FORMAT)),
     ]
 
     def check(self, settings: Settings) -> None:
@@ -68,6 +68,7 @@ class Options(DaemonOptions):
             external_url=(self["external-url"] or "").rstrip("/"),
             advertise=self["advertise"] or "",
             replication=settings.chosen(REPLICATION),
+            chunk_size=settings[CHUNK_SIZE],
             patience=settings[PATIENCE],
             memory=settings[GATEWAY_MEMORY],
             ready_file=os.path.abspath(self["ready-file"]) if self["ready-file"] else "",

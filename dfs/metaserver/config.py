@@ -11,6 +11,7 @@ from dfs.disk.interfaces import IDisk
 from dfs.disk.marks import MarksOf, marks_of
 from dfs.kv.folder import IStoreFolder, StoreFolder
 from dfs.protocol.interfaces import SPOKEN
+from dfs.protocol.redundancy import LARGE_CODED_CHUNK
 from dfs.protocol.values import cluster_id_of
 from dfs.raft.config import NodeConfig
 from dfs.raft.storage.identity import FILE_NAME as IDENTITY_NAME
@@ -46,6 +47,7 @@ class MetaConfig:
     :ivar versions: of the protocol, the lowest and the highest that it speaks: what the release knows.
     :ivar jobs_per_answer: jobs that ride on one heartbeat answer at most.
     :ivar page_time: after which a page of a listing ends, so that other requests get their turn.
+    :ivar large_chunk: the chunk size that writers are advised for long files in coded folders.
     """
 
     node: str
@@ -76,6 +78,7 @@ class MetaConfig:
     settle_after: float = from_setting(options.SETTLE_AFTER)
     jobs_per_answer: int = 64
     page_time: float = 0.05
+    large_chunk: int = LARGE_CODED_CHUNK
     probe_interval: float = from_setting(options.PROBE_INTERVAL)
     scrub_period: float = from_setting(options.SCRUB_PERIOD)
     tick: float = 0.05

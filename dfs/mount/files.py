@@ -55,7 +55,7 @@ class WriteOptions:
 
     folder: str
     replication: int | None
-    chunk_size: int
+    chunk_size: int | None
 
 
 @frozen
@@ -231,7 +231,7 @@ class Files:
             if file.early is not None:
                 file.early.source.grown.open()
             elif file.is_sequential and not (file.stored or file.is_appended or inode.is_removed):
-                if copy.size > self.options.chunk_size:
+                if copy.size > (self.options.chunk_size or CHUNK_SIZE):
                     self._begin_early(file)
 
     async def truncate(self, file: OpenFile, size: int, thread: int) -> None:
@@ -418,18 +418,18 @@ class Files:
 
     async def _extend(self, file: OpenFile) -> None:
         inode, multipart = file.inode, self._client.multipart
-        source = await self._source(self._copy(file), file.stored, CHUNK_SIZE)
+        source = await self._source(self._copy(file), file.stored, self.options.chunk_size)
         upload = await multipart.begin(inode.name, self._properties(inode), self._replication(inode))
         try:
             old = await multipart.copy_part(upload, 1, Source(inode.name, inode.version))
-            new = await multipart.upload_part(upload, 2, source)
+            new = await multipart.upload_part(upload, 2, source, chunk_size=self.options.chunk_size)
             self._inodes.update(inode, await multipart.complete(upload, [old, new], if_version=inode.version))
         except DFSError:
             with suppress(DFSError):  # then it expires
                 await multipart.abort(upload)
             raise
 
-    async def _source(self, copy: LocalCopy, start: int, chunk_size: int) -> bytes | CopySource:
+    async def _source(self, copy: LocalCopy, start: int, chunk_size: int | None) -> bytes | CopySource:
         if copy.size - start <= IN_MEMORY:
             return await copy.read(start, IN_MEMORY)
         source = CopySource(copy, start, chunk_size)

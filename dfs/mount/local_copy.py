@@ -17,9 +17,10 @@ from typing import TypeVar
 from zope.interface import implementer
 
 from dfs.client.concurrency import Gate
-from dfs.client.upload.sources import FileBody, ISource
+from dfs.client.upload.sources import FileBody, IResizableSource
 from dfs.disk.real import RealDisk, RealFile
 from dfs.disk.sparse import BLOCK, write_sparse
+from dfs.protocol.values import CHUNK_SIZE
 from dfs.runtime.interfaces import IThreads
 
 T = TypeVar("T")
@@ -135,18 +136,24 @@ class LocalCopy:
         return self.file
 
 
-@implementer(ISource)
+@implementer(IResizableSource)
 class CopySource:
     """The chunks of a local copy from ``start`` on, each as soon as it is written.
 
     :ivar taken: the bytes before this offset belong to the upload and must not change.
     """
 
-    def __init__(self, copy: LocalCopy, start: int, chunk_size: int) -> None:
-        self._copy, self._start, self._chunk_size = copy, start, chunk_size
+    def __init__(self, copy: LocalCopy, start: int, chunk_size: int | None) -> None:
+        self._copy, self._start, self._chunk_size = copy, start, chunk_size or CHUNK_SIZE
         self.grown = Gate()
         self.taken = start
         self.size: int | None = None
+
+    async def choose_chunk_size(self, large: int) -> int:
+        """The bytes wait on the disk, so large chunks cost no memory here."""
+        if large and self._copy.size - self._start > self._chunk_size:
+            self._chunk_size = large
+        return self._chunk_size
 
     def end(self) -> None:
         """Nothing more is written."""

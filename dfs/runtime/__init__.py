@@ -13,5 +13,5 @@
     settings.py        settings from flags, environment and a file; options.py: the settings; units.py: sizes and times
     daemon.py          options, start and end of a daemon's process; logging.py: its log; owners.py: who owns its files
     supervisor.py      starts a server again when it ends
-    memory.py          how the C library treats freed memory
+    memory.py          how the C library treats freed memory; budget.py: memory that the servers of a process share
 """

@@ -15,6 +15,7 @@ from attrs import Factory, frozen
 from twisted.internet.defer import Deferred
 from zope.interface import Attribute, Interface
 
+from dfs.runtime.budget import CODING_MEMORY, Budget
 from dfs.runtime.names import Names
 
 
@@ -66,6 +67,7 @@ class Runtime:
     :ivar names: the host names that were looked up.
     :ivar seals_loopback: whether connections within this machine are encrypted too.
     :ivar cores: processors of the machine.
+    :ivar budget: the memory for coding jobs.  All servers of a process have the same one.
     """
 
     reactor: Any
@@ -77,3 +79,4 @@ class Runtime:
     names: Names = Factory(lambda self: Names(self.reactor, self.threads.run), takes_self=True)
     seals_loopback: bool = False
     cores: int = 2
+    budget: Budget = Factory(lambda: Budget(CODING_MEMORY))

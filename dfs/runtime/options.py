@@ -122,8 +122,8 @@ CHUNK_SIZE: Setting[int | None] = Setting(
     "DFS_CHUNK_SIZE",
     or_none(size(64 * 1024, 64 * 1024 * 1024, 64 * 1024)),
     "",
-    "Chunk size of new files, a multiple of 64 KiB. By default it is 16 MiB for files of 256 MiB or more, and 4 MiB "
-    "for other files and for streams.",
+    "Chunk size of new files, a multiple of 64 KiB. By default it is 32 MiB for long files in coded folders. Else it "
+    "is 16 MiB for files of 256 MiB or more, and 4 MiB for other files and for streams.",
     "bytes",
 )
 REPLICATION: Setting[int] = Setting("DFS_REPLICATION", count(1, 15), "3", "Copies of each chunk of new files.")

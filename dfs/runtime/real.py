@@ -10,6 +10,7 @@ from typing import Any
 
 from attrs import evolve
 
+from dfs.runtime.budget import CODING_MEMORY, Budget
 from dfs.runtime.errors import SettingError
 from dfs.runtime.interfaces import UNBOUNDED, Runtime
 from dfs.runtime.names import Names
@@ -22,6 +23,9 @@ LOOKUPS = 16
 
 ENCRYPT = Setting("DFS_ENCRYPT", one_of("auto", "always"), "auto", "always: encrypt loopback connections too.")
 """From the environment only, so that it holds for every program that uses dfs."""
+
+_BUDGET = Budget(CODING_MEMORY)
+"""Of this process."""
 
 
 def real_runtime(reactor: Any, threads: PoolThreads | None = None) -> Runtime:
@@ -41,6 +45,7 @@ def real_runtime(reactor: Any, threads: PoolThreads | None = None) -> Runtime:
         names=Names(reactor, threads.workers("names", LOOKUPS).run),  # slow ones keep no disk waiting
         seals_loopback=encrypt == "always",
         cores=os.cpu_count() or 1,
+        budget=_BUDGET,
     )
 
 

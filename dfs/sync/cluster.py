@@ -13,6 +13,7 @@ from twisted.internet.defer import CancelledError, Deferred
 from dfs.client.api import Client
 from dfs.client.errors import DFSError, FileNotFound, Unavailable
 from dfs.client.remote_file import RemoteFile
+from dfs.client.upload.begin import LARGE_CHUNK_SIZE
 from dfs.protocol.messages import FileInfo
 from dfs.sync import objects
 from dfs.sync.compare import Change, Entry
@@ -24,8 +25,8 @@ AHEAD = 12 << 20
 
 @frozen
 class ToCluster(FlatRoute):
-    """Copies files to ``target_prefix`` in the cluster of ``target``.  A copy is cut into the same chunks, so it has
-    the same digest.  Its redundancy is that of its own folder."""
+    """Copies files to ``target_prefix`` in the cluster of ``target``.  A copy of a plain file is cut into the same
+    chunks, so it has the same digest.  Its redundancy is that of its own folder."""
 
     target: Client
     target_prefix: str
@@ -68,7 +69,7 @@ class ToCluster(FlatRoute):
                 await self.target.upload(
                     b"".join([piece async for piece in pieces]) if file.size <= PIECE else pieces, name, replace=True,
                     properties=lambda: properties,  # from a function, so that the ETag is kept
-                    replication=self.options.replication, chunk_size=info.chunk_size or None,
+                    replication=self.options.replication, chunk_size=info.chunk_size if info.count else None,
                 )  # fmt: skip
             finally:
                 for unwanted in list(reads):
@@ -81,8 +82,9 @@ class ToCluster(FlatRoute):
         """:param reads: holds the reads that are under way and not yet waited for."""
         length = max(PIECE, file.info.chunk_size)
         offsets = iter(range(0, file.size, length))
+        ahead = 1 if length > LARGE_CHUNK_SIZE else max(2, AHEAD // length)  # the upload holds one more
         while True:
-            for offset in islice(offsets, max(2, AHEAD // length) - len(reads)):
+            for offset in islice(offsets, ahead - len(reads)):
                 reads.append(Deferred.fromCoroutine(self._read(file, offset, length)))
             if not reads:
                 return

@@ -15,6 +15,7 @@ from dfs.client.errors import DFSError, Unavailable
 from dfs.client.remote_file import RemoteFile
 from dfs.client.s3_metadata import properties_of
 from dfs.client.upload.begin import LARGE_CHUNK_SIZE, LARGE_FILE
+from dfs.client.upload.sources import from_iterator
 from dfs.protocol.messages import FileInfo
 from dfs.protocol.values import Properties
 from dfs.sync import objects
@@ -128,10 +129,12 @@ class FromBucket(BucketRoute):
         def final() -> Properties:
             return objects.with_receipt(properties, change.entry, download.etag, identity)
 
+        chosen, source = self.options.chunk_size, None
+        if download.size >= LARGE_FILE and not isinstance(content, bytes):
+            source = from_iterator(content, chosen or LARGE_CHUNK_SIZE)  # a coded folder makes them larger still
         await self.client.upload(
-            content, self.prefix + change.path, replace=True, properties=final,
-            replication=self.options.replication,
-            chunk_size=self.options.chunk_size or (LARGE_CHUNK_SIZE if download.size >= LARGE_FILE else None),
+            source or content, self.prefix + change.path, replace=True, properties=final,
+            replication=self.options.replication, chunk_size=chosen,
         )  # fmt: skip
         self.counts["unverified"] += not download.is_verified
 

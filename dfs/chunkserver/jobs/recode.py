@@ -7,6 +7,9 @@ Without outputs the job is a proof, which metadata needs before it removes the f
 is read from its disk, past the cache, and its footer must name the recorded hash.  The data shards must give the
 committed SHA-256, and the last k shards, which include all parity, must decode to them.  That fixes every byte of every
 shard, so the shards are hashed one by one only after a failed proof, to find the one that is to blame.
+
+All jobs of a process share one budget of memory, however many disks it serves.  A job waits for its part before it
+reads.  It loses its claim after HOLD, so that a hanging disk holds up the jobs of the others no longer.
 """
 
 from __future__ import annotations
@@ -40,6 +43,7 @@ from dfs.protocol.messages import (
 )
 from dfs.protocol.redundancy import ShardLabel, data_of, is_shard, piece_length, piece_name, position_of
 from dfs.protocol.values import ChunkRef, Description, NodeNumber
+from dfs.runtime.budget import Claim
 from dfs.runtime.interfaces import Runtime
 
 _log = Logger()
@@ -48,6 +52,19 @@ T = TypeVar("T")
 
 WRONG = "the shards do not give the committed SHA-256 of their chunk"
 READ_TIMEOUT = 10.0  # seconds without progress after which another source is tried
+HOLD = 10.0  # seconds
+
+
+def memory_to_recode(length: int, order: Recode) -> int:
+    """The most bytes that a job holds for a chunk of this length."""
+    if not order.outputs:
+        shards = sum(piece_length(each.index, length) for each in order.sources if is_shard(each.index))
+        return shards or length
+    shard, k = piece_length(order.outputs[0].index, length), data_of(order.sources[0].index)
+    absent = set(range(k)) - {position_of(each.index) for each in order.sources}
+    parity = [each for each in order.outputs if position_of(each.index) >= data_of(each.index)]
+    is_copied = shard % READ or piece_length(order.sources[0].index, length) % READ  # see erasure.cut
+    return length * (2 if is_copied else 1) + len(absent) * length // k + len(parity) * shard
 
 
 class Recoding:
@@ -67,11 +84,14 @@ class Recoding:
         job, code, message = self._job, 0, ""
         if job.recode is None or not job.recode.sources:
             raise BadRequest("an order to recode needs sources")
+        claim = await self._runtime.budget.claim(self._runtime.reactor, memory_to_recode(job.length, job.recode), HOLD)
         try:
-            await (self._write(job.recode) if job.recode.outputs else self._prove(job.recode.sources))
+            await (self._write(job.recode, claim) if job.recode.outputs else self._prove(job.recode.sources))
         except DFSError as error:
             _log.warn("job {job} failed: {error}", job=job.job, error=error)
             code, message = error.code, error.message
+        finally:
+            claim.keep(0)
         told = Recoded(tuple(self._written), tuple(self._failed))
         return JobResult(job.job, job.kind, job.file_id, job.index, job.generation, self._node, 0, code, message, told)
 
@@ -94,12 +114,14 @@ class Recoding:
         except ReplicaCorrupt:
             return False
 
-    async def _write(self, order: Recode) -> None:
+    async def _write(self, order: Recode, claim: Claim) -> None:
         job = self._job
         description = await self._description(order.sources)
         found = await self._enough(order.sources)
         indexes = [output.index for output in order.outputs]
         made = await self._runtime.threads.run(make_pieces, found, job.length, job.sha256, indexes)
+        found.clear()
+        claim.keep(sum(piece_length(index, job.length) for index in indexes))  # the next job may read meanwhile
         for output in order.outputs:
             if any(output.sha256) and made[output.index][1] != output.sha256:
                 raise ReplicaCorrupt(f"{piece_name(output.index)} came out with another SHA-256 than is recorded")

@@ -27,7 +27,6 @@ from dfs.mount.inodes import Inodes
 from dfs.mount.local_copy import abandoned
 from dfs.mount.namespace import Namespace
 from dfs.mount.operations import Operations
-from dfs.protocol.values import CHUNK_SIZE as USUAL_CHUNK_SIZE
 from dfs.runtime.interfaces import Runtime
 from dfs.runtime.options import CHUNK_SIZE, REPLICATION
 from dfs.runtime.settings import Settings
@@ -96,7 +95,7 @@ async def mount(client: Client, options: argparse.Namespace, settings: Settings,
             warn(error.message)
 
     inodes = Inodes(reactor, prefix)
-    writing = WriteOptions(copies, settings.chosen(REPLICATION), settings[CHUNK_SIZE] or USUAL_CHUNK_SIZE)
+    writing = WriteOptions(copies, settings.chosen(REPLICATION), settings[CHUNK_SIZE])
     files = Files(client, threads, inodes, writing, warn)
     namespace = Namespace(client, inodes, files)
     await namespace.load_root()

@@ -53,8 +53,15 @@ from dfs.runtime.locks import Semaphore
 
 A = TypeVar("A")
 
-UPLOAD_MEMORY = 64 << 20
-"""Bytes that the chunks in flight of all uploads hold together, where nobody said how many these are to be."""
+UPLOAD_MEMORY = 96 << 20
+"""Bytes that the chunks in flight of all uploads hold together, where nobody said how many these are to be.  That is
+two large chunks at 4+2, so one is coded while the other is sent."""
+
+LONG_STREAMS = 4
+"""Streams of one client that get large chunks at the same time.  Each holds one while it gathers it."""
+
+DECODING_MEMORY = 32 << 20
+"""Bytes of shards that are held at once to decode ranges."""
 
 LARGE = 1 << 20
 """Bytes of a transfer from which on it pays to look for the nearest server, and its time tells a rate."""
@@ -133,8 +140,10 @@ class Context:
     ``any_member``: whom reads of names and chunk lists go to instead of the leader.
     ``short_circuit``: reads from files of chunk servers on this machine, where that can be.
     ``renewed``: by file, grants to read that replace those in the chunk lists of files that are open for long.
-    ``decoded``: by chunk id, the last chunks that had to be decoded from shards.
+    ``shunned``: by chunk server, until when its shards are asked for last.
+    ``decoding_memory``: what the reads share that decode a range, of DECODING_MEMORY bytes.
     ``upload_memory``: what uploads share, of UPLOAD_MEMORY bytes.
+    ``long_streams``: places for streams with large chunks.
     ``coders``: places for chunks that are being coded.  Coding all at once would leave the disks idle meanwhile.
     ``hedge_after``: seconds without an answer after which a second replica is asked beside the first."""
 
@@ -156,7 +165,9 @@ class Context:
     when: When | None = None  # names are read as they were then, and nothing can be changed
     fence: int = 0  # changes are refused once the file of this id has lost its name
     renewed: dict[FileId, ReadGrant] = field(init=False, factory=dict)
-    decoded: dict[bytes, list[memoryview]] = field(factory=dict)
+    shunned: dict[str, float] = field(factory=dict)
+    decoding_memory: ByteSemaphore = field(factory=lambda: ByteSemaphore(DECODING_MEMORY))
+    long_streams: Semaphore = field(factory=lambda: Semaphore(LONG_STREAMS))
     coders: Semaphore = field()
     policies: Policies = field(init=False)
     _latest: Obstacle = field(init=False, factory=Obstacle)

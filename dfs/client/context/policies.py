@@ -14,6 +14,7 @@ from dfs.runtime.locks import Lock
 
 FRESH = 10.0  # seconds for which a policy is trusted; the cluster converts what was written under a former one
 MOST = 1024  # folders that are remembered
+NONE = FolderPolicy("", None)
 
 
 class Policies:
@@ -26,7 +27,7 @@ class Policies:
         self, seconds: Callable[[], float], ask: Callable[[object, type[FolderPolicy]], Awaitable[FolderPolicy]]
     ) -> None:
         self._seconds, self._ask = seconds, ask
-        self._known: dict[str, tuple[float, Policy | None]] = {}
+        self._known: dict[str, tuple[float, FolderPolicy]] = {}
         self._asking = Lock()
         self.is_behind = False
 
@@ -43,22 +44,26 @@ class Policies:
 
     async def of(self, name: str) -> Policy | None:
         """The policy of a file's folder."""
+        return (await self.answer_for(name)).policy
+
+    async def answer_for(self, name: str) -> FolderPolicy:
+        """All that the leader says of a file's folder."""
         folder = top_folder(name)
-        until, policy = self._known.get(folder, (-1.0, None))
-        return await locked(self._asking, lambda: self._look_up(folder)) if until < self._seconds() else policy
+        until, answer = self._known.get(folder, (-1.0, NONE))
+        return await locked(self._asking, lambda: self._look_up(folder)) if until < self._seconds() else answer
 
     def forget(self) -> None:
         self._known.clear()
 
-    async def _look_up(self, folder: str) -> Policy | None:
-        until, policy = self._known.get(folder, (-1.0, None))
+    async def _look_up(self, folder: str) -> FolderPolicy:
+        until, answer = self._known.get(folder, (-1.0, NONE))
         if until < self._seconds():
             try:
                 answer = await self._ask(GetPolicy(folder), FolderPolicy)
-                policy, self.is_behind = answer.policy, answer.is_behind
+                self.is_behind = answer.is_behind
             except UnknownRequest:  # older servers have no policies
-                policy = None
+                answer = NONE
             if len(self._known) >= MOST:
                 self.forget()
-            self._known[folder] = self._seconds() + FRESH, policy
-        return policy
+            self._known[folder] = self._seconds() + FRESH, answer
+        return answer

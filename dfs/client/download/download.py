@@ -17,10 +17,12 @@ import errno
 import hashlib
 import posixpath
 import re
-from collections.abc import Awaitable, Callable
+from collections import deque
+from collections.abc import Awaitable, Callable, Iterator
 from contextlib import suppress
 from typing import TypeVar
 
+from attrs import evolve
 from twisted.internet.defer import Deferred, DeferredList
 from zope.interface import implementer
 
@@ -41,6 +43,7 @@ from dfs.runtime.interfaces import IThreads
 InMemory = TypeVar("InMemory", MemoryDestination, PieceDestination)
 
 DOWNLOAD_PARALLEL = 4  # chunks in flight where nobody said how many
+PORTION = 8 << 20  # bytes of a coded chunk that a stream reads as one, unless a single shard has more
 READ = 1 << 20
 LONGEST_BASE = 200  # bytes of the target's name in the temporary one's: file systems allow 255
 
@@ -220,27 +223,52 @@ async def stream_chunks(
     write: Callable[[InMemory], Awaitable[None]],
     parallel: int,
     meter: Meter | None = None,
+    memory: int | None = None,
 ) -> None:
-    """Chunks in order to ``write``, ``parallel`` of them fetched ahead; each is verified before its first byte
-    is written.  Holds as much memory as ``parallel`` + 1 chunks of CHUNK_SIZE: so of larger chunks fewer are fetched
-    ahead, but two always."""
-    most = min(parallel, max(2, parallel * CHUNK_SIZE // chunks.info.chunk_size))
+    """Chunks in order to ``write``, at most ``parallel`` of them fetched ahead.  Each is verified before its first byte
+    is written.  A long coded chunk counts as several, see :func:`_portions`.
+
+    :param memory: the most bytes that are held.  None takes ``parallel`` chunks of CHUNK_SIZE, or two larger ones.
+    """
 
     async def load(wanted: ChunkRange) -> InMemory:
         destination = kind(wanted.offset, wanted.length)
         await read_into(context, wanted, destination, meter)
         return destination
 
-    ahead: list[Deferred[InMemory]] = []
+    def has_room(length: int) -> bool:
+        is_within = sum(count for count, _ in ahead) + length <= (memory or parallel * CHUNK_SIZE)
+        return len(ahead) < parallel and (is_within or len(ahead) < (1 if memory else 2))
+
+    coming: deque[ChunkRange] = deque()
+    ahead: deque[tuple[int, Deferred[InMemory]]] = deque()
     try:
         while True:
-            while len(ahead) < most and (part := await chunks.take()) is not None:
-                ahead.append(Deferred.fromCoroutine(load(part[1])))
-            if not ahead:
+            if not coming and len(ahead) < parallel and (part := await chunks.take()) is not None:
+                coming.extend(_portions(part[1], memory))
+            if coming and has_room(coming[0].length):
+                ahead.append((coming[0].length, Deferred.fromCoroutine(load(coming.popleft()))))
+            elif ahead:
+                await write(await ahead.popleft()[1])
+            else:
                 break
-            await write(await ahead.pop(0))
     except Exception:
-        for each in ahead:
+        for _, each in ahead:
             each.cancel()
-        await DeferredList(ahead, consumeErrors=True)  # their ends are not what ended us
+        await DeferredList([each for _, each in ahead], consumeErrors=True)  # their ends are not what ended us
         raise
+
+
+def _portions(wanted: ChunkRange, memory: int | None) -> Iterator[ChunkRange]:
+    """The ranges in which a stream reads a chunk.  A long coded chunk is read by whole shards, because each has a
+    SHA-256 of its own.  Only what does not fit into ``memory`` is cut further, and then checked by its CRCs alone."""
+    chunk, end = wanted.chunk, wanted.offset + wanted.length
+    most, step = min(PORTION, memory or PORTION), chunk.length
+    if chunk.stripe is not None and wanted.length > most:
+        shard = -(-chunk.length // chunk.stripe.scheme.data)
+        step = shard * max(1, most // shard)
+    if memory is not None and min(step, wanted.length) > memory:
+        step = memory
+    for start in range(wanted.offset - wanted.offset % step, end, step):
+        first = max(start, wanted.offset)
+        yield evolve(wanted, offset=first, length=min(start + step, end) - first)

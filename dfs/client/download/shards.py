@@ -1,19 +1,25 @@
 """Reads a range of a chunk that is stored as shards.
 
 The data shards are plain slices of the chunk.  So while their servers answer, the range is read from them and nothing
-is decoded.  If one fails or is silent, k whole shards are read, and the chunk is decoded and compared with its
-committed SHA-256.  The last decoded chunks are kept, because the next range is usually in the same chunk.
+is decoded.  If one fails or is silent, other shards stand in for it:
+
+- A whole chunk is decoded from k whole shards, and compared with its committed SHA-256.
+- A range is decoded from the same range of k shards, WINDOW bytes at a time.  Each of them has the recorded hash in its
+  footer, and its bytes are compared with their CRCs.  The result must give the parity again
+  (:func:`dfs.codec.erasure.recover`), and a whole slice must also have the SHA-256 of its shard.
 """
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
 from contextlib import suppress
+from functools import partial
+from typing import Any
 
 from attrs import evolve
 from twisted.internet.defer import CancelledError, Deferred, DeferredList
 
-from dfs.client.concurrency import after, at_most, pause
+from dfs.client.concurrency import after, at_most, cancellable, gather, pause
 from dfs.client.context import Context
 from dfs.client.destination import Destination, PieceDestination
 from dfs.client.download.fetch import Fetch, Tries
@@ -21,11 +27,16 @@ from dfs.client.download.replicas import RANK, ChunkRange, ranks
 from dfs.client.errors import ChunkUnreadable
 from dfs.codec import erasure
 from dfs.protocol.messages import ChunkInfo, Stripe
-from dfs.protocol.values import NodeState
+from dfs.protocol.values import BLOCK, PIECE, NodeState
 
-KEPT_BYTES = 32 << 20  # of decoded chunks; the last one is kept whatever its size
+WINDOW = 2 << 20  # bytes of each shard that are held at once to decode a range
+SHUNNED = 5.0  # seconds for which a server is asked last after others had to stand in for its silence
+DECODED = -1  # in place of a position: the same bytes, made from other shards
 
 Pieces = list[memoryview]
+Moved = Callable[[], None]
+Reader = Callable[[Moved], Coroutine[Deferred[Any], Any, Pieces | None]]
+"""Gets some bytes, or None if that fails.  It calls its argument whenever bytes come."""
 
 
 class ShardFetch:
@@ -44,33 +55,63 @@ class ShardFetch:
     async def run(self, destination: Destination) -> bool:
         """Whether the range is written now.  Raises LocalFileError, ChunkUnreadable."""
         wanted = self._wanted
-        if (kept := self._context.decoded.get(wanted.chunk.chunk_id)) is not None:
-            return await self._write(destination, 0, kept)
-        if not wanted.whole:
-            parts = self._parts()
-            if all(map(self._is_sound, parts)):
-                found = await self._collect(parts, len(parts), is_patient=False)
-                if len(found) == len(parts):
-                    return await self._write(destination, wanted.offset, _in_order(found))
-        found = await self._collect({at: self._shard(at, 0, self._length) for at in self._by_health()}, self._k)
-        if len(found) < self._k:
+        if wanted.whole:
+            found = await self._enough(0, self._length, self._by_health(), self._tries.moved)
+            if len(found) < self._k:
+                return False
+            if max(found) < self._k:
+                return await self._write(destination, 0, [piece for pieces in found.values() for piece in pieces])
+            return await self._write(destination, 0, await self._context.runtime.threads.run(_decode, found, wanted))
+        reads = [self._slice(*part) for part in self._parts()]
+        slices = [await reads[0]] if len(reads) == 1 else await gather(self._context.runtime.reactor, reads)
+        if not all(slices):
             return False
-        if max(found) < self._k:
-            return await self._write(destination, 0, _in_order(found))
-        chunk = await self._context.runtime.threads.run(_decode, found, wanted)
-        if not wanted.whole:
-            self._keep(chunk)
-        return await self._write(destination, 0, chunk)
+        return await self._write(destination, wanted.offset, [piece for pieces in slices for piece in pieces])
 
-    def _parts(self) -> dict[int, ChunkRange]:
-        """What the range needs of each data shard.  The last one is read with its padding, so that it can be whole."""
+    def _parts(self) -> list[tuple[int, int, int]]:
+        """Position, start and end of what the range needs of each data shard.  The last one is read with its padding,
+        so that it can be whole."""
         wanted, length = self._wanted, self._length
         start, end = wanted.offset, wanted.offset + wanted.length
         end = self._k * length if end == wanted.chunk.length else end
-        return {
-            at: self._shard(at, max(0, start - at * length), min(length, end - at * length))
-            for at in range(start // length, -(-end // length))
-        }
+        positions = range(start // length, -(-end // length))
+        return [(at, max(0, start - at * length), min(length, end - at * length)) for at in positions]
+
+    async def _slice(self, position: int, start: int, end: int) -> Pieces:
+        """A range of one data shard, from its server or else from the others.  It is empty if both fail."""
+        ways: list[tuple[int, Reader]] = [
+            (position, partial(self._read, position, start, end)),
+            (DECODED, partial(self._recover, position, start, end)),
+        ]
+        if not self._is_sound(position) and sum(map(self._is_sound, range(self._stripe.scheme.pieces))) >= self._k:
+            ways.reverse()
+        return next(iter((await self._collect(dict(ways), 1, self._tries.moved)).values()), [])
+
+    async def _recover(self, position: int, start: int, end: int, moved: Moved) -> Pieces | None:
+        threads, memory, pieces = self._context.runtime.threads, self._context.decoding_memory, []
+        for low in range(start, end, WINDOW):
+            high = min(end, low + WINDOW)
+            held = self._k * (2 * PIECE if high - low <= PIECE else max(BLOCK, high - low))  # as it is received
+            await memory.acquire(held)
+            try:
+                found = await self._enough(low, high, [at for at in self._by_health() if at != position], moved)
+                made = await threads.run(_recovered, found, position, self._wanted) if len(found) == self._k else None
+            except Exception:
+                memory.release(held)
+                raise
+            del found
+            memory.release(held)
+            if made is None:
+                return None
+            pieces += made
+        is_whole = end - start == self._length
+        if is_whole and await threads.run(erasure.sha256_of, pieces) != self._stripe.shards[position].sha256:
+            raise _wrong(self._wanted)
+        return pieces
+
+    async def _enough(self, start: int, end: int, positions: Iterable[int], moved: Moved) -> dict[int, Pieces]:
+        """The same range of k of these shards, or of fewer if that fails."""
+        return await self._collect({at: partial(self._read, at, start, end) for at in positions}, self._k, moved)
 
     def _shard(self, position: int, start: int, end: int) -> ChunkRange:
         chunk, shard = self._wanted.chunk, self._stripe.shards[position]
@@ -80,60 +121,67 @@ class ShardFetch:
 
     def _is_sound(self, position: int) -> bool:
         """Whether some server that holds the shard is expected to answer."""
-        found = ranks(self._context, self._stripe.shards[position].replicas).values()
-        return any(not is_silent and state <= RANK[NodeState.DRAINING] for is_silent, state, *_ in found)
+        shunned, now = self._context.shunned, self._context.runtime.reactor.seconds()
+        return any(
+            not is_silent and state <= RANK[NodeState.DRAINING] and shunned.get(node, now) <= now
+            for node, (is_silent, state, *_) in ranks(self._context, self._stripe.shards[position].replicas).items()
+        )
 
     def _by_health(self) -> list[int]:
         """The positions in the order in which they are asked: sound ones first, and data before parity."""
         held = [position for position, shard in enumerate(self._stripe.shards) if shard.replicas]
         return sorted(held, key=lambda position: (position in self._failed, not self._is_sound(position)))
 
-    async def _collect(self, parts: Mapping[int, ChunkRange], count: int, is_patient: bool = True) -> dict[int, Pieces]:
-        """Read ``count`` of the parts, or fewer if that fails.  The next part is begun when one fails or all are
-        silent.
-
-        :param is_patient: false to give up instead of waiting for a silent server.
-        """
-        reactor, spare = self._context.runtime.reactor, list(parts)
+    async def _collect(self, readers: Mapping[int, Reader], count: int, tell: Moved) -> dict[int, Pieces]:
+        """What ``count`` of the readers get, by position, or fewer if that fails.  The next reader is begun when one
+        fails or all are silent."""
+        reactor, spare = self._context.runtime.reactor, list(readers)
         found: dict[int, Pieces] = {}
         running: dict[int, Deferred[None]] = {}
+        silent: set[int] = set()
         extra, has_moved = 0, False
 
         def moved() -> None:
             nonlocal has_moved
             has_moved = True
-            self._tries.moved()
+            tell()
+
+        async def read(position: int) -> None:
+            if (pieces := await readers[position](moved)) is not None:
+                found[position] = pieces
 
         try:
             while len(found) < count and len(found) + len(running) + len(spare) >= count:
                 while spare and len(found) + len(running) < count + extra:
                     position = spare.pop(0)
-                    running[position] = Deferred.fromCoroutine(self._read(position, parts[position], found, moved))
+                    running[position] = Deferred.fromCoroutine(read(position))
                 has_moved = False
                 one_ends = DeferredList(map(after, running.values()), fireOnOneCallback=True, consumeErrors=True)
                 await at_most(reactor, self._context.hedge_after, one_ends)
                 ended = [position for position, reading in running.items() if reading.called]
                 for position in ended:
-                    await running.pop(position)
+                    await cancellable(running.pop(position))
                 if not ended and not has_moved:
-                    if not is_patient:
-                        self._failed.update(running)
-                        break
+                    silent.update(running)
                     extra += len(running)
         except Exception:
             await self._cancel(running.values())
             raise
+        for position in silent.intersection(running) - {DECODED}:
+            for replica in self._stripe.shards[position].replicas:
+                self._context.shunned[replica.node] = reactor.seconds() + SHUNNED
         await self._cancel(running.values())
-        return {position: found[position] for position in sorted(found)[:count]}
+        return {position: found.pop(position) for position in sorted(found)[:count]}
 
-    async def _read(self, position: int, part: ChunkRange, into: dict[int, Pieces], moved: Callable[[], None]) -> None:
-        destination = PieceDestination(part.offset, part.length)
-        fetch = Fetch(self._context, part, self._tries, moved)
-        if await fetch.run(destination):
-            into[position] = destination.pieces
-            self.local = min(self._wanted.length, self.local + fetch.local)
-        else:
+    async def _read(self, position: int, start: int, end: int, moved: Moved) -> Pieces | None:
+        destination = PieceDestination(start, end - start)
+        fetch = Fetch(self._context, self._shard(position, start, end), self._tries, moved)
+        if not await fetch.run(destination):
             self._failed.add(position)
+            return None
+        self.local = min(self._wanted.length, self.local + fetch.local)
+        pieces, destination.pieces = destination.pieces, []  # an ended stream refers to it until the next collection
+        return pieces
 
     async def _cancel(self, readings: Iterable[Deferred[None]]) -> None:
         left = list(readings)
@@ -144,12 +192,6 @@ class ShardFetch:
                 for reading in left:
                     reading.cancel()
             await DeferredList(left, consumeErrors=True)
-
-    def _keep(self, chunk: Pieces) -> None:
-        kept = self._context.decoded
-        kept[self._wanted.chunk.chunk_id] = chunk
-        while len(kept) > 1 and sum(len(piece) for each in kept.values() for piece in each) > KEPT_BYTES:
-            del kept[next(iter(kept))]
 
     async def _write(self, destination: Destination, offset: int, pieces: Pieces) -> bool:
         """Nothing is written after this returns, even if it is cancelled."""
@@ -165,20 +207,29 @@ class ShardFetch:
                     await after(writing)
             await DeferredList([writing], consumeErrors=True)
             raise
-        await writing
+        await cancellable(writing)  # Twisted cannot await a failed Deferred from within its own callbacks
         return True
 
 
-def _in_order(found: Mapping[int, Pieces]) -> Pieces:
-    return [piece for position in sorted(found) for piece in found[position]]
+def _wrong(wanted: ChunkRange) -> ChunkUnreadable:
+    return ChunkUnreadable(
+        f"the shards of chunk {wanted.chunk.index} of {wanted.name!r} do not give its committed SHA-256",
+        "run `dfs fsck --deep`",
+    )
 
 
 def _decode(found: Mapping[int, Sequence[memoryview]], wanted: ChunkRange) -> Pieces:
     """On a thread.  Raises ChunkUnreadable."""
     chunk = erasure.decode_parts(found, wanted.chunk.length)
     if erasure.sha256_of(chunk) != wanted.chunk.sha256:
-        raise ChunkUnreadable(
-            f"the shards of chunk {wanted.chunk.index} of {wanted.name!r} do not give its committed SHA-256",
-            "run `dfs fsck --deep`",
-        )
-    return chunk if wanted.whole else [memoryview(b"".join(chunk))]  # it is kept, and must not keep receive buffers
+        raise _wrong(wanted)
+    return chunk
+
+
+def _recovered(found: Mapping[int, Sequence[memoryview]], position: int, wanted: ChunkRange) -> Pieces:
+    """On a thread.  Raises ChunkUnreadable."""
+    pieces = erasure.recover(found, position)
+    if pieces is None:
+        sentence = f"a range of chunk {wanted.chunk.index} of {wanted.name!r} was decoded wrongly"
+        raise ChunkUnreadable(sentence, "check this machine's memory")
+    return pieces

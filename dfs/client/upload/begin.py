@@ -16,6 +16,7 @@ from dfs.client.download.chunk_map import ChunkMap, is_composed
 from dfs.client.download.read import read_chunk
 from dfs.client.errors import LocalFileChanged, LocalFileError
 from dfs.client.upload.manifest import Manifest, ManifestFolder, manifest_key
+from dfs.client.upload.placements import placed_at_once
 from dfs.client.upload.send import hash_body
 from dfs.client.upload.sources import BufferedBody, FileBody, PathSource
 from dfs.codec.record import record
@@ -65,7 +66,6 @@ _log = Logger()
 T = TypeVar("T")
 
 PAGE = 1000
-PLACED_AT_ONCE = 16
 LARGE_FILE = 256 << 20
 LARGE_CHUNK_SIZE = 16 << 20  # of files from LARGE_FILE on: fewer syncs and commits, and a failed chunk is still cheap
 PARALLEL = 8  # chunks in flight
@@ -112,6 +112,7 @@ class UploadOptions:
     committed: Callable[[FileInfo], None] | None = None  # is told what the commit answered
     unshare: Callable[[str], Awaitable[None]] | None = None  # see dfs.client.multipart.Multipart.unshare
     scheme: Scheme | None = None  # by which this client offers to code the chunks
+    large_chunk: int = 0  # the chunk size that the leader advises for a long file, or 0
 
     async def unsharing(self, work: Callable[[], Awaitable[T]]) -> T:
         """Do it; once more where it is an append that needs the file's rows copied first."""
@@ -134,25 +135,30 @@ class UploadOptions:
         """That of a new file of so many bytes, None for a stream."""
         if self.chunk_size is not None:
             return self.chunk_size
+        if self.large_chunk and (size or 0) > CHUNK_SIZE:
+            return self.large_chunk
         return CHUNK_SIZE if size is None or size < LARGE_FILE else LARGE_CHUNK_SIZE
 
 
 async def with_scheme(context: Context, options: UploadOptions, size: int | None) -> UploadOptions:
     """Offer to code the chunks if the folder is coded.  A client that is far away does not: its link is the slow part,
-    and shards are more bytes than the one copy that it would send."""
+    and shards are more bytes than the one copy that it would send.  It takes large chunks only for a large file,
+    because a failed chunk is sent again."""
     longest = options.chunk_size_for(size) if size is None else min(size, options.chunk_size_for(size))
     is_folders = options.part is not None or follows_policy(options.replication, options.spec)
     if not is_folders or not can_be_coded(0, longest, options.name):
         return options
-    policy = await context.policies.of(options.name)
-    is_coded = policy is not None and policy.scheme.is_coded and not context.caller.is_far
-    return evolve(options, scheme=policy.scheme) if policy and is_coded else options
+    found, is_far = await context.policies.answer_for(options.name), context.caller.is_far
+    if found.policy is None or not found.policy.scheme.is_coded:
+        return options
+    large_chunk = 0 if is_far and (size or 0) < LARGE_FILE else found.large_chunk
+    return evolve(options, scheme=None if is_far else found.policy.scheme, large_chunk=large_chunk)
 
 
 async def create(context: Context, options: UploadOptions, size: int | None) -> UploadGranted:
     """A new upload.  Raises FileExists and all that metadata may say."""
     chunk_size = options.chunk_size_for(size)
-    count = (options.parallel or SENDERS) if size is None else min(PLACED_AT_ONCE, -(-size // chunk_size))
+    count = (options.parallel or SENDERS) if size is None else min(placed_at_once(chunk_size), -(-size // chunk_size))
     return await context.mutate(
         lambda operation: CreateUpload(
             operation,

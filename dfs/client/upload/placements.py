@@ -12,6 +12,11 @@ from dfs.protocol.redundancy import Scheme
 from dfs.runtime.locks import Lock
 
 AHEAD = 16  # indexes asked for at once
+AHEAD_BYTES = 256 << 20  # of their chunks; the leader promises that room to nobody else
+
+
+def placed_at_once(chunk_size: int) -> int:
+    return min(AHEAD, AHEAD_BYTES // max(1, chunk_size) or 1)
 
 
 class PlacementsAhead:
@@ -44,7 +49,8 @@ class PlacementsAhead:
     async def _allocate(self, index: int) -> None:
         if index in self._known:
             return  # another writer asked for it meanwhile
-        count = AHEAD if self._count is None else max(1, min(AHEAD, self._count - index))
+        most = placed_at_once(self._granted.chunk_size)
+        count = most if self._count is None else max(1, min(most, self._count - index))
         upload, scheme = self._granted, self._scheme
         answer = await self._context.mutate(
             lambda operation: AllocateChunks(operation, upload.file_id, upload.epoch, index, count, scheme), Placements

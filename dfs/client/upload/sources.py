@@ -2,12 +2,13 @@
 
 A source yields :class:`ChunkBody` objects in order.  A body can be read again, so
 a chunk whose write failed is sent anew: a path's body re-reads the file, a
-stream's body holds its bytes (at most ``parallel`` chunks are held at once).
+stream's body holds its bytes (the upload bounds how many are held at once).
 """
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator, Callable
+from collections import deque
+from collections.abc import AsyncIterator, Awaitable, Callable
 from io import BytesIO
 from stat import S_IFREG
 from typing import Any, BinaryIO, Protocol
@@ -50,6 +51,21 @@ class ISource(Interface):
 
     def close() -> None:
         """Release it."""
+
+
+class IResizableSource(ISource):
+    """One that chooses its chunk size, where the user has not."""
+
+    def choose_chunk_size(large: int) -> Any:
+        """A coroutine: the size, before the first body.  ``large`` is the size that is advised if the source is long,
+        or 0.  A source that cannot tell yet may raise Outgrown in place of its first body."""
+
+
+class Outgrown(Exception):
+    """A stream has turned out to be long.  It starts again from its first byte, in chunks of ``chunk_size``."""
+
+    def __init__(self, chunk_size: int) -> None:
+        self.chunk_size = chunk_size
 
 
 @record
@@ -188,18 +204,32 @@ class PathSource:
             self._file = None
 
 
-@implementer(ISource)
+@implementer(IResizableSource)
 class StreamSource:
-    """Bytes that come once: ``pull`` is a coroutine function giving some bytes, b"" at the end."""
+    """Bytes that come once: ``pull`` is a coroutine function giving some bytes, b"" at the end.
+
+    :ivar afford: gets the memory in which a chunk is gathered, and returns the chunk size that it is enough for.  It is
+        given the large size that is wanted, or 0.  Without it the chunk size stays as it is.
+    """
 
     def __init__(self, pull: Callable[[], Any], chunk_size: int) -> None:
         self._pull = pull
         self.chunk_size = chunk_size
+        self.afford: Callable[[int], Awaitable[int]] | None = None
+        self._large = 0  # wanted once a second chunk follows
+        self._again: deque[bytes | memoryview] = deque()  # pulled already, and to be cut anew
         self._rest = memoryview(b"")
         self._ended = False
         self._next = 0
         self._taken = 0
         self.size: int | None = None
+
+    async def choose_chunk_size(self, large: int) -> int:
+        if self.afford is not None:
+            wanted = large if large > self.chunk_size else 0
+            self._large = wanted if self.size is None else 0
+            self.chunk_size = await self.afford(wanted if (self.size or 0) > self.chunk_size else 0)
+        return self.chunk_size
 
     async def next_body(self) -> BufferedBody | None:
         """Gather one chunk as segments of exactly READ bytes (the last one perhaps shorter)."""
@@ -211,35 +241,31 @@ class StreamSource:
                 break
             segments.append(segment)
             gathered += len(segment)
-        self._taken += gathered
         if not gathered:
             self.size = self._taken
             return None
-        index = self._next
+        is_last = await self._at_end()
+        large, self._large = self._large, 0
+        if large and not is_last and self.afford and (size := await self.afford(large)) > self.chunk_size:
+            self._again += (*segments, self._rest)
+            self.chunk_size, self._rest = size, memoryview(b"")
+            raise Outgrown(size)
+        self._taken += gathered
         self._next += 1
-        return BufferedBody(index, gathered, tuple(segments), await self._at_end())
+        return BufferedBody(self._next - 1, gathered, tuple(segments), is_last)
 
     async def _at_end(self) -> bool:
         """Whether no byte follows: a full chunk waits for the next byte, so that the last one is known as such."""
-        while not self._rest and not self._ended:
-            piece = await self._pull()
-            self._rest = memoryview(bytes(piece))
-            self._ended = not piece
-        return not self._rest
+        if not self._rest and not self._ended:
+            self._rest = memoryview(self._again.popleft() if self._again else bytes(await self._pull()))
+            self._ended = not self._rest
+        return self._ended
 
     async def _segment(self, length: int) -> bytes:
         """``length`` bytes, fewer only at the end.  Each byte is copied once or twice however the pieces are cut."""
         pieces: list[memoryview] = []
         missing = length
-        while missing:
-            if not self._rest:
-                if self._ended:
-                    break
-                piece = await self._pull()
-                if not piece:
-                    self._ended = True
-                    break
-                self._rest = memoryview(bytes(piece))
+        while missing and not await self._at_end():
             pieces.append(self._rest[:missing])
             self._rest = self._rest[missing:]
             missing -= len(pieces[-1])

@@ -32,7 +32,7 @@ from dfs.client.upload.begin import (
     with_scheme,
 )
 from dfs.client.upload.manifest import Manifest, ManifestFolder
-from dfs.client.upload.sources import ChunkBody, ISource, PathSource, StreamSource
+from dfs.client.upload.sources import ChunkBody, IResizableSource, ISource, Outgrown, PathSource, StreamSource
 from dfs.client.upload.store_chunk import ChunkUploader, Stored
 from dfs.protocol.errors import ClusterFull, DFSError, StaleEpoch, UploadGone
 from dfs.protocol.limits import MAX_SMALL
@@ -260,11 +260,19 @@ async def upload_stream(
     """Store what comes from a stream.  It cannot be read twice, so it has no manifest.  Where the source knows its
     size, an upload that does not fit is refused before the first byte."""
     began = context.runtime.reactor.seconds()
-    options = await with_scheme(context, evolve(options, chunk_size=options.chunk_size_for(None)), source.size)
+    options = await with_scheme(context, options, source.size)
     if isinstance(source, StreamSource) and source.size:  # other sources may have holes
         await check_room(context, options, source.size)
-    granted = await create(context, options, source.size)
-    return await _upload_once(context, source, granted, options, progress, began)
+    chunk_size = options.chunk_size_for(None)
+    if options.chunk_size is None and IResizableSource.providedBy(source):
+        chunk_size = await source.choose_chunk_size(options.large_chunk)
+    while True:  # at most twice, because a stream outgrows its chunks only once
+        options = evolve(options, chunk_size=chunk_size)
+        granted = await create(context, options, source.size)
+        try:
+            return await _upload_once(context, source, granted, options, progress, began)
+        except Outgrown as outgrown:  # nothing was sent yet
+            chunk_size = outgrown.chunk_size
 
 
 async def _upload_once(

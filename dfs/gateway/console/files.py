@@ -84,8 +84,9 @@ async def upload(call: Call) -> Document:
     payload = Payload(request, Signature("", "", "", "", UNSIGNED), b"", services.runtime.threads, None)
     properties = metadata.from_headers({"content-type": request.headers.get("content-type", "")})
     result = await call.fs.upload(
-        await payload.source(),
+        await payload.source(services.config.chunk_size),
         call.text("name"),
+        chunk_size=services.config.chunk_size,
         replication=services.config.replication,
         replace=bool(request.query.get("replace")),
         properties=lambda: payload.describe(properties),

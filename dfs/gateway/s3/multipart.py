@@ -5,6 +5,7 @@ from __future__ import annotations
 import re
 from collections.abc import Iterable
 from contextlib import suppress
+from functools import partial
 from hashlib import md5
 from itertools import pairwise
 from typing import Any
@@ -88,10 +89,10 @@ async def create(call: Call) -> Response:
 async def upload_part(call: Call) -> Response:
     place, upload = number(call.query.get("partNumber"), "partNumber", 1, MAX_PARTS), await _upload(call)
     payload = call.payload(_wanted_checksum(upload)[0])
-    chunk_size = PART_CHUNK if call.services.in_flight <= FEW_REQUESTS else CHUNK_SIZE
-    await call.fs.multipart.upload_part(
-        upload, place, await payload.stream(chunk_size), lambda: payload.describe(Properties()), chunk_size=chunk_size
-    )
+    chosen = call.services.config.chunk_size
+    source = await payload.stream(chosen, PART_CHUNK if call.services.in_flight <= FEW_REQUESTS else CHUNK_SIZE)
+    describe = partial(payload.describe, Properties())
+    await call.fs.multipart.upload_part(upload, place, source, describe, chunk_size=chosen)
     return Response(headers={"ETag": f'"{payload.etag}"', **checksums.as_headers(payload.checksum)})
 
 

@@ -50,8 +50,9 @@ async def _store(
 ) -> int:
     """Returns the version id that the object got."""
     stored = await call.fs.upload(
-        await payload.source(),
+        await payload.source(call.services.config.chunk_size),
         call.name,
+        chunk_size=call.services.config.chunk_size,
         replication=call.services.config.replication,
         if_version=version,
         properties=LateProperties(properties, payload.describe),

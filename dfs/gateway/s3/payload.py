@@ -11,6 +11,7 @@ from __future__ import annotations
 
 import re
 from collections.abc import AsyncIterator, Iterator
+from functools import partial
 from hashlib import sha256
 from typing import Any
 
@@ -23,7 +24,7 @@ from dfs.gateway.s3.auth.signature import ALGORITHM, UNSIGNED, ChunkVerifier, Si
 from dfs.gateway.s3.checksums import Checksum
 from dfs.gateway.s3.errors import S3Error, number
 from dfs.protocol.limits import MAX_MEDIUM, MAX_SMALL
-from dfs.protocol.values import CHECKSUM, ETAG, Properties
+from dfs.protocol.values import CHECKSUM, CHUNK_SIZE, ETAG, Properties
 from dfs.runtime.interfaces import IThreads
 
 BATCH = 1 << 20  # bytes that are hashed at once
@@ -141,17 +142,23 @@ class Payload:
                 raise too_long
         return content
 
-    async def source(self) -> bytes | StreamSource:
+    async def source(self, chunk_size: int | None) -> bytes | StreamSource:
         """For an upload.  A small or medium body is read now, so that it can travel together with others."""
         if self._length is not None and self._length <= MAX_MEDIUM:
             return b"".join([piece async for piece in self.pieces()])
-        return await self.stream(self._request.share.chunk_size_for(self._length))
+        return await self.stream(chunk_size)
 
-    async def stream(self, chunk_size: int) -> StreamSource:
-        """For an upload with chunks of this size, once there is memory for it.  The source tells the announced length,
-        so the cluster refuses what does not fit before the body is asked for."""
-        await self._request.share.for_body(self._request.length, chunk_size)
-        source = from_iterator(self.pieces(), chunk_size)
+    async def stream(self, chunk_size: int | None, usual: int | None = None) -> StreamSource:
+        """For an upload.  The source tells the announced length, so the cluster refuses what does not fit before the
+        body is asked for.
+
+        :param chunk_size: the owner's choice.  Without one the request's share decides, once the folder is known.
+        :param usual: see :meth:`dfs.gateway.memory.Share.for_chunks`.
+        """
+        share, source = self._request.share, from_iterator(self.pieces(), chunk_size or CHUNK_SIZE)
+        if chunk_size:
+            await share.for_body(self._length, chunk_size)
+        source.afford = partial(share.for_chunks, self._length, usual=usual if self._length else CHUNK_SIZE)
         source.size = self._length
         return source
 

@@ -55,7 +55,7 @@ class MediumTests(GatewayCase):
         share = Share(self.gateway.services.http.memory)
         share.trust()
         pool.free = pool.size // 2
-        self.assertEqual(share.chunk_size_for(1 << 30), 4 << 20)
+        self.assertEqual(self.successResultOf(share.for_chunks(1 << 30, 0)), 4 << 20)
 
     def test_one_log_entry(self):
         """Medium files that are under way at the same time take one log entry together."""

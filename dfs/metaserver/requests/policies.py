@@ -14,11 +14,22 @@ from dfs.metaserver.tables import conversions
 from dfs.metaserver.tables.records import Stage
 from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, NotReady, VersionMismatch
+from dfs.protocol.interfaces import PeerInfo
 from dfs.protocol.messages.policies import MAX_POLICIES
-from dfs.protocol.redundancy import DEFAULT_COPIES, SHARDS_LEVEL, Policy, Scheme, does_not_fit, policy_for, room
-from dfs.protocol.values import NodeState
+from dfs.protocol.redundancy import (
+    DEFAULT_COPIES,
+    LARGE_CHUNKS_LEVEL,
+    SHARDS_LEVEL,
+    Policy,
+    Scheme,
+    does_not_fit,
+    policy_for,
+    room,
+)
+from dfs.protocol.values import BLOCK, NodeState
 
 BACKLOG = 1000  # chunks that wait for their conversion before writers are asked to help
+ROOMY = 32  # large chunks that must fit on a disk
 
 
 class PolicyRequests:
@@ -27,13 +38,15 @@ class PolicyRequests:
     def __init__(self, services: Services, leading: Callable[[], Leader]) -> None:
         self._services, self._database, self._leading = services, services.database, leading
 
-    async def get(self, request: m.GetPolicy) -> m.FolderPolicy:
+    async def get(self, peer: PeerInfo, request: m.GetPolicy) -> m.FolderPolicy:
         """Every writer asks this, so a cluster without policies answers without a read."""
-        state = self._leading().conversions
+        leader = self._leading()
+        state = leader.conversions
         if state.has_policies is False:
             return m.FolderPolicy("", None)
         found: m.FolderPolicy = await self._database.look(conversions.policy_of, request.folder)
-        return evolve(found, is_behind=len(state.waiting) > BACKLOG)
+        large = _large_chunk(leader, found.policy.scheme) if found.policy and peer.level >= LARGE_CHUNKS_LEVEL else 0
+        return evolve(found, is_behind=len(state.waiting) > BACKLOG, large_chunk=large)
 
     async def set(self, request: m.SetPolicy) -> m.Done:
         """Raises BadRequest for too few disks or too little room, and VersionMismatch during an upgrade."""
@@ -105,6 +118,20 @@ class PolicyRequests:
     async def schemes(self, request: m.GetSchemes) -> m.Schemes:
         self._leading()
         return m.Schemes(await self._database.read(conversions.schemes, request.file_ids))
+
+
+def _large_chunk(leader: Leader, scheme: Scheme) -> int:
+    """The chunk size for long files, or 0.  A disk takes large chunks only while it has 64 MiB of room, so they are not
+    advised where the disks are small or nearly full.  Nor are they while an older server might have to rebuild them."""
+    roster, size = leader.services.roster, leader.services.config.large_chunk
+    serving = (number for number in roster.numbers() if leader.state(number) is not NodeState.DEAD)
+    entries = [entry for entry in map(roster.entry, serving) if entry is not None]
+    if not scheme.is_coded or any(0 < entry.level < LARGE_CHUNKS_LEVEL for entry in entries):
+        return 0
+    if size >= (row := scheme.data * BLOCK):
+        size = -(-size // row) * row  # shards of whole blocks are coded without a copy
+    roomy = sum(roster.room(entry) >= ROOMY * size for entry in entries)
+    return size if roomy >= max(1, min(scheme.pieces, sum(bool(entry.total) for entry in entries))) else 0
 
 
 def _healing(leader: Leader) -> m.HealingLeft:

@@ -128,7 +128,8 @@ class UploadRequests:
         leader.check()
         roster = self._services.roster
         avoid = {number for number in map(roster.find, request.avoid) if number is not None}
-        reservation, length = leader.allocation.reserve(), min(upload.chunk_size, MAX_CHUNK_SIZE)
+        reservation = leader.allocation.reserve()
+        length = min(upload.chunk_size, upload.size or MAX_CHUNK_SIZE, MAX_CHUNK_SIZE)
         nodes = reservation.chunk(request.index, upload.replication, length, avoid, request.preference)
         if len(nodes) < _quorum(leader, upload):  # better a node that failed before than none
             nodes = reservation.chunk(request.index, upload.replication, length, (), request.preference)

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Annotated
 
-from dfs.codec.fields import U16, U64, AtMost, Since
+from dfs.codec.fields import U16, U32, U64, AtMost, Since
 from dfs.codec.record import record
 from dfs.protocol.limits import MAX_CHUNK_SERVERS, Sentence
 from dfs.protocol.messages.files import Operation
@@ -26,11 +26,12 @@ class GetPolicy:
 class FolderPolicy:
     """``folder`` is where the policy is set: "" if it is the default.  Without a policy stored files stay as they are,
     and new ones get three copies.  ``is_behind`` tells a writer that many chunks wait for their conversion, so that it
-    should code even short ones itself."""
+    should code even short ones itself.  ``large_chunk`` is the chunk size for long files, or 0 for the usual ones."""
 
     folder: Name
     policy: Policy | None
     is_behind: Annotated[bool, Since(5)] = False
+    large_chunk: Annotated[U32, Since(6)] = 0
 
 
 @record

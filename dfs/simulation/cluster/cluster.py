@@ -28,6 +28,7 @@ from dfs.disk.interfaces import IDisk
 from dfs.metaserver.config import MetaConfig
 from dfs.metaserver.server import MetaServer
 from dfs.protocol.interfaces import SPOKEN
+from dfs.protocol.redundancy import LARGE_CODED_CHUNK
 from dfs.protocol.security.keys import new_cluster_key, read_key_file, write_key_file
 from dfs.protocol.security.logins import admin_login
 from dfs.protocol.values import NodeState, cluster_id_of
@@ -76,6 +77,7 @@ class ClusterSettings:
     racks: tuple[str, ...] = ()
     patience: float = 30.0
     chunk_size: int = 64 << 10
+    large_chunk: int = LARGE_CODED_CHUNK
     election_ticks: int = 10
     append_length: int = 256 << 10
     append_window: int = 8
@@ -339,6 +341,7 @@ class SimulatedCluster:
                 suspect_after=settings.suspect_after,
                 dead_after=settings.dead_after,
                 lease=settings.lease,
+                large_chunk=settings.large_chunk,
                 upload_ttl=settings.upload_ttl,
                 keep_deleted=settings.keep_deleted,
                 settle_after=settings.settle_after,

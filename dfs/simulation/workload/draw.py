@@ -58,6 +58,9 @@ def with_coding(plan: Plan, seed: int) -> Plan:
     """The same with chunks that are large enough to be coded, and enough servers, which often share machines."""
     settings = evolve(plan.settings, chunk_size=128 << 10, chunk_servers=max(5, plan.settings.chunk_servers))
     settings = evolve(settings, disks=Dice(World(seed).random("disks")).pick([1, 2, 2, 3, 8]))
+    if Dice(World(seed).random("large chunks")).chance(0.5):
+        settings = evolve(settings, large_chunk=4 * settings.chunk_size)
+        plan = evolve(plan, large_chunks=True)
     return evolve(plan, settings=settings, small=False, codes=True)
 
 

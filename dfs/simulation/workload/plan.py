@@ -45,6 +45,7 @@ class Plan:
     :ivar past_changers: and those of :mod:`dfs.simulation.workload.history`.
     :ivar codes: an operator changes the scheme of erasure coding (:mod:`dfs.simulation.workload.redundancy`).
     :ivar claims: what Health says is tried in copies of the cluster (:mod:`dfs.simulation.checks.claims`).
+    :ivar large_chunks: streams take the chunk size that the leader advises, and files are read in little memory.
     :ivar latency: of every link, in seconds at least; up to as much again is drawn for each packet.
     """
 
@@ -66,6 +67,7 @@ class Plan:
     codes: bool = False
     past_changers: int = 0
     claims: bool = False
+    large_chunks: bool = False
 
 
 @frozen

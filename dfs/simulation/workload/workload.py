@@ -18,6 +18,7 @@ from twisted.internet.defer import Deferred, gatherResults
 from twisted.internet.task import deferLater
 
 from dfs.client.errors import BadRequest, DFSError, FileExists, FileNotFound
+from dfs.client.upload.sources import from_iterator
 from dfs.disk.sparse import BLOCK
 from dfs.protocol.limits import MAX_SMALL
 from dfs.protocol.messages import FilePage, ListFiles
@@ -183,6 +184,11 @@ class Workload:
     async def _upload(self, client: ClusterClient, dice: Dice) -> None:
         name, content = self._name(client, dice), self._content(dice)
         chunk_size = self.plan.settings.chunk_size
+        if self.plan.large_chunks and dice.chance(0.5):
+            self._contents[digest_of(content, self.plan.settings.large_chunk)] = hashlib.sha256(content).hexdigest()
+            growing = from_iterator(self._stream(client, dice, content), chunk_size)
+            await self._try_upload(client, name, content, client.files.upload(growing, name))
+            return
         if dice.chance(0.3):
             stream = self._stream(client, dice, content)
             await self._try_upload(client, name, content, client.files.upload(stream, name, chunk_size=chunk_size))
@@ -297,7 +303,15 @@ class Workload:
 
         async def fetch() -> str:
             file = await client.files.open(name)
-            return hashlib.sha256(await file.read()).hexdigest()
+            if not self.plan.large_chunks:
+                return hashlib.sha256(await file.read()).hexdigest()
+            digest = hashlib.sha256()
+
+            async def write(piece: bytearray) -> None:
+                digest.update(piece)
+
+            await file.stream(write, memory=70_000 << operation.number % 3)  # by shards, or by ranges of them
+            return digest.hexdigest()
 
         await self._end(client, operation, fetch(), FileNotFound)
 

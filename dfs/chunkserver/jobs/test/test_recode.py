@@ -5,6 +5,7 @@ from random import Random
 from types import SimpleNamespace
 
 from twisted.internet.defer import maybeDeferred
+from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.chunkserver.jobs.recode import Recoding, is_proven, make_pieces
@@ -13,6 +14,7 @@ from dfs.protocol.errors import ReplicaCorrupt
 from dfs.protocol.messages import Job, JobKind, PieceOrder, Recode
 from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import Target
+from dfs.runtime.budget import Budget
 
 CHUNK = bytearray(Random(1).randbytes(1001))
 KNOWN = len(CHUNK), hashlib.sha256(CHUNK).digest()
@@ -67,7 +69,7 @@ class ProofTests(SynchronousTestCase):
         """The code of the result, and the shards that it blames."""
         sources = tuple(PieceOrder(index, Target(1, "here", "here:1"), self.made[index][1]) for index in indexes)
         job = Job(1, JobKind.RECODE, 1, 0, 1, *KNOWN, (), None, recode=Recode(sources))
-        runtime = SimpleNamespace(threads=SimpleNamespace(run=maybeDeferred))
+        runtime = SimpleNamespace(reactor=Clock(), budget=Budget(1), threads=SimpleNamespace(run=maybeDeferred))
         result = self.successResultOf(Recoding(runtime, Store(self.made | changed), None, 1, job).run())
         return result.code, [each.index for each in result.recoded.failed]
 
