@@ -7,6 +7,7 @@
     disks.py           a local cluster with one server on a loop device, and what can happen to that disk
     spinning.py        an emulated spinning disk, with its knobs and counters
     spinning.c         the drive under it
+    refill.py          how fast healing fills such a disk
     full_disks.py      `dfs serve` on small loop devices, and the ways to fill them
     slow_disks.py      `python -m bench.lab.slow_disks`: `dfs serve` on disks that stall or sleep
     transfer.py        one timed transfer, by dfs or by a plain socket, run on a host

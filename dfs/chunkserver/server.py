@@ -242,6 +242,7 @@ class ChunkServer(Service):
         )  # fmt: skip
         worker = Worker(runtime, config.node, store, self._pool, remover, lambda: status.number)
         jobs = self._jobs = JobQueue(runtime.reactor, worker.perform, config.copies, self._kick)
+        worker.on_sent = jobs.sent
         who = NodeInfo(config.node, config.advertise, folder.incarnation, runtime.entropy(16), config.rack)
         if config.disk_keys is not None or config.disk_is_encrypted:
             who = evolve(who, encrypted=True, disk_key=config.disk_keys.current if config.disk_keys else b"")

@@ -8,6 +8,7 @@
 - :mod:`dfs.disk.marks`: who may use the last free space of a disk;
 - :mod:`dfs.disk.preallocation`: space that a file holds behind its end;
 - :mod:`dfs.disk.btrfs`: how btrfs is told to write in place, so that such space can be used;
+- :mod:`dfs.disk.syncfs`: one sync for many files;
 - :mod:`dfs.disk.probe`: whether a server's disk still works;
 - :mod:`dfs.disk.failed_sync`: the mark that a failed sync leaves in a folder;
 - :mod:`dfs.disk.sparse`: zeros are written as holes.

@@ -43,7 +43,7 @@ from twisted.python.components import proxyForInterface
 from zope.interface import implementer
 
 from dfs.disk.errors import MEDIA_ERRORS, DiskError
-from dfs.disk.interfaces import FileStat, IDisk, IDiskFile
+from dfs.disk.interfaces import FileStat, IDisk, IDiskFile, ISharedSync
 
 HEAD = b"\x01DFE"
 SALT = 32
@@ -121,6 +121,11 @@ class EncryptedFile:
         self._file, self._folder_key, self._entropy = file, folder_key, entropy
         self._key: algorithms.AES | None = None  # once its header is known to be written
         self._writing = threading.Lock()  # ranges that do not overlap may share a block
+
+    @property
+    def below(self) -> IDiskFile:
+        """The file with the encrypted bytes."""
+        return self._file
 
     def _header(self, salt: bytes) -> bytes:
         return HEAD + salt + hmac.digest(self._folder_key, b"dfs file header" + HEAD + salt, "sha256")
@@ -227,6 +232,7 @@ class EncryptedFile:
         self._file.close()
 
 
+@implementer(ISharedSync)
 class EncryptedDisk(proxyForInterface(IDisk, "_disk")):  # type: ignore[misc]
     """Encrypts the content of files.  Names, times and lengths stay readable.  It passes no files to other processes.
 
@@ -252,6 +258,10 @@ class EncryptedDisk(proxyForInterface(IDisk, "_disk")):  # type: ignore[misc]
             file.close()
             raise
         return encrypted
+
+    def sync_together(self, files: Sequence[IDiskFile]) -> bool:
+        below = [file.below if isinstance(file, EncryptedFile) else file for file in files]
+        return ISharedSync.providedBy(self._disk) and ISharedSync(self._disk).sync_together(below)
 
     def stat(self, path: str) -> FileStat:
         found = self._disk.stat(path)

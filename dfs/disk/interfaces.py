@@ -161,6 +161,14 @@ class IDisk(Interface):
         waiting.  Raises Locked."""
 
 
+class ISharedSync(Interface):
+    """A disk that may be able to sync many files for the price of one."""
+
+    def sync_together(files: Sequence[IDiskFile]) -> bool:
+        """True: it is as after :meth:`IDiskFile.sync` of each.  False: nothing is promised, and the caller syncs each.
+        The files lie on one file system.  Raises SyncFailed."""
+
+
 class IFilePassing(Interface):
     """What the kernel's files can, and simulated ones cannot: an open file goes to another process of the machine,
     which reads it by itself.  A disk provides it beside :class:`IDisk`, or does not."""

@@ -32,9 +32,9 @@ from typing import Any
 
 from zope.interface import implementer
 
-from dfs.disk import btrfs
+from dfs.disk import btrfs, syncfs
 from dfs.disk.errors import DiskError, DiskFull, Exists, Locked, NotFound, ReadOnly, SyncFailed
-from dfs.disk.interfaces import FileStat, IDisk, IDiskFile, IDiskLock, IFilePassing, Space
+from dfs.disk.interfaces import FileStat, IDisk, IDiskFile, IDiskLock, IFilePassing, ISharedSync, Space
 
 ERRORS: dict[int, type[DiskError]] = {
     errno.ENOENT: NotFound,
@@ -279,6 +279,11 @@ class RealFile:
         with translated(self.path):
             os.posix_fadvise(self._descriptor, start, end - start, os.POSIX_FADV_DONTNEED)
 
+    @property
+    def has_failed(self) -> bool:
+        """Whether its next sync has to fail."""
+        return self._failure is not None
+
     def fileno(self) -> int:
         """The descriptor, -1 once it is closed."""
         return self._descriptor
@@ -319,7 +324,7 @@ class RealLock(RealFile):
         self.close()
 
 
-@implementer(IDisk, IFilePassing)
+@implementer(IDisk, IFilePassing, ISharedSync)
 class RealDisk:
     """The file system of this process.
 
@@ -407,6 +412,13 @@ class RealDisk:
             except FileNotFoundError:
                 if os.path.lexists(path):
                     raise
+
+    def sync_together(self, files: Sequence[IDiskFile]) -> bool:
+        ours = [file for file in files if isinstance(file, RealFile) and not file.has_failed]
+        if len(ours) != len(files):
+            return False
+        with syncing(files[0].path):
+            return syncfs.sync([file.fileno() for file in ours])
 
     def sync_folder(self, path: str) -> None:
         with translated(path):

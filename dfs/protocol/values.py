@@ -282,6 +282,10 @@ class GrantKind(enum.IntEnum):
 PROOF_FOLLOWS = 1
 """In a grant to COPY: a proof will read the piece from the disk before anything is removed, so the put need not."""
 
+REPLACES_LOST = 2
+"""In a grant to COPY: the piece replaces one that is lost, so nothing is removed on its word.  A server that does not
+know this reads it back like any other."""
+
 
 @record
 class Grant:
@@ -289,7 +293,8 @@ class Grant:
 
     ``expires_ms`` is cluster time.  ``evidence`` is, for DELETE, the log index of the entry that ended
     the file; for PUT what stands for the file's label (dfs.protocol.security.labels); for COPY it may be
-    PROOF_FOLLOWS; else it is 0.  ``mac`` is HMAC-SHA256 over the encoded rest, under the cluster's grant key.
+    PROOF_FOLLOWS or REPLACES_LOST; else it is 0.  ``mac`` is HMAC-SHA256 over the encoded rest, under the cluster's
+    grant key.
     """
 
     kind: GrantKind

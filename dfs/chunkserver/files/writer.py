@@ -11,14 +11,14 @@ makes a replica whole or absent after a crash at any step:
 5. rename to the final name;
 6. fsync of the folder: the name is durable.
 
-Only then may anybody hear that the replica exists.
+Only then may anybody hear that the replica exists.  Healed replicas take steps 4 to 6 in groups (:func:`publish_all`).
 """
 
 from __future__ import annotations
 
 import errno
 import hashlib
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 
 from attrs import frozen
 
@@ -27,8 +27,8 @@ from dfs.chunkserver.files import markers
 from dfs.chunkserver.files.paths import Layout
 from dfs.chunkserver.files.room import Room
 from dfs.chunkserver.files.segment_format import SMALL
-from dfs.disk.errors import DiskFull, NotFound, SyncFailed
-from dfs.disk.interfaces import IDisk, IDiskFile
+from dfs.disk.errors import DiskError, DiskFull, NotFound, SyncFailed
+from dfs.disk.interfaces import IDisk, IDiskFile, ISharedSync
 from dfs.disk.marks import MarksOf, marks_of
 from dfs.disk.sparse import write_sparse
 from dfs.protocol.blocks import first_unsound, piece_crc
@@ -199,6 +199,15 @@ class ChunkWriter:
             raise BadRequest(f"a block of {block.length} bytes came with {len(block.crcs)} checksums")
 
     def _publish(self, sha256: bytes, number: int, marker: str) -> None:
+        self.seal(sha256, number, marker)
+        self.sync()
+        if marker and self._rules.durable:
+            self._disk.sync_folder(self._layout.changed)
+        self.rename()
+        self.sync_name()
+
+    def seal(self, sha256: bytes, number: int, marker: str) -> None:
+        """Write the footer and create the marker, if there is one.  Neither is durable yet."""
         file, ref = self._file, self._ref
         assert file is not None
         footer = footers.Footer(
@@ -215,16 +224,63 @@ class ChunkWriter:
         file.pwrite([footers.encode(footer)], self._length)
         if marker:
             markers.create(self._disk, self._layout, marker)
+
+    @property
+    def file(self) -> IDiskFile:
+        """The temporary file, once something was appended."""
+        assert self._file is not None
+        return self._file
+
+    def sync(self) -> None:
         if self._rules.durable:
-            sync_file(file)
-        file.close()
-        if marker and self._rules.durable:
-            self._disk.sync_folder(self._layout.changed)
-        self._disk.rename(self._temporary, self._layout.path(ref))
+            sync_file(self.file)
+
+    def rename(self) -> None:
+        """Bytes and marker must be durable by now."""
+        self.file.close()
+        self._disk.rename(self._temporary, self._layout.path(self._ref))
+
+    def sync_name(self) -> None:
+        """The last step."""
         if self._rules.durable:
-            self._disk.sync_folder(self._layout.folder(ref))
+            self._disk.sync_folder(self._layout.folder(self._ref))
         self._file = None
         self._room.writers.discard(self)
+
+
+@frozen
+class NewFile:
+    """A file whose bytes are written and compared, under the number that it was given."""
+
+    writer: ChunkWriter
+    sha256: bytes
+    number: int
+    marker: str
+
+
+def publish_all(disk: IDisk, layout: Layout, group: Sequence[NewFile]) -> list[int | DiskError]:
+    """Make files durable under their names, each step for all before the next, so that they share the disk's flushes.
+    For each 0, or why it is not stored.  Raises DiskError for all, SyncFailed above all."""
+    failed: dict[NewFile, DiskError] = {}
+
+    def each_left(step: Callable[[NewFile], None]) -> None:
+        for each in [each for each in group if each not in failed]:
+            try:
+                step(each)
+            except SyncFailed:
+                raise
+            except DiskError as error:
+                failed[each] = error
+
+    each_left(lambda each: each.writer.seal(each.sha256, each.number, each.marker))
+    files = [each.writer.file for each in group if each not in failed]
+    if not (len(files) > 1 and ISharedSync.providedBy(disk) and ISharedSync(disk).sync_together(files)):
+        each_left(lambda each: each.writer.sync())
+    if any(each.marker for each in group):
+        disk.sync_folder(layout.changed)
+    each_left(lambda each: each.writer.rename())
+    each_left(lambda each: each.writer.sync_name())  # on a journaling file system only the first has work to do
+    return [failed.get(each, 0) for each in group]
 
 
 def is_read_soon(ref: ChunkRef, length: int, description: Description | None) -> bool:

@@ -4,6 +4,8 @@ A job is known by its number *and* what it names, only while it is queued, runni
 unreported: numbers of another leader never hide a new order, and nothing is blocked by an
 entry that leaked.
 
+A copy that has sent its bytes makes way for the next job while its target gathers others for one sync.
+
 A job that hangs, in a thread that waits for a dying disk above all, is reported as failed after its patience, and its
 place goes to the next.  The thread cannot be stopped: with MOST_HANGING of them no further job begins.
 """
@@ -37,6 +39,9 @@ VERIFY_PATIENCE = 300.0
 MOST_HANGING = 4
 """Jobs that were given up and still hang, above which none begins."""
 
+MOST_SENT = 32
+"""Copies that wait for their targets without taking a place."""
+
 FEW = 2
 """With no more jobs than this in the queue a heartbeat asks for more."""
 
@@ -68,6 +73,7 @@ class JobQueue:
         self._queue: deque[Job] = deque()
         self._running: dict[Key, Deferred[None] | None] = {}
         self._results: dict[Key, tuple[JobResult, ...]] = {}
+        self._sent: set[Key] = set()
         self._stopped = False
 
     @property
@@ -108,6 +114,12 @@ class JobQueue:
         for result in results:
             self._results.pop(key_of(result), None)
 
+    def sent(self, job: Job) -> None:
+        """The job only waits for its target from now on."""
+        if key_of(job) in self._running and len(self._sent) < MOST_SENT:
+            self._sent.add(key_of(job))
+            self._next()
+
     def stop(self) -> None:
         """Begin no more; what runs goes on to its end."""
         self._stopped = True
@@ -119,7 +131,7 @@ class JobQueue:
     def _next(self) -> None:
         while (
             self._queue
-            and len(self._running) < self._at_once
+            and len(self._running) - len(self._sent) < self._at_once
             and len(self._hanging) < MOST_HANGING
             and not self._stopped
         ):
@@ -141,6 +153,7 @@ class JobQueue:
 
     def _finish(self, job: Job, results: tuple[JobResult, ...]) -> None:
         self._results[key_of(job)] = results
+        self._sent.discard(key_of(job))
         if len(self._queue) <= FEW:
             self._ended()
         self._next()

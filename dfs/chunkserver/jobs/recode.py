@@ -15,6 +15,7 @@ reads.  It loses its claim after HOLD, so that a hanging disk holds up the jobs 
 from __future__ import annotations
 
 from collections.abc import Callable, Coroutine, Iterable, Mapping, Sequence
+from functools import partial
 from typing import Any, TypeVar
 
 from twisted.internet.defer import Deferred, DeferredList
@@ -71,9 +72,14 @@ class Recoding:
     """One job.
 
     :param node: our own number.
+    :param sent: is called when a job with one output only waits for its target.
     """
 
-    def __init__(self, runtime: Runtime, store: ChunkStore, pool: Pool, node: NodeNumber, job: Job) -> None:
+    def __init__(
+        self, runtime: Runtime, store: ChunkStore, pool: Pool, node: NodeNumber, job: Job,
+        sent: Callable[[], None] = lambda: None,
+    ) -> None:  # fmt: skip
+        self._sent = sent
         self._runtime, self._store, self._pool, self._node, self._job = runtime, store, pool, node, job
         self._written: list[ChunkCommit] = []
         self._failed: list[FailedPiece] = []
@@ -128,14 +134,20 @@ class Recoding:
         if is_shard(indexes[0]):
             description = ShardLabel(order.parity, job.length, job.sha256, description).encode()
 
+        def sent(content: list[memoryview]) -> None:
+            if len(indexes) == 1:
+                content.clear()
+                found.clear()
+                self._sent()
+
         async def put(output: PieceOrder) -> None:
             (content, sha256), target = made[output.index], output.target
             length = piece_length(output.index, job.length)
             if output.grant is None:
                 raise BadRequest("an order to write a piece needs a grant")
             request = copy_request(self._ref(output), length, (target,), output.grant, description)
-            reactor, source = self._runtime.reactor, _Made(content)
-            answer = await connected(self._pool, target, lambda to: send_copy(reactor, to, request, source, sha256))
+            send = partial(send_copy, self._runtime.reactor, request=request, source=_Made(content), sha256=sha256)
+            answer = await connected(self._pool, target, partial(send, sent=partial(sent, content)))
             place = job.file_id, output.index, job.generation
             self._written.append(ChunkCommit(*place, length, sha256, answer.replicas))
 

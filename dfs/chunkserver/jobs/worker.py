@@ -35,6 +35,7 @@ class Worker:
     """Performs jobs.
 
     :param number: our own node number, 0 while it is not known.
+    :ivar on_sent: told of a job that only waits for its target.
     """
 
     def __init__(
@@ -48,6 +49,7 @@ class Worker:
     ) -> None:
         self._runtime, self._node, self._store, self._pool = runtime, node, store, pool
         self._remover, self._number = remover, number
+        self.on_sent: Callable[[Job], None] = lambda job: None
 
     async def perform(self, job: Job) -> Sequence[JobResult]:
         """One job's results.  Raises DFSError."""
@@ -65,7 +67,8 @@ class Worker:
             case JobKind.RESTORE:
                 return [_done(job, self._number(), await self._remover.restore(job))]
             case JobKind.RECODE:
-                return [await Recoding(self._runtime, self._store, self._pool, self._number(), job).run()]
+                sent = partial(self.on_sent, job)
+                return [await Recoding(self._runtime, self._store, self._pool, self._number(), job, sent).run()]
 
     # ---- copy -------------------------------------------------------------------------------------
 
@@ -85,7 +88,8 @@ class Worker:
             self._check_source(job, reading)
             request = copy_request(ref, job.length, job.targets, job.grant, reading.footer.description)
             send = partial(send_copy, self._runtime.reactor, request=request, source=reading, sha256=job.sha256)
-            written = await connected(self._pool, job.targets[0], partial(send, check=check))
+            sent = partial(self.on_sent, job)
+            written = await connected(self._pool, job.targets[0], partial(send, check=check, sent=sent))
         finally:
             reading.close()
         wanted = {target.node for target in job.targets}

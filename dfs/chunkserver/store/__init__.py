@@ -5,7 +5,7 @@
     store         begin a write, trim, delete, open for reading, verify
       handles       a replica being written, or read
       packed        small replicas in segments; packed_reads.py: many of them in one call
-      group_sync    one sync for many small replicas
+      group_sync    one sync for many replicas; gathering.py: healed ones wait for one another
       damage        what was read wrongly is looked at again, then set aside
       index         which replicas are held; numbers.py: the numbers of adds and removes
       saved         when the index is saved for the next start, and which changes need a marker

@@ -53,6 +53,10 @@ SLOW = 10.0
 TROUBLED = 3
 """With this many unreadable replicas since the start the node says that its disk is in trouble."""
 
+PROBATION, SAMPLE = 8, 16
+"""Of shards that replace lost ones so many are read back after a start, and then one in so many.  Reading all would
+halve the speed at which a new disk is filled."""
+
 MOST_FILES = 65_536
 """Unreadable files remembered, some 20 MB; what else was left where it is is found by the next start."""
 
@@ -159,7 +163,7 @@ class DamageCheck:
         saved: SavedIndex,
     ) -> None:
         self.unreadable = 0
-        self.corrupt = 0
+        self.corrupt = self._replacements = 0
         self.on_damage: Callable[[Damage], None] = lambda damage: None
         self._disk, self._index, self._numbers, self._locks = disk, index, numbers, locks
         self._packed, self._files, self._saved = packed, files, saved
@@ -178,6 +182,12 @@ class DamageCheck:
         if self.unreadable < TROUBLED:
             return ""
         return f"its disk could not read {self.unreadable} replicas since the start"
+
+    def is_sampled(self) -> bool:
+        """Whether the next shard that replaces a lost one is read back.  After any damage on this disk all are."""
+        self._replacements += 1
+        is_trusted = self._replacements > PROBATION and not (self.corrupt or self.unreadable)
+        return not is_trusted or self._replacements % SAMPLE == 0
 
     def served_again(self, reason: str) -> None:
         """A replica that was set aside for this reason is whole: what the disk did not read it reads again."""

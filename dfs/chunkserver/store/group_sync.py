@@ -8,12 +8,13 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
-from typing import Any
+from typing import Any, Generic, TypeVar
 
 from twisted.internet.defer import Deferred
 
 from dfs.chunkserver.files.segment_format import BODY
 from dfs.chunkserver.files.segment_writer import Exclusive, Mark, NewRecord, Outcome, Record, Work
+from dfs.chunkserver.files.writer import NewFile
 from dfs.disk.errors import DiskError
 from dfs.protocol.errors import Busy, DFSError
 
@@ -23,19 +24,21 @@ GROUP = 4 << 20
 WAITING = 64 << 20
 """Bytes that may wait for their turn; above it Busy."""
 
+_Work = TypeVar("_Work", bound=Work | NewFile)
 
-def weight(work: Work) -> int:
+
+def weight(work: Work | NewFile) -> int:
     """Bytes of memory that a piece of work holds, about."""
     match work:
         case NewRecord():
             return BODY + len(work.put.content)
         case Record():
             return BODY + len(work.body)
-        case Mark() | Exclusive():
+        case Mark() | Exclusive() | NewFile():
             return BODY
 
 
-class GroupSync:
+class GroupSync(Generic[_Work]):
     """Hands work to a thread, one group at a time.
 
     :param run: calls ``perform`` with a group on a thread, for one outcome each; its Deferred fails where the whole
@@ -43,24 +46,26 @@ class GroupSync:
     :ivar syncs: groups so far.
     """
 
-    def __init__(self, run: Callable[[Sequence[Work]], Deferred[Any]], told: Callable[[DiskError], DFSError]) -> None:
+    def __init__(
+        self, run: Callable[[Sequence[_Work]], Deferred[Any]], told: Callable[[DiskError], DFSError]
+    ) -> None:
         self.syncs = 0
         self._run, self._told = run, told
-        self._waiting: deque[tuple[Work, Deferred[Any]]] = deque()
+        self._waiting: deque[tuple[_Work, Deferred[Any]]] = deque()
         self._bytes = 0
         self._working = False
         self._gathering = 0
         self._task: Deferred[None] | None = None
 
-    def add(self, work: Work) -> Deferred[Any]:
+    def add(self, work: _Work) -> Deferred[Any]:
         """Fires with its outcome when it is durable; fails with a DFSError.  Raises Busy."""
         return self.add_all((work,))[0]
 
-    def add_all(self, work: Sequence[Work]) -> list[Deferred[Any]]:
+    def add_all(self, work: Sequence[_Work]) -> list[Deferred[Any]]:
         """As :meth:`add` for pieces that wait for one another; Busy is raised for all or none."""
         if self._bytes > WAITING:
             raise Busy("too many small chunks are waiting for the disk")
-        added: list[tuple[Work, Deferred[Any]]] = [(each, Deferred()) for each in work]
+        added: list[tuple[_Work, Deferred[Any]]] = [(each, Deferred()) for each in work]
         self._waiting += added
         self._bytes += sum(map(weight, work))
         self._kick()
@@ -102,8 +107,8 @@ class GroupSync:
         finally:
             self._working = False
 
-    def _next(self) -> list[tuple[Work, Deferred[Any]]]:
-        group: list[tuple[Work, Deferred[Any]]] = []
+    def _next(self) -> list[tuple[_Work, Deferred[Any]]]:
+        group: list[tuple[_Work, Deferred[Any]]] = []
         length = 0
         while self._waiting and length < GROUP:
             group.append(self._waiting.popleft())

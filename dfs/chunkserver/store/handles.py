@@ -12,9 +12,10 @@ from dfs.chunkserver.files import footer as footers
 from dfs.chunkserver.files.reader import ChunkReader, Digest, FirstRead
 from dfs.chunkserver.files.segment_format import SMALL
 from dfs.chunkserver.files.segment_writer import SmallPut
-from dfs.chunkserver.files.writer import ChunkWriter
+from dfs.chunkserver.files.writer import ChunkWriter, NewFile
 from dfs.chunkserver.store.damage import DamageCheck
 from dfs.chunkserver.store.disk import StoreDisk
+from dfs.chunkserver.store.group_sync import GroupSync
 from dfs.chunkserver.store.hashes import Hashes
 from dfs.chunkserver.store.index import ReplicaIndex
 from dfs.chunkserver.store.locks import RefLocks
@@ -30,7 +31,10 @@ _log = Logger()
 
 
 class WriteHandle:
-    """One write into a file of its own.  Call one thing at a time and end with :meth:`finish` or :meth:`abort`."""
+    """One write into a file of its own.  Call one thing at a time and end with :meth:`finish` or :meth:`abort`.
+
+    :param groups: where it shares its syncs with others; None if it has its own.
+    """
 
     def __init__(
         self,
@@ -42,7 +46,9 @@ class WriteHandle:
         hashes: Hashes,
         ref: ChunkRef,
         writer: ChunkWriter,
+        groups: GroupSync[NewFile] | None,
     ) -> None:
+        self._groups = groups
         self._disk, self._index, self._numbers, self._locks = disk, index, numbers, locks
         self._saved, self._hashes, self._ref, self._writer = saved, hashes, ref, writer
 
@@ -78,7 +84,13 @@ class WriteHandle:
             number = await self._numbers.take()
             try:
                 with self._saved.changing(ref) as marker:
-                    await disk.run(self._writer.finish, blocks, length, sha256, number, marker)
+                    if self._groups is None:
+                        await disk.run(self._writer.finish, blocks, length, sha256, number, marker)
+                    else:
+                        if blocks or not length:
+                            await self.append(blocks)
+                        self.compare(length, sha256)
+                        await self._groups.add(NewFile(self._writer, sha256, number, marker))
                     disk.check_writable()  # a sync that failed beside ours may have been ours: errors are told once
                     held = HeldReplica(ref.file_id, ref.index, ref.generation, length, sha256, number)
                     self._index.add(held)

@@ -95,7 +95,7 @@ class PackedReplicas:
         saved.known_segments = self._known
         self._writer: SegmentWriter | None = None
         self._marking: Counter[int] = Counter()  # marks under way, by segment
-        self.groups = GroupSync(self._perform, disk.translate)
+        self.groups = GroupSync[Work](self._perform, disk.translate)
 
     # ---- start ----------------------------------------------------------------------------------
 

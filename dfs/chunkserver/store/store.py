@@ -27,10 +27,12 @@ from dfs.chunkserver.files.quarantine import Quarantine
 from dfs.chunkserver.files.reader import WantedRange
 from dfs.chunkserver.files.segment_format import REMOVED, SMALL, Place
 from dfs.chunkserver.files.segment_writer import SmallPut
-from dfs.chunkserver.files.writer import ChunkWriter, WriteRules, remove
+from dfs.chunkserver.files.writer import ChunkWriter, NewFile, WriteRules, publish_all, remove
 from dfs.chunkserver.store.damage import DamageCheck, UnreadableFiles
 from dfs.chunkserver.store.disk import StoreDisk
 from dfs.chunkserver.store.ended import EndedFiles
+from dfs.chunkserver.store.gathering import Gathering
+from dfs.chunkserver.store.group_sync import GroupSync
 from dfs.chunkserver.store.handles import ReadHandle, SmallWriteHandle, WriteHandle
 from dfs.chunkserver.store.hashes import Hashes
 from dfs.chunkserver.store.index import ListedReplica, ReplicaIndex, file_keys
@@ -86,6 +88,8 @@ class ChunkStore:
             self.disk, self.index, self.numbers, self.locks, self.packed, self.unreadable, self.saved
         )
         self.hashes: Hashes = Hashes(self.disk, self.index, self.damage)
+        self._new_files = GroupSync[NewFile](self._publish_all, self.disk.translate)
+        self.healed = Gathering(runtime.reactor, (self._new_files, self.packed.groups))
 
     # ---- start ----------------------------------------------------------------------------------
 
@@ -186,7 +190,12 @@ class ChunkStore:
             disk.files, disk.layout, ref, limit, expected, nonce, self._rules, disk.room, description, hashes, is_spare,
             is_upload, self.saved.is_marking,
         )  # fmt: skip
-        return WriteHandle(disk, self.index, self.numbers, self.locks, self.saved, self.hashes, ref, writer)
+        groups = self._new_files if self._rules.durable and not is_upload else None
+        return WriteHandle(disk, self.index, self.numbers, self.locks, self.saved, self.hashes, ref, writer, groups)
+
+    def _publish_all(self, group: Sequence[NewFile]) -> Deferred[Any]:
+        self.disk.check_writable()  # what waits when a sync fails is not written any more
+        return self.disk.with_files(publish_all, group)
 
     def _dated(self, description: Description | None) -> Description | None:
         """With the time of now, where it has none yet."""

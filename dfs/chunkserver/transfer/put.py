@@ -9,6 +9,7 @@ and one block here, and one transport's high-water mark (1 MiB) for each child.
 
 The primary compares the SHA-256 before it forwards the end of the stream, so its children need compare CRCs only.
 A copy is read back from the disk and compared before anybody hears that it is durable, unless a proof follows.
+Of shards that replace lost ones only a sample is (dfs.chunkserver.store.damage).
 
 A member beyond the quorum is dropped after GRACE seconds without progress, when its connection ends, or when its link
 is silent or far slower than that of another child (dfs.protocol.connecting.paths); repair brings its replica later.
@@ -62,7 +63,7 @@ from dfs.protocol.messages import (
     PutLabelled,
 )
 from dfs.protocol.redundancy import chunk_of
-from dfs.protocol.values import PROOF_FOLLOWS, ChunkRef, Description, GrantKind
+from dfs.protocol.values import PROOF_FOLLOWS, REPLACES_LOST, ChunkRef, Description, GrantKind
 from dfs.runtime.interfaces import Runtime
 
 _log = Logger()
@@ -249,9 +250,15 @@ class ChunkPayload:
                     batch, _ = await blocks.read()
                 self._writing.compare(*self._end)
             forward_end()
-            held = await self._writing.finish(batch, *self._end)
-            if not self.is_clients and self.request.grant.evidence != PROOF_FOLLOWS:  # others may go on our word
-                await self._services.store.verify(self.ref)
+            if self.is_clients or self.request.grant.evidence == PROOF_FOLLOWS:
+                return [await self._writing.finish(batch, *self._end)]
+            store = self._services.store
+            if batch:
+                await self._writing.append(batch)
+                await blocks.read()
+            held = await store.healed.with_others(lambda: self._writing.finish((), *self._end))
+            if self.request.grant.evidence != REPLACES_LOST or store.damage.is_sampled():  # others may go on our word
+                await store.verify(self.ref)
             return [held]
         except Exception:
             await self._writing.abort()

@@ -137,10 +137,12 @@ async def send_copy(
     source: Source,
     sha256: bytes,
     check: Callable[[bytes], Awaitable[None]] | None = None,
+    sent: Callable[[], None] = lambda: None,
 ) -> ChunkWritten:
     """Send a whole replica.  Raises DFSError; then the target keeps nothing of it.
 
     :param check: is given the hash of what was sent, and raises DFSError unless the replica may become durable.
+    :param sent: is called when only the target's answer is missing.
     """
     put, length, digest = connection.open_put(request, PUT_TIMEOUT), request.length or 0, hashlib.sha256()
     try:
@@ -155,6 +157,7 @@ async def send_copy(
             raise told from error
         raise
     put.end(length, sha256)
+    sent()
     written, name = await put.answer, request.targets[0].name
     if not isinstance(written, ChunkWritten) or written.sha256 != sha256:
         raise ReplicaCorrupt(f"{name} wrote something else", nodes=(name,))

@@ -17,10 +17,11 @@ from dfs.metaserver.healing.pending import Copy
 from dfs.metaserver.healing.scans import answer
 from dfs.metaserver.leader.jobs import make_job
 from dfs.metaserver.leader.leader import Leader
+from dfs.metaserver.placement.replication import Need
 from dfs.protocol.messages import PROBE_FILE, Job, JobKind, Recode
 from dfs.protocol.redundancy import chunk_of
 from dfs.protocol.security.keys import Spread
-from dfs.protocol.values import GrantKind
+from dfs.protocol.values import REPLACES_LOST, GrantKind
 
 SLICE = 0.003  # seconds for which one round judges and plans: meanwhile the reactor does nothing else
 LEAST_SLICE = 0.001  # of them for planning, however long it took to judge what was read
@@ -90,7 +91,8 @@ def _rebuild(leader: Leader, copy: Copy) -> Job:
     held = [(index, node) for index, each in siblings.items() for node in each.nodes if node in leader.services.roster]
     ordered = by_health(held, {node: leader.view(node) for _, node in held})
     sources = leader.pieces_to_read((index, node, siblings[index].sha256) for index, node in ordered)
-    output = leader.piece_to_write(shard.file_id, shard.generation, shard.index, copy.target, shard.sha256)
+    evidence = REPLACES_LOST if copy.urgency < Need.LEAVING else 0
+    output = leader.piece_to_write(shard.file_id, shard.generation, shard.index, copy.target, shard.sha256, evidence)
     whole, recode = shard.coded.record, Recode(sources, (output,), shard.scheme.parity)
     where = shard.file_id, chunk_of(shard.index), shard.generation
     return make_job(copy.job, JobKind.RECODE, *where, whole.length, whole.sha256, recode=recode)

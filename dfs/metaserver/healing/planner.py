@@ -83,6 +83,7 @@ class HealingState:
 class Planner:
     """:param draw: numbers in [0, 1), for placement.
     :param first_job: above every job number of earlier leaderships.
+    :param extra_streams: see dfs.metaserver.healing.streams.
     :ivar on_surplus: called with each chunk of which more replicas stay than are wanted.
     :ivar on_unplaceable: called once with each chunk for which there is no place, and why.
     :ivar balance: how full the nodes are, while rebalancing is on.
@@ -98,10 +99,11 @@ class Planner:
         max_backlog: int = MAX_BACKLOG,
         max_looks: int = MAX_LOOKS,
         rate_limit: RateLimit | None = None,
+        extra_streams: int = 0,
     ) -> None:
         self._draw = draw
         self._next_job = first_job
-        self._streams = Streams(streams, rate_limit if rate_limit is not None else RateLimit())
+        self._streams = Streams(streams, rate_limit if rate_limit is not None else RateLimit(), extra_streams)
         self._max_backlog = max_backlog
         self._max_looks = max_looks
         self._nodes: dict[int, placement.NodeView] = {}
@@ -211,7 +213,7 @@ class Planner:
         if pending is None:
             return None
         copy = pending.copy
-        self._streams.end(copy)
+        self._streams.end(copy, now if succeeded else None)
         key = (copy.chunk.file_id, copy.chunk.index)
         self._look_at_siblings(copy.chunk)
         if succeeded:

@@ -8,15 +8,25 @@ from dfs.metaserver.healing.pending import Copy
 from dfs.metaserver.healing.rate_limit import RateLimit
 from dfs.metaserver.placement.policy import NodeView
 
+QUICK = 4.0  # seconds within which a copy shows that its nodes could take part in more
+MOST_EXTRA = 40  # with the usual 8 still well below the 64 puts that a chunk server takes
+
 
 class Streams:
-    """:param most: copies of one node at a time, as source and target together.
+    """Copies wait for heartbeats and share syncs at their target, so small ones need to be many.  Each quick copy
+    therefore allows a busy node one more, and each slow or failed one takes half of these back.
+
+    :param most: copies of one node at a time, as source and target together, to begin with.
+    :param extra: how many more may be allowed.
 
     :ivar busy: how many there are, by node.
     :ivar changed: nodes where one began or ended; the reader empties it.
     """
 
-    def __init__(self, most: int, rate_limit: RateLimit) -> None:
+    def __init__(self, most: int, rate_limit: RateLimit, extra: int = 0) -> None:
+        self._most_extra = extra
+        self._extra: dict[int, int] = {}
+        self._began: dict[int, float] = {}  # by job
         self._most, self.rate_limit = most, rate_limit
         self.busy: dict[int, int] = {}
         self.changed: set[int] = set()
@@ -31,7 +41,7 @@ class Streams:
     def has_free(self, view: NodeView) -> bool:
         """Whether the node may take part in another copy; in fewer where clients come first."""
         most = max(1, self._most // 2) if view.clients and self._yields else self._most
-        return self.busy.get(view.number, 0) < most
+        return self.busy.get(view.number, 0) < most + self._extra.get(view.number, 0)
 
     def wait(self, view: NodeView, now: float) -> float:
         """Seconds until the node's rate allows another copy; 0: it does."""
@@ -43,6 +53,7 @@ class Streams:
 
     def begin(self, copy: Copy, now: float, living: Container[int] = ()) -> None:
         """:param living: the nodes from which a lost shard can be rebuilt."""
+        self._began[copy.job] = now
         for node in {copy.source, copy.target}:
             self.busy[node] = self.busy.get(node, 0) + 1
             self.changed.add(node)
@@ -53,7 +64,15 @@ class Streams:
                 self.rate_limit.began(node, copy.source, copy.chunk.length, now)
                 self.changed.add(node)
 
-    def end(self, copy: Copy) -> None:
+    def end(self, copy: Copy, done_at: float | None = None) -> None:
+        """:param done_at: when it succeeded; None if it did not."""
+        began = self._began.pop(copy.job, 0.0)
+        is_quick = done_at is not None and done_at - began <= QUICK
         for node in {copy.source, copy.target}:
+            extra = self._extra.get(node, 0)
+            if not is_quick:
+                self._extra[node] = extra // 2
+            elif 2 * self.busy[node] >= self._most // 2 + extra:
+                self._extra[node] = min(self._most_extra, extra + 1)
             self.busy[node] -= 1
             self.changed.add(node)

@@ -51,6 +51,14 @@ class JobsTests(SynchronousTestCase):
         self.assertEqual(self.beats, 1)
         self.assertEqual([one.job for one in self.jobs.results(10)], [0])
 
+    def test_sent(self) -> None:
+        """A copy that only waits for its target makes way for the next job, and its end frees no second place."""
+        self.jobs.accept([job(number) for number in range(5)])
+        self.jobs.sent(job(0))
+        self.assertEqual((self.numbers(), self.jobs.results(10)), ([0, 1, 2], ()))
+        self.began[0][1].callback(None)
+        self.assertEqual(self.numbers(), [0, 1, 2])
+
     def test_hanging_jobs(self) -> None:
         """S12, S23: a job that hangs is reported as failed in time and its place goes to the next; with too many that
         hang none begins; one that ends after all makes room and is not reported again."""

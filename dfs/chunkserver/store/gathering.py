@@ -1,0 +1,65 @@
+"""Healed replicas wait a moment for one another, so that many share each flush of the disk.
+
+Nobody waits for a healed replica as a client waits for an upload, and they come in millions.  One that comes alone does
+not wait: gathering begins when two overlap.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Sequence
+from contextlib import ExitStack
+from typing import Any, TypeVar
+
+from twisted.internet.defer import Deferred
+from twisted.internet.interfaces import IDelayedCall, IReactorTime
+
+from dfs.chunkserver.store.group_sync import GroupSync
+
+MOST = 32  # replicas that go on at once
+QUIET = 0.3  # seconds without another replica after which they go on
+LONGEST = 1.0  # seconds that the first of them waits at most
+MEMORY = 3.0  # seconds after the last overlap for which replicas are gathered
+
+T = TypeVar("T")
+
+
+class Gathering:
+    """:param groups: where the replicas go when they have waited."""
+
+    def __init__(self, clock: IReactorTime, groups: Sequence[GroupSync[Any]]) -> None:
+        self._clock, self._groups = clock, groups
+        self._waiting: list[Deferred[None]] = []
+        self._inside = 0
+        self._first = self._until = float("-inf")
+        self._timer: IDelayedCall | None = None
+
+    async def with_others(self, publish: Callable[[], Awaitable[T]]) -> T:
+        """Call ``publish`` when it is time, in one turn with the others."""
+        now = self._clock.seconds()
+        if self._inside:
+            self._until = now + MEMORY
+        self._inside += 1
+        try:
+            if now < self._until:
+                await self._turn(now)
+            return await publish()
+        finally:
+            self._inside -= 1
+
+    def _turn(self, now: float) -> Deferred[None]:
+        if self._timer is None:
+            self._first = now
+        else:
+            self._timer.cancel()
+        self._waiting.append(turn := Deferred[None]())
+        wait = 0.0 if len(self._waiting) >= MOST else max(0.0, min(QUIET, self._first + LONGEST - now))
+        self._timer = self._clock.callLater(wait, self._go)
+        return turn
+
+    def _go(self) -> None:
+        waiting, self._waiting, self._timer = self._waiting, [], None
+        with ExitStack() as stack:
+            for groups in self._groups:
+                stack.enter_context(groups.together())
+            for turn in waiting:
+                turn.callback(None)

@@ -1,0 +1,122 @@
+"""Healed replicas share their syncs, and are durable all the same before anybody hears of them."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from random import Random
+
+from twisted.internet.defer import Deferred
+from zope.interface import implementer
+
+from dfs.chunkserver.files.segment_format import SMALL
+from dfs.chunkserver.store import damage, saved
+from dfs.chunkserver.store.gathering import LONGEST, QUIET
+from dfs.chunkserver.store.test.test_crash import DyingThreads
+from dfs.chunkserver.test.fakes import InlineThreads, sha256_of
+from dfs.chunkserver.test.packed import PackedCase, bytes_of, ref
+from dfs.disk.errors import DiskError
+from dfs.disk.interfaces import IDiskFile, ISharedSync
+from dfs.protocol.blocks import cut_blocks
+from dfs.protocol.errors import DiskFailed
+from dfs.protocol.messages import HeldReplica
+from dfs.simulation.world.disk import SimulatedDisk
+
+FILE = SMALL + 1
+
+
+@implementer(ISharedSync)
+class SharingDisk(SimulatedDisk):
+    """:ivar shared: how many files each shared sync had."""
+
+    shared: tuple[int, ...] = ()
+
+    def sync_together(self, files: Sequence[IDiskFile]) -> bool:
+        self.shared += (len(files),)
+        for file in files:
+            file.sync()
+        return True
+
+
+class GatheringTests(PackedCase):
+    def heal(self, file_id: int, length: int = FILE) -> Deferred[HeldReplica]:
+        content = bytes_of(file_id, length)
+        writing = self.store.begin(ref(file_id), length, length, is_upload=False)
+        blocks = cut_blocks(memoryview(content), 0)
+        finish = self.store.healed.with_others(lambda: writing.finish(blocks, length, sha256_of(content)))
+        return Deferred.fromCoroutine(finish)
+
+    def overlap(self) -> None:
+        """Two replicas meet, so that the next ones are gathered."""
+        first: Deferred[None] = Deferred()
+        both = [Deferred.fromCoroutine(self.store.healed.with_others(lambda: first)) for _ in range(2)]
+        first.callback(None)
+        self.clock.advance(QUIET)
+        for each in both:
+            self.successResultOf(each)
+
+    def test_alone(self) -> None:
+        """Replicas that come one after the other do not wait."""
+        for file_id in (1, 2, 3):
+            self.successResultOf(self.heal(file_id))
+
+    def test_shared(self) -> None:
+        """Files that come within a moment share one sync, and so do small replicas.  None is listed before."""
+        self.disk = disk = SharingDisk()
+        self.store = self.start()
+        self.put(99)
+        self.overlap()
+        syncs = self.store.packed.groups.syncs
+        healing = [self.heal(file_id, FILE if file_id % 2 else 1000) for file_id in range(1, 21)]
+        self.assertEqual(self.held(), [99])
+        self.clock.advance(QUIET)
+        self.assertEqual([self.successResultOf(each).file_id for each in healing], list(range(1, 21)))
+        self.assertEqual((disk.shared, self.store.packed.groups.syncs - syncs), ((10,), 1))
+
+    def test_longest(self) -> None:
+        """A steady trickle does not hold the first replica for ever."""
+        self.overlap()
+        healing = []
+        for file_id in range(1, 7):
+            healing.append(self.heal(file_id))
+            self.clock.advance(LONGEST / 5)
+        self.successResultOf(healing[0])
+
+    def test_one_fails(self) -> None:
+        """A file that cannot be renamed fails alone, and leaves nothing behind."""
+        self.store = self.start(InlineThreads())
+        self.overlap()
+        healing = [self.heal(file_id) for file_id in (1, 2, 3)]
+        self.disk.inject("rename", self.layout.folder(ref(2)), DiskError)
+        self.clock.advance(QUIET)
+        self.failureResultOf(healing[1], DiskFailed)
+        self.assertEqual((self.held(), self.disk.list_folder(self.layout.folder(ref(2)))), ([1, 3], []))
+
+    def test_power_cut(self) -> None:
+        """After a power cut at any step each acknowledged file is there, and each that is there is whole."""
+        self.patch(saved, "LEAST", 1)
+        self.patch(saved, "LISTED", 0)
+        for count in range(1, 200):
+            self.disk = SharingDisk() if count % 2 else SimulatedDisk()
+            self.store = self.start(threads := DyingThreads())
+            self.put(99)
+            self.run_now(self.store.saved.save())
+            self.overlap()
+            healing = [self.heal(file_id) for file_id in (1, 2, 3)]
+            self.disk.crash_at(count)
+            self.clock.advance(QUIET)
+            self.disk.crash(Random(count))
+            self.store = self.start()
+            for file_id, each in enumerate(healing, 1):
+                self.assertTrue(self.holds(file_id, FILE) or not each.called, (count, file_id))
+            self.assertEqual(self.report.set_aside, 0)
+            if not threads.dead and count % 8 == 0:
+                return
+        self.fail("the group never ended")
+
+    def test_sample(self) -> None:
+        """The first shards are read back, then a sample, and all again once the disk has shown damage."""
+        check = self.store.damage
+        self.assertTrue(all(check.is_sampled() for _ in range(damage.PROBATION)))
+        self.assertEqual(sum(check.is_sampled() for _ in range(3 * damage.SAMPLE)), 3)
+        check.corrupt = 1
+        self.assertTrue(all(check.is_sampled() for _ in range(damage.SAMPLE)))

@@ -1,0 +1,43 @@
+"""One syncfs(2) in the place of an fdatasync for each of many files, where that is as safe.
+
+It is used on ext4 and XFS from Linux 5.17 on.  Earlier kernels hide the errors of the file system's own sync, and
+other file systems, FUSE above all, may take the call and do nothing.  Everything here blocks.
+"""
+
+from __future__ import annotations
+
+import ctypes
+import errno
+import os
+import re
+import sys
+from collections.abc import Sequence
+
+SAFE = (0xEF53, 0x58465342)  # linux/magic.h: ext4, XFS
+FIRST_KERNEL = (5, 17)
+WRITE_AND_WAIT = 7  # all three flags of sync_file_range(2)
+
+_libc = ctypes.CDLL(None, use_errno=True)
+
+
+def is_safe(descriptor: int) -> bool:
+    """Whether syncfs does for this file what fdatasync does."""
+    release = tuple(map(int, re.findall(r"[0-9]+", os.uname().release)[:2]))
+    if sys.platform != "linux" or release < FIRST_KERNEL or not hasattr(_libc, "syncfs"):
+        return False
+    found = (ctypes.c_long * 32)()  # more than a struct statfs, which begins with the type
+    return _libc.fstatfs(descriptor, found) == 0 and found[0] in SAFE
+
+
+def sync(descriptors: Sequence[int]) -> bool:
+    """Make the files durable.  False if that cannot be promised, so that each has to be synced.  Raises OSError."""
+    if not is_safe(descriptors[0]):
+        return False
+    if _libc.syncfs(descriptors[0]) != 0:
+        if (number := ctypes.get_errno()) in (errno.ENOSPC, errno.EDQUOT, errno.ENOSYS, errno.EPERM):
+            return False  # each file still has its own error, if any
+        raise OSError(number, os.strerror(number))
+    for descriptor in descriptors[1:]:  # syncfs misses errors from before the first one was opened
+        if _libc.sync_file_range(descriptor, ctypes.c_int64(0), ctypes.c_int64(0), WRITE_AND_WAIT) != 0:
+            raise OSError(number := ctypes.get_errno(), os.strerror(number))
+    return True

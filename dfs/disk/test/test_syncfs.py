@@ -1,0 +1,43 @@
+"""One sync for many files."""
+
+from __future__ import annotations
+
+import ctypes
+import errno
+import os
+from types import SimpleNamespace
+
+from twisted.trial.unittest import SynchronousTestCase
+
+from dfs.disk import syncfs
+from dfs.disk.errors import SyncFailed
+from dfs.disk.real import RealDisk, memory_file
+
+
+class SyncTogetherTests(SynchronousTestCase):
+    def together(self, whole: int = 0, each: int = 0) -> bool:
+        """With a kernel whose syncfs and sync_file_range fail with these errors."""
+
+        def answer(number: int) -> int:
+            ctypes.set_errno(number)
+            return -bool(number)
+
+        kernel = SimpleNamespace(syncfs=lambda _: answer(whole), sync_file_range=lambda *_: answer(each))
+        self.patch(syncfs, "_libc", kernel)
+        self.patch(syncfs, "is_safe", lambda descriptor: True)
+        files = [RealDisk().open(os.path.abspath(self.mktemp()), create=True) for _ in range(2)]
+        for file in files:
+            self.addCleanup(file.close)
+        return RealDisk().sync_together(files)
+
+    def test_errors(self) -> None:
+        """An error of the file system or of one file is final.  A lack of space is left to each file's own sync."""
+        self.assertEqual((self.together(), self.together(errno.ENOSPC)), (True, False))
+        self.assertRaises(SyncFailed, self.together, errno.EIO)
+        self.assertRaises(SyncFailed, self.together, 0, errno.EIO)
+
+    def test_other_file_systems(self) -> None:
+        """Nothing is promised for a file system that is not known to be safe."""
+        descriptor = memory_file("test")
+        self.addCleanup(os.close, descriptor)
+        self.assertFalse(syncfs.sync([descriptor]))
