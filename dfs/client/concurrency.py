@@ -80,6 +80,17 @@ class ByteSemaphore:
         self._free += min(count, self.size)
         self._give()
 
+    async def holding(self, count: int, work: Callable[[], Coroutine[Deferred[Any], Any, T]]) -> T:
+        """As :func:`locked`, with so many bytes."""
+        await self.acquire(count)
+        try:
+            result = await work()
+        except Exception:
+            self.release(count)
+            raise
+        self.release(count)
+        return result
+
     def _forget(self, waiting: Deferred[None]) -> None:
         self._waiting = deque(each for each in self._waiting if each[1] is not waiting)
         self._give()  # those behind it may ask for less

@@ -5,12 +5,14 @@ from __future__ import annotations
 from collections import deque
 from collections.abc import AsyncIterator, Callable
 from contextlib import suppress
+from functools import partial
 from itertools import islice
 
-from attrs import frozen
+from attrs import field, frozen
 from twisted.internet.defer import CancelledError, Deferred
 
 from dfs.client.api import Client
+from dfs.client.concurrency import ByteSemaphore
 from dfs.client.errors import DFSError, FileNotFound, Unavailable
 from dfs.client.remote_file import RemoteFile
 from dfs.client.upload.begin import LARGE_CHUNK_SIZE
@@ -22,6 +24,9 @@ from dfs.sync.route import PIECE, FlatRoute
 AHEAD = 12 << 20
 """Bytes of a large file that are read while the target takes the ones before.  That keeps a far link busy."""
 
+LARGE_CHUNKS = 64 << 20
+"""Bytes of one chunk each of the files with large chunks that are copied at once.  A copy holds about three chunks."""
+
 
 @frozen
 class ToCluster(FlatRoute):
@@ -31,6 +36,7 @@ class ToCluster(FlatRoute):
     target: Client
     target_prefix: str
     repairs: bool = False
+    _large: ByteSemaphore = field(init=False, eq=False, factory=lambda: ByteSemaphore(LARGE_CHUNKS))
 
     async def remove(self, change: Change) -> bool:
         with suppress(FileNotFound):
@@ -56,6 +62,12 @@ class ToCluster(FlatRoute):
         return ours.size == theirs.size
 
     async def _copy(self, change: Change, advance: Callable[[int], None]) -> int:
+        info, copy = change.entry.info, partial(self._copy_now, change, advance)
+        if info is None or info.chunk_size <= LARGE_CHUNK_SIZE:
+            return await copy()
+        return await self._large.holding(min(info.size, info.chunk_size), copy)
+
+    async def _copy_now(self, change: Change, advance: Callable[[int], None]) -> int:
         async with await self.client.open(self.prefix + change.path) as file:
             info, name = file.info, self.target_prefix + change.path
             properties, former = objects.for_other_cluster(info), change.former and change.former.info

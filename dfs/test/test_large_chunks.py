@@ -10,7 +10,7 @@ from twisted.trial.unittest import SynchronousTestCase
 from dfs.chunkserver.jobs import recode
 from dfs.client.context.context import LONG_STREAMS
 from dfs.client.destination import FileDestination
-from dfs.client.download import shards
+from dfs.client.download import download, shards
 from dfs.client.download.receive import ChunkSink
 from dfs.client.errors import ChunkUnreadable, LocalFileError
 from dfs.client.upload.sources import from_iterator
@@ -22,6 +22,9 @@ from dfs.runtime.budget import Budget
 from dfs.simulation.cluster.cluster import ClusterSettings, SimulatedCluster
 from dfs.simulation.cluster.inspection import store_of
 from dfs.simulation.world.host import World
+from dfs.sync import cluster as to_cluster
+from dfs.sync.compare import Change, Entry
+from dfs.sync.options import TransferOptions
 
 KIB, MIB = 1 << 10, 1 << 20
 DATA = Random(1).randbytes(9 * MIB + 70_001)
@@ -218,6 +221,55 @@ class ReadTests(Case):
             self.assertTrue(b"".join(written) == self.content)
             self.assertEqual(len(written[0]), portion)
             self.assertLessEqual(max(ahead), memory)
+
+
+class MemoryTests(Case):
+    """Chunks of SHORT bytes stand for large ones."""
+
+    content = DATA[: 6 * SHORT]
+
+    def setUp(self):
+        self.start(chunk_size=SHORT)
+        self.go(self.client.upload(self.content, "d/file"))
+
+    def count_calls(self, owner, name):
+        """For each call of the coroutine function, how many were under way with it."""
+        original, running, counts = getattr(owner, name), [], []
+
+        async def counted(*given):
+            running.append(None)
+            counts.append(len(running))
+            result = await original(*given)
+            running.pop()
+            return result
+
+        self.patch(owner, name, counted)
+        return counts
+
+    def test_download(self):
+        """A download into a file holds a bounded number of coded bytes, however many chunks it may fetch at once."""
+        self.patch(download, "CODED_MEMORY", 2 * SHORT)
+        counts = self.count_calls(download, "read_into")
+        self.client.host.disk.make_folders("/out")
+        self.go(self.fs.download("d/file", "/out/file", parallel=6))
+        self.assertEqual((len(counts), max(counts)), (6, 2))
+
+    def test_mirror(self):
+        """Only a few files with large chunks are copied to another cluster at once, and they keep their digests."""
+        self.patch(to_cluster, "LARGE_CHUNK_SIZE", SHORT // 2)
+        self.patch(to_cluster, "LARGE_CHUNKS", 2 * SHORT)
+        counts, ended = self.count_calls(to_cluster.ToCluster, "_copy_now"), []
+
+        async def changes():
+            for name in "abcd":
+                yield Change("copy", name, Entry(len(self.content), info=await self.fs.stat(f"d/{name}")))
+
+        for name in "abcd":
+            self.go(self.client.upload(self.content, f"d/{name}"))
+        route = to_cluster.ToCluster(self.fs, TransferOptions(), self.client.host.runtime, "d/", self.fs, "e/")
+        self.go(route.transfer(changes(), ended.append, lambda _: None))
+        self.assertEqual(([each.error for each in ended], max(counts)), ([None] * 4, 2))
+        self.assertEqual(self.go(self.fs.stat("e/d")).digest, self.go(self.fs.stat("d/file")).digest)
 
 
 class RepairTests(Case):

@@ -20,13 +20,14 @@ import re
 from collections import deque
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import suppress
+from functools import partial
 from typing import TypeVar
 
 from attrs import evolve
 from twisted.internet.defer import Deferred, DeferredList
 from zope.interface import implementer
 
-from dfs.client.concurrency import gather
+from dfs.client.concurrency import ByteSemaphore, gather
 from dfs.client.context import Context
 from dfs.client.destination import FileDestination, MemoryDestination, PieceDestination
 from dfs.client.download.chunk_map import ChunkMap, ChunkWalk
@@ -44,6 +45,7 @@ InMemory = TypeVar("InMemory", MemoryDestination, PieceDestination)
 
 DOWNLOAD_PARALLEL = 4  # chunks in flight where nobody said how many
 PORTION = 8 << 20  # bytes of a coded chunk that a stream reads as one, unless a single shard has more
+CODED_MEMORY = 128 << 20  # bytes of coded chunks that a download into a file holds at once
 READ = 1 << 20
 LONGEST_BASE = 200  # bytes of the target's name in the temporary one's: file systems allow 255
 
@@ -106,10 +108,10 @@ def restore_properties(disk: IDisk, path: str, properties: Properties | None) ->
             disk.restore(path, properties.modified_ns, properties.mode)
 
 
-def lock_partial(disk: IDisk, partial: str) -> IDiskLock:
+def lock_partial(disk: IDisk, path: str) -> IDiskLock:
     """Keep other downloads off the temporary file.  Blocks; raises Locked."""
     try:
-        return disk.lock(partial, private=False)
+        return disk.lock(path, private=False)
     except DiskError as error:
         if error.errno not in NO_LOCKS:
             raise
@@ -140,6 +142,7 @@ class FileDownload:
         self._sync = sync
         self._meter = meter
         self._partial = partial_path(path, info.file_id)
+        self._memory = ByteSemaphore(CODED_MEMORY)
 
     async def run(self, parallel: int) -> None:
         """Raises LocalFileError, OutputExists, ChunkUnreadable and what metadata says."""
@@ -203,7 +206,9 @@ class FileDownload:
                 self._meter.skip(wanted.length)
             else:
                 destination = FileDestination(file, start, wanted.offset, wanted.length)
-                await read_into(self._context, wanted, destination, self._meter)
+                read = partial(read_into, self._context, wanted, destination, self._meter)
+                # Shards are gathered in memory, and a copy is written as it comes.
+                await (self._memory.holding(wanted.length, read) if wanted.chunk.stripe else read())
 
 
 async def download_to_stream(
