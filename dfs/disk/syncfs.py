@@ -1,7 +1,10 @@
 """One syncfs(2) in the place of an fdatasync for each of many files, where that is as safe.
 
 It is used on ext4 and XFS from Linux 5.17 on.  Earlier kernels hide the errors of the file system's own sync, and
-other file systems, FUSE above all, may take the call and do nothing.  Everything here blocks.
+other file systems, FUSE above all, may take the call and do nothing.
+
+The call also waits for all that other programs have written.  Behind a large copy that takes so long that the disk
+would seem to hang, so it is not used while the kernel holds much that is unwritten.  Everything here blocks.
 """
 
 from __future__ import annotations
@@ -15,6 +18,8 @@ from collections.abc import Sequence
 
 SAFE = (0xEF53, 0x58465342)  # linux/magic.h: ext4, XFS
 FIRST_KERNEL = (5, 17)
+MOST_DIRTY = 256 << 20  # bytes; a spinning disk writes them in two seconds
+MEMINFO = "/proc/meminfo"
 WRITE_AND_WAIT = 7  # all three flags of sync_file_range(2)
 
 _libc = ctypes.CDLL(None, use_errno=True)
@@ -29,9 +34,19 @@ def is_safe(descriptor: int) -> bool:
     return _libc.fstatfs(descriptor, found) == 0 and found[0] in SAFE
 
 
+def is_quick() -> bool:
+    """Whether the kernel is known to hold few bytes that it has not begun to write, on all disks together."""
+    try:
+        with open(MEMINFO, "rb") as file:
+            found = re.search(rb"^Dirty: +([0-9]+) kB", file.read(), re.MULTILINE)
+    except OSError:  # a sandbox hides the file, or no descriptor is left
+        return False
+    return found is not None and int(found[1]) << 10 <= MOST_DIRTY
+
+
 def sync(descriptors: Sequence[int]) -> bool:
     """Make the files durable.  False if that cannot be promised, so that each has to be synced.  Raises OSError."""
-    if not is_safe(descriptors[0]):
+    if not is_safe(descriptors[0]) or not is_quick():
         return False
     if _libc.syncfs(descriptors[0]) != 0:
         if (number := ctypes.get_errno()) in (errno.ENOSPC, errno.EDQUOT, errno.ENOSYS, errno.EPERM):

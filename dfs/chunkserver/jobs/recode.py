@@ -137,7 +137,7 @@ class Recoding:
         def sent(content: list[memoryview]) -> None:
             if len(indexes) == 1:
                 content.clear()
-                found.clear()
+                claim.keep(0)
                 self._sent()
 
         async def put(output: PieceOrder) -> None:

@@ -255,7 +255,7 @@ class ChunkPayload:
             store = self._services.store
             if batch:
                 await self._writing.append(batch)
-                await blocks.read()
+                batch, _ = await blocks.read()  # so a put holds no bytes while it waits for others
             held = await store.healed.with_others(lambda: self._writing.finish((), *self._end))
             if self.request.grant.evidence != REPLACES_LOST or store.damage.is_sampled():  # others may go on our word
                 await store.verify(self.ref)

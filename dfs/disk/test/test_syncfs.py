@@ -5,6 +5,7 @@ from __future__ import annotations
 import ctypes
 import errno
 import os
+from pathlib import Path
 from types import SimpleNamespace
 
 from twisted.trial.unittest import SynchronousTestCase
@@ -15,8 +16,8 @@ from dfs.disk.real import RealDisk, memory_file
 
 
 class SyncTogetherTests(SynchronousTestCase):
-    def together(self, whole: int = 0, each: int = 0) -> bool:
-        """With a kernel whose syncfs and sync_file_range fail with these errors."""
+    def together(self, whole: int = 0, each: int = 0, dirty: int = 0) -> bool:
+        """With a kernel whose syncfs and sync_file_range fail with these errors, and that has so many dirty bytes."""
 
         def answer(number: int) -> int:
             ctypes.set_errno(number)
@@ -25,6 +26,8 @@ class SyncTogetherTests(SynchronousTestCase):
         kernel = SimpleNamespace(syncfs=lambda _: answer(whole), sync_file_range=lambda *_: answer(each))
         self.patch(syncfs, "_libc", kernel)
         self.patch(syncfs, "is_safe", lambda descriptor: True)
+        self.patch(syncfs, "MEMINFO", self.mktemp())
+        Path(syncfs.MEMINFO).write_text(f"Cached: 1 kB\nDirty:    {dirty >> 10} kB\n")
         files = [RealDisk().open(os.path.abspath(self.mktemp()), create=True) for _ in range(2)]
         for file in files:
             self.addCleanup(file.close)
@@ -35,6 +38,10 @@ class SyncTogetherTests(SynchronousTestCase):
         self.assertEqual((self.together(), self.together(errno.ENOSPC)), (True, False))
         self.assertRaises(SyncFailed, self.together, errno.EIO)
         self.assertRaises(SyncFailed, self.together, 0, errno.EIO)
+
+    def test_busy_kernel(self) -> None:
+        """Files are synced one by one while a syncfs would wait for much that others have written."""
+        self.assertEqual([self.together(dirty=times * syncfs.MOST_DIRTY) for times in (1, 2)], [True, False])
 
     def test_other_file_systems(self) -> None:
         """Nothing is promised for a file system that is not known to be safe."""

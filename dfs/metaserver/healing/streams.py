@@ -9,7 +9,7 @@ from dfs.metaserver.healing.rate_limit import RateLimit
 from dfs.metaserver.placement.policy import NodeView
 
 QUICK = 4.0  # seconds within which a copy shows that its nodes could take part in more
-MOST_EXTRA = 40  # with the usual 8 still well below the 64 puts that a chunk server takes
+MOST_STREAMS = 48  # up to which more are allowed; a chunk server takes 64 puts, those of clients included
 
 
 class Streams:
@@ -40,8 +40,8 @@ class Streams:
 
     def has_free(self, view: NodeView) -> bool:
         """Whether the node may take part in another copy; in fewer where clients come first."""
-        most = max(1, self._most // 2) if view.clients and self._yields else self._most
-        return self.busy.get(view.number, 0) < most + self._extra.get(view.number, 0)
+        most = self._most + self._extra.get(view.number, 0)
+        return self.busy.get(view.number, 0) < (max(1, most // 2) if view.clients and self._yields else most)
 
     def wait(self, view: NodeView, now: float) -> float:
         """Seconds until the node's rate allows another copy; 0: it does."""

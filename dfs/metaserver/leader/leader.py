@@ -29,7 +29,7 @@ from dfs.metaserver.healing.drains import Removals
 from dfs.metaserver.healing.planner import AHEAD, Planner
 from dfs.metaserver.healing.rate_limit import RateLimit
 from dfs.metaserver.healing.stale import StaleReplicas
-from dfs.metaserver.healing.streams import MOST_EXTRA
+from dfs.metaserver.healing.streams import MOST_STREAMS
 from dfs.metaserver.healing.trimmer import Trimmer
 from dfs.metaserver.healing.verifications import Verifications
 from dfs.metaserver.leader.activity import Activity
@@ -102,8 +102,8 @@ class Leader:
         self.inventories = InventoryTurns()
         self.rate_limit = RateLimit(config.node_move_rate, config.move_rate)
         streams = config.repair_streams * AHEAD
-        first = first_job(term, JobKind.COPY)
-        self.copies = Planner(random, first, streams, rate_limit=self.rate_limit, extra_streams=MOST_EXTRA)
+        first, extra = first_job(term, JobKind.COPY), max(0, MOST_STREAMS - streams)
+        self.copies = Planner(random, first, streams, rate_limit=self.rate_limit, extra_streams=extra)
         self.trims = Trimmer(first_job(term, JobKind.TRIM))
         self.stale = StaleReplicas(first_job(term, JobKind.TRIM) + (1 << 29))  # the upper half of these numbers
         self.garbage = Collector(first_job(term, JobKind.DELETE))

@@ -34,3 +34,16 @@ class StreamsTests(SynchronousTestCase):
             counts = [round_of(QUICK) for _ in range(10)]
             self.assertEqual((counts[0], counts[-1], sorted(counts)), (8, 48, counts))
             self.assertEqual([round_of(setback), round_of(setback)], [48, 8])
+
+    def test_clients(self) -> None:
+        """A node that serves clients takes part in half as many copies, however quick they are."""
+        streams, jobs = Streams(8, RateLimit(), 40), count()
+        serving: Any = SimpleNamespace(number=2, clients=1)
+        for _ in range(50):
+            copies = []
+            while streams.has_free(serving):
+                copies.append(Copy(next(jobs), 1, 2, CHUNK))
+                streams.begin(copies[-1], 0.0)
+            for copy in copies:
+                streams.end(copy, QUICK)
+        self.assertEqual(len(copies), 24)
