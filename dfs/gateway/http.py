@@ -28,7 +28,7 @@ from twisted.logger import Logger
 
 from dfs.client.concurrency import pause
 from dfs.codec.record import record
-from dfs.gateway.memory import ALLOWANCE, DEFAULT_MEMORY, Memory, Share, busy
+from dfs.gateway.memory import ALLOWANCE, Memory, Share, busy
 from dfs.gateway.wire import CONTINUE, Head, RequestParser, ResponseFramer
 from dfs.gateway.wire import HttpError as HttpError
 from dfs.protocol.connection.bulk_transport import PIECES
@@ -156,7 +156,7 @@ class HttpServer:
     """The connections of one application.
 
     :param finished: hears of each request after its last byte.
-    :param memory: bytes that all connections may hold together.
+    :param memory: what all connections may hold together.
     """
 
     def __init__(
@@ -164,9 +164,9 @@ class HttpServer:
         runtime: Runtime,
         respond: Callable[[Request], Awaitable[Response]],
         finished: Callable[[Exchange], None],
-        memory: int = DEFAULT_MEMORY,
+        memory: Memory | None = None,
     ) -> None:
-        self.memory = Memory(runtime.reactor, memory)
+        self.memory = memory or Memory(runtime.reactor)
         self.runtime, self.respond, self.finished = runtime, respond, finished
         self.connections: set[HttpConnection] = set()
         self._guests: set[Share] = set()

@@ -34,7 +34,7 @@ class Gateway(Service):
 
     def __init__(self, config: GatewayConfig, runtime: Runtime, tls: SSLContext | None = None) -> None:
         self.services = Services(config, runtime)
-        self.services.http = HttpServer(runtime, self.respond, self._finished, config.memory)
+        self.services.http = HttpServer(runtime, self.respond, self._finished, self.services.memory)
         self.ports: list[Any] = []
         self._tls = tls
         self._s3 = S3(self.services)

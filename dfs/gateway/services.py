@@ -13,7 +13,7 @@ from dfs.client.recipes import close_queues
 from dfs.disk.errors import DiskError
 from dfs.disk.real import RealDisk
 from dfs.gateway.http import Exchange, HttpServer
-from dfs.gateway.memory import DEFAULT_MEMORY
+from dfs.gateway.memory import DEFAULT_MEMORY, Memory
 from dfs.protocol.errors import DFSError
 from dfs.protocol.security.keys import read_key_file
 from dfs.protocol.security.logins import Login, admin_login
@@ -59,6 +59,7 @@ class Services:
 
     def __init__(self, config: GatewayConfig, runtime: Runtime) -> None:
         self.config, self.runtime = config, runtime
+        self.memory = Memory(runtime.reactor, config.memory)
         self.observers: list[Callable[[Exchange], None]] = []
         self._client: Client | None = None
         self.login = config.login
@@ -77,7 +78,7 @@ class Services:
         """The gateway's own.  It connects at its first use, so the gateway starts while the cluster is away."""
         await self._follow_key_file()
         if self._client is None:
-            options = ClientOptions(self.config.patience, login=self.login, upload_memory=self.http.memory.uploads)
+            options = ClientOptions(self.config.patience, login=self.login, upload_memory=self.memory.uploads)
             client = connect(self.config.meta, runtime=self.runtime, options=options)
             await client.__aenter__()
             if self._client is None:
