@@ -67,7 +67,7 @@ def measure(side: Dfs, what: str, mib: int, work: Callable[[], object]) -> None:
 
     def pieces() -> int:
         pause(2.5)  # until the heartbeats have told of all
-        return sum(each["chunks"] for each in side._dfs("status")["chunk_servers"])
+        return sum(each["chunks"] for each in side.command("status")["chunk_servers"])
 
     before, cpu, began = pieces(), sum(side.cpu().values()), time.monotonic()
     (watcher := Thread(target=watch)).start()
