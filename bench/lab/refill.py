@@ -70,6 +70,7 @@ def main() -> None:
         data_shards = int(options.scheme.partition("+")[0]) if "+" in options.scheme else 1
         pieces, length = int(told(old)["chunks"]), options.count * options.object_size // data_shards
         disk.drop_cache()
+        image = cleanup.enter_context(open(disk.image, "rb"))
         processes.started(nodes[new], processes.start(layout, nodes[new]), 120.0)
         wait_until(lambda: any(data.glob("chunks/*/*/*")) or any(data.glob("segments/*")), 0.05)
         before, began = disk.counts(), time.monotonic()
@@ -77,6 +78,7 @@ def main() -> None:
         while time.monotonic() - began < seconds + 8 or int(told(new)["chunks"]) < pieces:
             for _ in range(20):
                 pause(0.1)
+                os.fdatasync(image.fileno())  # else the emulator's dirty pages make the server do without syncfs
                 if (now := disk.counts() - before).bytes_written > spent.bytes_written + (1 << 17):  # more than a probe
                     spent, seconds = now, time.monotonic() - began
     busy_rate = length / spent.busy

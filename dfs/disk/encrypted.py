@@ -263,6 +263,9 @@ class EncryptedDisk(proxyForInterface(IDisk, "_disk")):  # type: ignore[misc]
         below = [file.below if isinstance(file, EncryptedFile) else file for file in files]
         return ISharedSync.providedBy(self._disk) and ISharedSync(self._disk).sync_together(below)
 
+    def sync_folders_together(self, paths: Sequence[str]) -> bool:
+        return ISharedSync.providedBy(self._disk) and ISharedSync(self._disk).sync_folders_together(paths)
+
     def stat(self, path: str) -> FileStat:
         found = self._disk.stat(path)
         return found if found.is_folder or path in self._clear else evolve(found, length=_length(found.length))

@@ -168,6 +168,9 @@ class ISharedSync(Interface):
         """True: it is as after :meth:`IDiskFile.sync` of each.  False: nothing is promised, and the caller syncs each.
         The files lie on one file system.  Raises SyncFailed."""
 
+    def sync_folders_together(paths: Sequence[str]) -> bool:
+        """The same for :meth:`IDisk.sync_folder`.  Raises DiskError."""
+
 
 class IFilePassing(Interface):
     """What the kernel's files can, and simulated ones cannot: an open file goes to another process of the machine,

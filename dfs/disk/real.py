@@ -420,6 +420,17 @@ class RealDisk:
         with syncing(files[0].path):
             return syncfs.sync([file.fileno() for file in ours])
 
+    def sync_folders_together(self, paths: Sequence[str]) -> bool:
+        with translated(paths[0]):
+            descriptor = os.open(paths[0], os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)
+        try:
+            with syncing(paths[0]):
+                if is_synced := syncfs.sync([descriptor]):
+                    sync_folder_descriptor(descriptor)  # without a journal, ext4 writes names after the flush of syncfs
+                return is_synced
+        finally:
+            os.close(descriptor)
+
     def sync_folder(self, path: str) -> None:
         with translated(path):
             descriptor = os.open(path, os.O_RDONLY | os.O_DIRECTORY | os.O_CLOEXEC)

@@ -240,10 +240,17 @@ class ChunkWriter:
         self.file.close()
         self._disk.rename(self._temporary, self._layout.path(self._ref))
 
-    def sync_name(self) -> None:
-        """The last step."""
-        if self._rules.durable:
-            self._disk.sync_folder(self._layout.folder(self._ref))
+    @property
+    def folder(self) -> str:
+        return self._layout.folder(self._ref)
+
+    def sync_name(self, is_synced: bool = False) -> None:
+        """The last step.
+
+        :param is_synced: the caller has synced the folder since the rename.
+        """
+        if self._rules.durable and not is_synced:
+            self._disk.sync_folder(self.folder)
         self._file = None
         self._room.writers.discard(self)
 
@@ -279,7 +286,10 @@ def publish_all(disk: IDisk, layout: Layout, group: Sequence[NewFile]) -> list[i
     if any(each.marker for each in group):
         disk.sync_folder(layout.changed)
     each_left(lambda each: each.writer.rename())
-    each_left(lambda each: each.writer.sync_name())  # on a journaling file system only the first has work to do
+    folders = [each.writer.folder for each in group if each not in failed]
+    # While other files are being written, each sync of a folder is a commit of ext4's journal.
+    is_synced = len(folders) > 2 and ISharedSync.providedBy(disk) and ISharedSync(disk).sync_folders_together(folders)
+    each_left(lambda each: each.writer.sync_name(is_synced))
     return [failed.get(each, 0) for each in group]
 
 

@@ -16,9 +16,9 @@ from twisted.internet.interfaces import IDelayedCall, IReactorTime
 from dfs.chunkserver.store.group_sync import GroupSync
 
 MOST = 32  # replicas that go on at once
-QUIET = 0.3  # seconds without another replica after which they go on
-LONGEST = 1.0  # seconds that the first of them waits at most
-MEMORY = 3.0  # seconds after the last overlap for which replicas are gathered
+QUIET = 1.0  # seconds without another replica after which they go on
+LONGEST = 3.0  # seconds that the first of them waits at most
+MEMORY = 6.0  # seconds after the last overlap for which replicas are gathered
 
 T = TypeVar("T")
 

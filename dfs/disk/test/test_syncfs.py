@@ -39,6 +39,15 @@ class SyncTogetherTests(SynchronousTestCase):
         self.assertRaises(SyncFailed, self.together, errno.EIO)
         self.assertRaises(SyncFailed, self.together, 0, errno.EIO)
 
+    def test_folders(self) -> None:
+        """Folders are synced together on the same terms."""
+        os.mkdir(folder := os.path.abspath(self.mktemp()))
+        for error, expected in ((0, True), (errno.ENOSPC, False)):
+            self.together(error)
+            self.assertEqual(RealDisk().sync_folders_together([folder] * 2), expected)
+        self.assertRaises(SyncFailed, self.together, errno.EIO)
+        self.assertRaises(SyncFailed, RealDisk().sync_folders_together, [folder] * 2)
+
     def test_busy_kernel(self) -> None:
         """Files are synced one by one while a syncfs would wait for much that others have written."""
         self.assertEqual([self.together(dirty=times * syncfs.MOST_DIRTY) for times in (1, 2)], [True, False])

@@ -8,7 +8,7 @@ from dfs.metaserver.healing.pending import Copy
 from dfs.metaserver.healing.rate_limit import RateLimit
 from dfs.metaserver.placement.policy import NodeView
 
-QUICK = 4.0  # seconds within which a copy shows that its nodes could take part in more
+QUICK = 8.0  # seconds within which a copy shows that its nodes could take part in more
 MOST_STREAMS = 48  # up to which more are allowed; a chunk server takes 64 puts, those of clients included
 
 

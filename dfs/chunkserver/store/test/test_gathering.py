@@ -26,7 +26,7 @@ FILE = SMALL + 1
 
 @implementer(ISharedSync)
 class SharingDisk(SimulatedDisk):
-    """:ivar shared: how many files each shared sync had."""
+    """:ivar shared: how many files or folders each shared sync had."""
 
     shared: tuple[int, ...] = ()
 
@@ -34,6 +34,12 @@ class SharingDisk(SimulatedDisk):
         self.shared += (len(files),)
         for file in files:
             file.sync()
+        return True
+
+    def sync_folders_together(self, paths: Sequence[str]) -> bool:
+        self.shared += (len(paths),)
+        for path in paths:
+            self.sync_folder(path)
         return True
 
 
@@ -70,7 +76,7 @@ class GatheringTests(PackedCase):
         self.assertEqual(self.held(), [99])
         self.clock.advance(QUIET)
         self.assertEqual([self.successResultOf(each).file_id for each in healing], list(range(1, 21)))
-        self.assertEqual((disk.shared, self.store.packed.groups.syncs - syncs), ((10,), 1))
+        self.assertEqual((disk.shared, self.store.packed.groups.syncs - syncs), ((10, 10), 1))
 
     def test_longest(self) -> None:
         """A steady trickle does not hold the first replica for ever."""
