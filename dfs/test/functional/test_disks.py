@@ -33,8 +33,7 @@ class DiskTests(RealClusterCase):
 
     def test_full_and_read_only(self) -> None:
         """A chunk server whose disk is full is written round, and deletes still work on it (S21); a metadata node
-        whose disk is full stops nobody, and catches up when there is room; a folder that cannot be written refuses the
-        start with a sentence."""
+        whose disk is full stops nobody; a folder that cannot be written refuses the start with a sentence."""
         self.mount("chunk-1", 160)
         self.mount("meta-1", 400)
         self.up()
@@ -60,25 +59,29 @@ class DiskTests(RealClusterCase):
         servers = self.document("status")["chunk_servers"]
         return next(int(each["free"]) for each in servers if each["name"] == node)
 
-    def fill(self, node: str, left: int = 0) -> str:
-        """Take the space of a node's file system but for ``left`` bytes; the file that holds it."""
+    def fill(self, node: str) -> str:
+        """Take the space of a node's file system.  Returns the file that holds it."""
         filling = os.path.join(self.dir, node, "filling")
         with open(filling, "wb") as file:
             free = os.statvfs(file.fileno())
-            os.posix_fallocate(file.fileno(), 0, free.f_bavail * free.f_bsize - left)
+            os.posix_fallocate(file.fileno(), 0, free.f_bavail * free.f_bsize)
         return filling
 
     def full_metadata_node(self) -> None:
-        """Fill its disk but for what it keeps for its tables, go on, give the space back: it waits meanwhile (R32)."""
+        """Fill its disk, go on, give the space back: it says so, and keeps up from its reserve meanwhile (R32)."""
         pid = self.pids()["meta-1"]
-        filling = self.fill("meta-1", left=100 * MIB)
+        filling = self.fill("meta-1")
+        self.until(self.is_member_short, "the alarm of the full disk")
         path = self.local("small", 1000)
         self.together(*[("upload", "--no-resume", "--file", path, "--name", f"small/{number}") for number in range(4)])
-        self.until(lambda: len(self.applied()) > 1, "the others ahead of it")
-        os.unlink(filling)
         self.until(lambda: len(self.applied()) == 1, "the same state everywhere")
+        os.unlink(filling)
+        self.until(lambda: not self.is_member_short(), "the end of the alarm")
         self.assertEqual(self.pids()["meta-1"], pid)
         self.assert_same("small/3", path)
+
+    def is_member_short(self) -> bool:
+        return any("little is left for metadata" in alarm for alarm in self.document("status")["alarms"])
 
     def applied(self) -> set[int | None]:
         """Where the metadata nodes are."""
