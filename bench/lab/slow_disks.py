@@ -10,13 +10,13 @@ from __future__ import annotations
 
 import argparse
 import json
-import time
 from typing import Any
 
 from bench.lab.case import LabCase
 from bench.lab.disks import run
 from bench.lab.network import address
 from bench.lab.spinning import Counts
+from bench.peers.processes import pause
 from dfs.test.functional.served import Traffic
 
 SETTLE = 45.0
@@ -50,7 +50,7 @@ class SlowDisksCase(LabCase):
         try:
             for disk in self.spinning:
                 disk.set(stall_every=every)
-            time.sleep(seconds)
+            pause(seconds)
         finally:
             for disk in self.spinning:
                 disk.set()
@@ -70,10 +70,10 @@ class SlowDisksCase(LabCase):
         self.boot(DFS_PROBE_INTERVAL="12h", DFS_LEASE="10")
         self.client.create_bucket(Bucket="rest")
         self.client.put_object(Bucket="rest", Key="first", Body=bytes(300_000))
-        time.sleep(SETTLE)
+        pause(SETTLE)
         run("sync", "--file-system", *(disk.path for disk in self.spinning))
         before = self.counts()
-        time.sleep(seconds)
+        pause(seconds)
         return [after - earlier for after, earlier in zip(self.counts(), before, strict=True)]
 
 

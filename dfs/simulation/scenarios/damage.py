@@ -54,11 +54,13 @@ async def killed_at_each_step(env: Environment) -> None:
         result = await outcome(env.put(f"f{turn}", 70_000))
         check(not isinstance(result, DFSError), f"the upload ended with {result}")
         node.host.disk.crash_at(None)
+        crashed = [] if node.up else paths(node.host.disk, "/")
         node.start()
         await env.cluster.wait_ready()
         await env.until(lambda: env.replicas.is_open("chunk-1"), 20.0, "chunk-1 has gone through its folder")
-        left = env.replicas.unfinished("chunk-1")
+        left = [each for each in env.replicas.unfinished("chunk-1") if each in crashed or not each.endswith(".tmp")]
         check(not left, f"left are {left}")
+        await env.until(lambda: not env.replicas.unfinished("chunk-1"), 5.0, "the copies that healing has begun end")
         half = env.replicas.half("chunk-1")
         check(not half, f"not whole are {half}")
     # A whole replica whose put was repeated elsewhere is trimmed as stale or surplus; all else there is damage.
