@@ -6,8 +6,8 @@
   purpose of the change.
 - RESTORE: a replica that was trimmed is served again.
 
-A writer that codes a chunk and fails leaves shards of which metadata has no record.  It only knows that this node was
-tried for the chunk.  So these shards go with any order after which metadata forgets that.
+A writer that fails leaves copies or shards of an older generation, of which metadata has no record.  It only knows that
+this node was tried for the chunk.  So they go with any order after which metadata forgets that.
 """
 
 from __future__ import annotations
@@ -87,15 +87,23 @@ class Remover:
         sentence = refusal(removal, self._number(), held.number if held is not None else removal.number, self._term())
         if sentence:
             raise Forbidden(sentence)
-        for shard in self._store.index.shards(job.file_id, job.index):
-            if may_delete(Generation(removal.committed - 1), shard.generation):
-                await self._store.delete(ChunkRef(shard.file_id, shard.index, shard.generation))
+        await self._remove_abandoned(ref, Generation(removal.committed - 1))
         if removal.kind is RemovalKind.STALE and is_shard(job.index):  # it was never acknowledged
             return await self._store.delete(ref, removal.number)
         if removal.kind is RemovalKind.RECODED:
             self._store.packed.note_converted(ref)
             return await self._store.delete(ref, removal.number)
         return await self._store.trim(ref, removal.number, removal.kind.name.lower())
+
+    async def _remove_abandoned(self, ref: ChunkRef, bound: Generation) -> None:
+        """The other pieces of the chunk whose generation is at most ``bound``.  Copies go to the quarantine."""
+        store = self._store
+        for shard in store.index.shards(ref.file_id, ref.index):
+            if may_delete(bound, shard.generation):
+                await store.delete(ChunkRef(shard.file_id, shard.index, shard.generation))
+        for copy in [] if is_shard(ref.index) else store.index.generations(ref.file_id, ref.index):
+            if copy.generation != ref.generation and may_delete(bound, copy.generation):
+                await store.trim(ChunkRef(copy.file_id, copy.index, copy.generation), copy.number, "stale")
 
     async def restore(self, job: Job) -> int:
         """The replica's new number."""

@@ -141,6 +141,19 @@ class RemovingTests(SynchronousTestCase):
             self.assertEqual(self.order(m.JobKind.TRIM, removal, ref).code, code)
         self.assertEqual([self.cluster.holds(1, ref) for ref in (old, foreign)], [False, True])
 
+    def test_abandoned_copy(self) -> None:
+        """The copy of a write that was repeated goes aside with the copy that shards have replaced, because metadata
+        then forgets this node.  One of another history stays."""
+        old, new = (chunk(1, generation=(7 << HISTORY_SHIFT) + number) for number in (1, 2))
+        for ref in (old, new):
+            self.cluster.put(ref, CONTENT, self.cluster.targets(1), quorum=1)
+        removal = self.removal(
+            kind=RemovalKind.RECODED, generation=new.generation, committed=new.generation, number=self.number(new)
+        )
+        self.assertEqual(self.order(m.JobKind.TRIM, removal, new).code, 0)
+        self.assertEqual([self.cluster.holds(1, ref) for ref in (old, new, chunk(1))], [False, False, True])
+        self.assertEqual([one.reason for one in self.store.quarantine.all()], ["stale"])
+
     def test_restore(self) -> None:
         """S17: a trimmed replica is served again on metadata's order, and the result names its new number."""
         before = self.number()
