@@ -13,7 +13,7 @@ from dfs.client import Client
 from dfs.client.concurrency import gather, pause
 from dfs.client.errors import DFSError, FileExists, FileNotFound, FolderNotEmpty, QuotaExceeded
 from dfs.metaserver.tables.folders import STEP
-from dfs.protocol.messages import ExpiryRule, FilePage, Usage
+from dfs.protocol.messages import ExpiryRule, FilePage, ListFiles, Usage
 from dfs.simulation.history.folders import EXPIRING, FREE, LIMITED, Outcome, Tree
 from dfs.simulation.history.versions import CHANGING, VersionHistory
 from dfs.simulation.workload.changes import Act, always
@@ -60,8 +60,10 @@ class FolderChanges:
             for top in (LIMITED, FREE):
                 await self._usage(files, top)
             await self._expire_all(files)
-            if len(await self._large_folders(files)) != 1:
+            if len(found := await self._large_folders(files)) != 1:
                 self._violated("the rename of a large folder never ended")
+            elif [info.name async for info in files.list(LARGE)] != [f"{LARGE}{found[0]}/{n}" for n in LARGE_NAMES]:
+                self._violated("the rename of a large folder lost or doubled names")
         except DFSError as error:
             self._violated(f"the folders could not be used after all was well again: {error}")
         for sentence in self._history.violations():
@@ -117,9 +119,12 @@ class FolderChanges:
         await self._record(f"usage {top}", asking, lambda tree: tree.usage(top), lambda u: (u.files, u.bytes, u.quota))
 
     async def _large_folders(self, files: Client) -> list[str]:
-        """Those that hold its files: two during a rename.  One page shows all, so each must be there once."""
-        paths = [info.name.split("/") async for info in files.list(LARGE)]
-        if sorted(path[2] for path in paths) != LARGE_NAMES:
+        """Those that hold its files: two during a rename.  One page shows all, so each must be there once.  A member
+        with a slow disk may end the page early, and then only doubled names show."""
+        page = await files._context.read(ListFiles(LARGE, b"", 2 * len(LARGE_NAMES)), FilePage)
+        paths = [info.name.split("/") for info in page.files]
+        names = sorted(path[2] for path in paths)
+        if names != (sorted(set(names)) if page.token else LARGE_NAMES):
             self._violated(f"the rename of a large folder lost or doubled names: there are {len(paths)}")
         return sorted({path[1] for path in paths})
 
