@@ -67,7 +67,7 @@ class Faults:
         }
         self._lasting: dict[str, Callable[[], bool]] = {
             "dead disk": self._replace_disk,
-            "rot in chunks": self._rot_chunks_until_noticed,
+            "rot in chunks": self._rot_chunks,
             "rot in the tables": partial(self._rot_member, "tables/*/*"),
             "rot in the log": partial(self._rot_member, "raft/log-*"),
             "rot in a disk's key and record": self._rot_records,
@@ -187,14 +187,6 @@ class Faults:
         cluster.remount(machine.disks[-1], dead.path)
         self._meanwhile()
         return True
-
-    def _rot_chunks_until_noticed(self) -> bool:
-        """Clients may delete the damaged files meanwhile, and then the quarantine shows nothing."""
-        for _ in range(3):
-            if self._rot_chunks():
-                return True
-            self._cluster.wait_until_whole()
-        return False
 
     def _rot_chunks(self) -> bool:
         """In replicas, shards and segments of one disk.  Readers meet some, and `dfs fsck --repair` finds the rest."""
