@@ -51,8 +51,8 @@ from dfs.protocol.redundancy import FIRST_SHARD, Scheme, chunk_of, is_shard
 from dfs.protocol.values import FileId, Generation, NodeState, check_name, chunk_id, length_of
 
 MAX_PAGE = 1000
-SCAN = 64
-"""Names that a listing reads at once, about six pages of the disk."""
+SCAN = 128
+"""Names that a listing reads at once, about eight pages of the disk."""
 LEVEL_SCAN = 2
 """The same behind a folder, because the next names may all lie in another one."""
 AFTER_ALL = b"\xff"

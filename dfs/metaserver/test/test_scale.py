@@ -115,7 +115,7 @@ class ScaleTests(SynchronousTestCase):
         self.assertEqual(costs[0][1], 0)
 
     def test_list_page(self) -> None:
-        """A page of 100 costs two scans of 64 names, and one get a file, wherever it lies."""
+        """A page costs one scan and one get a file, wherever it lies."""
         for number in range(3000):
             granted = self.bench.create(f"d/{number:05}", 0)
             self.bench.finish(granted.file_id, 1, 0)
@@ -124,4 +124,4 @@ class ScaleTests(SynchronousTestCase):
             self.store.taken()
             queries.list_files(self.store, "d/", token, 100)
             costs.append(self.store.taken())
-        self.assertEqual(costs, [(100, 2, 0, 0)] * 3)
+        self.assertEqual(costs, [(100, 1, 0, 0)] * 3)
