@@ -89,18 +89,15 @@ class ShardFetch:
 
     async def _recover(self, position: int, start: int, end: int, moved: Moved) -> Pieces | None:
         threads, memory, pieces = self._context.runtime.threads, self._context.decoding_memory, []
+
+        async def decode(low: int, high: int) -> Pieces | None:
+            found = await self._enough(low, high, [at for at in self._by_health() if at != position], moved)
+            return await threads.run(_recovered, found, position, self._wanted) if len(found) == self._k else None
+
         for low in range(start, end, WINDOW):
             high = min(end, low + WINDOW)
             held = self._k * (2 * PIECE if high - low <= PIECE else max(BLOCK, high - low))  # as it is received
-            await memory.acquire(held)
-            try:
-                found = await self._enough(low, high, [at for at in self._by_health() if at != position], moved)
-                made = await threads.run(_recovered, found, position, self._wanted) if len(found) == self._k else None
-            except Exception:
-                memory.release(held)
-                raise
-            del found
-            memory.release(held)
+            made = await memory.holding(held, partial(decode, low, high))
             if made is None:
                 return None
             pieces += made

@@ -17,33 +17,27 @@ TARGET: Any = SimpleNamespace(number=2, clients=0)
 
 
 class StreamsTests(SynchronousTestCase):
+    def setUp(self) -> None:
+        self.streams, self.jobs = Streams(8, RateLimit(), 40), count()
+
+    def round_of(self, seconds: float | None, target: Any = TARGET) -> int:
+        """Begin as many copies as are allowed, and end them after so many seconds.  Returns their number."""
+        copies = []
+        while self.streams.has_free(target):
+            copies.append(Copy(next(self.jobs), 1, 2, CHUNK))
+            self.streams.begin(copies[-1], 0.0)
+        for copy in copies:
+            self.streams.end(copy, seconds)
+        return len(copies)
+
     def test_follows_the_pace(self) -> None:
         """Quick copies allow more at once, up to a bound.  Slow and failed ones take that back."""
-        streams, jobs = Streams(8, RateLimit(), 40), count()
-
-        def round_of(seconds: float | None) -> int:
-            copies = []
-            while streams.has_free(TARGET):
-                copies.append(Copy(next(jobs), 1, 2, CHUNK))
-                streams.begin(copies[-1], 0.0)
-            for copy in copies:
-                streams.end(copy, seconds)
-            return len(copies)
-
         for setback in (QUICK + 1, None):
-            counts = [round_of(QUICK) for _ in range(10)]
+            counts = [self.round_of(QUICK) for _ in range(10)]
             self.assertEqual((counts[0], counts[-1], sorted(counts)), (8, 48, counts))
-            self.assertEqual([round_of(setback), round_of(setback)], [48, 8])
+            self.assertEqual([self.round_of(setback), self.round_of(setback)], [48, 8])
 
     def test_clients(self) -> None:
         """A node that serves clients takes part in half as many copies, however quick they are."""
-        streams, jobs = Streams(8, RateLimit(), 40), count()
-        serving: Any = SimpleNamespace(number=2, clients=1)
-        for _ in range(50):
-            copies = []
-            while streams.has_free(serving):
-                copies.append(Copy(next(jobs), 1, 2, CHUNK))
-                streams.begin(copies[-1], 0.0)
-            for copy in copies:
-                streams.end(copy, QUICK)
-        self.assertEqual(len(copies), 24)
+        counts = [self.round_of(QUICK, SimpleNamespace(number=2, clients=1)) for _ in range(50)]
+        self.assertEqual(counts[-1], 24)
