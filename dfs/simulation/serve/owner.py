@@ -7,6 +7,7 @@ import re
 from collections.abc import AsyncIterator, Callable, Iterator
 from contextlib import asynccontextmanager, suppress
 from datetime import datetime
+from string import ascii_lowercase
 
 from twisted.internet.defer import Deferred
 
@@ -47,6 +48,7 @@ class Owner:
         self.has_destroyed_a_disk = False
         self._host = world.host("owner")
         self._login: Login | None = None
+        self._names = (f"nas{letter}" for letter in ascii_lowercase)  # also a machine that has left keeps its name
 
     def drives(self) -> Iterator[tuple[ServedMachine, str, Drive]]:
         return ((machine, path, drive) for machine in self.machines for path, drive in machine.drives.items())
@@ -135,7 +137,7 @@ class Owner:
         if self.machines:
             async with self.client() as client:
                 invitation = await make_invitation(client.users, self._host.runtime)
-        machine = ServedMachine(self.world, f"nas{'abcdef'[len(self.machines)]}")
+        machine = ServedMachine(self.world, next(self._names))
         for _ in range(disks):
             machine.plug()
         machine.metadata = machine.plug() if has_ssd else ""
