@@ -219,12 +219,13 @@ class Steward:
         self._metadata.check_room(status["files"], sum(node.chunks for node in listed))
         with suppress(UnknownRequest):  # the leader is not upgraded yet
             await client.monitor.report_disks(labels.report(machine, self._metadata.too_small))
+        is_counted = not any(_may_be_gone(node, machine) for node in nodes.values())
         backups = None
         try:
             await self._forget_disks(client, listed, nodes)
             with suppress(UnknownRequest):
                 backups = await client.backups.state()
-            scheme = await self._choose_scheme(client, nodes, backups, may_change=not is_adding)
+            scheme = await self._choose_scheme(client, nodes, backups, may_change=is_counted and not is_adding)
         except Unavailable:  # the metadata may be read-only, which ends when its members have moved to disks with room
             scheme, is_busy = await self._choose_scheme(client, nodes, backups, may_change=False), True
         if members.leader == members.node and not is_adding:
@@ -387,6 +388,11 @@ def _able(status: dict[str, Any]) -> list[str]:
 def _has_reported(node: NodeInfo) -> bool:
     """After a restart the leader calls every recorded disk alive, but knows its space only from its first heartbeat."""
     return node.total > 0
+
+
+def _may_be_gone(node: NodeInfo, machine: Machine) -> bool:
+    """The leader counts a disk until it is dead, for a while also beside its replacement."""
+    return node.state is NodeState.SUSPECT or (node.state is NodeState.ALIVE and node.name in machine.absent())
 
 
 def _place(node: NodeInfo) -> plan.Place:

@@ -101,6 +101,17 @@ class RecoveryTests(ServeCase):
         nas.plug(ONE)
         self.finish()
 
+    def test_quick_replacement(self):
+        """A disk that is not dead yet is not counted beside its replacement, so two disks keep two copies (S69)."""
+        nas = self.machine(2, has_ssd=True)
+        nas.pull(ONE)
+        nas.plug(ONE)
+        self.wait()
+        self.assertIsNotNone(record_of(nas.drives[ONE]))
+        (default,) = self.ask(lambda client: client.folders.coding()).policies
+        self.assertEqual(default.policy.scheme, Scheme.copies(2))
+        self.finish()
+
     def test_stale_disk_starts_alone(self):
         """It waits, also on a system that remembers nothing.  Beside the current disk it is made anew (S69)."""
         nas = self.machine(2)
