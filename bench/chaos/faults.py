@@ -26,6 +26,9 @@ Undo = Callable[[], object]
 LONGEST = 10.0
 """Seconds of a passing fault, at most.  The longer ones outlast DFS_DEAD_AFTER."""
 ROTTEN_FILES = 20
+CHUNK_FILES = "chunks/*/*/*.chunk"
+LASTING_FILE = 4 << 20
+"""Bytes, which make enough chunks for every disk to get a piece."""
 UNAVAILABLE = 5
 """The exit code of a command that has given up on the cluster.  Its user runs it again."""
 
@@ -193,13 +196,21 @@ class Faults:
         cluster = self._cluster
         disk = self._chance.choice(self._chance.choice(cluster.machines).disks)
         folder = disk.path / CHUNKS
-        files = cluster.until(lambda: sorted(folder.glob("chunks/*/*/*.chunk")), "a replica to damage")
-        files = self._bits.sample(files, min(ROTTEN_FILES, len(files))) + sorted(folder.glob("segments/*.seg"))
+        older = sorted(folder.glob(CHUNK_FILES))
+        files = self._bits.sample(older, min(ROTTEN_FILES, len(older))) + sorted(folder.glob("segments/*.seg"))
+        files += cluster.until(partial(self._store_lasting_file, folder), "a replica to damage")
         before = set(folder.glob("quarantine/*"))
         self._say(f"  {sum(flip_bits(path, self._bits) for path in files)} bits on {disk.path.name}")
         self._meanwhile()
         cluster.wait_for(lambda: "damage is left" if cluster.attempt("fsck", "--repair").returncode else "")
         return any("corrupt" in path.name for path in set(folder.glob("quarantine/*")) - before)
+
+    def _store_lasting_file(self, folder: Path) -> list[Path]:
+        """The clients may delete all else before its damage is noticed.  Returns the new pieces in the folder."""
+        before = set(folder.glob(CHUNK_FILES))
+        name, content = f"rot/{self._bits.getrandbits(64):x}", self._bits.randbytes(LASTING_FILE)
+        done = self._cluster.run_dfs("put", "--chunk-size", "256KiB", "-", name, data=content)
+        return sorted(set(folder.glob(CHUNK_FILES)) - before) if done.returncode == 0 else []
 
     def _rot_member(self, pattern: str) -> bool:
         """In each page of these files of one member, while its machine is off."""
