@@ -189,6 +189,16 @@ class Service:
             )
         if len(missing) == 1 and answering and self._steward.has_pair:
             return f"nothing is served, because {missing[0]} does not answer; the cluster will soon go on without it"
+        opening = [
+            disk.path
+            for disk in silent
+            if disk.is_present and disk.record and not self._servers.has_ended(disk.record.member)
+        ]
+        if opening and not self._is_announced and 2 * (len(answering) + len(opening)) > len(machine.notes.members):
+            return (
+                f"nothing is served yet, because the metadata on {', '.join(opening)} is still being opened. "
+                "After an upgrade that can take minutes; if it takes longer, check whether a disk hangs"
+            )
         if not missing and status and not any(each["applied"] for each in status["meta"]) and status["term"]:
             return f"nothing is served, because the tables of all members are damaged. Load their backup: {recovery}"
         if not missing:

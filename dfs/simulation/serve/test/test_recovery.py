@@ -10,6 +10,7 @@ from dfs.disk.errors import DiskError
 from dfs.metaserver.config import MetaConfig
 from dfs.metaserver.damaged_tables import ASIDE, note_damage
 from dfs.metaserver.requests import status
+from dfs.metaserver.server import MetaServer
 from dfs.protocol.errors import HistoryGone
 from dfs.protocol.messages import MetaMember, ProblemKind
 from dfs.protocol.redundancy import Scheme
@@ -111,6 +112,16 @@ class RecoveryTests(ServeCase):
         (default,) = self.ask(lambda client: client.folders.coding()).policies
         self.assertEqual(default.policy.scheme, Scheme.copies(2))
         self.finish()
+
+    def test_slow_start_advises_no_recovery(self):
+        """Members that convert their tables do not answer for a while, but they are not lost."""
+        nas = self.machine(3)
+        patch = self.patch(MetaServer, "startService", lambda server: None)
+        self.boot(nas, ONE, TWO, THREE)
+        self.wait()
+        patch.restore()
+        self.assertIn("the metadata on /mnt/1, /mnt/2, /mnt/3 is still being opened", nas.told[-1])
+        self.assertNotIn("--recover", "".join(nas.told))
 
     def test_stale_disk_starts_alone(self):
         """It waits, also on a system that remembers nothing.  Beside the current disk it is made anew (S69)."""
