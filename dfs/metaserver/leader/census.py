@@ -36,7 +36,8 @@ POLL = 0.02
 
 @define
 class _Count:
-    """``after`` is where it goes on, and None once it is finished.  Until ``hurries_until`` it does not pause."""
+    """``after`` is where it goes on, and None once it is finished.  Until ``hurries_until`` it does not pause.
+    ``resumed`` is when it was taken from the tables, where it may have lain for days."""
 
     places: Mapping[int, Place]
     changes: bytes
@@ -44,6 +45,7 @@ class _Count:
     after: bytes | None = b""
     steps: int = 0
     hurries_until: float = 0.0
+    resumed: float | None = None
     tally: Tally = field(factory=Tally)
 
     def is_due(self, changes: bytes, may_recount: bool) -> bool:
@@ -85,11 +87,12 @@ class CensusTaker:
 
     def _resume(self, places: Mapping[int, Place], kept: Mapping[Walker, WalkRecord]) -> None:
         """Take over the long counts that were made with these disks."""
-        counts, zero = {}, self._services.seconds() - self._now_ms() / 1000
+        now = self._services.seconds()
+        counts, zero = {}, now - self._now_ms() / 1000
         for walker, walk in kept.items():
             if (sums := walk.census) is not None and sums.places == digest(sorted(places.items())):
                 after, began = walk.at if walker is Walker.CENSUS else None, zero + sums.began_ms / 1000
-                counts[walker] = _Count(places, sums.changes, began, after, steps=2, tally=Tally.of(sums))
+                counts[walker] = _Count(places, sums.changes, began, after, steps=2, resumed=now, tally=Tally.of(sums))
                 self._next_due = max(self._next_due, zero + sums.rests_until_ms / 1000)
         if counts:
             self._running, self._finished = counts.get(Walker.CENSUS), counts.get(Walker.LAST_CENSUS, self._finished)
@@ -144,7 +147,7 @@ class CensusTaker:
             if count.after is None:
                 now = self._services.seconds()
                 if count.steps:
-                    self._next_due = max(self._next_due, now - CREDIT) + REST * (now - count.began)
+                    self._next_due = max(self._next_due, now - CREDIT) + REST * (now - (count.resumed or count.began))
                 self._running, self._finished = None, count
                 break
         count.steps += 1

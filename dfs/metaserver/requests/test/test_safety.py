@@ -149,6 +149,25 @@ class CensusTests(SafetyCase):
             self.assertEqual(self.counted(counts=False), [("3", 3, 2, 16, 16_000)])
             self.assertLessEqual(len(pages), most)
 
+    def test_pause_earns_no_rest(self):
+        """A count that waited long for a request to the next leader rests only for the work that it has done."""
+        for name, value in (("PAGES", 1), ("WAIT", 0.0), ("KEEP_EVERY", 0.5), ("CREDIT", 0.0)):
+            self.patch(taker, name, value)
+        self.patch(census, "PAGE", 1)
+        for number in range(8):
+            self.do(self.fs.upload(bytes(1000), f"box/{number}"))
+        self.assertIsNone(self.counted())
+        self.wait(1)
+        self.cluster.leader().crash()
+        self.wait(60)
+        self.counted()
+        self.wait(5)
+        self.store("box/single", replication=1)
+        self.wait(30)
+        self.counted()
+        self.wait(5)
+        self.assertEqual(self.counted(), [("1", 1, 0, 1, 1000), ("3", 3, 2, 8, 8000)])
+
     def test_large_cluster(self):
         """It is counted in steps, and anew only for a client that asks for that.  Until then the count has an age."""
         self.patch(census, "PAGE", 3)
