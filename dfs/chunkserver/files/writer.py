@@ -73,6 +73,7 @@ class ChunkWriter:
     :param is_spare: readers will ask another replica first, so this one need not stay in the kernel's cache.
     :param is_upload: the bytes come from a client, so they stop at a higher mark than those of healing.
     :param is_marking: the temporary file lies among the markers (dfs.chunkserver.files.markers).
+    :ivar is_renamed: the file has its final name, and keeps it after an error.
     """
 
     def __init__(
@@ -108,6 +109,7 @@ class ChunkWriter:
         self._crcs: list[int] = []
         self._length = 0
         self._promised = 0  # bytes of the chunk when it is whole
+        self.is_renamed = False
 
     def append(self, blocks: Sequence[Block]) -> None:
         """Check, hash and write blocks that follow one another.
@@ -239,6 +241,7 @@ class ChunkWriter:
         """Bytes and marker must be durable by now."""
         self.file.close()
         self._disk.rename(self._temporary, self._layout.path(self._ref))
+        self.is_renamed = True
 
     @property
     def folder(self) -> str:

@@ -62,7 +62,7 @@ class WriteHandle:
 
     async def finish(self, blocks: Sequence[Block], length: int, sha256: bytes) -> HeldReplica:
         """Append the last blocks and make the replica durable, or find that the very same one is there already.  When
-        it returns, it is durable; after an error nothing of the write is left."""
+        it returns, it is durable; after an error nothing is left, or a whole file that the next start finds."""
         try:
             return await self._publish(blocks, length, sha256)
         except Exception:
@@ -95,6 +95,10 @@ class WriteHandle:
                     held = HeldReplica(ref.file_id, ref.index, ref.generation, length, sha256, number)
                     self._index.add(held)
                     return held
+            except DFSError:
+                if self._writer.is_renamed:
+                    self._saved.keep(marker)
+                raise
             finally:
                 self._numbers.settle(number)
 

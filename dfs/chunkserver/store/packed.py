@@ -231,6 +231,9 @@ class PackedReplicas:
                 place if isinstance(place, DFSError) else self._stored(each.put, each.number, place)
                 for each, place in zip(work, outcomes, strict=True)
             ]
+        except DFSError:
+            self.doubted.update(place.segment for place in outcomes if not isinstance(place, DFSError))
+            raise
         finally:
             for each in work:
                 self._numbers.settle(each.number)

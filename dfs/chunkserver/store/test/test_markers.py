@@ -16,8 +16,9 @@ from dfs.chunkserver.store import index, saved
 from dfs.chunkserver.test.fakes import InlineThreads, fake_runtime, put
 from dfs.chunkserver.test.packed import PACK, PackedCase, bytes_of, ref
 from dfs.chunkserver.upkeep.compaction import Compactor
-from dfs.disk.errors import DiskFull
-from dfs.protocol.errors import Busy
+from dfs.disk.errors import DiskError, DiskFull
+from dfs.disk.probe import SOUND
+from dfs.protocol.errors import Busy, DiskFailed
 from dfs.simulation.world.disk import SimulatedCrash, SimulatedDisk
 
 FILE = SMALL + 1  # the length of a replica that is not packed
@@ -122,6 +123,39 @@ class MarkerTests(PackedCase):
         self.restart()
         self.assertTrue(self.holds(14, FILE))
         self.flushLoggedErrors()
+
+    def put_while_disk_fails(self, file_id: int, length: int, operation: str) -> None:
+        """The disk counts as failed from that step of the put on, and works again when the put was refused."""
+        disk, real = self.store.disk, getattr(self.disk, operation)
+
+        def failing(path: str, *more: Any, **named: Any) -> Any:
+            disk.translate(DiskError(path, "read-only", errno.EROFS))
+            return real(path, *more, **named)
+
+        patch = self.patch(self.disk, operation, failing)
+        putting = put(self.store, ref(file_id), bytes_of(file_id, length))
+        self.failureResultOf(Deferred.fromCoroutine(putting), DiskFailed)
+        patch.restore()
+        disk.probed(SOUND)
+
+    def test_refused_file_is_not_forgotten(self) -> None:
+        """A put that fails behind its rename leaves a file.  The next start lists it, so that it can be deleted."""
+        self.put_while_disk_fails(14, FILE, "rename")
+        self.run_now(self.store.close())
+        self.test_idle()
+        self.restart()
+        self.assertTrue(self.holds(14, FILE))
+        self.run_now(self.store.saved.save())
+        self.assertEqual(self.disk.list_folder(self.layout.changed), [])
+
+    def test_refused_record_is_not_forgotten(self) -> None:
+        """The same for a packed replica, although its segment is closed in order."""
+        self.run_now(self.store.close())
+        self.put_while_disk_fails(8, 1000, "sync_folder")
+        self.put(9)
+        self.run_now(self.store.close())
+        self.restart()
+        self.assertTrue(self.holds(8))
 
     def test_no_room_for_a_marker(self) -> None:
         """A removal needs no room.  The replica that the index then lists after a kill is neither reported nor taken
