@@ -392,7 +392,9 @@ def _has_reported(node: NodeInfo) -> bool:
 
 def _may_be_gone(node: NodeInfo, machine: Machine) -> bool:
     """The leader counts a disk until it is dead, for a while also beside its replacement."""
-    return node.state is NodeState.SUSPECT or (node.state is NodeState.ALIVE and node.name in machine.absent())
+    if node.state is NodeState.ALIVE:
+        return node.name in machine.absent()
+    return node.state in (NodeState.SUSPECT, NodeState.MAINTENANCE)
 
 
 def _place(node: NodeInfo) -> plan.Place:

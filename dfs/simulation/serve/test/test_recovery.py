@@ -12,7 +12,7 @@ from dfs.metaserver.damaged_tables import ASIDE, note_damage
 from dfs.metaserver.requests import status
 from dfs.metaserver.server import MetaServer
 from dfs.protocol.errors import HistoryGone
-from dfs.protocol.messages import MetaMember, ProblemKind
+from dfs.protocol.messages import MetaMember, NodeChange, ProblemKind
 from dfs.protocol.redundancy import Scheme
 from dfs.serve import recover, restore
 from dfs.serve.contents import SET_ASIDE
@@ -112,6 +112,18 @@ class RecoveryTests(ServeCase):
         (default,) = self.ask(lambda client: client.folders.coding()).policies
         self.assertEqual(default.policy.scheme, Scheme.copies(2))
         self.finish()
+
+    def test_replacement_in_maintenance(self):
+        """The same if the owner has announced that the disk will be away (S69)."""
+        nas = self.machine(2, has_ssd=True)
+        name = record_of(nas.drives[ONE]).name
+        self.ask(lambda client: client.operator.change(name, NodeChange.MAINTENANCE, 600))
+        nas.pull(ONE)
+        nas.plug(ONE)
+        self.wait()
+        self.assertNotEqual(record_of(nas.drives[ONE]).name, name)
+        (default,) = self.ask(lambda client: client.folders.coding()).policies
+        self.assertEqual(default.policy.scheme, Scheme.copies(2))
 
     def test_slow_start_advises_no_recovery(self):
         """Members that convert their tables do not answer for a while, but they are not lost."""
