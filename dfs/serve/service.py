@@ -26,6 +26,9 @@ SETTLE_TIMEOUT = 30.0
 STUCK_AFTER = 15.0
 """Seconds after which the user is told that the steward gets nowhere."""
 
+NOT_YET = "nothing is served yet"
+"""How a sentence begins that only asks for patience.  Another one may follow it."""
+
 
 class IAnnouncer(Protocol):
     """The command's part in a start."""
@@ -142,12 +145,14 @@ class Service:
         return float(self._runtime.reactor.seconds() - self._begun)
 
     def _note_trouble(self, sentence: str) -> None:
-        now = self._runtime.reactor.seconds()
+        now, is_patient = self._runtime.reactor.seconds(), self._trouble.startswith(NOT_YET)
         if not sentence:
             if self._trouble:
                 self._tell("the cluster answers again")
             self._worked_at, self._trouble = now, ""
-        elif now - self._worked_at > STUCK_AFTER and not self._trouble:
+        elif is_patient and sentence.startswith(NOT_YET):
+            self._worked_at = now
+        elif now - self._worked_at > STUCK_AFTER and (is_patient or not self._trouble):
             self._trouble = sentence
             self._tell(sentence)
 
@@ -196,7 +201,7 @@ class Service:
         ]
         if opening and not self._is_announced and 2 * (len(answering) + len(opening)) > len(machine.notes.members):
             return (
-                f"nothing is served yet, because the metadata on {', '.join(opening)} is still being opened. "
+                f"{NOT_YET}, because the metadata on {', '.join(opening)} is still being opened. "
                 "After an upgrade that can take minutes; if it takes longer, check whether a disk hangs"
             )
         if not missing and status and not any(each["applied"] for each in status["meta"]) and status["term"]:

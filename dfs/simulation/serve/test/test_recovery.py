@@ -435,6 +435,19 @@ class RecoveryTests(ServeCase):
         self.assertEqual(self.ask(self.owner.read_all), {"files/0": b"content", "files/1": b"content"})
         self.assertEqual(self.kept(nas), [ONE, TWO, THREE])
 
+    def test_slow_start_finds_no_tables(self):
+        """The owner who was told to wait is also told what to do once waiting cannot help (S82)."""
+        nas, slow = self.damaged(ONE, TWO, THREE), []
+        patch = self.patch(MetaServer, "startService", lambda server: slow.append(server))
+        self.boot(nas, ONE, TWO, THREE)
+        self.wait()
+        patch.restore()
+        self.assertIn("is still being opened", nas.told[-1])
+        for server in slow:
+            server.startService()
+        self.wait()
+        self.assertIn("the tables of all members are damaged", nas.told[-1])
+
     def damaged_behind_a_backup(self, nas, *paths):
         """Their logs lack the first entries, and reach back to the backup.  Returns the files, one of them renamed."""
         raft = MetaConfig.raft
