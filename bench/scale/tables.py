@@ -150,11 +150,11 @@ class Jobs:
         self._side.wait_for("PUT", f"{BUCKET}/without-a-member")
 
     def wait_for_members(self) -> None:
-        end, newest = time.monotonic() + LONGEST_JOB, max(self.applied())
+        began, newest = time.monotonic(), max(self.applied())
         while not (self._side.is_whole() and min(self.applied()) >= newest):
-            if time.monotonic() > end:
+            if (waited := time.monotonic() - began) > LONGEST_JOB:
                 raise TimeoutError(f"the member was not replaced:\n{self._side.processes.log('m0')}")
-            pause(2)
+            pause(2 + waited / 100)  # each look takes a CPU second
 
     def run(self) -> None:
         side = self._side
