@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import enum
 import hashlib
-from collections.abc import Sequence
+from collections.abc import Awaitable, Iterator, Sequence
 
 from attrs import evolve, frozen
 
@@ -143,20 +143,24 @@ class DeepCheck:
         self._context, self._parallel, self._report = context, parallel, report
         self.replicas = 0
 
-    async def take(self, part: Part) -> list[Finding]:
-        """What is wrong with the replicas of these chunks."""
-        jobs = iter([(chunk, node) for chunk in part.chunks if not chunk.stripe for node in part.readable(chunk)])
-        coded = (chunk for chunk in part.chunks if chunk.stripe)
-        found: list[Finding] = []
+    async def take(self, batch: Sequence[Part]) -> list[list[Finding]]:
+        """What is wrong with the replicas of each part.  The readers share the work of all parts."""
+        found: list[list[Finding]] = [[] for _ in batch]
+        jobs = ((at, read) for at, part in enumerate(batch) for read in self._reads(part))
 
         async def worker() -> None:
-            for chunk, node in jobs:
-                found.extend(await self._replica(part, chunk, node, NullDestination()))
-            for chunk in coded:
-                found.extend(await self._shards(part, chunk))
+            for at, read in jobs:
+                found[at].extend(await read)
 
         await gather(self._context.runtime.reactor, (worker() for _ in range(self._parallel)))
-        return sorted(found, key=lambda finding: (finding.index or 0, finding.node))
+        return [sorted(each, key=lambda finding: (finding.index or 0, finding.node)) for each in found]
+
+    def _reads(self, part: Part) -> Iterator[Awaitable[list[Finding]]]:
+        for chunk in part.chunks:
+            if chunk.stripe:
+                yield self._shards(part, chunk)
+            else:
+                yield from (self._replica(part, chunk, node, NullDestination()) for node in part.readable(chunk))
 
     async def _shards(self, part: Part, chunk: SurveyedChunk) -> list[Finding]:
         """Read every shard.  If all are sound, prove that together they give the chunk."""

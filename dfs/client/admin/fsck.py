@@ -7,7 +7,7 @@ confirmed by asking again for that one file or chunk before it is reported.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable
+from collections.abc import AsyncIterator, Callable
 
 from attrs import define, evolve, field
 
@@ -21,6 +21,9 @@ from dfs.protocol.values import FileId, When
 
 CORRUPT = frozenset((Damage.UNSOUND, Damage.LOST, Damage.BROKEN, Damage.CORRUPT, Damage.MISSING))
 """What is more than a lack of copies."""
+
+BATCH = 8
+"""Chunks for each reader of a deep check, after which the findings are told."""
 
 
 @define
@@ -65,10 +68,8 @@ async def check_files(
     record, replicas, report = RecordCheck(), DeepCheck(context, parallel, repair), Report()
     last_affected = None
     has_failed: dict[str, bool] = {}  # the disks of suspect servers
-    async for part in parts(context, prefix):
-        findings = record.take(part)
-        if deep:
-            findings += await replicas.take(part)
+    async for part, of_replicas in _read(parts(context, prefix), replicas, BATCH * parallel if deep else 0):
+        findings = record.take(part) + of_replicas
         for finding in [] if deep else on_suspect_servers(part):
             if finding.node not in has_failed:
                 servers = (await context.ask(GetStatus(), Status)).chunk_servers
@@ -91,6 +92,27 @@ async def check_files(
         if progress is not None:
             progress(report)
     return report
+
+
+async def _read(
+    surveyed: AsyncIterator[Part], replicas: DeepCheck, at_once: int
+) -> AsyncIterator[tuple[Part, list[Finding]]]:
+    """Each part with what is wrong with its replicas.  Small files are read together, about ``at_once`` chunks of
+    them.  With 0 nothing is read."""
+    batch: list[Part] = []
+    chunks = 0
+    async for part in surveyed:
+        if not at_once:
+            yield part, []
+            continue
+        batch.append(part)
+        chunks += len(part.chunks) or 1
+        if chunks >= at_once:
+            for pair in zip(batch, await replicas.take(batch), strict=True):
+                yield pair
+            batch, chunks = [], 0
+    for pair in zip(batch, await replicas.take(batch), strict=True):
+        yield pair
 
 
 async def _still(context: Context, part: Part, finding: Finding) -> bool:

@@ -10,7 +10,7 @@ from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.cli.commands.erasing import Holders, steps
 from dfs.cli.commands.fsck import advice, closing
-from dfs.client.admin.check import Damage, Finding
+from dfs.client.admin.check import Damage, DeepCheck, Finding
 from dfs.client.admin.fsck import Report
 from dfs.client.test.fakes import CHUNK, FakeCluster, sample
 from dfs.protocol import messages as m
@@ -137,6 +137,24 @@ class RecordTests(FsckCase):
 
 class DeepTests(FsckCase):
     """What reading every replica tells."""
+
+    def test_small_files_are_read_together(self) -> None:
+        """As many replicas are read at once as was asked for, also where each file has only three."""
+        for number in range(100):
+            self.cluster.store(f"small/{number}", sample(10))
+        read, reading, counts = DeepCheck._read, set(), []
+
+        async def counting(check: DeepCheck, part: Any, chunk: Any, node: Any, destination: Any) -> Any:
+            reading.add(key := (part.info.name, node.name))
+            counts.append(len(reading))
+            try:
+                return await read(check, part, chunk, node, destination)
+            finally:
+                reading.remove(key)
+
+        self.patch(DeepCheck, "_read", counting)
+        report = self.check("small/", deep=True, parallel=5)
+        self.assertEqual((report.files, report.replicas, max(counts), self.found), (100, 300, 5, []))
 
     def reports(self) -> list[m.ReportCorrupt]:
         return self.metadata.of(m.ReportCorrupt)
