@@ -128,6 +128,11 @@ class SnapshotLoader:
         self.header: bytes | None = None  # once it was verified
         self.summary: StreamSummary | None = None
 
+    @property
+    def store(self) -> IKeyValueStore | None:
+        """The store while it is being filled.  It has every block that has arrived whole."""
+        return self._store
+
     def receive(self, piece: bytes) -> None:
         """Take the next piece, apply the blocks that it completes."""
         if self._failure:

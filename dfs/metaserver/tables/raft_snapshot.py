@@ -15,8 +15,9 @@ offset  bytes  meaning
 The sender adds up the records as it reads them.  If they miss the hash, the stream fails before its end, so a backup of
 damaged tables is never complete.
 
-The receiver fills a second folder, recomputes the hash of every record and compares it, and only then switches by a
-rename; until that is durable the former state is untouched.
+The receiver fills a second folder, reads each piece back from there and adds up its records.  Only if they give the hash
+does it switch by a rename; until that is durable the former state is untouched.  No call reads all of the tables,
+because a long call counts as a hang.
 """
 
 from __future__ import annotations
@@ -30,7 +31,7 @@ from dfs.codec.compile import Codec, Malformed
 from dfs.codec.fields import U64, Bytes16, Bytes32
 from dfs.kv.errors import BadStream, StoreCorrupt
 from dfs.kv.folder import IStoreFolder
-from dfs.kv.interfaces import IKeyValueStore, IStoreSnapshot, scan_all
+from dfs.kv.interfaces import IKeyValueStore, IStoreSnapshot
 from dfs.kv.state_hash import EMPTY, MODULUS, record_hash
 from dfs.kv.stream import SnapshotLoader, SnapshotWriter
 from dfs.metaserver.tables import schema
@@ -138,6 +139,7 @@ class Sink:
         self._installed = installed
         self._loader = SnapshotLoader(folder.begin)
         self._beginning = bytearray() if folder.is_provisional else None  # until the stream turns out to be large
+        self._position, self._total = b"", EMPTY  # the records below this key were read back, and have this sum
         self.is_open = True
 
     def write(self, piece: bytes) -> None:
@@ -147,7 +149,10 @@ class Sink:
                 piece, self._beginning = bytes(self._beginning), None
                 self._loader.abort()
                 self._loader = SnapshotLoader(lambda: self._folder.begin(self._folder.successor()))
+                self._position, self._total = b"", EMPTY
         self._loader.receive(piece)
+        while (store := self._loader.store) is not None and (pairs := store.scan(self._position)):
+            self._position, self._total = pairs[-1][0] + b"\0", with_records(self._total, pairs)
 
     def commit(self) -> SnapshotMark:
         try:
@@ -172,9 +177,9 @@ class Sink:
             raise BadStream(f"the stream names entry {stream.index}, its tables {head.index}")
         if stream.index < self._applied:
             raise BadStream(f"the snapshot ends at {stream.index}; {self._applied} is applied here")
-        total = sum(record_hash(*pair) for pair in scan_all(store, b"") if pair[0] != schema.HEAD.letter) % MODULUS
-        whole = (total + record_hash(schema.HEAD.letter, schema.HEAD.codec.encode(head))) % MODULUS
-        if total.to_bytes(32, "big") != head.hash or whole.to_bytes(32, "big") != stream.state_hash:
+        of_head = record_hash(schema.HEAD.letter, schema.HEAD.codec.encode(head))
+        whole = (int.from_bytes(self._total) + of_head) % MODULUS
+        if self._total != head.hash or whole.to_bytes(32, "big") != stream.state_hash:
             raise BadStream("the records of the snapshot do not have the hash that it names (S38)")
 
     def abort(self) -> None:

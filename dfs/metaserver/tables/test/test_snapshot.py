@@ -2,13 +2,18 @@
 
 from __future__ import annotations
 
+from functools import partial
+from typing import Any
+
 from twisted.trial.unittest import SynchronousTestCase
 from zope.interface.verify import verifyObject
 
 from dfs.disk.real import RealDisk
+from dfs.kv import stream
 from dfs.kv.errors import BadStream, StoreCorrupt
 from dfs.kv.folder import StoreFolder
 from dfs.kv.interfaces import Batch, scan_all
+from dfs.kv.memory import MemoryStore
 from dfs.metaserver.apply.machine import MetadataMachine
 from dfs.metaserver.tables import queries, raft_snapshot
 from dfs.metaserver.tables.transaction import ShortChunk
@@ -49,6 +54,23 @@ class SnapshotTests(SynchronousTestCase):
         for bench in (self.source, self.target):
             bench.machine.apply([entry])
         self.assertEqual(self.target.machine.state_hash(), self.source.machine.state_hash())
+
+    def test_no_call_reads_all_records(self) -> None:
+        """Such a call would count as a hang from some million records on, and the member would never get its tables."""
+        self.patch(stream, "BLOCK", 1000)
+        pieces, scan, counts = self.stream(), MemoryStore.scan, []
+
+        def counting(*arguments: Any) -> list[tuple[bytes, bytes]]:
+            counts[-1] += len(pairs := scan(*arguments))
+            return pairs
+
+        self.patch(MemoryStore, "scan", counting)
+        sink = self.target.machine.receive_snapshot()
+        for call in (*(partial(sink.write, piece) for piece in pieces), sink.commit):
+            counts.append(0)
+            call()
+        self.assertGreaterEqual(sum(counts), self.source.machine.store.count())
+        self.assertLess(max(counts), sum(counts) / 4)
 
     def test_consistent_while_entries_are_applied(self) -> None:
         """The stream is the state of its mark, whatever is applied while it is read."""
