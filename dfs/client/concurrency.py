@@ -17,26 +17,34 @@ T = TypeVar("T")
 
 async def gather(reactor: Any, coroutines: Iterable[Coroutine[Deferred[Any], Any, T]]) -> list[T]:
     """Run all; their results in order.  At the first failure, or when cancelled, the others are cancelled and
-    waited for, so that nothing goes on behind the caller's back; then that first failure is raised.
-
-    One that fails may do so within another's call (a lock or a connection passed on), and a coroutine that runs cannot
-    be cancelled: so the reactor has a turn in between.
-    """
+    waited for, so that nothing goes on behind the caller's back; then that first failure is raised."""
     running = [Deferred.fromCoroutine(each) for each in coroutines]
     everything = gatherResults(running, consumeErrors=True)
     try:
         return await everything
     except Exception as reason:
-        try:
-            await pause(reactor, 0.0)
-        finally:
-            for each in running:
-                each.cancel()
-        await DeferredList(running, consumeErrors=True)
+        await cancel_all(reactor, running)
         first = getattr(reason, "subFailure", None)
         if isinstance(first, Failure) and first.value is not None:
             raise first.value from None
         raise
+
+
+async def cancel_all(reactor: Any, works: Iterable[Deferred[Any]]) -> None:
+    """Cancel them and wait for their ends.  Their failures are dropped, also if this is cancelled itself.
+
+    The caller may run within a call of one of them (a lock or a connection passed on), and a coroutine that runs cannot
+    be cancelled: so the reactor has a turn first.
+    """
+    if not (running := list(works)):
+        return
+    ended = DeferredList(running, consumeErrors=True)
+    try:
+        await pause(reactor, 0.0)
+    finally:
+        for each in running:
+            each.cancel()
+    await ended
 
 
 async def locked(lock: Lock | Semaphore, work: Callable[[], Coroutine[Deferred[Any], Any, T]]) -> T:

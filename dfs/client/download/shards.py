@@ -19,7 +19,7 @@ from typing import Any
 from attrs import evolve
 from twisted.internet.defer import CancelledError, Deferred, DeferredList
 
-from dfs.client.concurrency import after, at_most, cancellable, gather, pause
+from dfs.client.concurrency import after, at_most, cancel_all, cancellable, gather
 from dfs.client.context import Context
 from dfs.client.destination import Destination, PieceDestination
 from dfs.client.download.fetch import Fetch, Tries
@@ -162,12 +162,12 @@ class ShardFetch:
                     silent.update(running)
                     extra += len(running)
         except Exception:
-            await self._cancel(running.values())
+            await cancel_all(reactor, running.values())
             raise
         for position in silent.intersection(running) - {DECODED}:
             for replica in self._stripe.shards[position].replicas:
                 self._context.shunned[replica.node] = reactor.seconds() + SHUNNED
-        await self._cancel(running.values())
+        await cancel_all(reactor, running.values())
         return {position: found.pop(position) for position in sorted(found)[:count]}
 
     async def _read(self, position: int, start: int, end: int, moved: Moved) -> Pieces | None:
@@ -179,16 +179,6 @@ class ShardFetch:
         self.local = min(self._wanted.length, self.local + fetch.local)
         pieces, destination.pieces = destination.pieces, []  # an ended stream refers to it until the next collection
         return pieces
-
-    async def _cancel(self, readings: Iterable[Deferred[None]]) -> None:
-        left = list(readings)
-        if left:
-            try:
-                await pause(self._context.runtime.reactor, 0.0)  # one of them may be the coroutine that woke us
-            finally:
-                for reading in left:
-                    reading.cancel()
-            await DeferredList(left, consumeErrors=True)
 
     async def _write(self, destination: Destination, offset: int, pieces: Pieces) -> bool:
         """Nothing is written after this returns, even if it is cancelled."""

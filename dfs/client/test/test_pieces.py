@@ -12,7 +12,7 @@ from twisted.internet.task import Clock
 from twisted.trial.unittest import SynchronousTestCase
 from zope.interface.verify import verifyObject
 
-from dfs.client.concurrency import at_most, cancellable, gather
+from dfs.client.concurrency import at_most, cancel_all, cancellable, gather
 from dfs.client.context.session import IDLE_MS, Session
 from dfs.client.destination import MemoryDestination
 from dfs.client.download.receive import HIGH_WATER, ChunkSink, Expected
@@ -52,6 +52,14 @@ class ConcurrencyTests(SynchronousTestCase):
         clock.advance(0)
         self.failureResultOf(together, ValueError)
         self.assertEqual(ended, ["cancelled"])
+
+    def test_cancelled_while_it_cancels(self) -> None:
+        """The others are cancelled all the same, and leave no failure for the log."""
+        others: list[Deferred[None]] = [Deferred(), Deferred()]
+        cancelling = Deferred.fromCoroutine(cancel_all(Clock(), others))
+        cancelling.cancel()
+        self.failureResultOf(cancelling, CancelledError)
+        self.assertEqual([self.successResultOf(each) for each in others], [None, None])
 
     def test_own_cancel_is_told_from_a_peers(self) -> None:
         """Our giving up is CancelledError though the inner one says Cancelled; a Cancelled that is told stays one."""
