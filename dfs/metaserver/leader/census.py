@@ -2,8 +2,8 @@
 
 A count reads every chunk's record, so it is made only when a client asks, and only after a change.  A small cluster is
 counted within the request, and a client that asks for a recount waits a moment for a larger one.  What takes longer
-goes on in the background, and rests between two counts; meanwhile clients get the last count with its age.  A count holds
-only for the disks with which it was made, so not while one of them is lost or silent, or another has returned.
+goes on in the background, and rests between two counts; meanwhile clients get the last count with its age.  A count
+holds only for the disks with which it was made, so not while one of them is lost or silent, or another has returned.
 
 A long count keeps its place and its result in the tables.  They hold for any leader that finds the same disks.
 

@@ -15,8 +15,8 @@ offset  bytes  meaning
 The sender adds up the records as it reads them.  If they miss the hash, the stream fails before its end, so a backup of
 damaged tables is never complete.
 
-The receiver fills a second folder, reads each piece back from there and adds up its records.  Only if they give the hash
-does it switch by a rename; until that is durable the former state is untouched.  No call reads all of the tables,
+The receiver fills a second folder, reads each piece back from there and adds up its records.  Only if they give the
+hash does it switch by a rename; until that is durable the former state is untouched.  No call reads all of the tables,
 because a long call counts as a hang.
 """
 
