@@ -2,7 +2,7 @@
 
 Uploads would take a day, so the rows are written straight into the tables of the stopped members.  The files are empty:
 each has two records and no chunk.  An upload is tried ten times a second during each job, and the longest one is shown.
-The tables take about 7 GB for each member, below TMPDIR.  With the members' reserves, 100 GB must be free there.  A
+The tables take about 8 GiB for each member, below TMPDIR.  With the members' reserves, 100 GB must be free there.  A
 sparse file under a loop device can pretend that, because reserves are not written.
 """
 
