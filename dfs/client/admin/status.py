@@ -125,7 +125,7 @@ async def _ask_each(
     try:
         asking += [Deferred.fromCoroutine(one(address)) for address in addresses]
         everyone = DeferredList(asking, consumeErrors=True)
-        await DeferredList([everyone.addCallback(lambda _: None), enough], fireOnOneCallback=True)
+        await cancellable(DeferredList([after(everyone), enough], fireOnOneCallback=True, consumeErrors=True))
         await at_most(runtime.reactor, GRACE, after(everyone))
         if (leader := _address(views, followed_by(views))) and leader in addresses:  # a slow leader is no election
             await at_most(runtime.reactor, 2 * TIMEOUT, after(asking[addresses.index(leader)]))

@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
+import gc
 import os
 
 from attrs import evolve
-from twisted.internet.defer import Deferred, fail
+from twisted.internet.defer import CancelledError, Deferred, fail
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.cli.commands import status as command
@@ -152,6 +153,14 @@ class StatusTests(SynchronousTestCase):
         shown = self.shown(Look(tuple(views), {where: problem}))
         self.assertIn(f"leader  {name} as the others say", shown)
         self.assertIn(f"{name} is unreachable: gone.example:7000 cannot be reached: the name gone.example", shown)
+
+    def test_cancelled(self) -> None:
+        """A question that is given up ends at once, and leaves no failure for the log."""
+        asking = Deferred.fromCoroutine(ask_all(self.reader.runtime, list(self.cluster.peers.values()), via=self.login))
+        asking.cancel()
+        self.failureResultOf(asking, CancelledError)
+        gc.collect()
+        self.assertEqual(self.flushLoggedErrors(), [])
 
     def test_alarms(self) -> None:
         """All alarms of the leader are shown, and what the others say of themselves: a leader does not see how full
