@@ -35,6 +35,10 @@ class SnapshotOpen(StoreError):
     """A second snapshot was asked for while one is open."""
 
 
+class SnapshotTooOld(StoreError):
+    """More has changed since a snapshot was opened than it can remember.  The store itself is sound."""
+
+
 class LimitExceeded(StoreError):
     """A key, a value or a batch is outside of the limits of dfs.kv.interfaces; nothing of the batch was applied."""
 

@@ -35,11 +35,11 @@ class Batch:
 class IStoreSnapshot(Interface):
     """The store as it was at one moment, read in slices while writes go on."""
 
-    image_count = Attribute("How many before-images it holds in memory now, an int.")
+    is_too_old = Attribute("Whether it has given up, because its before-images outgrew their memory.")
 
     def read(limit: int) -> list[tuple[bytes, bytes]]:
         """The next pairs in key order, at most ``limit`` bytes of keys and values (at least one
-        pair); [] at the end."""
+        pair); [] at the end.  Raises SnapshotTooOld."""
 
     def close() -> None:
         """Stop saving before-images; idempotent."""

@@ -7,9 +7,9 @@ it, the key's former value (or its absence) is saved once: its *before-image*.  
 slice is the live range merged with the images, which are dropped as the position
 passes them.
 
-Memory is bounded by what is overwritten, deleted or inserted ahead of the position
-while the view is open, at most once a key; a reader that stalls therefore costs memory
-with each new key that is changed, so the owner closes views that make no progress.
+Each key that is overwritten, deleted or inserted ahead of the position costs memory.
+When the images take more than MAX_IMAGES, the view is *too old*: it drops them, and
+cannot be read any more.
 
 Rejected: multi-version concurrency of Berkeley DB (DB_MULTIVERSION): it holds the
 versions in the page cache, fails when the cache is full, and no other engine has it.
@@ -17,15 +17,18 @@ versions in the page cache, fails when the cache is full, and no other engine ha
 
 from __future__ import annotations
 
-from collections.abc import Callable, Generator, Iterable, Iterator
+from collections.abc import Callable, Generator, Iterable
 from contextlib import closing
 from typing import Protocol
 
 from zope.interface import implementer
 
-from dfs.kv.errors import SnapshotOpen
+from dfs.kv.before_images import BeforeImages, Image
+from dfs.kv.errors import SnapshotOpen, SnapshotTooOld
 from dfs.kv.interfaces import IStoreSnapshot
-from dfs.kv.sorted_keys import SortedKeys
+
+MAX_IMAGES = 64 << 20
+"""Bytes of memory for the before-images of a view."""
 
 Pair = tuple[bytes, bytes]
 
@@ -45,8 +48,8 @@ class StoreSnapshot:
         self._get = get
         self._check = check
         self._position: bytes | None = b""
-        self._images: dict[bytes, bytes | None] = {}
-        self._keys = SortedKeys()
+        self._images = BeforeImages()
+        self.is_too_old = False
 
     @property
     def is_open(self) -> bool:
@@ -56,7 +59,7 @@ class StoreSnapshot:
     @property
     def image_count(self) -> int:
         """How many before-images are held now."""
-        return len(self._images)
+        return self._images.count
 
     def before_change(self, keys: Iterable[bytes]) -> None:
         """Save what the keys have now, unless it was delivered or saved already."""
@@ -64,12 +67,16 @@ class StoreSnapshot:
         if position is None:
             return
         for key in keys:
-            if key >= position and key not in self._images:
-                self._images[key] = self._get(key)
-                self._keys.add(key)
+            if key >= position and not self._images.was_just_added(key):
+                self._images.add(key, self._get(key))
+        if self._images.size > MAX_IMAGES:
+            self.is_too_old = True
+            self._finish()
 
     def read(self, limit: int) -> list[Pair]:
         self._check()
+        if self.is_too_old:
+            raise SnapshotTooOld("too many records changed while it was read; it needs a time with fewer changes")
         if self._position is None:
             return []
         pairs: list[Pair] = []
@@ -78,12 +85,10 @@ class StoreSnapshot:
             for key, value in merged:
                 total += len(key) + len(value)
                 if pairs and total > limit:
-                    break
+                    self._position = key
+                    return pairs
                 pairs.append((key, value))
-            else:
-                self._finish()
-                return pairs
-        self._advance(pairs[-1][0] + b"\x00")
+        self._finish()
         return pairs
 
     def close(self) -> None:
@@ -91,37 +96,30 @@ class StoreSnapshot:
         self._walk = _closed_walk
 
     def _merged(self, position: bytes) -> Generator[Pair, None, None]:
-        images = self._keys.walk(position)
-        image = next(images, None)
+        """An image is dropped only when the pair after it is asked for."""
+        image = self._images.first()
         with closing(self._walk(position)) as live:
-            for key, value in live:
-                while image is not None and image < key:
-                    yield from self._image(image)
-                    image = next(images, None)
-                if image == key:
-                    yield from self._image(key)
-                    image = next(images, None)
-                else:
-                    yield key, value
+            for pair in live:
+                is_changed = False
+                while image is not None and image[0] <= pair[0]:
+                    is_changed = image[0] == pair[0]
+                    image = yield from self._deliver(image)
+                if not is_changed:
+                    yield pair
         while image is not None:
-            yield from self._image(image)
-            image = next(images, None)
+            image = yield from self._deliver(image)
 
-    def _image(self, key: bytes) -> Iterator[Pair]:
-        value = self._images[key]
+    def _deliver(self, image: Image) -> Generator[Pair, None, Image | None]:
+        """Returns the next image."""
+        key, _, value = image
         if value is not None:
             yield key, value
-
-    def _advance(self, position: bytes) -> None:
-        for key in list(self._keys.walk(b"", position)):
-            del self._images[key]
-            self._keys.remove(key)
-        self._position = position
+        self._images.drop_first()
+        return self._images.first()
 
     def _finish(self) -> None:
         self._position = None
-        self._images.clear()
-        self._keys = SortedKeys()
+        self._images = BeforeImages()
 
 
 def _closed_walk(start: bytes) -> Generator[Pair, None, None]:

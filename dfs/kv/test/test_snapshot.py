@@ -2,8 +2,13 @@
 
 from __future__ import annotations
 
+from random import Random
+
 from twisted.trial.unittest import SynchronousTestCase
 
+from dfs.kv import before_images, snapshot
+from dfs.kv.before_images import BeforeImages
+from dfs.kv.errors import SnapshotTooOld
 from dfs.kv.interfaces import Batch
 from dfs.kv.memory import MemoryStore
 
@@ -40,3 +45,41 @@ class SnapshotMemoryTests(SynchronousTestCase):
         again.close()
         self.store.apply(Batch({b"zzz": b"1"}))
         self.assertEqual((again.image_count, again.is_open, again.read(10)), (0, False, []))
+
+    def test_too_old(self) -> None:
+        """Past its bound a view drops its images, and fails instead of ending early.  The store goes on."""
+        self.patch(snapshot, "MAX_IMAGES", 5000)
+        self.store.apply(Batch({b"%03d" % i: b"new" for i in range(10)}))
+        self.assertEqual(self.snapshot.read(1), [(b"000", b"old")])
+        self.store.apply(Batch({b"%03d" % i: b"newer" for i in range(100)}))
+        self.assertEqual((self.snapshot.is_too_old, self.snapshot.image_count), (True, 0))
+        self.assertRaises(SnapshotTooOld, self.snapshot.read, 60)
+        self.snapshot.close()
+        self.assertEqual(self.store.snapshot().read(1), [(b"000", b"newer")])
+
+
+class PackedImagesTests(SynchronousTestCase):
+    def test_isolation(self) -> None:
+        """A view gives its moment, although keys change again after their images were packed."""
+        self.patch(before_images, "RUN", 2000)
+        self.patch(before_images, "BLOCK", 3)
+        for seed in range(60):
+            draw, store = Random(seed), MemoryStore()
+            expected = {b"%d" % key: draw.randbytes(draw.randrange(4)) for key in draw.sample(range(200), 100)}
+            store.apply(Batch(dict(expected)))
+            view, found = store.snapshot(), []
+            while pairs := view.read(draw.randrange(40)):
+                found += pairs
+                keys = draw.sample(range(200), draw.randrange(40))
+                store.apply(Batch({b"%d" % key: draw.choice((None, draw.randbytes(3))) for key in keys}))
+            self.assertEqual(found, sorted(expected.items()), seed)
+
+    def test_size(self) -> None:
+        """New keys take a tenth of the memory of their objects, and all of it is given back."""
+        images, count = BeforeImages(), 2 * (before_images.RUN // (before_images.OVERHEAD + 9) + 1)
+        for number in range(count):
+            images.add(b"F" + number.to_bytes(8, "big"), None)
+        self.assertLess(images.size, count * before_images.OVERHEAD / 10)
+        while images.first() is not None:
+            images.drop_first()
+        self.assertEqual((images.count, images.size), (0, 0))

@@ -56,9 +56,6 @@ MAX_CHANGES = 4096
 """Changed keys after which a batch ends.  An entry of a few bytes may rewrite hundreds of the largest records, and the
 store refuses a batch above dfs.kv.interfaces.MAX_BATCH."""
 
-MAX_IMAGES = 250_000
-"""Records that may change before a backup has read them.  It holds their former values in memory, and then gives up."""
-
 
 @implementer(IStateMachine)
 class MetadataMachine:
@@ -171,7 +168,7 @@ class MetadataMachine:
         self.changes.note(state.head.index, overlay, batch.changes)
         if self._conversion is not None:
             self._conversion.follow(batch)
-        if self._backup is not None and self._backup.image_count > MAX_IMAGES:
+        if self._backup is not None and self._backup.is_too_old:
             self._close_backup()
         if any(map(methodcaller("startswith", (schema.USERS.letter, schema.ACCESS.letter)), batch.changes)):
             self.accounts = read_accounts(self._store)

@@ -64,9 +64,8 @@ class _Summed:
         self._view, self._expected, self._total = view, expected, EMPTY
 
     @property
-    def image_count(self) -> int:
-        count: int = self._view.image_count
-        return count
+    def is_too_old(self) -> bool:
+        return bool(self._view.is_too_old)
 
     def read(self, limit: int) -> list[tuple[bytes, bytes]]:
         pairs = self._view.read(limit)
@@ -109,9 +108,9 @@ class Source:
             raise
 
     @property
-    def image_count(self) -> int:
-        """How many former values it holds in memory."""
-        return self._snapshot.image_count
+    def is_too_old(self) -> bool:
+        """See IStoreSnapshot."""
+        return self._snapshot.is_too_old
 
     def close(self) -> None:
         self.is_open = False

@@ -5,8 +5,10 @@ from __future__ import annotations
 from attrs import evolve
 from twisted.trial.unittest import SynchronousTestCase
 
+from dfs.kv import snapshot
+from dfs.kv.errors import SnapshotTooOld
 from dfs.kv.interfaces import Batch
-from dfs.metaserver.apply import commands, machine
+from dfs.metaserver.apply import commands
 from dfs.metaserver.tables import backups, schema
 from dfs.metaserver.tables.backups import HOUR_MS, HOURLY_LENGTH, Changes
 from dfs.metaserver.tables.records import BackupRecord
@@ -52,17 +54,26 @@ class BackupTests(SynchronousTestCase):
 
     def test_raft_comes_first(self) -> None:
         """A snapshot for a member ends a backup's stream, and no backup begins until that snapshot is closed."""
-        backup, snapshot = self.bench.machine.open_backup(), self.bench.machine.open_snapshot()
+        backup, source = self.bench.machine.open_backup(), self.bench.machine.open_snapshot()
         self.assertFalse(backup.is_open)
         self.assertRaises(Busy, self.bench.machine.open_backup)
-        snapshot.close()
+        source.close()
         self.assertTrue(self.bench.machine.open_backup().is_open)
 
     def test_bounded_memory(self) -> None:
         """A backup that is not read is given up once too many records have changed."""
-        self.patch(machine, "MAX_IMAGES", 5)
+        self.patch(snapshot, "MAX_IMAGES", 1500)
         backup = self.bench.machine.open_backup()
         self.bench.do(commands.AdvanceTime())
         self.assertTrue(backup.is_open)
         self.bench.store_file("a", 3)
         self.assertFalse(backup.is_open)
+
+    def test_transfer_too_old(self) -> None:
+        """The stream for a member fails then, and the tables do not count as damaged."""
+        self.patch(snapshot, "MAX_IMAGES", 1500)
+        source = self.bench.machine.open_snapshot()
+        self.bench.store_file("a", 3)
+        self.assertRaises(SnapshotTooOld, source.read, 1 << 20)
+        self.assertIsNone(self.bench.machine.damage)
+        self.assertTrue(self.bench.machine.open_snapshot().read(1 << 20))

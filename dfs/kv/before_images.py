@@ -1,0 +1,86 @@
+"""The former values of the keys that changed ahead of a snapshot's reader, in little memory.
+
+A snapshot of large tables is read for an hour, and each upload meanwhile leaves about six images.  As Python objects
+they would take a kilobyte, although most only say that a key was absent.  So images are sorted and compressed in runs,
+and a block of a run is unpacked when the reader reaches it.
+
+A key that changes again after its image was packed gets a second image.  Each carries the number of its run, and the
+oldest one counts.
+"""
+
+from __future__ import annotations
+
+import marshal
+import zlib
+from heapq import heappop, heappush
+
+OVERHEAD = 160
+"""Bytes of the Python objects of an image that is not packed."""
+RUN = 2 << 20
+"""Bytes of new images after which all loose ones are packed."""
+BLOCK = 256
+"""Images that are compressed together."""
+
+Image = tuple[bytes, int, bytes | None]
+"""A key, the number of the run, and the former value.  None stands for an absent key."""
+
+
+def _size(image: Image) -> int:
+    return OVERHEAD + len(image[0]) + len(image[2] or b"")
+
+
+class BeforeImages:
+    """They are added in any order, and taken in the order of their keys.
+
+    :ivar count: how many are held.
+    :ivar size: the bytes of memory that they take.
+    """
+
+    def __init__(self) -> None:
+        self.count = self.size = 0
+        self._loose: list[Image] = []  # a heap
+        self._packed: list[tuple[bytes, bytes]] = []  # a heap of blocks, each after its first key
+        self._run = self._run_size = 0
+        self._keys_of_run: set[bytes] = set()
+
+    def was_just_added(self, key: bytes) -> bool:
+        """If so, another image of this key must not be added."""
+        return key in self._keys_of_run
+
+    def add(self, key: bytes, value: bytes | None) -> None:
+        image = key, self._run, value
+        self._keys_of_run.add(key)
+        self._push(image)
+        self.count += 1
+        self._run_size += _size(image)
+        if self._run_size > RUN:
+            self._pack()
+
+    def first(self) -> Image | None:
+        """The oldest image of the lowest key."""
+        while self._packed and (not self._loose or self._packed[0][0] <= self._loose[0][0]):
+            key, block = heappop(self._packed)
+            self.size -= OVERHEAD + len(key) + len(block)
+            for image in marshal.loads(zlib.decompress(block)):
+                self._push(image)
+        return self._loose[0] if self._loose else None
+
+    def drop_first(self) -> None:
+        """Forget all images of the key that :meth:`first` has just given."""
+        key = self._loose[0][0]
+        while self._loose and self._loose[0][0] == key:
+            self.size -= _size(heappop(self._loose))
+            self.count -= 1
+
+    def _push(self, image: Image) -> None:
+        heappush(self._loose, image)
+        self.size += _size(image)
+
+    def _pack(self) -> None:
+        images, self._loose = sorted(self._loose), []
+        self.size -= sum(map(_size, images))
+        for at in range(0, len(images), BLOCK):
+            key, block = images[at][0], zlib.compress(marshal.dumps(images[at : at + BLOCK]), 1)
+            heappush(self._packed, (key, block))
+            self.size += OVERHEAD + len(key) + len(block)
+        self._run, self._run_size, self._keys_of_run = self._run + 1, 0, set()
