@@ -4,8 +4,9 @@ Each service gets one *store* of four disks for each size.  The stores are fille
 any failed request ends the run.  Then they are started in turn, round after round, so that a change in the speed of the
 machine hits all alike.  Run it with a plain install to measure what happens without Berkeley DB.
 
-By extrapolation a million objects take up to an hour for each service, and MinIO needs 32 GB and 8 million inodes.
-With --folder the stores are kept, and another run goes on where this one ended.
+A million objects take one or two hours for each service, and MinIO needs 32 GB and 8 million inodes.  With --folder the
+stores are kept, and another run goes on where this one ended.  With --copy, MinIO gets only its first objects through
+S3.  The files of the others are copied on its disks in the order of their names, which favours its listing.
 """
 
 from __future__ import annotations
@@ -70,14 +71,15 @@ class Store:
         self.figures: dict[str, list[float]] = defaultdict(list)
         self._progress = Path(side.processes.folder, "progress.json")
 
-    def fill(self) -> None:
+    def fill(self, by_copying: bool) -> None:
         side, stored, memory = self.side, 0, 0.0
         if self._progress.exists():
             stored, memory, keys, side.hosts = json.loads(self._progress.read_text())
             side.keys = tuple(keys)
-        if stored < self.size:
+        through_s3 = min(self.size, FILLING.count) if by_copying else self.size
+        if stored < through_s3:
             side.start_again() if stored else side.begin()
-        while stored < self.size:
+        while stored < through_s3:
             numbers, samples = range(stored, min(self.size, stored + FILLING.count)), Samples()
             run(side, FILLING, "PUT", [f"{BUCKET}/{key_of(number)}" for number in numbers], BODY, samples)
             stored, memory = numbers.stop, max(memory, now := side.memory())
@@ -85,6 +87,20 @@ class Store:
             print(f"{self.title}: {stored:,} stored, {samples.rates[0]:.0f} a second, {now:.0f} MiB", file=sys.stderr)
         self.figures[FILL_MEMORY].append(memory)
         side.processes.stop_all()
+        if stored < self.size:
+            self._copy(range(stored, self.size))
+            self._progress.write_text(json.dumps([self.size, memory, side.keys, side.hosts]))
+
+    def _copy(self, numbers: range) -> None:
+        """MinIO keeps a small object in one file on each disk, which does not hold the object's name."""
+        keys = sorted(map(key_of, numbers))
+        for disk in self.side.disks[0]:
+            content = Path(disk, BUCKET, key_of(0), "xl.meta").read_bytes()
+            for key in keys:
+                os.makedirs(folder := f"{disk}/{BUCKET}/{key}", exist_ok=True)
+                with open(f"{folder}/xl.meta", "wb", buffering=0) as file:
+                    file.write(content)
+            print(f"{self.title}: copied on {disk}", file=sys.stderr)
 
     def measure(self, turn: int, requests: int) -> None:
         """One round.  The first is not counted for the rates, and also lists everything."""
@@ -151,6 +167,7 @@ def _options(words: list[str] | None) -> argparse.Namespace:
     parser.add_argument("--sizes", type=int, nargs="+", default=[100_000, 1_000_000], help="numbers of objects")
     parser.add_argument("--only", choices=("dfs", "minio"), help="leave the other service out")
     parser.add_argument("--folder", help="keep the stores here")
+    parser.add_argument("--copy", action="store_true", help="fill MinIO's stores by copying files on its disks")
     parser.add_argument("--rounds", type=int, default=5, help="0 only fills the stores")
     parser.add_argument("--requests", type=int, default=MEASURING.count, help="PUTs and GETs in each round")
     options = parser.parse_args(words)
@@ -173,7 +190,7 @@ def main(words: list[str] | None = None) -> None:
                 side = Dfs((DISKS,), folder=folder) if name == "dfs" else Minio((DISKS,), program, folder)
                 stack.callback(side.end)
                 stores.append(Store(side, size))
-                stores[-1].fill()
+                stores[-1].fill(options.copy and name == "minio")
         if options.rounds:
             for turn in range(options.rounds + 1):
                 print(f"round {turn} of {options.rounds}", file=sys.stderr)
