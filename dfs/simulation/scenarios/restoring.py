@@ -253,7 +253,10 @@ async def converted_since(before: str, after: str, env: Environment) -> None:
         await env.put(name, 0, properties=Properties().changed({"long": env.content(4000).hex()}))
     await env.put("d/odd", CHUNK + 70_001)
     await converted(env, before)
+    former = held(env)
     await env.client.files.backups.make()
+    first = [index for _, _, index in held(env) - former if index == 0]
+    check(not first, "the backup was written as copies, to be coded later")
     await converted(env, after)
     await env.sleep(5.0)
     env.cluster.chunks["chunk-2"].kill()

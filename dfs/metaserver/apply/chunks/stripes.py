@@ -24,6 +24,7 @@ from dfs.metaserver.tables.records import ChunkRecord, UploadRecord
 from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol.errors import BadRequest
 from dfs.protocol.messages import AddReplicas, ChunkCommit, CodedCommit, CommitOutcome, CommitOutcomes, DurableReplica
+from dfs.protocol.messages.backups import BACKUP_PART
 from dfs.protocol.redundancy import MAX_CODED_CHUNKS, Policy, can_be_coded, follows_policy, piece_length
 
 
@@ -32,7 +33,7 @@ def policy_for_writer(state: Transaction, upload: UploadRecord | CreateUpload) -
     policy = state.folder(upload.name).settings.policy or state.folder("").settings.policy
     if policy is None or not policy.scheme.is_coded or policy.scheme.parity < upload.quorum - 1:
         return None
-    owner = state.get(schema.MULTIPARTS, upload.part.owner) if upload.part else upload
+    owner = state.get(schema.MULTIPARTS, upload.part.owner) if upload.part and upload.part != BACKUP_PART else upload
     return policy if owner is not None and follows_policy(upload.replication, owner.spec) else None
 
 
