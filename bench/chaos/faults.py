@@ -210,7 +210,10 @@ class Faults:
         before = set(folder.glob(CHUNK_FILES))
         name, content = f"rot/{self._bits.getrandbits(64):x}", self._bits.randbytes(LASTING_FILE)
         done = self._cluster.run_dfs("put", "--chunk-size", "256KiB", "-", name, data=content)
-        return sorted(set(folder.glob(CHUNK_FILES)) - before) if done.returncode == 0 else []
+        if done.returncode:
+            self._say(f"  the file to damage was not stored: {done.stderr!r}")
+            return []
+        return sorted(set(folder.glob(CHUNK_FILES)) - before)
 
     def _rot_member(self, pattern: str) -> bool:
         """In each page of these files of one member, while its machine is off."""
