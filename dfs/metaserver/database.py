@@ -78,7 +78,7 @@ class Database:
         self._clock, self._now_ms = clock, now_ms
         self._addresses, self._failed = addresses, failed
         self._turn: list[Deferred[None]] = []
-        self._waiting = 0
+        self._waiting = self._reads = 0
         self.check_level: Callable[[Command], Awaitable[None]] | None = None
         self.check_space: Callable[[Command], None] = lambda _: None
 
@@ -105,6 +105,7 @@ class Database:
         if self._waiting >= MAX_WAITING:
             raise Busy(f"{MAX_WAITING} reads are already waiting; nothing was done")
         self._waiting += 1
+        self._reads += 1
         try:
             if not self._raft.reads_at_once:
                 await self._confirmed()
@@ -120,6 +121,11 @@ class Database:
     def applied(self) -> int:
         """The last log entry known to be applied here: the tables change only when this does."""
         return self._raft.applied_index
+
+    @property
+    def traffic(self) -> int:
+        """A number that grows with each read and each applied entry, but not with a :meth:`look`."""
+        return self._reads + self.applied
 
     async def look(self, question: Callable[..., Result], *arguments: Any, by_key: bool = False) -> Result:
         """``question(store, *arguments)`` on what is applied here now, which may be old.  For the leader's own jobs:

@@ -9,6 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable
 
+from twisted.internet.task import deferLater
 from twisted.logger import Logger
 
 from dfs.metaserver.apply.answers import Changed
@@ -33,6 +34,9 @@ from dfs.protocol.messages import (
 _log = Logger()
 
 MAX_RANGE = 8192  # replicas in a range that is compared; a longer one is listed
+LARGE_RANGE = 512  # replicas in a range that takes the tables' thread long enough to delay clients
+REST = 0.25  # seconds after such a range, while the tables have other work
+MOST_RESTING = 18.0  # seconds into a request after which it rests no more, because the node waits for 30
 
 
 class InventoryRequests:
@@ -42,9 +46,10 @@ class InventoryRequests:
         self._services, self._database, self._leading = services, services.database, leading
 
     async def compare(self, peer: PeerInfo, request: CompareInventory) -> InventoryDiffers:
-        """See CompareInventory: which ranges the node has to list.  Each range is one question.  Raises DFSError."""
+        """See CompareInventory: which ranges the node has to list.  Each range is one question, and clients come
+        first.  Raises DFSError."""
         leader, turn = self._begin(peer, request)
-        after = request.after
+        after, began, traffic = request.after, self._services.seconds(), self._database.traffic
         differing: list[int] = []
         equal: list[tuple[bytes, bytes]] = []
         if after == FIRST_PLACE:
@@ -55,6 +60,9 @@ class InventoryRequests:
                 equal.append((after, told.upto))
             else:
                 differing.append(at)
+            former, traffic = traffic, self._database.traffic
+            if traffic != former and told.count >= LARGE_RANGE and self._services.seconds() - began < MOST_RESTING:
+                await deferLater(self._services.runtime.reactor, REST)
             leader.check()
             after = told.upto
         for span in equal:

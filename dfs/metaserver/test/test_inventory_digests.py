@@ -4,9 +4,12 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from twisted.internet.task import LoopingCall
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.metaserver.leader.inventories import FIRST_PLACE
+from dfs.metaserver.requests import inventories
+from dfs.metaserver.requests.inventories import LARGE_RANGE, REST
 from dfs.metaserver.tables.queries import replicas_page
 from dfs.metaserver.tables.schema import LAST_PLACE, place
 from dfs.metaserver.test.cluster import Cluster
@@ -53,7 +56,7 @@ class CompareTests(SynchronousTestCase):
     def compare(self, after: bytes, ranges: tuple[m.RangeDigest, ...]) -> tuple[int, ...]:
         assert self.chunk.leader is not None
         request = m.CompareInventory(self.node, self.chunk.incarnation, after, ranges)
-        answer = self.cluster.world.run_until(self.chunk.leader.call(request, 5.0))
+        answer = self.cluster.world.run_until(self.chunk.leader.call(request, 30.0))
         assert isinstance(answer, m.InventoryDiffers)
         return answer.ranges
 
@@ -74,6 +77,25 @@ class CompareTests(SynchronousTestCase):
         self.assertFalse(self.may_delete())
         self.assertEqual(self.compare(cut, self.ranges(held, [cut])[1:]), ())
         self.assertTrue(self.may_delete())
+
+    def seconds_for(self, ranges: int, count: int) -> float:
+        assert self.term is not None
+        began = self.term.services.seconds()
+        self.compare(FIRST_PLACE, tuple(m.RangeDigest(place(1, at), count, digest_of(0)) for at in range(ranges)))
+        return self.term.services.seconds() - began
+
+    def test_clients_come_first(self) -> None:
+        """The leader rests after each large range, but only while it has other work, and not beyond the node's wait."""
+        assert self.term is not None
+        self.assertLess(self.seconds_for(20, LARGE_RANGE), 3 * REST)
+        reading = LoopingCall(self.cluster.asking, self.cluster.leader(), m.GetFile("a", None))
+        reading.clock = self.term.services.runtime.reactor
+        reading.start(0.001)
+        self.assertLess(self.seconds_for(20, LARGE_RANGE - 1), REST)
+        self.assertGreater(self.seconds_for(20, LARGE_RANGE), 5 * REST)
+        self.patch(inventories, "MOST_RESTING", 2 * REST)
+        self.assertLess(self.seconds_for(20, LARGE_RANGE), 4 * REST)
+        reading.stop()
 
     def test_every_difference_is_seen(self) -> None:
         """S06: a replica more, one less, and one of another number differ, in their range only."""
