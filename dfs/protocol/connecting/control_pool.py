@@ -135,4 +135,4 @@ class ControlConnections:
         closing = [connection.when_closed() for connection in self._watching]
         for connection in list(self._watching):
             connection.close()
-        return DeferredList(closing).addCallback(lambda results: None)
+        return DeferredList(closing, consumeErrors=True).addCallback(lambda results: None)

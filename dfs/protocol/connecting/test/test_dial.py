@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 from typing import Any
 
 from attrs import evolve
@@ -299,6 +300,14 @@ class PoolTests(SynchronousTestCase):
         self.assertEqual(len(self.room.bulk.connections), 0)
         self.pool.release(first)
         self.failureResultOf(self.acquire(), Disconnected)
+
+    def test_stop_is_given_up(self) -> None:
+        """Who waits no longer for the connections to close leaves no failure for the log."""
+        self.room.until(self.acquire())
+        self.pool.stop().cancel()
+        self.room.run()
+        gc.collect()
+        self.assertEqual((self.flushLoggedErrors(), len(self.room.bulk.connections)), ([], 0))
 
 
 class NameTests(SynchronousTestCase):

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import gc
 from typing import Any
 
 from twisted.internet.defer import Deferred, fail
@@ -116,6 +117,13 @@ class FindingTests(CallerCase):
             self.assertEqual(self.world.run_until(caller.call(ASK)), Lease(2))
             self.assertLess(self.world.clock.now - began, 0.6)
             self.world.run_until(caller.stop())
+
+    def test_stop_is_given_up(self) -> None:
+        """Who waits no longer for the connections to close leaves no failure for the log."""
+        self.call()
+        self.caller.stop().cancel()
+        gc.collect()
+        self.assertEqual(self.flushLoggedErrors(), [])
 
     def test_far_away(self) -> None:
         """Nodes that take longer to answer than others are waited for are reached all the same, by one attempt each."""
