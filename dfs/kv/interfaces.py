@@ -36,10 +36,11 @@ class IStoreSnapshot(Interface):
     """The store as it was at one moment, read in slices while writes go on."""
 
     is_too_old = Attribute("Whether it has given up, because its before-images outgrew their memory.")
+    has_paused = Attribute("Whether the last read ended early, after many keys that are newer than the snapshot.")
 
     def read(limit: int) -> list[tuple[bytes, bytes]]:
         """The next pairs in key order, at most ``limit`` bytes of keys and values (at least one
-        pair); [] at the end.  Raises SnapshotTooOld."""
+        pair); [] at the end.  After a pause [] is not the end.  Raises SnapshotTooOld."""
 
     def close() -> None:
         """Stop saving before-images; idempotent."""

@@ -29,8 +29,12 @@ from dfs.kv.interfaces import IStoreSnapshot
 
 MAX_IMAGES = 64 << 20
 """Bytes of memory for the before-images of a view."""
+MAX_SKIPPED = 10_000
+"""New keys that one read passes over.  Millions may lie side by side, and a long call counts as a hang."""
 
 Pair = tuple[bytes, bytes]
+Former = tuple[bytes, bytes | None]
+"""A key and its value at the moment of the view.  None stands for a key that came later."""
 
 
 class Walk(Protocol):
@@ -49,7 +53,7 @@ class StoreSnapshot:
         self._check = check
         self._position: bytes | None = b""
         self._images = BeforeImages()
-        self.is_too_old = False
+        self.is_too_old = self.has_paused = False
 
     @property
     def is_open(self) -> bool:
@@ -77,12 +81,18 @@ class StoreSnapshot:
         self._check()
         if self.is_too_old:
             raise SnapshotTooOld("too many records changed while it was read; it needs a time with fewer changes")
+        self.has_paused = False
         if self._position is None:
             return []
         pairs: list[Pair] = []
-        total = 0
+        total = skipped = 0
         with closing(self._merged(self._position)) as merged:
             for key, value in merged:
+                if value is None:
+                    if (skipped := skipped + 1) > MAX_SKIPPED:
+                        self._position, self.has_paused = key, True
+                        return pairs
+                    continue
                 total += len(key) + len(value)
                 if pairs and total > limit:
                     self._position = key
@@ -95,7 +105,7 @@ class StoreSnapshot:
         self._finish()
         self._walk = _closed_walk
 
-    def _merged(self, position: bytes) -> Generator[Pair, None, None]:
+    def _merged(self, position: bytes) -> Generator[Former, None, None]:
         """An image is dropped only when the pair after it is asked for."""
         image = self._images.first()
         with closing(self._walk(position)) as live:
@@ -109,11 +119,10 @@ class StoreSnapshot:
         while image is not None:
             image = yield from self._deliver(image)
 
-    def _deliver(self, image: Image) -> Generator[Pair, None, Image | None]:
+    def _deliver(self, image: Image) -> Generator[Former, None, Image | None]:
         """Returns the next image."""
         key, _, value = image
-        if value is not None:
-            yield key, value
+        yield key, value
         self._images.drop_first()
         return self._images.first()
 

@@ -23,7 +23,7 @@ offset      bytes  a block; any number of them
 \\                  the stream before this block (32)
 ==========  =====  ===============================================================
 
-Both sides hold one block at a time: memory does not grow with the state.
+A block may have no pairs.  Both sides hold one block at a time: memory does not grow with the state.
 The loader fills a store batch by batch; the store counts as nothing before
 :meth:`SnapshotLoader.finish` returned it.
 """
@@ -86,16 +86,18 @@ class SnapshotWriter:
         self._put(HEAD.build(fields) + header)
 
     def read(self, limit: int) -> bytes:
-        """The next at most ``limit`` bytes (fewer only at the end); b"" at the end."""
+        """The next at most ``limit`` bytes (fewer at the end, and if the snapshot pauses); b"" at the end."""
         while len(self._buffer) < limit and self.summary is None:
             self._put(self._next_block())
+            if self._snapshot.has_paused:
+                break
         piece = bytes(memoryview(self._buffer)[:limit])
         del self._buffer[:limit]
         return piece
 
     def _next_block(self) -> bytes:
         pairs = self._snapshot.read(BLOCK)
-        if not pairs:
+        if not pairs and not self._snapshot.has_paused:
             self.summary = StreamSummary(self._count, self._sha.digest())
             return _encode_block(END, TRAILER.build({"count": self._count, "digest": self.summary.digest}))
         self._count += len(pairs)

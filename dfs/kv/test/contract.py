@@ -107,6 +107,14 @@ class StoreContract:
         store.apply(Batch({b"a": None, b"never": None, b"b": b"2"}))
         self.assertEqual([store.get(b"a"), store.get(b"b"), store.count()], [None, b"2", 2])
 
+    def test_empty_batch(self: Any) -> None:
+        """A block of a stream may bring one.  What follows it is found after a restart."""
+        store = self.opened()
+        for batch in (Batch(), numbered(1), Batch(), numbered(2), Batch()):
+            store.apply(batch)
+        store.sync()
+        self.assertEqual(self.pairs(self.opened(self.copied())), after(2))
+
     def test_told_what_is_stored(self: Any) -> None:
         """A batch that says which of its keys are stored leaves the records and the count that it would leave else."""
         store = self.opened()

@@ -63,12 +63,13 @@ class PackedImagesTests(SynchronousTestCase):
         """A view gives its moment, although keys change again after their images were packed."""
         self.patch(before_images, "RUN", 2000)
         self.patch(before_images, "BLOCK", 3)
+        self.patch(snapshot, "MAX_SKIPPED", 2)
         for seed in range(60):
             draw, store = Random(seed), MemoryStore()
             expected = {b"%d" % key: draw.randbytes(draw.randrange(4)) for key in draw.sample(range(200), 100)}
             store.apply(Batch(dict(expected)))
             view, found = store.snapshot(), []
-            while pairs := view.read(draw.randrange(40)):
+            while (pairs := view.read(draw.randrange(40))) or view.has_paused:
                 found += pairs
                 keys = draw.sample(range(200), draw.randrange(40))
                 store.apply(Batch({b"%d" % key: draw.choice((None, draw.randbytes(3))) for key in keys}))

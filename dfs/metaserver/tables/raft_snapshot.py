@@ -67,10 +67,14 @@ class _Summed:
     def is_too_old(self) -> bool:
         return bool(self._view.is_too_old)
 
+    @property
+    def has_paused(self) -> bool:
+        return bool(self._view.has_paused)
+
     def read(self, limit: int) -> list[tuple[bytes, bytes]]:
         pairs = self._view.read(limit)
         self._total = with_records(self._total, pairs)
-        if not pairs and self._expected:
+        if not pairs and self._expected and not self.has_paused:
             check_sum(self._total, self._expected)
         return pairs
 

@@ -3,13 +3,14 @@
 from __future__ import annotations
 
 from functools import partial
+from itertools import pairwise
 from typing import Any
 
 from twisted.trial.unittest import SynchronousTestCase
 from zope.interface.verify import verifyObject
 
 from dfs.disk.real import RealDisk
-from dfs.kv import stream
+from dfs.kv import snapshot, stream
 from dfs.kv.errors import BadStream, StoreCorrupt
 from dfs.kv.folder import StoreFolder
 from dfs.kv.interfaces import Batch, scan_all
@@ -71,6 +72,20 @@ class SnapshotTests(SynchronousTestCase):
             call()
         self.assertGreaterEqual(sum(counts), self.source.machine.store.count())
         self.assertLess(max(counts), sum(counts) / 4)
+
+    def test_no_call_passes_over_all_new_records(self) -> None:
+        """New files lie side by side.  A leader that skipped a million of them in one call would count as stalled."""
+        machine, sink = self.source.machine, self.target.machine.receive_snapshot()
+        opened, expected, view = machine.open_snapshot(), machine.state_hash(), machine.store._slot._view
+        for number in range(100):
+            self.source.store_file(f"new-{number}")
+        self.patch(snapshot, "MAX_SKIPPED", 10)
+        left = [view.image_count]
+        while piece := opened.read(1 << 20):
+            sink.write(piece)
+            left.append(view.image_count)
+        self.assertLess(max(before - after for before, after in pairwise(left)), left[0] / 4)
+        self.assertEqual((sink.commit(), self.target.machine.state_hash()), (opened.mark, expected))
 
     def test_consistent_while_entries_are_applied(self) -> None:
         """The stream is the state of its mark, whatever is applied while it is read."""
