@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import enum
 import hashlib
-from collections.abc import Awaitable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 
 from attrs import evolve, frozen
 
@@ -137,10 +137,14 @@ class DeepCheck:
     """Reads replicas and throws the bytes away.
 
     :param report: tell metadata of what is corrupt, which then re-reads, sets aside and replaces it.
+    :param confirm: whether a finding still holds.  It is asked right after the read, because a node soon reports the
+        loss that a read has shown it, and then the replica looks as if it had moved.
     """
 
-    def __init__(self, context: Context, parallel: int, report: bool) -> None:
-        self._context, self._parallel, self._report = context, parallel, report
+    def __init__(
+        self, context: Context, parallel: int, report: bool, confirm: Callable[[Part, Finding], Awaitable[bool]]
+    ) -> None:
+        self._context, self._parallel, self._report, self._confirm = context, parallel, report, confirm
         self.replicas = 0
 
     async def take(self, batch: Sequence[Part]) -> list[list[Finding]]:
@@ -150,12 +154,12 @@ class DeepCheck:
 
         async def worker() -> None:
             for at, read in jobs:
-                found[at].extend(await read)
+                found[at].extend(await read or ())
 
         await gather(self._context.runtime.reactor, (worker() for _ in range(self._parallel)))
         return [sorted(each, key=lambda finding: (finding.index or 0, finding.node)) for each in found]
 
-    def _reads(self, part: Part) -> Iterator[Awaitable[list[Finding]]]:
+    def _reads(self, part: Part) -> Iterator[Awaitable[list[Finding] | None]]:
         for chunk in part.chunks:
             if chunk.stripe:
                 yield self._shards(part, chunk)
@@ -164,21 +168,25 @@ class DeepCheck:
 
     async def _shards(self, part: Part, chunk: SurveyedChunk) -> list[Finding]:
         """Read every shard.  If all are sound, prove that together they give the chunk."""
-        found, contents, scheme = [], {}, part.scheme(chunk)
+        found, contents, scheme, is_sound = [], {}, part.scheme(chunk), True
         for shard in part.stored(chunk):
             for node in part.readable(shard):
                 destination = MemoryDestination(0, shard.length)
-                found += await self._replica(part, shard, node, destination)
+                if (wrong := await self._replica(part, shard, node, destination)) is not None:
+                    found += wrong
+                    is_sound = False
                 contents[shard.index] = destination.data
         proof = erasure.is_proven, [[each] for each in contents.values()], scheme.data, chunk.length, chunk.sha256
-        if not found and len(contents) == scheme.pieces and not await self._context.runtime.threads.run(*proof):
+        if is_sound and len(contents) == scheme.pieces and not await self._context.runtime.threads.run(*proof):
             sentence = "its shards do not give its SHA-256"
-            found.append(Finding(part.info.name, part.info.file_id, chunk.index, Damage.BROKEN, "", sentence))
+            broken = Finding(part.info.name, part.info.file_id, chunk.index, Damage.BROKEN, "", sentence)
+            return [broken] if await self._confirm(part, broken) else []
         return found
 
     async def _replica(
         self, part: Part, chunk: SurveyedChunk, node: SurveyedNode, destination: Destination
-    ) -> list[Finding]:
+    ) -> list[Finding] | None:
+        """None if it was read and is sound.  No finding if it has moved or its file is gone."""
         self.replicas += 1
         error = await self._read(part, chunk, node, destination)
         if isinstance(error, Forbidden):  # a page of the survey may take longer than its grants last
@@ -189,13 +197,16 @@ class DeepCheck:
             for listed in page.chunks:
                 error = await self._read(part, evolve(chunk, grant=listed.grant), node, destination)
         if error is None:
-            return []
+            return None
         damage = DAMAGE_OF.get(type(error), Damage.UNREACHABLE)
+        sentence = f"shard {position_of(chunk.index)}: {error}" if is_shard(chunk.index) else str(error)
+        finding = Finding(part.info.name, part.info.file_id, chunk_of(chunk.index), damage, node.name, sentence)
+        if not await self._confirm(part, finding):
+            return []
         if self._report and damage in (Damage.CORRUPT, Damage.MISSING):
             report = ReportCorrupt(FileId(part.info.file_id), chunk.index, chunk.generation, node.name)
             self._context.reports.send(report)
-        sentence = f"shard {position_of(chunk.index)}: {error}" if is_shard(chunk.index) else str(error)
-        return [Finding(part.info.name, part.info.file_id, chunk_of(chunk.index), damage, node.name, sentence)]
+        return [finding]
 
     async def _read(
         self, part: Part, chunk: SurveyedChunk, node: SurveyedNode, destination: Destination

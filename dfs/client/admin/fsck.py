@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections import Counter
 from collections.abc import AsyncIterator, Callable
+from functools import partial
 
 from attrs import define, evolve, field
 
@@ -65,11 +66,11 @@ async def check_files(
     :param repair: with ``deep``, report bad replicas, so that they are set aside and replaced.
     :param progress: called with what was looked at so far.
     """
-    record, replicas, report = RecordCheck(), DeepCheck(context, parallel, repair), Report()
+    record, replicas, report = RecordCheck(), DeepCheck(context, parallel, repair, partial(_still, context)), Report()
     last_affected = None
     has_failed: dict[str, bool] = {}  # the disks of suspect servers
     async for part, of_replicas in _read(parts(context, prefix), replicas, BATCH * parallel if deep else 0):
-        findings = record.take(part) + of_replicas
+        findings = record.take(part)
         for finding in [] if deep else on_suspect_servers(part):
             if finding.node not in has_failed:
                 servers = (await context.ask(GetStatus(), Status)).chunk_servers
@@ -78,9 +79,7 @@ async def check_files(
                 findings.append(finding)
             else:
                 report.silent[finding.node] += 1
-        for finding in findings:
-            if not await _still(context, part, finding):
-                continue
+        for finding in [each for each in findings if await _still(context, part, each)] + of_replicas:
             report.damages[finding.damage] += 1
             if finding.file_id != last_affected:
                 last_affected = finding.file_id

@@ -189,6 +189,31 @@ class DeepTests(FsckCase):
         self.check("b", deep=True)
         self.assertEqual(self.told(), [("b", 0, Damage.MISSING, "chunk-3")])
 
+    def test_missing_and_soon_struck_off(self) -> None:
+        """A node reports the loss that our read has shown it.  That is told although other files are still read."""
+        for number in range(20):
+            self.cluster.store(f"small/{number:02}", sample(10))
+        first, data = self.file("small/00").file_id, self.cluster.servers["chunk-3"].data
+        del data[next(key for key in data if key[0] == first)]
+        read, nodes = DeepCheck._read, self.metadata.file("small/00").chunks[0].nodes
+
+        async def striking(check: DeepCheck, part: Any, chunk: Any, node: Any, destination: Any) -> Any:
+            if (part.info.name, node.name) == ("small/10", "chunk-3"):
+                nodes.remove("chunk-3")
+            return await read(check, part, chunk, node, destination)
+
+        self.patch(DeepCheck, "_read", striking)
+        self.check("small/", deep=True)
+        self.assertEqual(self.told(), [("small/00", 0, Damage.MISSING, "chunk-3")])
+
+    def test_missing_and_repaired(self) -> None:
+        """A replica that is struck off because of our own report is told of."""
+        self.cluster.servers["chunk-3"].data.clear()
+        nodes = self.metadata.file("b").chunks[0].nodes
+        self.patch(self.metadata, "_ReportCorrupt", lambda report: nodes.remove(report.node))
+        self.check("b", deep=True, repair=True)
+        self.assertEqual((self.told(), len(self.reports())), ([("b", 0, Damage.MISSING, "chunk-3")], 1))
+
     def test_moved_meanwhile(self) -> None:
         """A replica that metadata no longer looks for at that node is not told of."""
         self.cluster.servers["chunk-3"].data.clear()
