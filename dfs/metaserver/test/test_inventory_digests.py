@@ -53,10 +53,10 @@ class CompareTests(SynchronousTestCase):
             after = upto
         return tuple(found)
 
-    def compare(self, after: bytes, ranges: tuple[m.RangeDigest, ...]) -> tuple[int, ...]:
+    def compare(self, after: bytes, ranges: tuple[m.RangeDigest, ...], timeout: float = 5.0) -> tuple[int, ...]:
         assert self.chunk.leader is not None
         request = m.CompareInventory(self.node, self.chunk.incarnation, after, ranges)
-        answer = self.cluster.world.run_until(self.chunk.leader.call(request, 30.0))
+        answer = self.cluster.world.run_until(self.chunk.leader.call(request, timeout))
         assert isinstance(answer, m.InventoryDiffers)
         return answer.ranges
 
@@ -81,7 +81,8 @@ class CompareTests(SynchronousTestCase):
     def seconds_for(self, ranges: int, count: int) -> float:
         assert self.term is not None
         began = self.term.services.seconds()
-        self.compare(FIRST_PLACE, tuple(m.RangeDigest(place(1, at), count, digest_of(0)) for at in range(ranges)))
+        told = tuple(m.RangeDigest(place(1, at), count, digest_of(0)) for at in range(ranges))
+        self.compare(FIRST_PLACE, told, timeout=30.0)
         return self.term.services.seconds() - began
 
     def test_clients_come_first(self) -> None:
