@@ -36,7 +36,7 @@ _log = Logger()
 MAX_RANGE = 8192  # replicas in a range that is compared; a longer one is listed
 LARGE_RANGE = 512  # replicas in a range that takes the tables' thread long enough to delay clients
 REST = 0.25  # seconds after such a range, while the tables have other work
-MOST_RESTING = 18.0  # seconds into a request after which it rests no more, because the node waits for 30
+MOST_RESTING = 18.0  # seconds to which rests may stretch a request, because the node waits for 30
 
 
 class InventoryRequests:
@@ -61,7 +61,8 @@ class InventoryRequests:
             else:
                 differing.append(at)
             former, traffic = traffic, self._database.traffic
-            if traffic != former and told.count >= LARGE_RANGE and self._services.seconds() - began < MOST_RESTING:
+            is_early = self._services.seconds() - began < MOST_RESTING * (at + 1) / len(request.ranges)
+            if traffic != former and told.count >= LARGE_RANGE and is_early:
                 await deferLater(self._services.runtime.reactor, REST)
             leader.check()
             after = told.upto

@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
+from typing import Any
 
-from twisted.internet.task import LoopingCall
+from twisted.internet.task import LoopingCall, deferLater
 from twisted.trial.unittest import SynchronousTestCase
 
+from dfs.metaserver.healing.inventory_diff import is_recorded
 from dfs.metaserver.leader.inventories import FIRST_PLACE
 from dfs.metaserver.requests import inventories
 from dfs.metaserver.requests.inventories import LARGE_RANGE, REST
@@ -97,6 +99,21 @@ class CompareTests(SynchronousTestCase):
         self.patch(inventories, "MOST_RESTING", 2 * REST)
         self.assertLess(self.seconds_for(20, LARGE_RANGE), 4 * REST)
         reading.stop()
+
+    def test_slow_tables(self) -> None:
+        """Resting never makes a comparison miss the node's wait, which would begin its inventory again."""
+        assert self.term is not None
+        database, clock = self.term.services.database, self.term.services.runtime.reactor
+        look = database.look
+
+        async def slowly(question: Callable[..., Any], *arguments: Any, by_key: bool = False) -> Any:
+            if question is is_recorded:
+                self.cluster.asking(self.cluster.leader(), m.GetFile("a", None))
+                await deferLater(clock, 0.4)
+            return await look(question, *arguments, by_key=by_key)
+
+        self.patch(database, "look", slowly)
+        self.assertLess(self.seconds_for(64, LARGE_RANGE), 27.0)
 
     def test_every_difference_is_seen(self) -> None:
         """S06: a replica more, one less, and one of another number differ, in their range only."""
