@@ -115,24 +115,34 @@ async def _read(
 
 
 async def _still(context: Context, part: Part, finding: Finding) -> bool:
-    """Whether the file is still there and, for a replica, still recorded where it was looked for.  Bytes that were read
-    and are wrong are told of also where their node has set them aside since."""
+    """Whether a finding holds, or whether its file has gone or its replica has moved since the survey.
+
+    A node reports the fault that our read has shown it, so the replica may be struck off by now.  Wrong bytes are told of
+    all the same.  So is a missing replica that has left its chunk short, which a move never does.
+    """
     file_id = FileId(finding.file_id)
     try:
         if not finding.node or finding.index is None or finding.damage is Damage.CORRUPT:
-            try:
-                await context.ask(GetFile(None, file_id, when=When()), FileInfo)  # also one that the history keeps
-            except UnknownRequest:
-                await context.ask(GetFile(None, file_id), FileInfo)
+            await _file(context, file_id)
             return True
-        page = await context.ask(ListChunks(file_id, finding.index, 1), ChunkPage)
+        seen = next(chunk for chunk in part.chunks if chunk.index == finding.index)
+        for chunk in (await context.ask(ListChunks(file_id, finding.index, 1), ChunkPage)).chunks:
+            is_same = (chunk.index, chunk.generation) == (seen.index, seen.generation)
+            if not is_same or (chunk.stripe and chunk.stripe.scheme) != (seen.stripe and seen.stripe.scheme):
+                continue
+            if any(replica.node == finding.node for replica in chunk.holders):
+                return True
+            if finding.damage is Damage.MISSING and len(chunk.holders) < len(part.readable(seen)):
+                wanted = chunk.stripe.scheme.pieces if chunk.stripe else (await _file(context, file_id)).replication
+                return len(chunk.holders) < wanted
     except FileNotFound:
         return False
-    seen = next(chunk for chunk in part.chunks if chunk.index == finding.index)
-    return any(
-        (chunk.index, chunk.generation) == (seen.index, seen.generation)
-        and (chunk.stripe and chunk.stripe.scheme) == (seen.stripe and seen.stripe.scheme)
-        and replica.node == finding.node
-        for chunk in page.chunks
-        for replica in chunk.holders
-    )
+    return False
+
+
+async def _file(context: Context, file_id: FileId) -> FileInfo:
+    """Finds also a file that only the history keeps."""
+    try:
+        return await context.ask(GetFile(None, file_id, when=When()), FileInfo)
+    except UnknownRequest:
+        return await context.ask(GetFile(None, file_id), FileInfo)

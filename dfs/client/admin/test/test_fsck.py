@@ -215,10 +215,23 @@ class DeepTests(FsckCase):
         self.assertEqual((self.told(), len(self.reports())), ([("b", 0, Damage.MISSING, "chunk-3")], 1))
 
     def test_moved_meanwhile(self) -> None:
-        """A replica that metadata no longer looks for at that node is not told of."""
+        """A replica that has moved to another node is not told of."""
+        self.cluster.servers["chunk-3"].data.clear()
+        self.struck_off_meanwhile(lambda: self.metadata.file("b").chunks[0].nodes.append("chunk-4"))
+        self.assertEqual(self.found, [])
+
+    def test_trimmed_meanwhile(self) -> None:
+        """A replica that its file no longer asks for is not told of."""
+        self.cluster.servers["chunk-3"].data.clear()
+        file = self.metadata.file("b")
+        self.struck_off_meanwhile(lambda: setattr(file, "info", evolve(file.info, replication=2)))
+        self.assertEqual(self.found, [])
+
+    def test_missing_and_struck_off_at_once(self) -> None:
+        """The node's own report is faster than our question.  The chunk is short, so the replica has not moved."""
         self.cluster.servers["chunk-3"].data.clear()
         self.struck_off_meanwhile()
-        self.assertEqual(self.found, [])
+        self.assertEqual(self.told(), [("b", 0, Damage.MISSING, "chunk-3")])
 
     def test_set_aside_meanwhile(self) -> None:
         """Bad bytes that their node noticed, too, when it read them for us, and set aside, are told of (S11)."""
@@ -226,7 +239,7 @@ class DeepTests(FsckCase):
         self.struck_off_meanwhile()
         self.assertEqual(self.told(), [("b", 0, Damage.CORRUPT, "chunk-3")])
 
-    def struck_off_meanwhile(self) -> None:
+    def struck_off_meanwhile(self, and_then=lambda: None) -> None:
         """Look at a file whose replica on chunk-3 is struck off the record after that was read."""
         stored = self.metadata.file("b").chunks[0]
         nodes = list(stored.nodes)
@@ -236,6 +249,7 @@ class DeepTests(FsckCase):
             stored.nodes[:] = nodes
             answer = page(request)
             stored.nodes.remove("chunk-3")
+            and_then()
             return answer
 
         self.metadata._Survey = survey  # type: ignore[method-assign]
