@@ -35,9 +35,9 @@ class LogCheck:
         self._world = world
 
     def __enter__(self) -> LogCheck:
+        self._former_hook, sys.unraisablehook = sys.unraisablehook, self._unraisable
         gc.collect()
         globalLogPublisher.addObserver(self)
-        self._former_hook, sys.unraisablehook = sys.unraisablehook, self._unraisable
         return self
 
     def __exit__(
