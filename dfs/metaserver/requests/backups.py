@@ -89,7 +89,9 @@ class BackupRequests:
             if reading.last is not None and request.offset == reading.offset - len(reading.last):
                 return reading.last
         raise PreconditionFailed(
-            "the backup was given up, because the leader changed or needed its tables for something else", "try again"
+            "the backup was given up: the leader changed, it needed its tables for something else, or too many files "
+            "changed meanwhile",
+            "try again",
         )
 
     async def keep(self, request: m.KeepBackup) -> m.Done:
