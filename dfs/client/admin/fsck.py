@@ -117,8 +117,8 @@ async def _read(
 async def _still(context: Context, part: Part, finding: Finding) -> bool:
     """Whether a finding holds, or whether its file has gone or its replica has moved since the survey.
 
-    A node reports the fault that our read has shown it, so the replica may be struck off by now.  Wrong bytes are told of
-    all the same.  So is a missing replica that has left its chunk short, which a move never does.
+    A node reports the fault that our read has shown it, so the replica may be struck off by now.  Wrong bytes are told
+    of all the same.  So is a missing replica that has left its chunk short, which a move never does.
     """
     file_id = FileId(finding.file_id)
     try:
