@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator
 
 from dfs.client.admin.nodes import Operator
+from dfs.client.concurrency import pause
 from dfs.client.context import Context
 from dfs.client.download.download import download_to_stream
 from dfs.client.progress import Meter
@@ -22,6 +23,7 @@ from dfs.protocol.errors import ClusterFull, InternalError
 from dfs.protocol.values import CHUNK_SIZE, NodeState
 
 PARALLEL = 2  # chunks in flight
+REPORTS_PATIENCE = 30.0  # seconds to wait until a new leader knows the space of all disks
 
 
 class MetadataBackups:
@@ -52,10 +54,20 @@ class MetadataBackups:
     async def _check_room(self) -> None:
         """A backup takes no space that would end the trash early, or that uploads need."""
         size, policy = (await self.state()).size, await self._context.policies.of(m.BACKUP_NAME)
-        alive = [node for node in await Operator(self._context).nodes() if node.state is NodeState.ALIVE]
+        alive = await self._alive_nodes()
         roomy = sum(node.fullness < Fullness.YIELDING and node.free > 2 * size for node in alive)
         if roomy < min(len(alive), policy.scheme.pieces if policy else len(alive)):
             raise ClusterFull("the disks are too full for a backup of the metadata", "delete files, or add a disk")
+
+    async def _alive_nodes(self) -> list[m.NodeInfo]:
+        """A new leader counts a node as alive before it has heard from it, and shows it without any space."""
+        reactor = self._context.runtime.reactor
+        deadline = reactor.seconds() + REPORTS_PATIENCE
+        while True:
+            alive = [node for node in await Operator(self._context).nodes() if node.state is NodeState.ALIVE]
+            if all(node.total for node in alive) or reactor.seconds() >= deadline:
+                return alive
+            await pause(reactor, 1.0)
 
     async def _sealed(self, reader: bytes, opened: m.TablesOpened) -> AsyncIterator[bytes]:
         context, head = self._context, BackupHead(opened.moment.key_number, opened.moment.wall_ms, opened.salt)

@@ -174,6 +174,20 @@ async def not_on_full_disks(env: Environment) -> None:
     check(not held(env), "it was stored all the same")
 
 
+async def right_after_a_start(env: Environment) -> None:
+    """Disks that have not told the new leader their space yet are not taken for full."""
+    files = await env.client.enter()
+    await env.put("f", 1000)
+    for node in (*env.cluster.chunks.values(), leader := await env.leader()):
+        node.kill()
+    leader.start()
+    await env.leader()
+    making = env.client.run(files.backups.make())
+    await env.sleep(3.0)
+    env.cluster.start()
+    check((await making).count == 1, "no backup was made")
+
+
 async def nothing_is_deleted(env: Environment) -> None:
     """After the backup, all that its tables would end is given a new life.  The restore keeps every replica, for longer
     than the trash, the window, uploads and expiry rules last, though it is killed in each step."""
@@ -394,6 +408,7 @@ SCENARIOS = (
     Scenario("S28", "an idle cluster needs no backup", only_changes_count, ONE, heals=False),
     Scenario("S28", "a backup fails its check", wrong_tables_do_not_count, evolve(ONE, scrub_period=0.0), heals=False),
     Scenario("S28", "no backup on full disks", not_on_full_disks, heals=False),
+    Scenario("S28", "a backup right after a start", right_after_a_start, ONE, heals=False),
     Scenario("S16", "a restore deletes nothing", nothing_is_deleted, ClusterSettings(keep_deleted=TRASH), heals=False),
     Scenario("S28", "restored after coding", partial(converted_since, "3", "4+2"), SIX, heals=False),
     Scenario("S28", "restored after decoding", partial(converted_since, "4+2", "3"), SIX, heals=False),
