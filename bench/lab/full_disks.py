@@ -53,7 +53,7 @@ CHANGES = """
 import sys
 from dfs.client import blocking
 from dfs.protocol.values import Properties
-with blocking.connect(patience=float(sys.argv[2])) as fs:
+with blocking.connect(patience=2) as fs:
     for number in range(10_000):
         fs.set_properties(sys.argv[1], Properties().changed({"note": f"{number:8}" * 1000}))
         print(end=".", flush=True)
@@ -188,7 +188,7 @@ class FullDisksCase(ServeCase):
 
     def change_until_refused(self) -> int:
         """Change the properties of a file until the metadata is read-only.  Returns how often that worked."""
-        line = [sys.executable, "-c", CHANGES, f"{BUCKET}/kept", str(AT_ONCE)]
+        line = [sys.executable, "-c", CHANGES, f"{BUCKET}/kept"]
         done = subprocess.run(line, env=self.environment, cwd=self.folder, capture_output=True, text=True, check=False)
         self.assertIn("files can only be read", done.stderr)
         return len(done.stdout)
