@@ -19,7 +19,7 @@ from dfs.client.upload.upload import upload_stream
 from dfs.disk.marks import Fullness
 from dfs.protocol import messages as m
 from dfs.protocol.backup_file import BLOCK, BackupHead, seal_block
-from dfs.protocol.errors import ClusterFull, InternalError
+from dfs.protocol.errors import ClusterFull, InternalError, Unavailable
 from dfs.protocol.values import CHUNK_SIZE, NodeState
 
 PARALLEL = 2  # chunks in flight
@@ -60,13 +60,17 @@ class MetadataBackups:
             raise ClusterFull("the disks are too full for a backup of the metadata", "delete files, or add a disk")
 
     async def _alive_nodes(self) -> list[m.NodeInfo]:
-        """A new leader counts a node as alive before it has heard from it, and shows it without any space."""
+        """Those that have told their space.  A new leader counts a node as alive before it has heard from it."""
         reactor = self._context.runtime.reactor
         deadline = reactor.seconds() + REPORTS_PATIENCE
         while True:
             alive = [node for node in await Operator(self._context).nodes() if node.state is NodeState.ALIVE]
-            if all(node.total for node in alive) or reactor.seconds() >= deadline:
-                return alive
+            heard, is_late = [node for node in alive if node.total], reactor.seconds() >= deadline
+            if heard and (is_late or len(heard) == len(alive)):
+                return heard
+            if is_late:
+                hint = "try again when `dfs status` shows the disks"
+                raise Unavailable("no disk answers, so the metadata cannot be backed up", hint)
             await pause(reactor, 1.0)
 
     async def _sealed(self, reader: bytes, opened: m.TablesOpened) -> AsyncIterator[bytes]:

@@ -20,7 +20,7 @@ from dfs.metaserver.healing.unplaceable import ROUND_SECONDS
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.raft_snapshot import Source
 from dfs.protocol import messages as m
-from dfs.protocol.errors import ClusterFull, InternalError, PermissionDenied
+from dfs.protocol.errors import ClusterFull, InternalError, PermissionDenied, Unavailable
 from dfs.protocol.security.keys import read_key_file
 from dfs.protocol.security.logins import Login
 from dfs.protocol.values import TAG, Properties
@@ -33,6 +33,7 @@ from dfs.simulation.scenarios.scenario import Environment, Scenario, check, endi
 
 TRASH = 60.0
 ONE = ClusterSettings(meta_nodes=1, tick=0.2)
+PATIENT = evolve(ONE, suspect_after=10.0, dead_after=600.0, heartbeat_interval=1.0)  # as in a real cluster
 
 
 def held(env: Environment) -> set[tuple[str, int, int]]:
@@ -174,18 +175,35 @@ async def not_on_full_disks(env: Environment) -> None:
     check(not held(env), "it was stored all the same")
 
 
-async def right_after_a_start(env: Environment) -> None:
-    """Disks that have not told the new leader their space yet are not taken for full."""
+async def with_late_disks(env: Environment, delay: float) -> m.Backups:
+    """Start everything again, and ask for a backup so many seconds before the chunk servers are there."""
     files = await env.client.enter()
-    await env.put("f", 1000)
     for node in (*env.cluster.chunks.values(), leader := await env.leader()):
         node.kill()
     leader.start()
     await env.leader()
     making = env.client.run(files.backups.make())
-    await env.sleep(3.0)
+    await env.sleep(delay)
     env.cluster.start()
-    check((await making).count == 1, "no backup was made")
+    return await making
+
+
+async def right_after_a_start(env: Environment) -> None:
+    """Disks that have not told the new leader their space yet are not taken for full."""
+    await env.put("f", 1000)
+    check((await with_late_disks(env, 3.0)).count == 1, "no backup was made")
+
+
+async def late_full_disks(env: Environment) -> None:
+    """Nor are they taken for roomy once they have become suspect, or if they do not come."""
+    await env.put("f", 1000)
+    for name, server in env.cluster.chunk_servers():
+        assert server.store is not None
+        marks = server.store.disk.room.marks
+        env.cluster.chunks[name].host.disk.fill((marks.quarantine + marks.trash) // 2)
+    for delay, kind, words in ((12.0, ClusterFull, "for a backup"), (40.0, Unavailable, "no disk answers")):
+        error = await refused(with_late_disks(env, delay), kind)
+        check(words in error.message, f"it was tried: {error}")
 
 
 async def nothing_is_deleted(env: Environment) -> None:
@@ -409,6 +427,7 @@ SCENARIOS = (
     Scenario("S28", "a backup fails its check", wrong_tables_do_not_count, evolve(ONE, scrub_period=0.0), heals=False),
     Scenario("S28", "no backup on full disks", not_on_full_disks, heals=False),
     Scenario("S28", "a backup right after a start", right_after_a_start, ONE, heals=False),
+    Scenario("S28", "no backup on full disks that start late", late_full_disks, PATIENT, heals=False),
     Scenario("S16", "a restore deletes nothing", nothing_is_deleted, ClusterSettings(keep_deleted=TRASH), heals=False),
     Scenario("S28", "restored after coding", partial(converted_since, "3", "4+2"), SIX, heals=False),
     Scenario("S28", "restored after decoding", partial(converted_since, "4+2", "3"), SIX, heals=False),
