@@ -18,10 +18,13 @@ from dfs.client.admin.survey import Part, parts
 from dfs.client.context import Context
 from dfs.protocol.errors import FileNotFound, UnknownRequest
 from dfs.protocol.messages import ChunkPage, FileInfo, GetFile, GetStatus, ListChunks, Status
-from dfs.protocol.values import FileId, When
+from dfs.protocol.values import FileId, NodeState, When
 
 CORRUPT = frozenset((Damage.UNSOUND, Damage.LOST, Damage.BROKEN, Damage.CORRUPT, Damage.MISSING))
 """What is more than a lack of copies."""
+
+UNCOUNTED = frozenset((NodeState.DEAD, NodeState.DRAINED))
+"""Holders that stay on record after their replica has been replaced."""
 
 BATCH = 8
 """Chunks for each reader of a deep check, after which the findings are told."""
@@ -132,9 +135,11 @@ async def _still(context: Context, part: Part, finding: Finding) -> bool:
                 continue
             if any(replica.node == finding.node for replica in chunk.holders):
                 return True
-            if finding.damage is Damage.MISSING and len(chunk.holders) < len(part.readable(seen)):
+            left = sum(replica.state not in UNCOUNTED for replica in chunk.holders)
+            before = sum(node.state not in UNCOUNTED for node in part.readable(seen))
+            if finding.damage is Damage.MISSING and left < before:
                 wanted = chunk.stripe.scheme.pieces if chunk.stripe else (await _file(context, file_id)).replication
-                return len(chunk.holders) < wanted
+                return left < wanted
     except FileNotFound:
         return False
     return False

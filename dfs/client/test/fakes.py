@@ -300,7 +300,7 @@ class FakeMetadata:
 
     def _chunk_info(self, file_id: FileId, stored: Stored) -> m.ChunkInfo:
         chunk = stored.committed
-        replicas = tuple(m.Replica(node, f"{node}:1", NodeState.ALIVE) for node in stored.nodes)
+        replicas = tuple(m.Replica(node, f"{node}:1", self.states.get(node, NodeState.ALIVE)) for node in stored.nodes)
         return m.ChunkInfo(
             chunk.index,
             chunk_id(CLUSTER, file_id, chunk.index),

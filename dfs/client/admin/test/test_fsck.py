@@ -233,6 +233,21 @@ class DeepTests(FsckCase):
         self.struck_off_meanwhile()
         self.assertEqual(self.told(), [("b", 0, Damage.MISSING, "chunk-3")])
 
+    def test_missing_beside_a_dead_holder(self) -> None:
+        self.missing_beside(NodeState.DEAD)
+
+    def test_missing_beside_a_drained_holder(self) -> None:
+        self.missing_beside(NodeState.DRAINED)
+
+    def missing_beside(self, state: NodeState) -> None:
+        """A holder that was replaced and is still on record does not make up for the missing replica."""
+        self.cluster.servers["chunk-3"].data.clear()
+        self.cluster.servers["chunk-4"] = self.cluster.servers["chunk-1"]
+        self.metadata.states = {"chunk-4": state}
+        self.metadata.file("b").chunks[0].nodes.append("chunk-4")
+        self.struck_off_meanwhile()
+        self.assertEqual(self.told(), [("b", 0, Damage.MISSING, "chunk-3")])
+
     def test_set_aside_meanwhile(self) -> None:
         """Bad bytes that their node noticed, too, when it read them for us, and set aside, are told of (S11)."""
         self.cluster.servers["chunk-3"].served = bytes.upper
