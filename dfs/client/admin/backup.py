@@ -69,8 +69,7 @@ class MetadataBackups:
             if heard and (is_late or len(heard) == len(alive)):
                 return heard
             if is_late:
-                hint = "try again when `dfs status` shows the disks"
-                raise Unavailable("no disk answers, so the metadata cannot be backed up", hint)
+                raise Unavailable("no disk is in service for a backup of the metadata", "look at `dfs status`")
             await pause(reactor, 1.0)
 
     async def _sealed(self, reader: bytes, opened: m.TablesOpened) -> AsyncIterator[bytes]:

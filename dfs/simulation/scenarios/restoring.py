@@ -201,7 +201,7 @@ async def late_full_disks(env: Environment) -> None:
         assert server.store is not None
         marks = server.store.disk.room.marks
         env.cluster.chunks[name].host.disk.fill((marks.quarantine + marks.trash) // 2)
-    for delay, kind, words in ((12.0, ClusterFull, "for a backup"), (40.0, Unavailable, "no disk answers")):
+    for delay, kind, words in ((12.0, ClusterFull, "for a backup"), (40.0, Unavailable, "no disk is in service")):
         error = await refused(with_late_disks(env, delay), kind)
         check(words in error.message, f"it was tried: {error}")
 
