@@ -135,9 +135,9 @@ async def _still(context: Context, part: Part, finding: Finding) -> bool:
                 continue
             if any(replica.node == finding.node for replica in chunk.holders):
                 return True
-            left = sum(replica.state not in UNCOUNTED for replica in chunk.holders)
-            before = sum(node.state not in UNCOUNTED for node in part.readable(seen))
-            if finding.damage is Damage.MISSING and left < before:
+            before = {node.name for node in part.readable(seen) if node.state not in UNCOUNTED}
+            left = sum(replica.node in before or replica.state not in UNCOUNTED for replica in chunk.holders)
+            if finding.damage is Damage.MISSING and left < len(before):
                 wanted = chunk.stripe.scheme.pieces if chunk.stripe else (await _file(context, file_id)).replication
                 return left < wanted
     except FileNotFound:

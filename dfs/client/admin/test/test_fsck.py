@@ -220,6 +220,17 @@ class DeepTests(FsckCase):
         self.struck_off_meanwhile(lambda: self.metadata.file("b").chunks[0].nodes.append("chunk-4"))
         self.assertEqual(self.found, [])
 
+    def test_moved_while_another_holder_died(self) -> None:
+        """That death is not blamed on the node whose replica has moved."""
+        self.cluster.servers["chunk-3"].data.clear()
+
+        def meanwhile() -> None:
+            self.metadata.file("b").chunks[0].nodes.append("chunk-4")
+            self.metadata.states = {"chunk-2": NodeState.DEAD}
+
+        self.struck_off_meanwhile(meanwhile)
+        self.assertEqual(self.found, [])
+
     def test_trimmed_meanwhile(self) -> None:
         """A replica that its file no longer asks for is not told of."""
         self.cluster.servers["chunk-3"].data.clear()
