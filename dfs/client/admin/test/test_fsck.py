@@ -245,13 +245,14 @@ class DeepTests(FsckCase):
         self.assertEqual(self.told(), [("b", 0, Damage.MISSING, "chunk-3")])
 
     def test_missing_beside_a_dead_holder(self) -> None:
+        """A dead holder that is still on record does not make up for the missing replica."""
         self.missing_beside(NodeState.DEAD)
 
     def test_missing_beside_a_drained_holder(self) -> None:
+        """Neither does a drained one."""
         self.missing_beside(NodeState.DRAINED)
 
     def missing_beside(self, state: NodeState) -> None:
-        """A holder that was replaced and is still on record does not make up for the missing replica."""
         self.cluster.servers["chunk-3"].data.clear()
         self.cluster.servers["chunk-4"] = self.cluster.servers["chunk-1"]
         self.metadata.states = {"chunk-4": state}
