@@ -281,14 +281,14 @@ class RunLoop:
             tell("{node} steps down as the leader of term {term}: {why}", node=node, term=led, why=why)
 
     def tick(self, ticks: int) -> None:
-        """The ticker's body: after a stall the core counts it once and drains its sockets first."""
-        core, config = self.core, self._config
+        """The ticker's body: a call that comes late counts as one tick, because this member has not listened meanwhile."""
+        core = self.core
         if self._ticker.late > HELD_UP:
             _log.warn(
                 "the process stalled for {late:.3f} s: the machine is busy, or was paused", late=self._ticker.late
             )
         self._watch_disk()
-        if ticks > max(self._quiet, config.election_ticks // 2):  # what it slept through is no stall
+        if ticks > self._quiet:  # what it slept through is no stall
             self._tell(core.stalled, ticks)
             ticks = 1
         for _ in range(ticks):

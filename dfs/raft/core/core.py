@@ -115,8 +115,8 @@ class RaftCore:
             raise
 
     def stalled(self, ticks: int) -> None:
-        """The loop stood still for about ``ticks``, more than half an election time-out: call it before the next
-        ``tick``; sockets are drained before this member campaigns."""
+        """The loop came late, after about ``ticks``: call this and then ``tick`` once.  The others are not blamed for
+        that time, and sockets are drained before this member campaigns."""
         self._guard(election.stalled, self._enter(), ticks)
 
     def disk_slow(self, slow: bool) -> None:

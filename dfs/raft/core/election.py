@@ -136,13 +136,15 @@ def leader_refused(s: State, member: str) -> None:
 
 
 def stalled(s: State, ticks: int) -> None:
-    """The local loop stood still for ``ticks``: what the leader said meanwhile, or its followers, still waits in the
-    sockets."""
+    """The local loop stood still for ``ticks``.  That is not silence of the others, whose messages may wait in the
+    sockets.  So on a busy machine every time-out stretches to as many turns of the loop as it has ticks.
+
+    Only the first stalls after a message put a campaign off, or a loop that is always late would never begin one."""
+    if s.role is Role.LEADER:
+        s.heartbeat_elapsed = s.config.heartbeat_ticks  # the others have waited meanwhile
+    elif s.heard_ticks < s.timeout:
+        s.elapsed = min(s.elapsed, max(s.timeout - DRAIN_TICKS, 0))
     s.heard_ticks += ticks
-    s.elapsed = min(s.elapsed, max(s.timeout - DRAIN_TICKS, 0))
-    most = s.config.election_ticks - DRAIN_TICKS - 1
-    for progress in s.progress.values():
-        progress.silent_ticks = max(progress.silent_ticks, min(progress.silent_ticks + ticks, most))
 
 
 def disk_slow(s: State, slow: bool) -> None:

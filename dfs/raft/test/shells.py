@@ -186,6 +186,7 @@ class Cluster:
         self.joined: dict[str, str] = {}
         self.sent: list[tuple[str, str, bytes]] = []
         self.drop_share = 0.0
+        self.latency = 0.0005
         self._chance = self.world.random("wire")
         if start:
             for name in names:
@@ -255,7 +256,7 @@ class Cluster:
             return
         if member not in self.reached.get(sender, {}):
             return
-        delay = 0.0005 + 0.001 * self._chance.random()
+        delay = self.latency + 0.001 * self._chance.random()
         self.world.clock.callLater(delay, self._deliver, sender, member, payload)
 
     def _deliver(self, sender: str, name: str, payload: bytes) -> None:

@@ -400,8 +400,7 @@ class Member:
         core = self.up
         if self._missed:
             missed, self._missed = self._missed, 0
-            if missed > self.plan.config.election_ticks // 2:
-                core.stalled(missed)
+            core.stalled(missed)
         lane = self.lane
         if lane.syncing and not self._slow and clock.now - lane.began > self.plan.config.election_ticks * TICK:
             self._slow = True
