@@ -85,7 +85,8 @@ class Compactor:
         elif self._seen_commit > self._marked and now - self._seen_at >= IDLE_TIME and self._lane.idle:
             self._marked = self._seen_commit
             self._watch(self._lane.run(self._storage.mark_commit, self._marked))
-        due = now - self._synced_at >= self._config.sync_interval
+        interval = self._config.sync_interval
+        due = now - self._synced_at >= interval or now - self._seen_at >= interval / 2  # so that disks rest sooner
         if not self._busy and self._applied_since and (due or self._applied_since >= self._config.sync_entries):
             self._begin(has_room=True)
 

@@ -352,6 +352,19 @@ class DiskTests(SynchronousTestCase):
         disk.flip_bits("/raft/log-0000000000000001", offset)
         self.assertRaises(StorageCorrupt, cluster.start, "a")
 
+    def test_idle_tables_are_synced(self) -> None:
+        """The last write of a change comes five seconds after it, and not only with the next sync of the interval."""
+        cluster = Cluster()
+        cluster.world.run(30.0)
+        cluster.propose(b"synced at once")
+        cluster.world.run(1.0)
+        cluster.propose(b"last")
+        stores = [member.store for member in cluster.members.values()]
+        cluster.world.run(4.5)
+        self.assertEqual({store.durable[1][-1] for store in stores}, {b"synced at once"})
+        cluster.world.run(1.5)
+        self.assertEqual({store.durable[1][-1] for store in stores}, {b"last"})
+
     def test_full_disk_while_idle(self) -> None:
         """R32: a full disk that keeps the commit marker from being written stops nobody."""
         cluster = Cluster(count=1, segment_length=2048)
