@@ -115,6 +115,11 @@ class RaftNode:
         """How many bytes the log can take on a disk without free space."""
         return 0 if self._storage is None else self._storage.reserved
 
+    @property
+    def is_full(self) -> bool:
+        """Whether a write of the log waits for space."""
+        return self._running is not None and self._running.lane.is_full
+
     async def reserve(self, length: int) -> None:
         """Raise ``reserved`` to ``length``, if the disk has room.  Raises DiskError."""
         if self._storage is not None and self._running is not None and self._running.serving:

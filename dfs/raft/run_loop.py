@@ -281,7 +281,7 @@ class RunLoop:
             tell("{node} steps down as the leader of term {term}: {why}", node=node, term=led, why=why)
 
     def tick(self, ticks: int) -> None:
-        """The ticker's body: a call that comes late counts as one tick, because this member has not listened meanwhile."""
+        """The ticker's body: a late call counts as one tick, because this member has not listened meanwhile."""
         core = self.core
         if self._ticker.late > HELD_UP:
             _log.warn(
@@ -308,7 +308,8 @@ class RunLoop:
             self._disk_slow = slow
             self._tell(core.disk_slow, slow)
         if slow and lane.is_full:
-            self._tell(core.step_aside, "its disk is full")
+            if core.commit_index > core.kept_commit:  # else the others are full too, and nobody could be elected
+                self._tell(core.step_aside, "its disk is full")
         elif slow and waited > HANG:
             self._tell(core.step_aside, f"its disk has not answered for {HANG:g} s")
 

@@ -5,7 +5,7 @@ log, behind the end of its tables, and in its ballast.  If another program takes
 
 1. The member is *short* and raises an alarm.  Where a majority is short, new files are refused and all else goes on.
 2. Once it has used most of its reserve too, it is *exhausted*.  Where a majority is, the metadata is read-only.
-3. With still less its log waits, and a leader hands leadership over, so one full disk stops nobody.
+3. With still less its log waits.  A leader hands over if a majority has room, and otherwise stays to serve reads.
 """
 
 from __future__ import annotations
@@ -74,9 +74,12 @@ class DiskSpace:
 
     @property
     def is_exhausted(self) -> bool:
-        """Free space counts only where none can be allocated in advance, because another program may take it."""
+        """Free space counts only where none can be allocated in advance, because another program may take it.
+        btrfs may show free space and still refuse the log's write."""
         if not self.is_short or self._space is None:
             return False
+        if self._raft.is_full:
+            return True
         for_log, for_tables = self._raft.reserved, self._machine.reserved
         free = self._space.writable + self._held if for_log + for_tables < MIB else 0
         return free + min(for_log, for_tables - self._marks(self._space.total, self.tables).log) < LAST_PART
@@ -102,7 +105,7 @@ class DiskSpace:
         own = space.writable + self._held + self._raft.reserved + self._machine.reserved
         part = self._marks(space.total, self.tables).member
         is_bare = space.writable + self._held < LOG_MARK + LOG_SEGMENT  # a small disk, whose reserve lasts only seconds
-        self.is_short = is_bare or own < (part if self.is_short else part * 3 // 4)
+        self.is_short = is_bare or self._raft.is_full or own < (part if self.is_short else part * 3 // 4)
         if self.is_short:
             sentence = f"{self.node}: the disk of {self._folder} is full, and little is left for metadata"
             self._alarms.set(ProblemKind.METADATA_SPACE, self.node, sentence)

@@ -2,22 +2,25 @@
 
 from __future__ import annotations
 
+import errno
+
 from attrs import evolve
 from twisted.internet.error import CannotListenError
 from twisted.internet.protocol import Factory
 from twisted.python.failure import Failure
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.disk.errors import Locked
+from dfs.disk.errors import DiskFull, Locked
 from dfs.disk.marks import LOG_MARK, LOG_SEGMENT
 from dfs.kv.errors import StoreCorrupt, StoreFailed
 from dfs.kv.interfaces import Batch
 from dfs.metaserver.cluster import ballast
+from dfs.metaserver.cluster.disk_space import READ_ONLY
 from dfs.metaserver.damaged_tables import open_machine
 from dfs.metaserver.server import MetaServer
 from dfs.metaserver.test.cluster import KEY, PORT, Cluster, Meta
 from dfs.protocol import messages as m
-from dfs.protocol.errors import ClusterFull, DFSError
+from dfs.protocol.errors import ClusterFull, DeadlinePassed, DFSError, Unavailable
 from dfs.protocol.values import CHUNK_SIZE
 from dfs.raft.errors import StorageCorrupt, WrongCluster
 
@@ -312,6 +315,27 @@ class LifeTests(SynchronousTestCase):
         disk.volume.foreign = 0
         cluster.world.run_until(lambda: cluster.status(leader).applied == cluster.status(other).applied)
         self.assertEqual(leader.fatal, [])
+
+    def test_no_log_can_be_written(self) -> None:
+        """R32: a file system that copies on write may refuse the log's writes, although it shows free space.  The
+        leader stays, serves reads, and says why it refuses changes."""
+        cluster = self.cluster(3)
+        file, leader = cluster.store("a"), cluster.leader()
+        for meta in cluster.metas:
+            meta.host.disk.inject("pwrite", "/data/raft/log-", DiskFull, errno.ENOSPC, count=None)
+        create = m.CreateUpload(cluster.operation(), "b", 1, CHUNK_SIZE, 3, 1)
+        self.assertRaises(DeadlinePassed, cluster.ask, leader, create)
+        cluster.world.run(120.0)
+        self.assertIs(cluster.leader(), leader)
+        self.assertEqual(cluster.ask(leader, m.GetFile("a", None)), file)
+        self.assertIn(READ_ONLY, cluster.status(leader).alarms)
+        refused = self.assertRaises(Unavailable, cluster.ask, leader, m.DeleteFile(cluster.operation(), "a", None))
+        self.assertEqual(refused.message, READ_ONLY)
+        for meta in cluster.metas:
+            meta.host.disk.recover()
+        cluster.world.run(16.0)
+        self.assertEqual(cluster.status(leader).alarms, ())
+        cluster.store("c")
 
     def test_damaged_tables(self) -> None:
         """Tables that failed a check are kept aside, and the member fetches them from the others.  Its log says

@@ -5,8 +5,8 @@ Order is everything here: Readys are made durable in their order, and their
 durable.  Memory is bounded by the core's limits: it takes no more
 proposals than ``uncommitted_bytes``, and a follower's leader no more than its window.
 
-A full disk is treated as a write that hangs.  The batch is kept and retried every second while space is freed, and a
-leader steps down until the disk answers.  Any other error is fatal.
+A full disk is treated as a write that hangs.  The batch is kept and retried every second while space is freed.  A
+leader hands over if the others commit without it, and otherwise stays and serves reads.  Any other error is fatal.
 """
 
 from __future__ import annotations

@@ -13,7 +13,7 @@ from zope.interface.verify import verifyObject
 from dfs.disk.errors import DiskError
 from dfs.raft.errors import NotLeader, OutcomeUnknown, Stopped, StorageCorrupt, StorageFailed, WrongCluster
 from dfs.raft.interfaces import IStateMachine
-from dfs.raft.run_loop import RunLoop
+from dfs.raft.run_loop import HANG, RunLoop
 from dfs.raft.test.shells import Cluster, ListMachine, Member, Store, node_of, outcome
 
 
@@ -338,6 +338,25 @@ class DiskTests(SynchronousTestCase):
         cluster.propose(b"two")
         disk.capacity = capacity
         self.assertIn(b"two", cluster.settle(timeout=60.0))
+
+    def test_majority_is_full(self) -> None:
+        """R32: no other leader could be elected, so this one stays and serves reads until there is room."""
+        for count, full in (1, 1), (3, 2), (3, 3):
+            cluster = Cluster(count=count)
+            cluster.propose(b"one")
+            leader = cluster.leader()
+            members = sorted(cluster.members.values(), key=lambda member: member is not leader)
+            capacities = {member.host.disk: member.host.disk.capacity for member in members[:full]}
+            for disk in capacities:
+                disk.capacity = disk.used
+            answer = outcome(node_of(leader).propose(b"x" * 40_000))
+            cluster.world.run(2 * HANG)
+            cluster.world.run_until(node_of(leader).read_index(), 1.0)
+            self.assertEqual((answer, leader.store.now[1]), ([], (b"one",)))
+            for disk, capacity in capacities.items():
+                disk.capacity = capacity
+            cluster.world.run(3.0)
+            self.assertEqual(answer, [b"2"])
 
     def test_idle_log_is_marked(self) -> None:
         """R29 S30: once the log has been idle, damage to its last committed entry stops the restart."""
