@@ -272,9 +272,11 @@ class RaftNode:
 
     @property
     def reads_at_once(self) -> bool:
-        """Whether a read of this moment needs no :meth:`read_index`, as at the only voter of a cluster."""
+        """Whether a read of this moment needs no :meth:`read_index`, because a quorum runs in this process."""
         running = self._running
-        return running is not None and running.serving and not running.stopping and running.core.reads_at_once
+        if running is None or not running.serving or running.stopping:
+            return False
+        return running.core.reads_at_once(running.is_followed_by)
 
     @property
     def is_machine_idle(self) -> bool:

@@ -78,6 +78,7 @@ class RunLoop:
         clock, storage = runtime.reactor, opened.storage
         self._config, self._clock, self._storage = config, clock, storage
         self._transport, self._leadership, self._removal, self._ended = transport, leadership, removal, ended
+        self._neighbours, self._cluster = runtime.neighbours, storage.identity.cluster_id
         self._reached: dict[str, str] | None = None
         self.stopping = False
         self.serving = self._turn_asked = self._disk_slow = self._held = False
@@ -103,12 +104,15 @@ class RunLoop:
     def start(self) -> None:
         """Begin to tick."""
         self.serving = True
+        self._neighbours[self._cluster, self._config.node] = self._followed
         self._reach(Membership(self.core.configuration))
         self._ticker.start()
         self.ask_turn()
 
     def silence(self) -> None:
         """Send, write and answer nothing more; end every waiting Deferred."""
+        if self.serving:  # it may be started elsewhere now, and vote there
+            self._neighbours.pop((self._cluster, self._config.node), None)
         self.serving = False
         self._ticker.stop()
         self.lane.stop()
@@ -127,6 +131,16 @@ class RunLoop:
             return
         self.silence()
         self._ended(failure)
+
+    # Members in the same process
+
+    def is_followed_by(self, member: str) -> bool:
+        """Whether that member runs in this process, and follows this one in its present term."""
+        followed = self._neighbours.get((self._cluster, member))
+        return followed is not None and followed() == (self._config.node, self.core.term)
+
+    def _followed(self) -> tuple[str | None, int]:
+        return self.core.leader, self.core.term
 
     # The membership
 

@@ -54,6 +54,9 @@ UNBOUNDED = 1 << 20
 """File descriptors where nobody counts them."""
 
 
+Neighbours = dict[tuple[bytes, str], Callable[[], tuple[str | None, int]]]
+
+
 @frozen
 class Runtime:
     """What a node is given to live on.
@@ -68,6 +71,8 @@ class Runtime:
     :ivar seals_loopback: whether connections within this machine are encrypted too.
     :ivar cores: processors of the machine.
     :ivar budget: the memory for coding jobs.  All servers of a process have the same one.
+    :ivar neighbours: the Raft members that run in this process, by cluster id and name.  Each tells the leader that it
+        follows, and the term.
     """
 
     reactor: Any
@@ -80,3 +85,4 @@ class Runtime:
     seals_loopback: bool = False
     cores: int = 2
     budget: Budget = Factory(lambda: Budget(CODING_MEMORY))
+    neighbours: Neighbours = Factory(dict)

@@ -12,7 +12,7 @@ from attrs import evolve
 
 from dfs.runtime.budget import CODING_MEMORY, Budget
 from dfs.runtime.errors import SettingError
-from dfs.runtime.interfaces import UNBOUNDED, Runtime
+from dfs.runtime.interfaces import UNBOUNDED, Neighbours, Runtime
 from dfs.runtime.names import Names
 from dfs.runtime.options import one_of
 from dfs.runtime.settings import Setting, resolve
@@ -24,8 +24,9 @@ LOOKUPS = 16
 ENCRYPT = Setting("DFS_ENCRYPT", one_of("auto", "always"), "auto", "always: encrypt loopback connections too.")
 """From the environment only, so that it holds for every program that uses dfs."""
 
+# Of this process:
 _BUDGET = Budget(CODING_MEMORY)
-"""Of this process."""
+_NEIGHBOURS: Neighbours = {}
 
 
 def real_runtime(reactor: Any, threads: PoolThreads | None = None) -> Runtime:
@@ -46,6 +47,7 @@ def real_runtime(reactor: Any, threads: PoolThreads | None = None) -> Runtime:
         seals_loopback=encrypt == "always",
         cores=os.cpu_count() or 1,
         budget=_BUDGET,
+        neighbours=_NEIGHBOURS,
     )
 
 

@@ -284,10 +284,11 @@ class RaftCore:
         them."""
         return min(self._state.commit, self._state.log.durable)
 
-    @property
-    def reads_at_once(self) -> bool:
-        """Whether what is applied now would pass :meth:`read_index` without a message or a wait."""
-        return self._halted is None and read_index.needs_none(self._state)
+    def reads_at_once(self, follows: Callable[[str], bool]) -> bool:
+        """Whether what is applied now would pass :meth:`read_index`.
+
+        :param follows: whether that member is seen to follow this one in its present term, without a message."""
+        return self._halted is None and read_index.needs_none(self._state, follows)
 
     @property
     def applied_index(self) -> int:

@@ -12,6 +12,8 @@ time-out.
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from dfs.raft.core.progress import Mode
 from dfs.raft.core.state import Forwarded, State
 from dfs.raft.core.types import ReadState, Refusal, Role
@@ -87,10 +89,14 @@ def own_term_committed(s: State) -> bool:
     return s.log.term(s.commit) == s.term
 
 
-def needs_none(s: State) -> bool:
-    """Whether a read may be answered at once: the only voter is its own quorum, if it has applied all commits."""
-    is_alone = s.serves and s.is_voter and s.configuration.quorum == 1
-    return is_alone and s.applied >= s.commit and own_term_committed(s)
+def needs_none(s: State, follows: Callable[[str], bool]) -> bool:
+    """Whether a read may be answered at once: all commits are applied, and a round would tell nothing new.  So it is
+    if a quorum is seen to be in this term, because a member leaves its term before it votes in a later one.
+
+    :param follows: whether that member is seen to follow this leader in this term, at this very moment."""
+    if not (s.serves and s.applied >= s.commit and own_term_committed(s)):
+        return False
+    return sum([voter == s.me or follows(voter) for voter in s.configuration.voters]) >= s.configuration.quorum
 
 
 def begin_round(s: State) -> None:

@@ -9,7 +9,7 @@ import struct
 from collections.abc import Mapping, Sequence
 from typing import Any
 
-from attrs import define, field
+from attrs import define, evolve, field
 from twisted.internet.defer import Deferred
 from twisted.python.failure import Failure
 from zope.interface import implementer
@@ -26,6 +26,7 @@ from dfs.raft.interfaces import (
 )
 from dfs.raft.membership import Change, Configuration
 from dfs.raft.node import RaftNode
+from dfs.runtime.interfaces import Neighbours
 from dfs.simulation.world.host import SimulatedHost, World
 
 _MARK = struct.Struct(">QQ")
@@ -173,10 +174,13 @@ class Wire:
 
 
 class Cluster:
-    """``count`` members a, b, c ...; ``settings`` go into every NodeConfig."""
+    """``count`` members a, b, c ...; ``settings`` go into every NodeConfig.
 
-    def __init__(self, seed: int = 1, count: int = 3, start: bool = True, **settings: Any) -> None:
-        self.world = World(seed)
+    :param together: the names of those that see each other as in one process.
+    """
+
+    def __init__(self, seed: int = 1, count: int = 3, start: bool = True, together: str = "", **settings: Any) -> None:
+        self.world, self.together = World(seed), together
         names = "abcde"[:count]
         self.addresses = {name: f"{name}:1" for name in names}
         self.settings = {"segment_length": 1 << 14, **settings}
@@ -185,6 +189,7 @@ class Cluster:
         self.reached: dict[str, dict[str, str]] = {}
         self.joined: dict[str, str] = {}
         self.sent: list[tuple[str, str, bytes]] = []
+        self.neighbours: Neighbours = {}
         self.drop_share = 0.0
         self.latency = 0.0005
         self._chance = self.world.random("wire")
@@ -224,7 +229,7 @@ class Cluster:
         member.fatal, member.leads = [], []
         member.node = node = RaftNode(
             self.config(name, **changes),
-            member.host.runtime,
+            evolve(member.host.runtime, neighbours=self.neighbours if name in self.together else {}),
             member.host.disk,
             "/raft",
             ListMachine(member.store),
@@ -239,11 +244,15 @@ class Cluster:
 
     def kill(self, name: str) -> None:
         self.members[name].host.kill()
-        self.members[name].node = None
+        self._ended(name)
 
     def crash(self, name: str) -> None:
         self.members[name].host.crash()
+        self._ended(name)
+
+    def _ended(self, name: str) -> None:
         self.members[name].node = None
+        self.neighbours.pop((derived_cluster_id(self.addresses), name), None)
 
     def isolate(self, name: str) -> None:
         for other in self.members:

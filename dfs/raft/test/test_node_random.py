@@ -6,6 +6,7 @@ import random
 from collections.abc import Callable
 from typing import Any
 
+from twisted.internet.defer import succeed
 from twisted.trial.unittest import SynchronousTestCase
 
 from dfs.raft.membership import AddLearner, Change, Configuration, Promote, Remove
@@ -30,6 +31,7 @@ class Chaos:
             sync_interval=self.random.choice([0.05, 0.5, 5.0]),
             piece_length=self.random.choice([32, 1 << 10]),
             segment_length=self.random.choice([1 << 10, 1 << 14]),
+            together=("", "ab", "abcfgh")[seed % 3],
         )
         self.answers: dict[bytes, list[Any]] = {}
 
@@ -129,7 +131,7 @@ class ChangingChaos(Chaos):
             if member.serving and member.node is not None:
                 found: list[Any] = []
                 self.reads.append((done, member.name, found))
-                asked = member.node.read_index()
+                asked = succeed(0) if member.node.reads_at_once else member.node.read_index()
                 asked.addBoth(_noted, member, found)  # type: ignore[unused-awaitable]
 
 

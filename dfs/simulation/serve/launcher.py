@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
 
+from attrs import evolve
+
 from dfs.chunkserver.config import ChunkServerConfig
 from dfs.chunkserver.server import ChunkServer
 from dfs.disk.interfaces import IDisk
@@ -12,7 +14,7 @@ from dfs.metaserver.config import MetaConfig
 from dfs.metaserver.options import parse_peers
 from dfs.metaserver.server import MetaServer
 from dfs.runtime.address import parse_address
-from dfs.runtime.interfaces import Runtime
+from dfs.runtime.interfaces import Neighbours, Runtime
 from dfs.serve.launching import Start
 from dfs.simulation.cluster.nodes import Program, SimulatedNode
 from dfs.simulation.serve.drives import ROOT, SimulatedSystem
@@ -37,6 +39,7 @@ class SimulatedLauncher:
         self.running: dict[int, tuple[Start, SimulatedNode]] = {}
         self._machine, self._system = machine, system
         self._key, self._count = b"", 0
+        self._neighbours: Neighbours = {}
 
     def put(self, key: bytes) -> None:
         self._key = key
@@ -57,11 +60,17 @@ class SimulatedLauncher:
         host.disk, host.power_cut, host.wall_offset = files, self._machine.power_cut, self._machine.wall_offset
         host.restart()
         world.network.forwarded[self._machine.ip, parse_address(flags["advertise"]).port] = host.ip, PORT
-        build = _member if plugin == "dfs-meta" else _chunk_server
+        build = partial(_member, self._neighbours) if plugin == "dfs-meta" else _chunk_server
+        host.on_down.append(partial(self._forget, flags["node-id"]))
         node = SimulatedNode(host, partial(build, flags, f"{ROOT}/{folder}", self._key))
         self.running[start.number] = start, node
         node.start()
         return start
+
+    def _forget(self, name: str) -> None:
+        """The members of a machine see each other as those of one process do, until they are killed."""
+        for key in [key for key in self._neighbours if key[1] == name]:
+            del self._neighbours[key]
 
     def stop(self, start: Start) -> None:
         start.is_stopping = True
@@ -85,15 +94,16 @@ class SimulatedLauncher:
 
 
 def _member(
-    flags: Mapping[str, str], folder: str, key: bytes, runtime: Runtime, disk: IDisk, end: Callable[[str], None]
-) -> Program:
+    neighbours: Neighbours, flags: Mapping[str, str], folder: str, key: bytes, runtime: Runtime, disk: IDisk,
+    end: Callable[[str], None],
+) -> Program:  # fmt: skip
     config = MetaConfig(
         node=flags["node-id"], peers=parse_peers(flags["peers"], founding="join" not in flags), join="join" in flags,
         invitations="invitations" in flags, advertise=flags["advertise"], listen=f"tcp:{PORT}", folder=folder,
         cluster_key=key, store="memory", protect=True, keep_deleted=7 * 86_400.0, tick=TICK, election_ticks=10,
         heartbeat_interval=DEAD_AFTER / 4, suspect_after=DEAD_AFTER / 2, dead_after=DEAD_AFTER, lowers_quorum=True,
     )  # fmt: skip
-    server = MetaServer(config, runtime, disk, end)
+    server = MetaServer(config, evolve(runtime, neighbours=neighbours), disk, end)
     server.ready.addErrback(lambda failure: None)  # type: ignore[unused-awaitable]  # told by `end`
     return server
 
