@@ -5,8 +5,8 @@ arrive in one turn of the reactor share one entry and one sync of the log.  Wher
 told to ask again: the same operation takes effect once.
 
 Reads are linearizable.  All reads of one turn share one round to a quorum, which confirms that this node leads; it
-begins after the turn, so the answer contains everything that was acknowledged before the read arrived.  A sole
-voter needs no round.
+begins after the turn, so the answer contains everything that was acknowledged before the read arrived.  No round
+is needed if a quorum runs in this process.
 """
 
 from __future__ import annotations

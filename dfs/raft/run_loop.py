@@ -111,8 +111,8 @@ class RunLoop:
 
     def silence(self) -> None:
         """Send, write and answer nothing more; end every waiting Deferred."""
-        if self.serving:  # it may be started elsewhere now, and vote there
-            self._neighbours.pop((self._cluster, self._config.node), None)
+        if self._neighbours.get(key := (self._cluster, self._config.node)) == self._followed:
+            del self._neighbours[key]  # it may be started elsewhere now, and vote there
         self.serving = False
         self._ticker.stop()
         self.lane.stop()
@@ -140,7 +140,8 @@ class RunLoop:
         return followed is not None and followed() == (self._config.node, self.core.term)
 
     def _followed(self) -> tuple[str | None, int]:
-        return self.core.leader, self.core.term
+        """Nobody, once its reactor has ended: `dfs serve` drops a server that does not stop, and starts it again."""
+        return self.core.leader if self._clock.running else None, self.core.term
 
     # The membership
 

@@ -90,7 +90,7 @@ def own_term_committed(s: State) -> bool:
 
 
 def needs_none(s: State, follows: Callable[[str], bool]) -> bool:
-    """Whether a read may be answered at once: all commits are applied, and a round would tell nothing new.  So it is
+    """Whether a read may be answered at once: all commits are applied, and a round would tell nothing new.  That holds
     if a quorum is seen to be in this term, because a member leaves its term before it votes in a later one.
 
     :param follows: whether that member is seen to follow this leader in this term, at this very moment."""

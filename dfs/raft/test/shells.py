@@ -244,15 +244,11 @@ class Cluster:
 
     def kill(self, name: str) -> None:
         self.members[name].host.kill()
-        self._ended(name)
+        self.members[name].node = None
 
     def crash(self, name: str) -> None:
         self.members[name].host.crash()
-        self._ended(name)
-
-    def _ended(self, name: str) -> None:
         self.members[name].node = None
-        self.neighbours.pop((derived_cluster_id(self.addresses), name), None)
 
     def isolate(self, name: str) -> None:
         for other in self.members:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from twisted.trial.unittest import SynchronousTestCase
 
-from dfs.raft.membership import AddLearner
+from dfs.raft.membership import AddLearner, Remove
 from dfs.raft.test.shells import Cluster, node_of, outcome
 
 
@@ -52,6 +52,42 @@ class NeighbourTests(SynchronousTestCase):
         cluster = led_by_a("ab")
         cluster.world.run_until(node_of(cluster.members["b"]).stop())
         self.assertEqual(at_once(cluster), "")
+
+    def test_dropped(self) -> None:
+        """Nor does one whose reactor has ended before it could stop."""
+        cluster = led_by_a("ab")
+        cluster.kill("b")
+        self.assertEqual(at_once(cluster), "")
+
+    def test_earlier_term(self) -> None:
+        """A neighbour counts only for the term in which it follows."""
+        cluster = led_by_a("ab")
+        cluster.isolate("b")
+        cluster.members["b"].host.pause(60.0)
+        for leader, successor in "ac", "ca":
+            cluster.world.run_until(node_of(cluster.members[leader]).transfer(successor))
+            cluster.propose(b"more")
+            cluster.settle("ac")
+        self.assertEqual(at_once(cluster), "")
+
+    def test_new_leader(self) -> None:
+        """A new leader does not know what is committed before an entry of its own is."""
+        cluster = led_by_a("abc")
+        outcome(node_of(cluster.leader()).transfer("b"))
+        cluster.world.run_until(lambda: node_of(cluster.members["b"]).status().role == "leader")
+        for member in cluster.members.values():
+            member.host.disk.freeze()
+        cluster.world.run(0.2)
+        self.assertEqual({node_of(member).status().leader for member in cluster.members.values()}, {"b"})
+        self.assertEqual(at_once(cluster), "")
+
+    def test_leader_leaves(self) -> None:
+        """A leader that removes itself is no part of its quorum."""
+        cluster = led_by_a("ab")
+        cluster.isolate("c")
+        outcome(node_of(cluster.leader()).change(Remove("a")))
+        cluster.world.run(0.2)
+        self.assertEqual((node_of(cluster.members["a"]).status().members, at_once(cluster)), (("b", "c"), ""))
 
     def test_not_applied(self) -> None:
         """A follower may have shown what is committed, so the leader must have applied that too."""

@@ -39,7 +39,7 @@ class SimulatedLauncher:
         self.running: dict[int, tuple[Start, SimulatedNode]] = {}
         self._machine, self._system = machine, system
         self._key, self._count = b"", 0
-        self._neighbours: Neighbours = {}
+        self._neighbours: Neighbours = {}  # the members of a machine see each other, as those of one process do
 
     def put(self, key: bytes) -> None:
         self._key = key
@@ -61,16 +61,10 @@ class SimulatedLauncher:
         host.restart()
         world.network.forwarded[self._machine.ip, parse_address(flags["advertise"]).port] = host.ip, PORT
         build = partial(_member, self._neighbours) if plugin == "dfs-meta" else _chunk_server
-        host.on_down.append(partial(self._forget, flags["node-id"]))
         node = SimulatedNode(host, partial(build, flags, f"{ROOT}/{folder}", self._key))
         self.running[start.number] = start, node
         node.start()
         return start
-
-    def _forget(self, name: str) -> None:
-        """The members of a machine see each other as those of one process do, until they are killed."""
-        for key in [key for key in self._neighbours if key[1] == name]:
-            del self._neighbours[key]
 
     def stop(self, start: Start) -> None:
         start.is_stopping = True

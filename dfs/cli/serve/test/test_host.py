@@ -46,6 +46,8 @@ class EvictionTests(SynchronousTestCase):
 
         near.setblocking(False)
         guest.reactor.adoptStreamConnection(near.fileno(), socket.AF_UNIX, Factory.forProtocol(Tidy))
+        self.assertTrue(guest.reactor.running)
         host._evict(guest)
+        self.assertFalse(guest.reactor.running, "its Raft member would go on confirming reads")
         host._releases[guest].join()
         self.assertEqual(events, ["tidied"])
