@@ -323,10 +323,17 @@ class RunLoop:
             self._disk_slow = slow
             self._tell(core.disk_slow, slow)
         if slow and lane.is_full:
-            if core.commit_index > core.kept_commit:  # else the others are full too, and nobody could be elected
+            if self._others_may_have_room():  # else nobody could be elected, and this leader still serves reads
                 self._tell(core.step_aside, "its disk is full")
         elif slow and waited > HANG:
             self._tell(core.step_aside, f"its disk has not answered for {HANG:g} s")
+
+    def _others_may_have_room(self) -> bool:
+        """Whether a quorum of the other voters has committed without this leader, or still could.  One that answers
+        without taking the leader's entries is full too."""
+        core, voters = self.core, set(self.core.configuration.voters) - {self._config.node}
+        full = {member for member, match, is_alive, _ in core.progress() if is_alive and match < core.last_index}
+        return core.commit_index > core.kept_commit or len(voters - full) >= core.configuration.quorum
 
     def _rest(self) -> None:
         """Until the core has to do something by itself, or hears something."""

@@ -5,7 +5,7 @@ log, behind the end of its tables, and in its ballast.  If another program takes
 
 1. The member is *short* and raises an alarm.  Where a majority is short, new files are refused and all else goes on.
 2. Once it has used most of its reserve too, it is *exhausted*.  Where a majority is, the metadata is read-only.
-3. With still less its log waits.  A leader hands over if a majority has room, and otherwise stays to serve reads.
+3. With still less its log waits.  A leader hands over, unless too many others are full too: then it serves reads.
 """
 
 from __future__ import annotations
@@ -44,7 +44,7 @@ class DiskSpace:
     """Watches this server's disk, and keeps its reserve.
 
     :ivar tables: the length of the tables, as last measured.
-    :ivar is_short: whether a quarter of this member's part is gone, with the reserve counted in.
+    :ivar is_short: whether a quarter of this member's part is gone, with the reserve counted in, or its log waits.
     """
 
     def __init__(self, config: MetaConfig, runtime: Runtime, disk: IDisk, alarms: Alarms) -> None:

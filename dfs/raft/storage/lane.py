@@ -6,7 +6,7 @@ durable.  Memory is bounded by the core's limits: it takes no more
 proposals than ``uncommitted_bytes``, and a follower's leader no more than its window.
 
 A full disk is treated as a write that hangs.  The batch is kept and retried every second while space is freed.  A
-leader hands over if the others commit without it, and otherwise stays and serves reads.  Any other error is fatal.
+leader hands over unless too many of the others are full too.  Any other error is fatal.
 """
 
 from __future__ import annotations
@@ -32,6 +32,7 @@ _log = Logger()
 BATCH_LENGTH = 16 << 20
 """Bytes of entries that end a batch: the next Readys go into the next one."""
 RETRY_DELAY = 1.0
+MOST_WAITING = 256  # Readys
 _NOT_WRITTEN = object()
 
 
@@ -99,7 +100,10 @@ class StorageLane:
         return self._clock.seconds() - self._since if self._since is not None else 0.0
 
     def submit(self, ready: Ready) -> None:
-        """Make it durable after all earlier ones, then report it."""
+        """Make it durable after all earlier ones, then report it.  Behind a disk that hangs or is full, one that only
+        has messages is dropped, as the network might drop them."""
+        if not ready.writes and len(self._waiting) >= MOST_WAITING:
+            return
         self._submitted += 1
         self._waiting.append(ready)
         self._begin()

@@ -14,6 +14,7 @@ from dfs.disk.errors import DiskError
 from dfs.raft.errors import NotLeader, OutcomeUnknown, Stopped, StorageCorrupt, StorageFailed, WrongCluster
 from dfs.raft.interfaces import IStateMachine
 from dfs.raft.run_loop import HANG, RunLoop
+from dfs.raft.storage.lane import MOST_WAITING
 from dfs.raft.test.shells import Cluster, ListMachine, Member, Store, node_of, outcome
 
 
@@ -357,6 +358,32 @@ class DiskTests(SynchronousTestCase):
                 disk.capacity = capacity
             cluster.world.run(3.0)
             self.assertEqual(answer, [b"2"])
+
+    def test_full_leader_without_a_link(self) -> None:
+        """R32: a full leader steps aside if a member that it does not hear may have room."""
+        cluster = Cluster()
+        cluster.propose(b"one")
+        leader = cluster.leader()
+        other = next(name for name in cluster.members if name != leader.name)
+        cluster.cut |= {(leader.name, other), (other, leader.name)}
+        leader.host.disk.capacity = leader.host.disk.used
+        outcome(node_of(leader).propose(b"x" * 40_000))
+        cluster.world.run(5.0)
+        self.assertIsNot(cluster.leader(), leader)
+        cluster.propose(b"two")
+
+    def test_full_follower_is_bounded(self) -> None:
+        """R32: the answers that wait for a full disk do not pile up, and the member catches up when there is room."""
+        cluster = Cluster()
+        cluster.propose(b"one")
+        follower = next(member for member in cluster.members.values() if member is not cluster.leader())
+        disk = follower.host.disk
+        capacity, disk.capacity = disk.capacity, disk.used
+        cluster.propose(b"x" * 40_000)
+        cluster.world.run(60.0)
+        self.assertLessEqual(len(running_of(follower).lane._waiting), MOST_WAITING)
+        disk.capacity = capacity
+        self.assertEqual(len(cluster.settle()), 2)
 
     def test_idle_log_is_marked(self) -> None:
         """R29 S30: once the log has been idle, damage to its last committed entry stops the restart."""
