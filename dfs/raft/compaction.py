@@ -62,7 +62,7 @@ class Compactor:
         self._durable_index = durable_index
         self._boundary = storage.base.index
         self._applied_since = 0
-        self._synced_at = seconds()
+        self._synced_at = self._applied_at = seconds()
         self._busy = False
         self._marked = core.commit_index
         self._seen_commit = core.commit_index
@@ -71,6 +71,7 @@ class Compactor:
     def applied(self, count: int) -> None:
         """So many entries more were applied."""
         self._applied_since += count
+        self._applied_at = self._seconds()
 
     def installed(self, index: int) -> None:
         """A snapshot was installed: it is durable, and so will be the log that begins after it."""
@@ -86,7 +87,7 @@ class Compactor:
             self._marked = self._seen_commit
             self._watch(self._lane.run(self._storage.mark_commit, self._marked))
         interval = self._config.sync_interval
-        due = now - self._synced_at >= interval or now - self._seen_at >= interval / 2  # so that disks rest sooner
+        due = now - self._synced_at >= interval or now - self._applied_at >= interval / 2  # so that disks rest sooner
         if not self._busy and self._applied_since and (due or self._applied_since >= self._config.sync_entries):
             self._begin(has_room=True)
 

@@ -30,7 +30,7 @@ class NodeConfig:
     :ivar trailing_length: so many bytes at the end of the log stay, also when the state machine holds them durably.
     :ivar trailing_entries: for tests: at most so many entries stay behind the durable state, also for lagging members.
     :ivar sync_interval: seconds between syncs of the state machine, if something was applied.  Half as long
-        after the last commit, it is synced too.
+        after the last entry was applied, it is synced too.
     :ivar sync_entries: so many applied entries also cause a sync.
     :ivar piece_length: bytes of one piece of a snapshot, at most 1 MiB.
     :ivar window_pieces: how many pieces may be on their way to one follower.
