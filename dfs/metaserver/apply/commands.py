@@ -191,6 +191,30 @@ class CreateFiles(FinishUploads):
     reserved: Annotated[tuple[ReservedUpload, ...], AtMost(MAX_TOGETHER)]
 
 
+@record
+class CodedFile:
+    """A medium file whose shards are durable under its reserved id."""
+
+    reserved: ReservedUpload
+    chunk: messages.CodedCommit
+
+
+@frozen
+class CreateCodedFiles:
+    """As CreateFiles, for files that their writer has coded."""
+
+    wall_ms: U64
+    files: Annotated[tuple[CodedFile, ...], AtMost(MAX_TOGETHER)]
+
+
+@frozen
+class AbandonReserved:
+    """As AbortReserved, from a leader that knows where the bytes were to go.  They become garbage at once."""
+
+    file_id: U64
+    nodes: Nodes
+
+
 @frozen
 class Lost:
     """A replica recorded under ``number`` that its node does not hold (or holds corrupt)."""
