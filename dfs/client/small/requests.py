@@ -312,7 +312,8 @@ class SharedRequests:
         return await self.context.put_at(placement.targets[0], put)
 
     async def _send_finishes(self, parts: Sequence[CodedUpload]) -> Sequence[FinishOutcome]:
-        answer = await self.context.ask(FinishCodedUploads(tuple(parts)), UploadsFinished)
+        uploads = tuple(parts)
+        answer = await self.context.mutate(lambda operation: FinishCodedUploads(operation, uploads), UploadsFinished)
         return as_many(answer.outcomes, parts)
 
     async def _send_gets(self, parts: Sequence[SmallRead]) -> Sequence[bytes | DFSError]:

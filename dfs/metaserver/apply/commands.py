@@ -193,9 +193,10 @@ class CreateFiles(FinishUploads):
 
 @record
 class CodedFile:
-    """A medium file whose shards are durable under its reserved id."""
+    """A medium file whose shards are durable under its reserved id.  ``reserved`` is None if this leader has not granted
+    it."""
 
-    reserved: ReservedUpload
+    reserved: ReservedUpload | None
     chunk: messages.CodedCommit
 
 
@@ -203,6 +204,7 @@ class CodedFile:
 class CreateCodedFiles:
     """As CreateFiles, for files that their writer has coded."""
 
+    operation: Operation
     wall_ms: U64
     files: Annotated[tuple[CodedFile, ...], AtMost(MAX_TOGETHER)]
 

@@ -111,24 +111,21 @@ class ReservedRequests:
         return finished
 
     async def finish_coded(self, request: m.FinishCodedUploads) -> UploadsFinished:
-        """Raises BadRequest, Forbidden."""
-        leader, files = self._leading(), {}
+        """Ids that this leader does not know go to the log too, which may remember the answer of an earlier try.
+        Raises BadRequest, Forbidden."""
+        leader, files = self._leading(), []
         for upload in request.uploads:
             check_receipts(self._services.keys, upload.commit)
-            if reserved := _granted_for(leader, upload.commit.chunk.file_id, upload.name):
-                files[reserved.file_id] = commands.CodedFile(reserved, upload.commit.chunk)
-        outcomes: dict[int, FinishOutcome] = {}
-        if files:
-            command = commands.CreateCodedFiles(self._services.wall_ms(), tuple(files.values()))
-            finished = await self._database.propose(command, UploadsFinished)
-            outcomes = dict(zip(files, finished.outcomes, strict=True))
-        for file_id, outcome in outcomes.items():
+            chunk = upload.commit.chunk
+            files.append(commands.CodedFile(_granted_for(leader, chunk.file_id, upload.name), chunk))
+        command = commands.CreateCodedFiles(request.operation, self._services.wall_ms(), tuple(files))
+        finished = await self._database.propose(command, UploadsFinished)
+        for file, outcome in zip(files, finished.outcomes, strict=False):
             if outcome is not FinishOutcome.STALE:  # else its abort will need the nodes
-                leader.reserved_ids.forget(file_id)
+                leader.reserved_ids.forget(file.chunk.file_id)
             if outcome is FinishOutcome.FINISHED:
-                leader.leases.ended(file_id)
-        ids = (upload.commit.chunk.file_id for upload in request.uploads)
-        return UploadsFinished(tuple([outcomes.get(file_id, FinishOutcome.GONE) for file_id in ids]))
+                leader.leases.ended(file.chunk.file_id)
+        return finished
 
 
 def _granted_for(leader: Leader, file_id: int, name: str) -> commands.ReservedUpload | None:

@@ -322,9 +322,9 @@ class CodedUpload:
 
 @record
 class FinishCodedUploads:
-    """As FinishUploads, from the writer.  After STALE or GONE it aborts the id, which also tells whether an earlier try
-    has made the file."""
+    """As FinishUploads, from the writer.  After STALE or GONE it aborts the id."""
 
+    operation: Operation
     uploads: Annotated[tuple[CodedUpload, ...], AtMost(MAX_TOGETHER)]
 
 

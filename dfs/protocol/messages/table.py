@@ -111,7 +111,7 @@ REQUESTS: dict[int, Entry] = {
     0x04: _client(m.ReplaceChunk, m.Placements, needs(on_upload)),
     0x47: _client(m.CommitShards, m.CommitOutcomes, needs(lambda r: on_upload(r.chunk))),
     0x77: _client(
-        m.FinishCodedUploads, m.UploadsFinished, needs(lambda r: [(WRITE, upload.name) for upload in r.uploads])
+        m.FinishCodedUploads, m.UploadsFinished, changes(lambda r: [(WRITE, upload.name) for upload in r.uploads])
     ),
     0x05: _client(m.RenewLease, m.Lease, needs(on_upload)),
     0x06: _client(m.CommitFile, (m.FileInfo, m.Done), changes(on_upload)),

@@ -12,7 +12,7 @@ from attrs import evolve
 from twisted.internet.defer import Deferred, gatherResults
 
 from dfs.client.api import Client
-from dfs.client.errors import FileExists
+from dfs.client.errors import FileExists, FileNotFound
 from dfs.metaserver.leader.leader import Leader
 from dfs.protocol.limits import MAX_MEDIUM, MAX_SMALL
 from dfs.protocol.messages import ProblemKind
@@ -162,17 +162,21 @@ async def policy_changes(env: Environment) -> None:
 
 
 async def lost_answer(env: Environment) -> None:
-    """The file is committed, and the leader's answer never comes."""
-    leader, client = await warmed(env)
-    before, host = leader.services.database.applied, (await env.leader()).host.name
-    appending = Deferred.fromCoroutine(client.upload(more := env.content(MEDIUM), "d/0", append=True))
+    """The file is committed, and the leader's answer never comes.  The upload succeeds and takes effect once, although
+    the file is deleted before the writer asks the next leader."""
+    _, client = await warmed(env)
+    other, leader = await env.cluster.client().enter(), await env.leader()
+    end = ending(Deferred.fromCoroutine(client.upload(env.content(MEDIUM), "d/brief")))
     await until_held(env, 7)
-    env.world.partition(host, env.client.host.name, both=False)
-    await env.until(lambda: leader.services.database.applied > before, 5.0, "the file is committed")
-    (await env.leader()).kill()
+    env.world.partition(leader.host.name, env.client.host.name, both=False)
+    await env.sleep(0.5)
+    await other.delete("d/brief")
+    check(not end, f"the answer was not lost: {end}")
+    leader.crash()
     env.heal()
-    await appending
-    env.stored["d/0"] += more
+    await env.until(partial(bool, end), 30.0, "the upload ends")
+    check(not isinstance(end[0], Exception), f"the upload failed: {end[0]!r}")
+    check(isinstance(await outcome(other.stat("d/brief")), FileNotFound), "the file came back")
 
 
 async def killed(victim: str, env: Environment) -> None:

@@ -181,6 +181,8 @@ def create_coded_files(state: Transaction, command: commands.CreateCodedFiles) -
 
 def _create_coded(state: Transaction, file: commands.CodedFile, wall_ms: int) -> FinishOutcome:
     reserved, item = file.reserved, file.chunk
+    if reserved is None:
+        return FinishOutcome.GONE
 
     def commit_chunk() -> None:
         is_whole = (item.file_id, item.index, item.length) == (reserved.file_id, 0, reserved.upload.size)

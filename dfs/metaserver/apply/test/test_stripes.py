@@ -125,7 +125,7 @@ class ReservedStripeTests(StripeCase):
         return c.CodedFile(reserved, evolve(chunk, **changes))
 
     def create(self, *files):
-        return [outcome.name for outcome in self.bench.do(c.CreateCodedFiles(7, files)).outcomes]
+        return [each.name for each in self.bench.do(c.CreateCodedFiles(self.bench.operation(), 7, files)).outcomes]
 
     def abandon(self):
         return self.bench.do(c.AbandonReserved(self.id, (1, 2, 5, 6))).in_time
