@@ -7,6 +7,7 @@ its own outcome; one that advises to try again is tried again in a later batch, 
 from __future__ import annotations
 
 import hashlib
+from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from functools import partial
@@ -82,7 +83,7 @@ ASKED_BYTES = 32 << 10
 """Bytes of names and properties in one request; servers take requests of 64 KiB from clients."""
 
 PUTS_AT_ONCE = 8
-GETS_AT_ONCE = 8
+GETS_AT_ONCE = 8  # for each server
 RANKED_FOR = 0.25  # seconds
 
 
@@ -155,9 +156,11 @@ class SharedRequests:
         self._commits: Coalescer[FinishedUpload, Refusal | None] = Coalescer(
             reactor, self._send_commits, lambda part: None, lambda part: 64, MAX_TOGETHER, ASKED_BYTES
         )
-        self._gets: Coalescer[SmallRead, bytes | DFSError] = Coalescer(
-            reactor, self._send_gets, lambda part: part.replica.node, lambda part: part.length, MAX_TOGETHER,
-            MAX_BATCH, GETS_AT_ONCE,
+        self._gets: dict[str, Coalescer[SmallRead, bytes | DFSError]] = defaultdict(  # by server, because one may hang
+            lambda: Coalescer(
+                reactor, self._send_gets, lambda part: None, lambda part: part.length, MAX_TOGETHER, MAX_BATCH,
+                GETS_AT_ONCE,
+            )
         )  # fmt: skip
         self._deletes: Coalescer[GetFile, FileInfo | Refusal] = Coalescer(
             reactor, self._send_deletes, lambda part: None, _name_bytes, MAX_TOGETHER, ASKED_BYTES
@@ -244,7 +247,7 @@ class SharedRequests:
             replica = sound[int(self.context.runtime.random.random() * len(sound))]
             self._to_ask.add(replica.node)
         wanted = WantedChunk(info.file_id, chunk.index, chunk.generation, chunk.grant)
-        found = await self._gets.add(SmallRead(replica, wanted, chunk.length, chunk.sha256))
+        found = await self._gets[replica.node].add(SmallRead(replica, wanted, chunk.length, chunk.sha256))
         if isinstance(found, DFSError):
             raise found
         return found

@@ -21,7 +21,7 @@ from twisted.logger import Logger
 from zope.interface import implementer
 
 from dfs.client.concurrency import gather
-from dfs.client.download.shards import is_sound, shard_of
+from dfs.client.download.shards import SHUNNED, is_sound, shard_of
 from dfs.client.progress import Meter, Observer
 from dfs.client.results import UploadResult
 from dfs.client.small.batch import BatchPlacement, BegunUpload
@@ -264,14 +264,22 @@ async def _get_shards(requests: SharedRequests, info: FileInfo, chunk: ChunkInfo
     context, shards = requests.context, [shard_of(chunk, stripe, at) for at in range(stripe.scheme.data)]
     if not all(is_sound(context, shard.replicas) for shard in shards):
         return None
-    reactor = context.runtime.reactor
-    reading = Deferred.fromCoroutine(gather(reactor, [requests.get(info, shard) for shard in shards]))
+    reactor, missing = context.runtime.reactor, set(shards)
+
+    async def get(shard: ChunkInfo) -> bytes:
+        content = await requests.get(info, shard)
+        missing.discard(shard)
+        return content
+
+    reading = Deferred.fromCoroutine(gather(reactor, map(get, shards)))
     late = reactor.callLater(context.hedge_after, reading.cancel)
     try:
         return b"".join(await reading)[: chunk.length]
     except CancelledError:
         if late.active():
             raise
+        until = reactor.seconds() + SHUNNED
+        context.shunned.update({each.node: until for shard in missing for each in shard.replicas})
         return None
     finally:
         if late.active():

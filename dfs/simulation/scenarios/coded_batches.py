@@ -118,7 +118,8 @@ async def server_hangs(env: Environment) -> None:
 
 
 async def read_together(env: Environment) -> None:
-    """Readers share their requests for data shards.  Parity stands in for a server that hangs."""
+    """Readers share their requests for data shards.  Parity stands in for a server that hangs, and other reads do
+    not wait for it."""
     _, client = await warmed(env)
     names = await put_all(env, client, [MEDIUM] * 16, "d/batch/")
 
@@ -126,13 +127,25 @@ async def read_together(env: Environment) -> None:
         check(await client.read(name) == env.stored[name], f"{name} has other bytes")
 
     await gatherResults([Deferred.fromCoroutine(read(name)) for name in names], consumeErrors=True)
-    check(0 < (gets := client._requests._gets.batches) <= 6, f"sixteen files took {gets} requests")
+    gets = sum(each.batches for each in client._requests._gets.values())
+    check(0 < gets <= 12, f"sixteen files took {gets} requests")
     (chunk,) = [each async for each in client.chunks(await client.stat(names[0]))]
     assert chunk.stripe is not None
-    env.cluster.chunks[chunk.stripe.shards[0].replicas[0].node].host.pause(20.0)
-    began = env.world.clock.now
-    await read(names[0])
-    check(env.world.clock.now - began < 2.0, f"the read took {env.world.clock.now - began:.1f} s")
+    hanging = chunk.stripe.shards[0].replicas[0].node
+    for number in range(20):
+        (small,) = await put_all(env, client, [100], f"d/small {number}/")
+        (chunk,) = [each async for each in client.chunks(await client.stat(small))]
+        if hanging not in {replica.node for replica in chunk.replicas}:
+            break
+    env.cluster.chunks[hanging].host.pause(20.0)
+    began, reading = env.world.clock.now, []
+    for name in [names[0]] * 20:
+        reading.append(Deferred.fromCoroutine(read(name)))
+        await env.sleep(0.01)
+    await read(small)
+    check(env.world.clock.now - began < 0.4, "a read from other servers waited for the one that hangs")
+    await gatherResults(reading, consumeErrors=True)
+    check(env.world.clock.now - began < 0.9, f"the reads took {env.world.clock.now - began:.1f} s")
 
 
 async def one_name_twice(env: Environment) -> None:
