@@ -274,13 +274,15 @@ class SharedRequests:
         return [each or _refused(outcome.refusal) for each, outcome in zip(granted, answer.outcomes, strict=True)]
 
     async def _send_reserves(self, parts: Sequence[SmallUpload]) -> Sequence[BegunUpload | None]:
-        now, scheme = self.context.runtime.reactor.seconds(), parts[0].scheme
-        if now >= self._older_until[scheme is not None]:
-            request = ReserveUploads(*_shape(parts[0]), tuple([part.upload for part in parts]), scheme)
-            try:
-                return _granted(await self.context.ask(request, UploadsGranted), parts)
-            except UnknownRequest:
-                self._older_until[scheme is not None] = now + UPGRADING
+        """An older leader may know no schemes here, and then grants copies."""
+        now = self.context.runtime.reactor.seconds()
+        for scheme in dict.fromkeys((parts[0].scheme, None)):
+            if now >= self._older_until[scheme is not None]:
+                request = ReserveUploads(*_shape(parts[0]), tuple([part.upload for part in parts]), scheme)
+                try:
+                    return _granted(await self.context.ask(request, UploadsGranted), parts)
+                except UnknownRequest:
+                    self._older_until[scheme is not None] = now + UPGRADING
         return [None] * len(parts)
 
     async def _send_commits(self, parts: Sequence[FinishedUpload]) -> Sequence[Refusal | None]:

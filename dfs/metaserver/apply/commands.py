@@ -193,8 +193,8 @@ class CreateFiles(FinishUploads):
 
 @record
 class CodedFile:
-    """A medium file whose shards are durable under its reserved id.  ``reserved`` is None if this leader has not granted
-    it."""
+    """A medium file whose shards are durable under its reserved id.  ``reserved`` is None if the leader does not
+    know the id."""
 
     reserved: ReservedUpload | None
     chunk: messages.CodedCommit

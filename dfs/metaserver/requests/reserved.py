@@ -13,6 +13,7 @@ from dfs.metaserver.apply.answers import RangeReserved
 from dfs.metaserver.apply.chunks.batches import NO_MAC
 from dfs.metaserver.apply.chunks.stripes import coded_policy
 from dfs.metaserver.apply.files.uploads import check_new, check_shape
+from dfs.metaserver.leader.allocation import Nodes, Reservation
 from dfs.metaserver.leader.leader import Leader
 from dfs.metaserver.requests import full_disks
 from dfs.metaserver.requests.uploads import check_receipts, check_replication
@@ -39,27 +40,27 @@ class ReservedRequests:
         self._reserving = Lock()  # requests that need a new range at the same time share one
 
     async def reserve_batch(self, peer: PeerInfo, request: m.ReserveUploads) -> UploadsGranted:
-        """A writer that offers shards gets disks for copies if there are too few for its scheme."""
+        """A writer that offers shards gets disks for copies if there are too few for its scheme, or during an
+        upgrade."""
         leader, config = self._leading(), self._services.config
         await full_disks.check_members(leader)
         check_replication(request.replication)
         quorum = leader.write_quorum(request.replication)
         check_shape(None, request.chunk_size, request.replication, quorum)
         outcomes = [m.UploadOutcome(None, None)] * len(request.uploads)
-        level = MEDIUM_LEVEL if request.scheme is None else SHARD_BATCH_LEVEL
-        most = min(MAX_MEDIUM, request.chunk_size) if leader.feature_level.has(level) else MAX_SMALL
+        most = min(MAX_MEDIUM, request.chunk_size) if leader.feature_level.has(MEDIUM_LEVEL) else MAX_SMALL
         latest, fitting, policy = await self._database.look(_fitting, request, most, quorum, by_key=True)
         leader.check()
         reservation, length = leader.allocation.reserve(), sum(request.uploads[at].size for at in fitting)
-        stripe = reservation.stripe(0, policy, length) if policy else ()
+        stripe = self._stripe(leader, reservation, policy, length)
         nodes = stripe or (reservation.chunk(0, request.replication, length) if fitting else ())
         entries = [(node, entry) for node in nodes if (entry := self._services.roster.entry(node))]
         targets = tuple(Target(NodeNumber(node), entry.record.name, entry.record.address) for node, entry in entries)
-        if any(entry.level < level for _, entry in entries):
+        if any(entry.level < MEDIUM_LEVEL for _, entry in entries):
             fitting = [at for at in fitting if request.uploads[at].size <= MAX_SMALL]
         ids: list[tuple[FileId, Generation]] = []
         try:
-            if fitting and len(targets) >= max(quorum, len(stripe)):
+            if fitting and len(targets) >= quorum:
                 ids = await self._reserved_ids(leader, len(fitting), latest)
         finally:
             if not ids:
@@ -71,6 +72,16 @@ class ReservedRequests:
         scheme = request.scheme if stripe else None
         granted = UploadsGranted(leader.leases.lease_ms, targets, quorum, 0, tuple(outcomes), scheme)
         return leader.grants.uploads(peer, request, granted, int(1000 * (config.lease + config.upload_ttl)))
+
+    def _stripe(self, leader: Leader, reservation: Reservation, policy: Policy | None, length: int) -> Nodes:
+        """Nodes that take a batch of shards, or none."""
+        if policy is None or not leader.feature_level.has(SHARD_BATCH_LEVEL):
+            return ()
+        nodes = reservation.stripe(0, policy, length)
+        if all(entry and entry.level >= SHARD_BATCH_LEVEL for entry in map(self._services.roster.entry, nodes)):
+            return nodes
+        reservation.answered(())
+        return ()
 
     async def _reserved_ids(self, leader: Leader, count: int, above: int) -> list[tuple[FileId, Generation]]:
         """So many, or none.  No range is reserved before the inventories show that metadata was not put back to an

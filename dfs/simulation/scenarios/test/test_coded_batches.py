@@ -23,6 +23,10 @@ class CodedBatchScenarios(ScenarioCase):
         """Copies stand in while a disk is away, and are converted later (S68)."""
         self.play("S68", "a disk is away for a batch of shards")
 
+    def test_older_server(self):
+        """Medium files keep their batches during an upgrade, as copies (S39)."""
+        self.play("S39", "a chunk server knows no batches of shards")
+
     def test_server_hangs(self):
         """The writer gives its batch up, and the shards are deleted (S68)."""
         self.play("S68", "a server hangs under a batch of shards")
