@@ -133,9 +133,9 @@ class SharedRequests:
         )
         self._reserves: Coalescer[SmallUpload, BegunUpload | None] = Coalescer(
             reactor, self._send_reserves, _kind, _reserved_bytes, MAX_TOGETHER, ASKED_BYTES,
-            ahead=lambda: self._putting,
+            ahead=lambda: self._under_way,
         )  # fmt: skip
-        self._putting = 0  # files
+        self._under_way = 0  # files
         self._to_ask: set[str] = set()  # chunk servers for which gets have gathered
         self._older_until = {False: 0.0, True: 0.0}  # the leader does not know ReserveUploads, or not with a scheme
         self._puts: Coalescer[BatchedPut, ChunkOutcome] = Coalescer(
@@ -181,7 +181,7 @@ class SharedRequests:
 
     async def put(self, chunk: BatchedPut) -> ChunkOutcome:
         """One try to store a chunk.  Raises DFSError where it is not known to be durable and committed."""
-        with self._counted():
+        with self.under_way():
             outcome = await (self._puts if chunk.chunk.length <= MAX_SMALL else self._medium_puts).add(chunk)
         if outcome.refusal is not None:
             raise error_of(outcome.refusal)
@@ -189,7 +189,7 @@ class SharedRequests:
 
     async def put_coded(self, name: str, file: CodedPut) -> bool:
         """The same for shards; whether the file has its name."""
-        with self._counted():
+        with self.under_way():
             if isinstance(commit := await self._shard_puts.add(file), Refusal):
                 raise error_of(commit)
             outcome = await self._finishes.add(CodedUpload(name, commit))
@@ -198,12 +198,13 @@ class SharedRequests:
         return outcome is FinishOutcome.FINISHED
 
     @contextmanager
-    def _counted(self) -> Iterator[None]:
-        self._putting += 1
+    def under_way(self) -> Iterator[None]:
+        """Meanwhile a file is being coded or put.  The more there are, the more files gather for the next ids."""
+        self._under_way += 1
         try:
             yield
         finally:
-            self._putting -= 1
+            self._under_way -= 1
             self._reserves.look()
 
     async def commit(self, file: FinishedUpload) -> None:

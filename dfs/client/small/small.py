@@ -155,7 +155,8 @@ class SmallWriter:
         """It is coded before it asks for its id, so that the files which get the same servers stay together."""
         assert file.scheme is not None
         try:
-            self._sha256, shards = await code_on_a_thread(self._context, body, file.scheme)
+            with self._requests.under_way():
+                self._sha256, shards = await code_on_a_thread(self._context, body, file.scheme)
         except InternalError as error:
             _log.warn("{name} is coded again: {error}", name=self._name, error=error)
             return None, False
