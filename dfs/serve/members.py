@@ -12,7 +12,7 @@ the leader promotes and removes. Raft refuses any step that would cost the major
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Collection, Mapping
+from collections.abc import Collection, Container, Mapping
 
 from attrs import frozen
 
@@ -76,10 +76,14 @@ class Wait:
 Step = Add | Promote | Remove | Wait | None
 
 
-def next_step(places: Mapping[str, Place], seats: Collection[Seat], patience: float) -> Step:
+def next_step(
+    places: Mapping[str, Place], seats: Collection[Seat], patience: float, prepared: Container[str] = ()
+) -> Step:
     """None if the members are where they belong, or if somebody added one by hand.
 
     :param patience: seconds of silence after which a member counts as lost.
+    :param prepared: this machine's disks that have a member's folder.  One of them is taken before an equally good
+        disk of the same machine, because the name of a member that is given up cannot be used again.
     """
     if not all(disk_of(seat.name) for seat in seats):
         return None
@@ -125,6 +129,8 @@ def next_step(places: Mapping[str, Place], seats: Collection[Seat], patience: fl
         useless += [seat for seat in voters if _is_given_up(seat, voters, place_of)]
         return Remove(useless[0].name) if useless and len(voters) > 1 else None
     best = min(free, key=lambda name: (crowd[places[name].machine], *_unfitness(places[name]), in_order(name)))
+    alike = places[best].machine, _unfitness(places[best])
+    best = next((n for n in free if n in prepared and (places[n].machine, _unfitness(places[n])) == alike), best)
     neighbours = crowd[places[best].machine]
     running = {place.machine for place in places.values() if place.is_alive}
     for seat in (seat for seat in voters if seat not in good):

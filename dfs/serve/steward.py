@@ -313,7 +313,8 @@ class Steward:
             if own.has_chunks:
                 places.setdefault(own.name, plan.Place(machine.host, is_alive=False))
         places |= self._metadata.places(places, members, is_upgraded)
-        step = plan.next_step(places, seats, self._dead_after)
+        prepared = {own.name for _, own in machine.in_use() if own.member and own.member_epoch == self._epoch}
+        step = plan.next_step(places, seats, self._dead_after, prepared)
         names = frozenset(member.name for member in members.members)
         is_pair = step is None and [seat.is_voter and machine.is_local(seat.name) for seat in seats] == [True, True]
         self._pair = self._epoch, names if is_pair else frozenset()

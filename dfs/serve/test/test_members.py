@@ -147,3 +147,12 @@ class PlanTests(SynchronousTestCase):
         found, _ = settle(places, seats(*first))
         self.assertEqual(len(set(found)), min(3, len(places)))
         self.assertEqual(len({places[name].machine for name in found}), min(3, len(counts)))
+
+
+class PreparedTests(SynchronousTestCase):
+    def test_prepared_disk_first(self):
+        """A member that was made is not given up for one on an equally good disk, but it is for a better one."""
+        self.assertEqual(next_step(disks(a=3), seats("a-3"), PATIENCE), Add("a-1"))
+        self.assertEqual(next_step(disks(a=3), seats("a-3"), PATIENCE, {"a-2", "a-3"}), Add("a-2"))
+        self.assertEqual(next_step(disks(a=3, b=1), seats("a-3"), PATIENCE, {"a-2"}), Add("b-1"))
+        self.assertEqual(next_step(disks(a=3) | ssds("a"), seats("a-3"), PATIENCE, {"a-2"}), Add("a-ssd1"))
