@@ -181,8 +181,12 @@ class SharedRequests:
 
     async def put(self, chunk: BatchedPut) -> ChunkOutcome:
         """One try to store a chunk.  Raises DFSError where it is not known to be durable and committed."""
-        with self.under_way():
+        self._under_way += 1  # as under_way does, without its calls
+        try:
             outcome = await (self._puts if chunk.chunk.length <= MAX_SMALL else self._medium_puts).add(chunk)
+        finally:
+            self._under_way -= 1
+            self._reserves.look()
         if outcome.refusal is not None:
             raise error_of(outcome.refusal)
         return outcome
