@@ -7,7 +7,7 @@ The first round warms both sides up and is not counted.  Three machines need `un
 GET is the first read of an object that was just written, and "GET again" the second.  "GET cold" reads objects that
 were stored before the servers were restarted, and that were dropped from the kernel's cache.
 
-Both sides run at their defaults.  So dfs stores medium objects as copies, and codes them ten seconds later.  The
+Both sides run at their defaults.  If dfs stores an object as copies because a disk is slow, it codes it later.  The
 benchmark waits for that before it measures MinIO again, and the row "with later coding" charges it to the PUTs.
 """
 
@@ -78,11 +78,11 @@ def _small(put: tuple[float, float], get: tuple[float, float], head: tuple[float
 
 
 WORKLOADS = {
-    "4KiB-1": Workload("4 KiB", 4 << 10, 64, 1, _small((0.6, 0.75), (0.55, 0.85), (1.0, 1.2))),
-    "4KiB-16": Workload("4 KiB", 4 << 10, 256, 16, _small((2.5, 3.0), (0.8, 1.5), (1.2, 1.7))),
-    "256KiB-16": Workload("256 KiB", 256 << 10, 96, 16, {"PUT": (1.8, 1.7), "GET": (1.3, 1.7)}),
-    "2MiB-8": Workload("2 MiB", 2 << 20, 24, 8, {"PUT": (0.8, 0.85), "GET": (1.2, 1.4)}),
-    "64MiB-4": Workload("64 MiB", 64 << 20, 4, 4, {"PUT": (0.55, 0.6), "GET": (0.8, 0.9)}),
+    "4KiB-1": Workload("4 KiB", 4 << 10, 64, 1, _small((0.7, 0.75), (1.0, 0.85), (1.0, 1.2))),
+    "4KiB-16": Workload("4 KiB", 4 << 10, 256, 16, _small((1.6, 3.0), (1.1, 1.5), (1.2, 1.7))),
+    "256KiB-16": Workload("256 KiB", 256 << 10, 96, 16, {"PUT": (1.4, 1.7), "GET": (1.8, 1.7)}),
+    "2MiB-8": Workload("2 MiB", 2 << 20, 24, 8, {"PUT": (1.0, 1.0), "GET": (1.0, 1.4)}),
+    "64MiB-4": Workload("64 MiB", 64 << 20, 4, 4, {"PUT": (0.85, 0.8), "GET": (1.1, 0.9)}),
 }
 STAGES = (("4KiB-1",), ("4KiB-16",), ("256KiB-16", "2MiB-8"), ("64MiB-4",))
 """All sides do a stage, and settle, before the next begins.  The medium objects share one wait for their coding."""

@@ -14,7 +14,7 @@ from dfs.chunkserver.jobs.rebuild import RebuildRequests
 from dfs.chunkserver.transfer.get import SERVERS, Gets
 from dfs.chunkserver.transfer.put import ChunkPayload, Payload, Put, PutServices
 from dfs.chunkserver.transfer.put_batch import BatchPayload
-from dfs.chunkserver.transfer.put_shard import ShardPayload
+from dfs.chunkserver.transfer.put_shard import ShardBatchPayload, ShardPayload
 from dfs.chunkserver.transfer.targets import check_tree
 from dfs.protocol.counters import RequestCounters
 from dfs.protocol.errors import BadRequest, Busy, Forbidden, Unavailable, UnknownRequest, WrongCluster
@@ -30,10 +30,11 @@ from dfs.protocol.messages import (
     PutChunks,
     PutLabelled,
     PutShard,
+    PutShards,
     Verified,
     VerifyChunk,
 )
-from dfs.protocol.redundancy import position_of
+from dfs.protocol.redundancy import piece_length, position_of
 from dfs.protocol.security.keys import Spread
 from dfs.protocol.security.labels import check_label, label_evidence
 from dfs.protocol.values import MAX_CHUNK_SIZE, PIECE, ChunkRef, FileId, Grant, GrantKind, Label, Role
@@ -137,7 +138,10 @@ class ChunkService:
         if isinstance(request, PutChunks):
             self._check_room(request)
             check_batch(request, connection.peer, self._gate)
-            payload = BatchPayload(self._services, request, _is_chunk_server(connection))
+            if isinstance(request, PutShards):
+                payload = ShardBatchPayload(self._services, request, self._gate.sign_receipt, connection.is_local)
+            else:
+                payload = BatchPayload(self._services, request, _is_chunk_server(connection))
         elif isinstance(request, PutShard):
             self._check_put(request)
             self._check_shard_grant(connection, request)
@@ -216,14 +220,28 @@ def check_batch(request: PutChunks, peer: PeerInfo, gate: Gate) -> None:
         raise BadRequest(f"a batch must have at least one chunk and at most {MAX_MEDIUM} bytes")
     if len({chunk.file_id for chunk in request.chunks}) != len(request.chunks):
         raise BadRequest("a batch names a file twice")
+    kind, index, sizes = GrantKind.PUT, 0, [chunk.length for chunk in request.chunks]
+    if isinstance(request, PutShards):
+        kind, index, sizes = GrantKind.SHARDS, _first_shard(request), [whole.length for whole in request.wholes]
     spread = Spread(request.targets, request.quorum)
-    for chunk in request.chunks:
+    for chunk, size in zip(request.chunks, sizes, strict=True):
         if not chunk.length or len(chunk.more_crcs) != (chunk.length - 1) // PIECE:
             raise BadRequest(f"a chunk of a batch must have bytes, and one checksum for every {PIECE} of them")
-        named = (chunk.file_id, 0, chunk.generation)
-        label = Label(chunk.name, chunk.length, request.chunk_size, request.replication)
-        grant = Grant(GrantKind.PUT, *named, request.expires_ms, label_evidence(label), chunk.mac)
+        named = (chunk.file_id, index, chunk.generation)
+        label = Label(chunk.name, size, request.chunk_size, request.replication)
+        grant = Grant(kind, *named, request.expires_ms, label_evidence(label), chunk.mac)
         gate.check_write(peer, grant, ChunkRef(*named), spread)
+
+
+def _first_shard(request: PutShards) -> int:
+    """The index that the grants name.  Raises BadRequest unless the shards fit their scheme and their chunks."""
+    request.scheme.check()
+    index = request.scheme.indexes(0)[0]
+    lengths = [piece_length(index, whole.length) for whole in request.wholes]
+    is_whole = request.scheme.is_coded and request.scheme.pieces == len(request.targets)
+    if not is_whole or lengths != [shard.length for shard in request.chunks]:
+        raise BadRequest(f"the targets or the lengths of a batch do not fit the scheme {request.scheme}")
+    return index
 
 
 def shielded(work: Coroutine[Any, Any, object]) -> Deferred[object]:

@@ -4,7 +4,6 @@
 source                             route
 =================================  =====================================================================
 one chunk up to 4 MiB, in memory   shares its requests with other such files (:mod:`dfs.client.small`)
-the same from 1 MiB on, if coded   is streamed, so that it is coded here; see :func:`_upload_held`
 a path                             has a manifest, so it can be resumed
 anything else, and every part      is streamed once, chunk by chunk
 =================================  =====================================================================
@@ -25,14 +24,12 @@ from dfs.client.context.context import LARGE
 from dfs.client.progress import Observer
 from dfs.client.results import UploadResult
 from dfs.client.small.requests import SharedRequests
-from dfs.client.small.small import HeldSource, upload_small, write_granted
+from dfs.client.small.small import upload_small, write_granted
 from dfs.client.upload.begin import UploadOptions, with_scheme
 from dfs.client.upload.sources import ISource, StreamSource, from_file_object, from_iterator
 from dfs.client.upload.upload import upload_path, upload_stream
 from dfs.protocol.limits import MAX_MEDIUM
 from dfs.protocol.values import PIECE
-
-LEAST_CODED = 1 << 20  # bytes from which a file in memory is always coded by its writer
 
 Uploadable = str | os.PathLike[str] | bytes | BinaryIO | AsyncIterator[bytes] | ISource
 
@@ -76,12 +73,8 @@ def check_source(source: object) -> None:
 async def _upload_held(
     requests: SharedRequests, content: bytes, options: UploadOptions, progress: Observer | None
 ) -> UploadResult:
-    """Coding a chunk here takes less than half the work of writing copies and converting them.  But for a short chunk
-    a batch of copies is acknowledged much sooner, so it gets copies for as long as the conversions keep up."""
-    context = requests.context
-    is_worth_it = len(content) >= LEAST_CODED or context.policies.is_behind
-    if is_worth_it and (await with_scheme(context, options, len(content))).scheme is not None:
-        return await upload_stream(context, HeldSource(content), options, progress)
+    """A medium file, which is coded here if its folder is."""
+    options = await with_scheme(requests.context, options, len(content))
     return await _upload_batched(requests, content, options, progress)
 
 

@@ -25,6 +25,7 @@ MAX_SMALL = PIECE  # bytes of a file that travels with others
 MAX_BATCH = 1 << 20  # bytes of all that travel together
 MAX_MEDIUM = 4 << 20  # bytes of a medium file, and of all that are put together
 MEDIUM_LEVEL = 5  # the feature level from which medium files are put together
+SHARD_BATCH_LEVEL = 6  # the same for their shards
 MAX_RECOVERED = 1024  # chunks of a file in one part of its recovery
 MAX_REPLICA_PAGE = 224  # replicas with their descriptions in a page
 MAX_RANGES = 1024  # digests of ranges in a comparison of inventories

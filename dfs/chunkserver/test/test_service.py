@@ -13,7 +13,8 @@ from dfs.chunkserver.transfer.test.test_targets import targets
 from dfs.protocol.errors import BadRequest, DFSError, Forbidden
 from dfs.protocol.interfaces import PeerInfo
 from dfs.protocol.limits import MAX_MEDIUM, MAX_SMALL
-from dfs.protocol.messages import PutChunks, SmallChunk
+from dfs.protocol.messages import PutChunks, PutShards, SmallChunk, WholeChunk
+from dfs.protocol.redundancy import Scheme
 from dfs.protocol.security.keys import KeyRing, Spread
 from dfs.protocol.security.labels import label_evidence
 from dfs.protocol.values import FileId, Generation, GrantKind, Label, Purpose, Role
@@ -21,6 +22,7 @@ from dfs.protocol.values import FileId, Generation, GrantKind, Label, Purpose, R
 KEYS = KeyRing(b"k" * 32, CLUSTER)
 NOW_MS = 1_000
 EXPIRES_MS = 2_000
+CODE = Scheme(2, 1)
 
 
 def chunk(file_id: int, length: int = 10) -> SmallChunk:
@@ -33,6 +35,14 @@ def chunk(file_id: int, length: int = 10) -> SmallChunk:
 
 def batch(*chunks: SmallChunk) -> PutChunks:
     return PutChunks(1 << 16, 3, targets(0, 0), 0, 2, EXPIRES_MS, chunks)
+
+
+def shards(size: int = 19) -> PutShards:
+    """One shard of 2+1, of a file of this size."""
+    evidence, spread = label_evidence(Label("file", size, 1 << 16, 3)), Spread(targets(0, 0, 0), 2)
+    grant = KEYS.sign(GrantKind.SHARDS, FileId(1), CODE.indexes(0)[0], Generation(1), EXPIRES_MS, evidence, spread)
+    shard = SmallChunk(FileId(1), Generation(1), 10, 0, sha256_of(b""), grant.mac, "file")
+    return PutShards(1 << 16, 3, spread.targets, 1, 2, EXPIRES_MS, (shard,), CODE, (WholeChunk(size, bytes(32)),))
 
 
 def check(request, now_ms=NOW_MS):
@@ -62,3 +72,14 @@ class BatchTests(SynchronousTestCase):
         self.refused(Forbidden, evolve(whole, quorum=1))
         for change in ({"name": "another"}, {"length": 11}, {"file_id": FileId(3)}, {"mac": bytes(32)}):
             self.refused(Forbidden, batch(chunk(1), evolve(chunk(2), **change)))
+
+    def test_shards(self) -> None:
+        """Shards need a grant for shards of just their file, and must fit their scheme and their chunk (S68)."""
+        check(shards())
+        self.refused(Forbidden, evolve(batch(*shards().chunks), targets=shards().targets))
+        self.refused(Forbidden, evolve(shards(10 * 2), chunks=(chunk(1),)))
+        self.refused(Forbidden, evolve(shards(), wholes=shards(20).wholes))
+        self.refused(BadRequest, shards(21))
+        self.refused(BadRequest, evolve(shards(), wholes=()))
+        for scheme in Scheme(2, 2), Scheme(1, 2), Scheme(0, 3), Scheme(3, 0):
+            self.refused(BadRequest, evolve(shards(), scheme=scheme))

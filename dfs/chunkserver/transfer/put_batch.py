@@ -23,6 +23,7 @@ from dfs.chunkserver.files.segment_format import MAX_PACKED, SMALL
 from dfs.chunkserver.files.segment_writer import SmallPut
 from dfs.chunkserver.transfer.put import BlockQueue, PutServices
 from dfs.chunkserver.transfer.targets import Quorum
+from dfs.codec.record import record
 from dfs.protocol.errors import BadRequest, DFSError, ReplicaCorrupt
 from dfs.protocol.interfaces import Block
 from dfs.protocol.messages import (
@@ -67,21 +68,46 @@ def compare_hashes(medium: Sequence[tuple[SmallChunk, Sequence[memoryview]]]) ->
             raise ReplicaCorrupt(f"the SHA-256 of the {chunk.length} bytes received differs from the sender's")
 
 
+def description_of(request: PutChunks, chunk: SmallChunk, size: int) -> Description:
+    """What the copies of a file of this size say of it."""
+    return Description(Label(chunk.name, size, request.chunk_size, request.replication), True, 0)
+
+
+@record
+class NewReplica:
+    """How one part of a batch is stored.  ``is_spare``: readers will ask another replica first."""
+
+    ref: ChunkRef
+    description: Description
+    is_packed: bool
+    is_spare: bool
+
+
 class BatchPayload:
     """Many small or medium chunks."""
 
     is_clients = True
     is_bounded = True
 
-    def __init__(self, services: PutServices, request: PutChunks, is_forwarded: bool = False) -> None:
+    def __init__(self, services: PutServices, request: PutChunks, is_hashed: bool = False) -> None:
         """The request's tree, grants and limits were checked by the caller.
 
-        :param is_forwarded: the sender proved to be a chunk server of this cluster.
+        :param is_hashed: the sender's word for the SHA-256 is enough, as that of a chunk server of this cluster is.
         """
         self.request, self.count = request, len(request.chunks)
         self.length: int | None = sum([chunk.length for chunk in request.chunks])
         self._services = services
-        self._hashes = services.all_hash or not is_forwarded
+        self._hashes = services.all_hash or not is_hashed
+        self._replicas = self._describe(request)
+
+    def _describe(self, request: PutChunks) -> list[NewReplica]:
+        return [
+            NewReplica(
+                ChunkRef(chunk.file_id, 0, chunk.generation), description_of(request, chunk, chunk.length),
+                chunk.length <= MAX_PACKED, chunk.length > SMALL and request.position > 0,
+            )
+            for chunk in request.chunks
+        ]  # fmt: skip
 
     async def store(self, blocks: BlockQueue, forward_end: Callable[[], None]) -> list[HeldReplica | DFSError]:
         chunks = self.request.chunks
@@ -89,10 +115,11 @@ class BatchPayload:
         if self._hashes and (medium := [part for part in parts if part[0].length > SMALL]):
             await self._services.runtime.threads.run(compare_hashes, medium)
         forward_end()
-        files = [Deferred.fromCoroutine(self._put_file(*part)) for part in parts if part[0].length > MAX_PACKED]
-        puts = [self._small_put(*part) for part in parts if part[0].length <= MAX_PACKED]
+        new = [(replica, *part) for replica, part in zip(self._replicas, parts, strict=True)]
+        files = [Deferred.fromCoroutine(self._put_file(*each)) for each in new if not each[0].is_packed]
+        puts = [_small_put(*each) for each in new if each[0].is_packed]
         packed = iter(await self._services.store.put_small(puts) if puts else ())
-        return [await files.pop(0) if chunk.length > MAX_PACKED else next(packed) for chunk in chunks]
+        return [next(packed) if replica.is_packed else await files.pop(0) for replica in self._replicas]
 
     async def _receive(self, blocks: BlockQueue) -> list[memoryview]:
         length, received, last = self.length or 0, 0, False
@@ -105,23 +132,14 @@ class BatchPayload:
                 raise BadRequest(f"a batch of {length} bytes came with {received}")
         return pieces
 
-    def _description(self, chunk: SmallChunk) -> Description:
-        return Description(Label(chunk.name, chunk.length, self.request.chunk_size, self.request.replication), True, 0)
-
-    def _small_put(self, chunk: SmallChunk, content: Sequence[memoryview]) -> SmallPut:
-        ref, crcs = ChunkRef(chunk.file_id, 0, chunk.generation), (chunk.crc, *chunk.more_crcs)
-        whole = content[0] if len(content) == 1 else b"".join(content)
-        is_small = chunk.length <= SMALL
-        is_spare = not is_small and self.request.position > 0
-        return SmallPut(ref, whole, crcs, chunk.sha256, self._description(chunk), is_small, is_spare)
-
-    async def _put_file(self, chunk: SmallChunk, content: Sequence[memoryview]) -> HeldReplica | DFSError:
+    async def _put_file(
+        self, replica: NewReplica, chunk: SmallChunk, content: Sequence[memoryview]
+    ) -> HeldReplica | DFSError:
         """A chunk that is too long to be packed."""
-        ref, length = ChunkRef(chunk.file_id, 0, chunk.generation), chunk.length
+        store, length = self._services.store, chunk.length
         block = Block(0, length, (chunk.crc, *chunk.more_crcs), tuple(content))
         try:
-            description, is_spare = self._description(chunk), self.request.position > 0
-            writing = self._services.store.begin(ref, length, length, description, hashes=False, is_spare=is_spare)
+            writing = store.begin(replica.ref, length, length, replica.description, False, replica.is_spare)
             return await writing.finish([block], length, chunk.sha256)
         except DFSError as error:
             return error
@@ -158,3 +176,10 @@ class BatchPayload:
             ),
             dropped,
         )
+
+
+def _small_put(replica: NewReplica, chunk: SmallChunk, content: Sequence[memoryview]) -> SmallPut:
+    whole, crcs = content[0] if len(content) == 1 else b"".join(content), (chunk.crc, *chunk.more_crcs)
+    return SmallPut(
+        replica.ref, whole, crcs, chunk.sha256, replica.description, chunk.length <= SMALL, replica.is_spare
+    )

@@ -1,7 +1,7 @@
-"""One shard that a writer has coded itself.
+"""Shards that a writer has coded itself: one, or a batch with one shard of each of several files.
 
-It is stored like a chunk with a single target.  The chunk cannot be committed here, because no server sees all of its
-shards.  So the answer carries a receipt, which the writer shows to metadata.
+A shard is stored like a chunk with a single target.  The chunk cannot be committed here, because no server sees all of
+its shards.  So the answer carries a receipt, which the writer shows to metadata.
 
 This server compares the shard's SHA-256, unless the writer has just computed it on the same machine.  The CRCs are
 compared in any case (doc/adr/checksums.md).
@@ -13,13 +13,27 @@ from collections.abc import Callable, Sequence
 
 from attrs import evolve
 
+from dfs.chunkserver.files.segment_format import MAX_PACKED
 from dfs.chunkserver.transfer.put import ChunkPayload, PutServices
+from dfs.chunkserver.transfer.put_batch import BatchPayload, NewReplica, description_of, refusal_of
 from dfs.chunkserver.transfer.targets import Quorum
 from dfs.protocol.errors import BadRequest, DFSError
-from dfs.protocol.messages import ChunkWritten, HeldReplica, PutShard, WrittenShard
+from dfs.protocol.messages import (
+    ChunkOutcome,
+    ChunksWritten,
+    ChunkWritten,
+    DurableReplica,
+    HeldReplica,
+    PutChunks,
+    PutShard,
+    PutShards,
+    WholeChunk,
+    WrittenShard,
+)
 from dfs.protocol.redundancy import ShardLabel, data_of, piece_length, position_of
 from dfs.protocol.security.keys import Receipt
 from dfs.protocol.security.labels import check_label
+from dfs.protocol.values import ChunkRef
 
 
 class ShardPayload(ChunkPayload):
@@ -41,6 +55,38 @@ class ShardPayload(ChunkPayload):
         shard = WrittenShard(written.sha256, written.replicas[0].node, written.replicas[0].number)
         receipt = Receipt(ref.file_id, ref.index, ref.generation, label.length, label.sha256, shard)
         return evolve(written, receipt=self._sign(receipt))
+
+
+class ShardBatchPayload(BatchPayload):
+    """The caller has checked the grants and the lengths.  Raises BadRequest.  The parameters are those of ShardPayload.
+
+    A shard is packed if a copy of its chunk would be, so that segments hold only short files."""
+
+    def __init__(
+        self, services: PutServices, request: PutShards, sign: Callable[[Receipt], bytes], is_local: bool
+    ) -> None:
+        self._shards, self._sign = request, sign
+        alone = evolve(request, targets=(request.targets[request.position],), position=0, quorum=1)
+        super().__init__(services, alone, is_hashed=is_local)
+
+    def _describe(self, request: PutChunks) -> list[NewReplica]:
+        scheme, position = self._shards.scheme, self._shards.position
+        index, is_parity, replicas = scheme.indexes(0)[position], position >= scheme.data, []
+        for shard, whole in zip(request.chunks, self._shards.wholes, strict=True):
+            label = ShardLabel(scheme.parity, whole.length, whole.sha256, description_of(request, shard, whole.length))
+            ref = ChunkRef(shard.file_id, index, shard.generation)
+            replicas.append(NewReplica(ref, label.encode(), whole.length <= MAX_PACKED, is_parity))
+        return replicas
+
+    async def commit(self, own: Sequence[HeldReplica | DFSError], quorum: Quorum) -> ChunksWritten:
+        return ChunksWritten(tuple(map(self._outcome, own, self._shards.wholes)), ())
+
+    def _outcome(self, held: HeldReplica | DFSError, whole: WholeChunk) -> ChunkOutcome:
+        if isinstance(held, DFSError):
+            return ChunkOutcome((), False, refusal_of(held))
+        shard = WrittenShard(held.sha256, self.request.targets[0].node, held.number)
+        receipt = Receipt(held.file_id, held.index, held.generation, whole.length, whole.sha256, shard)
+        return ChunkOutcome((DurableReplica(shard.node, shard.number),), False, None, self._sign(receipt))
 
 
 def _checked_label(request: PutShard) -> ShardLabel:

@@ -18,10 +18,7 @@ NONE = FolderPolicy("", None)
 
 
 class Policies:
-    """The policies of the folders that a client writes to.
-
-    :ivar is_behind: the last answer said that many chunks wait for their conversion.
-    """
+    """The policies of the folders that a client writes to."""
 
     def __init__(
         self, seconds: Callable[[], float], ask: Callable[[object, type[FolderPolicy]], Awaitable[FolderPolicy]]
@@ -29,7 +26,6 @@ class Policies:
         self._seconds, self._ask = seconds, ask
         self._known: dict[str, tuple[float, FolderPolicy]] = {}
         self._asking = Lock()
-        self.is_behind = False
 
     async def copies(self, name: str, asked: int | None) -> tuple[int, FileSpec | None]:
         """The copies of a new file, and a spec that says who chose them where the cluster would guess it wrongly."""
@@ -60,7 +56,6 @@ class Policies:
         if until < self._seconds():
             try:
                 answer = await self._ask(GetPolicy(folder), FolderPolicy)
-                self.is_behind = answer.is_behind
             except UnknownRequest:  # older servers have no policies
                 answer = NONE
             if len(self._known) >= MOST:

@@ -26,7 +26,7 @@ from dfs.client.download.fetch import Fetch, Tries
 from dfs.client.download.replicas import RANK, ChunkRange, ranks
 from dfs.client.errors import ChunkUnreadable
 from dfs.codec import erasure
-from dfs.protocol.messages import ChunkInfo, Stripe
+from dfs.protocol.messages import ChunkInfo, Replica, Stripe
 from dfs.protocol.values import BLOCK, PIECE, NodeState
 
 WINDOW = 2 << 20  # bytes of each shard that are held at once to decode a range
@@ -37,6 +37,22 @@ Pieces = list[memoryview]
 Moved = Callable[[], None]
 Reader = Callable[[Moved], Coroutine[Deferred[Any], Any, Pieces | None]]
 """Gets some bytes, or None if that fails.  It calls its argument whenever bytes come."""
+
+
+def shard_of(chunk: ChunkInfo, stripe: Stripe, position: int) -> ChunkInfo:
+    """A shard, as the chunk that its server holds."""
+    shard, length = stripe.shards[position], -(-chunk.length // stripe.scheme.data)
+    index = stripe.scheme.indexes(chunk.index)[position]
+    return ChunkInfo(index, chunk.chunk_id, chunk.generation, length, shard.sha256, shard.replicas, chunk.grant)
+
+
+def is_sound(context: Context, replicas: tuple[Replica, ...]) -> bool:
+    """Whether some server that holds one of them is expected to answer."""
+    shunned, now = context.shunned, context.runtime.reactor.seconds()
+    return any(
+        not is_silent and state <= RANK[NodeState.DRAINING] and shunned.get(node, now) <= now
+        for node, (is_silent, state, *_) in ranks(context, replicas).items()
+    )
 
 
 class ShardFetch:
@@ -111,18 +127,11 @@ class ShardFetch:
         return await self._collect({at: partial(self._read, at, start, end) for at in positions}, self._k, moved)
 
     def _shard(self, position: int, start: int, end: int) -> ChunkRange:
-        chunk, shard = self._wanted.chunk, self._stripe.shards[position]
-        index, named = self._stripe.scheme.indexes(chunk.index)[position], (chunk.chunk_id, chunk.generation)
-        info = ChunkInfo(index, *named, self._length, shard.sha256, shard.replicas, chunk.grant)
+        info = shard_of(self._wanted.chunk, self._stripe, position)
         return evolve(self._wanted, chunk=info, offset=start, length=end - start)
 
     def _is_sound(self, position: int) -> bool:
-        """Whether some server that holds the shard is expected to answer."""
-        shunned, now = self._context.shunned, self._context.runtime.reactor.seconds()
-        return any(
-            not is_silent and state <= RANK[NodeState.DRAINING] and shunned.get(node, now) <= now
-            for node, (is_silent, state, *_) in ranks(self._context, self._stripe.shards[position].replicas).items()
-        )
+        return is_sound(self._context, self._stripe.shards[position].replicas)
 
     def _by_health(self) -> list[int]:
         """The positions in the order in which they are asked: sound ones first, and data before parity."""

@@ -7,7 +7,10 @@ its own outcome; one that advises to try again is tried again in a later batch, 
 from __future__ import annotations
 
 import hashlib
-from collections.abc import Sequence
+from collections import defaultdict
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from functools import partial
 from typing import TypeVar
 
 from attrs import evolve
@@ -20,7 +23,9 @@ from dfs.client.context.context import UPGRADING
 from dfs.client.context.patience import Patience
 from dfs.client.download.replicas import ranks
 from dfs.client.errors import Unavailable
+from dfs.client.small.batch import BatchPlacement, BegunUpload, as_many, put_batch
 from dfs.client.small.coalesce import Coalescer
+from dfs.client.small.shards import CodedPut, put_shards
 from dfs.codec.record import record
 from dfs.protocol import errors
 from dfs.protocol.blocks import cut_blocks
@@ -32,23 +37,27 @@ from dfs.protocol.errors import (
     InternalError,
     ReplicaCorrupt,
     ReplicaNotFound,
+    StaleGeneration,
     UnknownRequest,
 )
-from dfs.protocol.interfaces import Block, IBlockSink, IConnection, IIncomingStream
+from dfs.protocol.interfaces import Block, IBlockSink, IIncomingStream
 from dfs.protocol.limits import MAX_BATCH, MAX_MEDIUM, MAX_SMALL, MAX_TOGETHER
 from dfs.protocol.messages import (
     ChunkInfo,
     ChunkOutcome,
     ChunksHead,
-    ChunksWritten,
+    CodedUpload,
     CommitFiles,
+    CommitShards,
     CreateUploads,
     DeleteFiles,
     FileInfo,
     FilesCommitted,
     FilesDeleted,
     FilesOpened,
+    FinishCodedUploads,
     FinishedUpload,
+    FinishOutcome,
     GetChunks,
     GetFile,
     NewUpload,
@@ -60,11 +69,12 @@ from dfs.protocol.messages import (
     Replica,
     ReserveUploads,
     SmallChunk,
+    UploadsFinished,
     UploadsGranted,
     WantedChunk,
 )
-from dfs.protocol.security.labels import label_evidence
-from dfs.protocol.values import FileId, Generation, Grant, GrantKind, Label, Target, length_of
+from dfs.protocol.redundancy import Scheme
+from dfs.protocol.values import length_of
 
 Part = TypeVar("Part")
 Outcome = TypeVar("Outcome")
@@ -73,45 +83,18 @@ ASKED_BYTES = 32 << 10
 """Bytes of names and properties in one request; servers take requests of 64 KiB from clients."""
 
 PUTS_AT_ONCE = 8
-GETS_AT_ONCE = 8
+GETS_AT_ONCE = 8  # for each server
 RANKED_FOR = 0.25  # seconds
 
 
 @record
 class SmallUpload:
-    """An upload to begin."""
+    """An upload to begin.  Its writer has the shards of ``scheme`` at hand."""
 
     upload: NewUpload
     chunk_size: int
     replication: int
-
-
-@record
-class BatchPlacement:
-    """Where a batch of uploads puts its chunks."""
-
-    lease_ms: int
-    targets: tuple[Target, ...]
-    quorum: int
-    expires_ms: int
-    chunk_size: int
-    replication: int
-
-
-@record
-class BegunUpload:
-    """An upload that was granted: of epoch 1; ``generation`` is 0 where it has no bytes."""
-
-    file_id: FileId
-    generation: Generation
-    mac: bytes
-    placement: BatchPlacement
-    note: str = ""  # stands before the name in its label
-
-    def grant(self, name: str, size: int) -> Grant:
-        """For putting its chunk alone."""
-        evidence = label_evidence(Label(self.note + name, size, self.placement.chunk_size, self.placement.replication))
-        return Grant(GrantKind.PUT, self.file_id, 0, self.generation, self.placement.expires_ms, evidence, self.mac)
+    scheme: Scheme | None = None
 
 
 @record
@@ -150,11 +133,11 @@ class SharedRequests:
         )
         self._reserves: Coalescer[SmallUpload, BegunUpload | None] = Coalescer(
             reactor, self._send_reserves, _kind, _reserved_bytes, MAX_TOGETHER, ASKED_BYTES,
-            ahead=lambda: self._putting,
+            ahead=lambda: self._under_way,
         )  # fmt: skip
-        self._putting = 0  # files
+        self._under_way = 0  # files
         self._to_ask: set[str] = set()  # chunk servers for which gets have gathered
-        self._older_until = 0.0  # the leader does not know ReserveUploads
+        self._older_until = {False: 0.0, True: 0.0}  # the leader does not know ReserveUploads, or not with a scheme
         self._puts: Coalescer[BatchedPut, ChunkOutcome] = Coalescer(
             reactor, self._send_puts, lambda part: part.placement, lambda part: part.chunk.length, MAX_TOGETHER,
             MAX_BATCH, PUTS_AT_ONCE,
@@ -163,12 +146,21 @@ class SharedRequests:
             reactor, self._send_puts, lambda part: part.placement, lambda part: part.chunk.length, MAX_TOGETHER,
             MAX_MEDIUM, PUTS_AT_ONCE,
         )  # fmt: skip
+        self._shard_puts: Coalescer[CodedPut, CommitShards | Refusal] = Coalescer(
+            reactor, partial(put_shards, context), lambda part: part.begun.placement, lambda part: part.whole.length,
+            MAX_TOGETHER, MAX_MEDIUM, PUTS_AT_ONCE,
+        )  # fmt: skip
+        self._finishes: Coalescer[CodedUpload, FinishOutcome] = Coalescer(
+            reactor, self._send_finishes, lambda part: None, _coded_bytes, MAX_TOGETHER, ASKED_BYTES
+        )
         self._commits: Coalescer[FinishedUpload, Refusal | None] = Coalescer(
             reactor, self._send_commits, lambda part: None, lambda part: 64, MAX_TOGETHER, ASKED_BYTES
         )
-        self._gets: Coalescer[SmallRead, bytes | DFSError] = Coalescer(
-            reactor, self._send_gets, lambda part: part.replica.node, lambda part: part.length, MAX_TOGETHER,
-            MAX_BATCH, GETS_AT_ONCE,
+        self._gets: dict[str, Coalescer[SmallRead, bytes | DFSError]] = defaultdict(  # by server, because one may hang
+            lambda: Coalescer(
+                reactor, self._send_gets, lambda part: None, lambda part: part.length, MAX_TOGETHER, MAX_BATCH,
+                GETS_AT_ONCE,
+            )
         )  # fmt: skip
         self._deletes: Coalescer[GetFile, FileInfo | Refusal] = Coalescer(
             reactor, self._send_deletes, lambda part: None, _name_bytes, MAX_TOGETHER, ASKED_BYTES
@@ -189,15 +181,35 @@ class SharedRequests:
 
     async def put(self, chunk: BatchedPut) -> ChunkOutcome:
         """One try to store a chunk.  Raises DFSError where it is not known to be durable and committed."""
-        self._putting += 1
+        self._under_way += 1  # as under_way does, without its calls
         try:
             outcome = await (self._puts if chunk.chunk.length <= MAX_SMALL else self._medium_puts).add(chunk)
         finally:
-            self._putting -= 1
+            self._under_way -= 1
             self._reserves.look()
         if outcome.refusal is not None:
             raise error_of(outcome.refusal)
         return outcome
+
+    async def put_coded(self, name: str, file: CodedPut) -> bool:
+        """The same for shards; whether the file has its name."""
+        with self.under_way():
+            if isinstance(commit := await self._shard_puts.add(file), Refusal):
+                raise error_of(commit)
+            outcome = await self._finishes.add(CodedUpload(name, commit))
+        if outcome not in (FinishOutcome.FINISHED, FinishOutcome.COMMITTED):
+            raise StaleGeneration("the shards were not accepted, because the leader, a disk or the folder has changed")
+        return outcome is FinishOutcome.FINISHED
+
+    @contextmanager
+    def under_way(self) -> Iterator[None]:
+        """Meanwhile a file is being coded or put.  The more there are, the more files gather for the next ids."""
+        self._under_way += 1
+        try:
+            yield
+        finally:
+            self._under_way -= 1
+            self._reserves.look()
 
     async def commit(self, file: FinishedUpload) -> None:
         """Make a name appear.  Raises FileExists and all that metadata may say."""
@@ -240,7 +252,7 @@ class SharedRequests:
             replica = sound[int(self.context.runtime.random.random() * len(sound))]
             self._to_ask.add(replica.node)
         wanted = WantedChunk(info.file_id, chunk.index, chunk.generation, chunk.grant)
-        found = await self._gets.add(SmallRead(replica, wanted, chunk.length, chunk.sha256))
+        found = await self._gets[replica.node].add(SmallRead(replica, wanted, chunk.length, chunk.sha256))
         if isinstance(found, DFSError):
             raise found
         return found
@@ -267,30 +279,32 @@ class SharedRequests:
         return [each or _refused(outcome.refusal) for each, outcome in zip(granted, answer.outcomes, strict=True)]
 
     async def _send_reserves(self, parts: Sequence[SmallUpload]) -> Sequence[BegunUpload | None]:
+        """An older leader may know no schemes here, and then grants copies."""
         now = self.context.runtime.reactor.seconds()
-        if now >= self._older_until:
-            request = ReserveUploads(*_shape(parts[0]), tuple([part.upload for part in parts]))
-            try:
-                return _granted(await self.context.ask(request, UploadsGranted), parts)
-            except UnknownRequest:
-                self._older_until = now + UPGRADING
+        for scheme in dict.fromkeys((parts[0].scheme, None)):
+            if now >= self._older_until[scheme is not None]:
+                request = ReserveUploads(*_shape(parts[0]), tuple([part.upload for part in parts]), scheme)
+                try:
+                    return _granted(await self.context.ask(request, UploadsGranted), parts)
+                except UnknownRequest:
+                    self._older_until[scheme is not None] = now + UPGRADING
         return [None] * len(parts)
 
     async def _send_commits(self, parts: Sequence[FinishedUpload]) -> Sequence[Refusal | None]:
         files = tuple(parts)
         answer = await self.context.mutate(lambda operation: CommitFiles(operation, files), FilesCommitted)
-        return [outcome.refusal for outcome in _as_many(answer.outcomes, parts)]
+        return [outcome.refusal for outcome in as_many(answer.outcomes, parts)]
 
     async def _send_deletes(self, parts: Sequence[GetFile]) -> Sequence[FileInfo | Refusal]:
         files = tuple(parts)
         answer = await self.context.mutate(
             lambda operation: DeleteFiles(operation, files), FilesDeleted, repeatable=False
         )
-        return [outcome.info or _refused(outcome.refusal) for outcome in _as_many(answer.outcomes, parts)]
+        return [outcome.info or _refused(outcome.refusal) for outcome in as_many(answer.outcomes, parts)]
 
     async def _send_opens(self, parts: Sequence[GetFile]) -> Sequence[OpenedFile]:
         answer = await self.context.ask(OpenFiles(tuple(parts)), FilesOpened)
-        return _as_many(answer.files, parts)
+        return as_many(answer.files, parts)
 
     async def _send_puts(self, parts: Sequence[BatchedPut]) -> Sequence[ChunkOutcome]:
         placement = parts[0].placement
@@ -303,19 +317,14 @@ class SharedRequests:
             placement.expires_ms,
             tuple(part.chunk for part in parts),
         )
-        content = b"".join(part.content for part in parts)
+        blocks = cut_blocks(memoryview(b"".join([part.content for part in parts])), 0)
+        put = partial(put_batch, self.context, request=request, blocks=blocks)
+        return await self.context.put_at(placement.targets[0], put)
 
-        async def put(connection: IConnection) -> object:
-            stream = connection.open_put(request, self.context.idle_timeout)
-            for block in cut_blocks(memoryview(content), 0):
-                stream.write(block)
-            stream.end(len(content), b"")
-            return await cancellable(stream.answer)
-
-        written = await self.context.put_at(placement.targets[0], put)
-        if not isinstance(written, ChunksWritten):
-            raise InternalError(f"{placement.targets[0].name} answered a batch with {type(written).__name__}")
-        return _as_many(written.outcomes, parts)
+    async def _send_finishes(self, parts: Sequence[CodedUpload]) -> Sequence[FinishOutcome]:
+        uploads = tuple(parts)
+        answer = await self.context.mutate(lambda operation: FinishCodedUploads(operation, uploads), UploadsFinished)
+        return as_many(answer.outcomes, parts)
 
     async def _send_gets(self, parts: Sequence[SmallRead]) -> Sequence[bytes | DFSError]:
         context, replica = self.context, parts[0].replica
@@ -337,7 +346,7 @@ class SharedRequests:
         context.pool.release(connection)
         outcomes: list[bytes | DFSError] = []
         start = 0
-        for part, found in zip(parts, _as_many(head.chunks, parts), strict=True):
+        for part, found in zip(parts, as_many(head.chunks, parts), strict=True):
             piece = content[start : start + found.length]
             start += found.length
             if found.refusal is not None:
@@ -394,13 +403,6 @@ class BatchSink:
             self.whole.errback(error)
 
 
-def _as_many(outcomes: Sequence[Outcome], parts: Sequence[object]) -> Sequence[Outcome]:
-    """One outcome a part, or nothing is known of any."""
-    if len(outcomes) != len(parts):
-        raise InternalError(f"{len(outcomes)} outcomes were answered for {len(parts)} parts")
-    return outcomes
-
-
 def _refused(refusal: Refusal | None) -> Refusal:
     """Why there is nothing else in an outcome."""
     if refusal is None:
@@ -412,8 +414,8 @@ def _shape(part: SmallUpload) -> tuple[int, int]:
     return part.chunk_size, part.replication
 
 
-def _kind(part: SmallUpload) -> tuple[int, int, bool]:
-    return part.chunk_size, part.replication, part.upload.size > MAX_SMALL
+def _kind(part: SmallUpload) -> tuple[int, int, bool, Scheme | None]:
+    return part.chunk_size, part.replication, part.upload.size > MAX_SMALL, part.scheme
 
 
 def _reserved_bytes(part: SmallUpload) -> int:
@@ -424,8 +426,12 @@ def _reserved_bytes(part: SmallUpload) -> int:
 
 
 def _granted(answer: UploadsGranted, parts: Sequence[SmallUpload]) -> list[BegunUpload | None]:
-    placement = BatchPlacement(answer.lease_ms, answer.targets, answer.quorum, answer.expires_ms, *_shape(parts[0]))
-    granted = [outcome.granted for outcome in _as_many(answer.outcomes, parts)]
+    if answer.scheme not in (None, parts[0].scheme):
+        raise InternalError(f"metadata granted shards of {answer.scheme}, which were not offered")
+    placement = BatchPlacement(
+        answer.lease_ms, answer.targets, answer.quorum, answer.expires_ms, *_shape(parts[0]), answer.scheme
+    )
+    granted = [outcome.granted for outcome in as_many(answer.outcomes, parts)]
     return [
         BegunUpload(each.file_id, each.generation, each.mac, placement, each.note) if each else None for each in granted
     ]
@@ -433,6 +439,10 @@ def _granted(answer: UploadsGranted, parts: Sequence[SmallUpload]) -> list[Begun
 
 def _upload_bytes(part: SmallUpload) -> int:
     return len(part.upload.name) * 4 + 16 + length_of(part.upload.properties)
+
+
+def _coded_bytes(part: CodedUpload) -> int:
+    return 80 * (1 + len(part.commit.receipts)) + 4 * len(part.name)
 
 
 def _name_bytes(part: GetFile) -> int:

@@ -3,28 +3,37 @@
 Two steps, each shared with whatever else this client does meanwhile: the leader grants a reserved id, and the put makes
 the file (doc/adr/reserved-ids.md).  Where either fails the upload is begun through the log.  After a failed put the
 file goes on alone, as any other upload: re-placed, tried again, until patience ends.  A medium file that gets
-no reserved id is uploaded like a large one.
+no reserved id, or whose put fails, is uploaded like a large one.
+
+In a coded folder a medium file is sent as shards, and its writer commits them (:mod:`dfs.client.small.shards`).
 """
 
 from __future__ import annotations
 
 import hashlib
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
+from functools import partial
 
 from attrs import evolve
-from twisted.internet.defer import CancelledError
+from twisted.internet.defer import CancelledError, Deferred
 from twisted.logger import Logger
 from zope.interface import implementer
 
+from dfs.client.concurrency import gather
+from dfs.client.download.shards import SHUNNED, is_sound, shard_of
 from dfs.client.progress import Meter, Observer
 from dfs.client.results import UploadResult
-from dfs.client.small.requests import BatchedPut, BatchPlacement, BegunUpload, SharedRequests, SmallUpload
+from dfs.client.small.batch import BatchPlacement, BegunUpload
+from dfs.client.small.requests import BatchedPut, SharedRequests, SmallUpload
+from dfs.client.small.shards import CodedPut
 from dfs.client.upload.begin import GIVING_UP, UploadOptions, abort_upload, committed_file
-from dfs.client.upload.sources import READ, BufferedBody, ISource
+from dfs.client.upload.sources import READ, BufferedBody, ChunkBody, ISource
 from dfs.client.upload.store_chunk import FINAL
+from dfs.client.upload.stripe import Shard, code_on_a_thread, memory_to_code
 from dfs.client.upload.upload import Upload, show_digest, upload_stream
 from dfs.protocol.blocks import piece_crcs
-from dfs.protocol.errors import DFSError, FileExists, UnknownRequest, UploadGone
+from dfs.protocol.errors import DFSError, FileExists, InternalError, UnknownRequest, UploadGone
 from dfs.protocol.limits import MAX_BATCH, MAX_SMALL
 from dfs.protocol.messages import (
     AbortReserved,
@@ -37,11 +46,18 @@ from dfs.protocol.messages import (
     Placement,
     ReservedAborted,
     SmallChunk,
+    Stripe,
     UploadGranted,
+    WholeChunk,
 )
 from dfs.protocol.values import FileSpec, file_digest
 
 _log = Logger()
+
+
+def _held(content: bytes) -> BufferedBody:
+    view = memoryview(content)
+    return BufferedBody(0, len(content), tuple([view[at : at + READ] for at in range(0, len(content), READ)]), True)
 
 
 @implementer(ISource)
@@ -50,8 +66,7 @@ class HeldSource:
 
     def __init__(self, content: bytes) -> None:
         self.size: int | None = len(content)
-        segments = tuple([content[at : at + READ] for at in range(0, len(content), READ)])
-        self._left = [BufferedBody(0, len(content), segments, True)] if content else []
+        self._left = [_held(content)] if content else []
 
     async def next_body(self) -> BufferedBody | None:
         """The only one, once."""
@@ -72,13 +87,10 @@ async def upload_small(
     began = context.runtime.reactor.seconds()
     spec = evolve(options.spec or FileSpec(), fence=context.fence) if context.fence else options.spec
     upload = NewUpload(options.name, size, options.replaces, options.properties, spec)
-    file = SmallUpload(upload, options.chunk_size_for(size), options.replication)
-    hashing = context.runtime.threads.run(_sha256, content) if size > MAX_SMALL else None  # while the leader is asked
-    begun = reserved = await requests.reserve(file) if content else None
-    sha256 = _sha256(content) if hashing is None else await hashing
-    meter = Meter(context.runtime.reactor.seconds, size, progress)
-    writer = SmallWriter(requests, options.name, content, sha256, meter)
-    if begun is None or not await writer.write_reserved(begun):
+    file = SmallUpload(upload, options.chunk_size_for(size), options.replication, options.scheme)
+    writer = SmallWriter(requests, options.name, content, Meter(context.runtime.reactor.seconds, size, progress))
+    reserved, has_appeared = await writer.write_reserved(file)
+    if (begun := reserved) is None or not has_appeared:
         if size > MAX_SMALL:
             return await upload_stream(context, HeldSource(content), options, progress)
         try:
@@ -99,7 +111,7 @@ async def write_granted(
     batch = BatchPlacement(
         upload.lease_ms, place.targets, place.quorum, place.grant.expires_ms, upload.chunk_size, upload.replication
     )
-    writer, size = SmallWriter(requests, name, content, _sha256(content), meter), len(content)
+    writer, size = SmallWriter(requests, name, content, meter), len(content)
     begun = BegunUpload(upload.file_id, place.generation, place.grant.mac, batch, place.note)
     await writer.write_created(begun, alone=False)
     return UploadResult(name, upload.file_id, size, show_digest(writer.digest), 1, writer.degraded, size, 0, 0.0)
@@ -115,17 +127,48 @@ class SmallWriter:
     :ivar degraded: copies are missing.
     """
 
-    def __init__(self, requests: SharedRequests, name: str, content: bytes, sha256: bytes, meter: Meter) -> None:
+    def __init__(self, requests: SharedRequests, name: str, content: bytes, meter: Meter) -> None:
         self._requests, self._context = requests, requests.context
         self._name, self._content, self._meter = name, content, meter
-        self._sha256 = sha256
-        self.digest = file_digest(self._sha256 if content else b"")
+        self._sha256 = _sha256(content) if len(content) <= MAX_SMALL else b""  # a longer one is hashed on a thread
         self.degraded = False
 
-    async def write_reserved(self, begun: BegunUpload) -> bool:
-        """Whether the file appeared.  If not it never will under this id, so another try cannot make it twice."""
+    @property
+    def digest(self) -> bytes:
+        return file_digest(self._sha256 if self._content else b"")
+
+    async def write_reserved(self, file: SmallUpload) -> tuple[BegunUpload | None, bool]:
+        """The reserved id, if it got one, and whether the file appeared.  If not it never will under this id, so
+        another try cannot make it twice."""
+        if not self._content:
+            return None, False
+        if file.scheme is not None:
+            body = _held(self._content)
+            memory = 2 * memory_to_code(body, file.scheme)  # the shards, and the streams that are made of them
+            return await self._context.upload_memory.holding(memory, partial(self._write_coded, file, body))
+        hashing = None if self._sha256 else self._context.runtime.threads.run(_sha256, self._content)
+        begun = await self._requests.reserve(file)
+        self._sha256 = self._sha256 if hashing is None else await hashing
+        return begun, begun is not None and await self._finish(begun, partial(self._put, begun))
+
+    async def _write_coded(self, file: SmallUpload, body: ChunkBody) -> tuple[BegunUpload | None, bool]:
+        """It is coded before it asks for its id, so that the files which get the same servers stay together."""
+        assert file.scheme is not None
         try:
-            if await self._put(begun):
+            with self._requests.under_way():
+                self._sha256, shards = await code_on_a_thread(self._context, body, file.scheme)
+        except InternalError as error:
+            _log.warn("{name} is coded again: {error}", name=self._name, error=error)
+            return None, False
+        if (begun := await self._requests.reserve(file)) is None:
+            return None, False
+        put = partial(self._put_shards, begun, shards) if begun.placement.scheme else partial(self._put, begun)
+        return begun, await self._finish(begun, put)
+
+    async def _finish(self, begun: BegunUpload, put: Callable[[], Awaitable[bool]]) -> bool:
+        """Whether the file appeared under its reserved id."""
+        try:
+            if await put():
                 return True
         except DFSError as error:
             _log.debug("the shared put of {name} failed: {error}", name=self._name, error=error)
@@ -186,6 +229,13 @@ class SmallWriter:
         self.degraded = len(outcome.replicas) < begun.placement.replication
         return outcome.finished
 
+    async def _put_shards(self, begun: BegunUpload, shards: list[Shard]) -> bool:
+        """The same for a coded file."""
+        whole = WholeChunk(len(self._content), self._sha256)
+        has_name = await self._requests.put_coded(self._name, CodedPut(begun, begun.note + self._name, whole, shards))
+        self._meter.advance(whole.length)
+        return has_name
+
     async def _commit(self, begun: BegunUpload) -> None:
         size = len(self._content)
         await self._requests.commit(FinishedUpload(begun.file_id, 1, size, min(size, 1), self.digest))
@@ -203,10 +253,38 @@ async def get_small(requests: SharedRequests, info: FileInfo, chunk: ChunkInfo) 
     if chunk.length > MAX_BATCH or file_digest(chunk.sha256) != info.digest:
         return None
     try:
-        return await requests.get(info, chunk)
+        return await (_get_shards(requests, info, chunk, chunk.stripe) if chunk.stripe else requests.get(info, chunk))
     except DFSError as error:
         _log.debug("{name} is fetched alone: {error}", name=info.name, error=error)
         return None
+
+
+async def _get_shards(requests: SharedRequests, info: FileInfo, chunk: ChunkInfo, stripe: Stripe) -> bytes | None:
+    """The data shards, each compared with its committed SHA-256.  None unless all come promptly, because only a read of
+    its own lets parity stand in."""
+    context, shards = requests.context, [shard_of(chunk, stripe, at) for at in range(stripe.scheme.data)]
+    if not all(is_sound(context, shard.replicas) for shard in shards):
+        return None
+    reactor, missing = context.runtime.reactor, set(shards)
+
+    async def get(shard: ChunkInfo) -> bytes:
+        content = await requests.get(info, shard)
+        missing.discard(shard)
+        return content
+
+    reading = Deferred.fromCoroutine(gather(reactor, map(get, shards)))
+    late = reactor.callLater(context.hedge_after, reading.cancel)
+    try:
+        return b"".join(await reading)[: chunk.length]
+    except CancelledError:
+        if late.active():
+            raise
+        until = reactor.seconds() + SHUNNED
+        context.shunned.update({each.node: until for shard in missing for each in shard.replicas})
+        return None
+    finally:
+        if late.active():
+            late.cancel()
 
 
 def _granted(begun: BegunUpload, name: str, size: int) -> UploadGranted:

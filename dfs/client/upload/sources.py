@@ -29,10 +29,19 @@ SENT_AHEAD = 4 << 20  # bytes that a chunk in flight holds at most: two batches 
 class ChunkBody(Protocol):
     """One chunk's bytes.  ``read`` blocks: it is called on a thread."""
 
-    index: int
-    length: int
-    last: bool  # no chunk follows
-    memory: int  # bytes that it holds while it is sent
+    @property
+    def index(self) -> int: ...
+
+    @property
+    def length(self) -> int: ...
+
+    @property
+    def last(self) -> bool:
+        """No chunk follows."""
+
+    @property
+    def memory(self) -> int:
+        """The bytes that it holds while it is sent."""
 
     def read(self, offset: int, length: int) -> memoryview:
         """Exactly ``length`` bytes from ``offset`` within the chunk.  Raises LocalFileError."""
@@ -98,7 +107,7 @@ class BufferedBody:
 
     index: int
     length: int
-    segments: tuple[bytes, ...]
+    segments: tuple[bytes | memoryview, ...]
     last: bool
 
     @property

@@ -13,8 +13,9 @@ from __future__ import annotations
 
 import hashlib
 from collections import deque
-from collections.abc import Callable
+from collections.abc import Callable, Coroutine, Sequence
 from functools import partial
+from typing import Any, TypeVar
 
 from twisted.internet.defer import Deferred, succeed
 
@@ -45,7 +46,9 @@ from dfs.protocol.messages import (
     WrittenShard,
 )
 from dfs.protocol.redundancy import Scheme, ShardLabel
-from dfs.protocol.values import BLOCK, Description, FileId
+from dfs.protocol.values import BLOCK, Description, FileId, Target
+
+T = TypeVar("T")
 
 GRACE = 5.0
 """Seconds for which the last servers are waited for once k shards are durable, or as long again as these took."""
@@ -88,6 +91,16 @@ def code(body: ChunkBody, scheme: Scheme) -> tuple[bytes, list[Shard]]:
     return whole.digest(), shards
 
 
+async def code_on_a_thread(context: Context, body: ChunkBody, scheme: Scheme) -> tuple[bytes, list[Shard]]:
+    """See :func:`code`.  Bodies in memory take turns; that of a file does not, because its disk may hang."""
+
+    async def coding() -> tuple[bytes, list[Shard]]:
+        coded: tuple[bytes, list[Shard]] = await context.runtime.threads.run(code, body, scheme)
+        return coded
+
+    return await (locked(context.coders, coding) if isinstance(body, BufferedBody) else coding())
+
+
 def memory_to_code(body: ChunkBody, scheme: Scheme) -> int:
     """The bytes that :func:`code` keeps.  Blocks that lie across two segments of a buffered body are copies."""
     length = -(-body.length // scheme.data)
@@ -100,6 +113,39 @@ def _padded(body: ChunkBody, offset: int, length: int) -> memoryview:
     there = max(0, min(length, body.length - offset))
     view = body.read(offset, there) if there else memoryview(b"")
     return view if there == length else memoryview(b"".join((view, bytes(length - there))))
+
+
+async def put_at_all(
+    context: Context,
+    targets: Sequence[Target],
+    scheme: Scheme,
+    put: Callable[[int, IConnection], Coroutine[Deferred[Any], Any, T]],
+) -> list[T]:
+    """Call ``put`` with each position and a connection to its server, all at once.  Raises QuorumFailed, which names
+    the server that failed or was far slower than the others."""
+    reactor, durable = context.runtime.reactor, 0
+    began, deadline = reactor.seconds(), float("inf")
+
+    def leave_if_late(connection: IConnection) -> None:
+        if reactor.seconds() > deadline:
+            connection.abort(DeadlinePassed("it is far slower than the other servers"))
+
+    async def watched(position: int, connection: IConnection) -> T:
+        with every(reactor, TICK, partial(leave_if_late, connection)):
+            return await put(position, connection)
+
+    async def one(position: int, target: Target) -> T:
+        nonlocal durable, deadline
+        try:
+            found = await context.put_at(target, partial(watched, position))
+        except DFSError as error:
+            raise QuorumFailed(f"{target.name} did not store a shard: {error.message}", nodes=(target.name,)) from error
+        durable += 1
+        if durable == scheme.data:
+            deadline = reactor.seconds() + max(GRACE, reactor.seconds() - began)
+        return found
+
+    return await gather(reactor, [one(*each) for each in enumerate(targets)])
 
 
 class StripeWriter:
@@ -116,34 +162,26 @@ class StripeWriter:
         assert placement.scheme is not None
         self._context, self._file_id, self._placement, self._scheme = context, file_id, placement, placement.scheme
         self._description, self._moved = description, moved
-        self._seconds = context.runtime.reactor.seconds
         self._sent = self._told = 0
-        self._durable = 0
-        self._began, self._deadline = 0.0, float("inf")
 
     async def write(self, body: ChunkBody, all_sent: Callable[[], None]) -> bytes:
         """Returns the SHA-256 of the chunk once it is committed.  Raises DFSError, which names the servers to avoid.
 
         :param all_sent: called when the shards have left this process, and wait for their disks.
         """
-        coding, is_held = partial(self._code, body), isinstance(body, BufferedBody)
-        sha256, shards = await (locked(self._context.coders, coding) if is_held else coding())  # a file may hang
+        sha256, shards = await code_on_a_thread(self._context, body, self._scheme)
         label = ShardLabel(self._scheme.parity, body.length, sha256, self._description).encode()
         moved = partial(self._count, body.length, shards[0].length * len(shards), all_sent)
-        self._began = self._seconds()
         try:
-            puts = [self._put(position, shard, label, moved) for position, shard in enumerate(shards)]
-            written, receipts = zip(*await gather(self._context.runtime.reactor, puts), strict=True)
+            put = partial(self._put, shards, label, moved)
+            stored = await put_at_all(self._context, self._placement.targets, self._scheme, put)
+            written, receipts = zip(*stored, strict=True)
             place = self._file_id, body.index, self._placement.generation
             await self._commit(CommitShards(CodedCommit(*place, body.length, sha256, self._scheme, written), receipts))
         except DFSError:
             self._moved(-self._told)
             raise
         return sha256
-
-    async def _code(self, body: ChunkBody) -> tuple[bytes, list[Shard]]:
-        coded: tuple[bytes, list[Shard]] = await self._context.runtime.threads.run(code, body, self._scheme)
-        return coded
 
     def _count(self, length: int, total: int, all_sent: Callable[[], None], count: int) -> None:
         """Progress is told in bytes of the chunk, which has ``length`` of them; its shards have ``total``."""
@@ -154,37 +192,23 @@ class StripeWriter:
             all_sent()
 
     async def _put(
-        self, position: int, shard: Shard, label: Description, moved: Callable[[int], None]
-    ) -> tuple[WrittenShard, bytes]:
+        self, shards: list[Shard], label: Description, moved: Callable[[int], None], position: int,
+        connection: IConnection,
+    ) -> tuple[WrittenShard, bytes]:  # fmt: skip
         """One shard as it is durable, and its receipt."""
         context, placement, target = self._context, self._placement, self._placement.targets[position]
+        shard = shards[position]
         assert placement.grant is not None
         request = PutShard(
             self._file_id, self._scheme.indexes(placement.index)[position], placement.generation, shard.length,
             shard.length, placement.targets, position, placement.quorum, False, placement.grant, label,
         )  # fmt: skip
-
-        def leave_if_late(connection: IConnection) -> None:
-            if self._seconds() > self._deadline:
-                connection.abort(DeadlinePassed("it is far slower than the other servers"))
-
-        async def put(connection: IConnection) -> tuple[WrittenShard, bytes]:
-            with every(context.runtime.reactor, TICK, partial(leave_if_late, connection)):
-                sender = ChunkSender(connection, request, shard, context.idle_timeout, moved)
-                await sender.send()
-                written = await sender.answer()
-            if written.receipt is None or len(written.replicas) != 1:
-                raise InternalError("it gave no receipt")
-            return WrittenShard(shard.digest, target.node, written.replicas[0].number), written.receipt
-
-        try:
-            found = await context.put_at(target, put)
-        except DFSError as error:
-            raise QuorumFailed(f"{target.name} did not store a shard: {error.message}", nodes=(target.name,)) from error
-        self._durable += 1
-        if self._durable == self._scheme.data:
-            self._deadline = self._seconds() + max(GRACE, self._seconds() - self._began)
-        return found
+        sender = ChunkSender(connection, request, shard, context.idle_timeout, moved)
+        await sender.send()
+        written = await sender.answer()
+        if written.receipt is None or len(written.replicas) != 1:
+            raise InternalError("it gave no receipt")
+        return WrittenShard(shard.digest, target.node, written.replicas[0].number), written.receipt
 
     async def _commit(self, request: CommitShards) -> None:
         (outcome,) = (await self._context.ask(request, CommitOutcomes)).outcomes

@@ -9,7 +9,7 @@ from dfs.client.test.fakes import sample
 from dfs.gateway.memory import Share
 from dfs.gateway.test.simulated import BOX, GatewayCase
 from dfs.metaserver.cluster.feature_level import FeatureLevel
-from dfs.metaserver.requests import uploads
+from dfs.metaserver.requests import reserved
 from dfs.protocol.limits import MAX_MEDIUM, MAX_SMALL, MEDIUM_LEVEL
 from dfs.simulation.cluster.cluster import ClusterSettings
 
@@ -70,7 +70,7 @@ class MediumTests(GatewayCase):
 
     def test_older_chunk_servers(self):
         """Chunk servers below the level get a medium object as a stream, and still get small ones in batches."""
-        self.patch(uploads, "MEDIUM_LEVEL", MEDIUM_LEVEL + 100)
+        self.patch(reserved, "MEDIUM_LEVEL", MEDIUM_LEVEL + 100)
         self.patch(FeatureLevel, "has", lambda *_: True)
         self.assertEqual(self.round_trip(MAX_SMALL + 1), [False] * 3)
         self.assertEqual(self.round_trip(MAX_SMALL), [True] * 3)

@@ -191,6 +191,32 @@ class CreateFiles(FinishUploads):
     reserved: Annotated[tuple[ReservedUpload, ...], AtMost(MAX_TOGETHER)]
 
 
+@record
+class CodedFile:
+    """A medium file whose shards are durable under its reserved id.  ``reserved`` is None if the leader does not
+    know the id."""
+
+    reserved: ReservedUpload | None
+    chunk: messages.CodedCommit
+
+
+@frozen
+class CreateCodedFiles:
+    """As CreateFiles, for files that their writer has coded."""
+
+    operation: Operation
+    wall_ms: U64
+    files: Annotated[tuple[CodedFile, ...], AtMost(MAX_TOGETHER)]
+
+
+@frozen
+class AbandonReserved:
+    """As AbortReserved, from a leader that knows where the bytes were to go.  They become garbage at once."""
+
+    file_id: U64
+    nodes: Nodes
+
+
 @frozen
 class Lost:
     """A replica recorded under ``number`` that its node does not hold (or holds corrupt)."""

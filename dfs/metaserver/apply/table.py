@@ -131,6 +131,8 @@ COMMANDS: dict[int, Row] = {
     121: Row(c.CloseRange, 4, ranges.close),
     122: Row(c.CreateFiles, 4, batches.create_files),
     123: Row(m.AbortReserved, 4, ranges.abort),
+    124: Row(c.CreateCodedFiles, 6, batches.create_coded_files),
+    125: Row(c.AbandonReserved, 6, batches.abandon),
     130: Row(c.SetClock, 5, clock.set_clock),
     131: Row(m.SetFolderProperties, 5, settings.set_properties),
     132: Row(m.SetHistory, 5, snapshots.set_history),

@@ -124,15 +124,13 @@ def _found(
     found, unknown, state = [], 0, Transaction.for_reading(store)
     for (file_id, index), replicas in held.items():
         chunk = queries.chunk(store, file_id, index)
-        if chunk is None and is_shard(index):
-            fitting = [told for each in replicas if unrecorded_shard(state, told := _told(node, each))]
-            found += fitting
-            unknown += len(replicas) - len(fitting) - sum(_is_a_writers(store, each) for each in replicas)
-            continue
         if chunk is None:
-            kinds = [None if index else unused(state, file_id, each.generation) for each in replicas]
-            found += [_told(node, each) for each, kind in zip(replicas, kinds, strict=True) if kind is Unused.ABANDONED]
-            unknown += kinds.count(None)
+            for each in replicas:
+                kind = None if chunk_of(index) else unused(state, file_id, each.generation)
+                if kind is Unused.ABANDONED or unrecorded_shard(state, _told(node, each)):
+                    found.append(_told(node, each))
+                elif kind is None and not (is_shard(index) and _is_a_writers(store, each)):
+                    unknown += 1
             continue
         ended = queries.upload(store, file_id) is None and queries.in_force(store, file_id, index) is None
         for each in replicas:

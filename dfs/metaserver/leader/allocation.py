@@ -127,10 +127,9 @@ class Reservation:
         for index, length in lengths.items():
             if policy is None or not can_be_coded(index, length, upload.name):
                 break
-            if not (nodes := self._choose_stripe(policy, shard := -(-length // policy.scheme.data))):
+            if not (nodes := self.stripe(index, policy, length)):
                 lengths = dict(islice(lengths.items(), len(found) or count))
                 break
-            self._given.append((index, nodes, shard))
             found.append(nodes)
         striped = Striped(policy.scheme, len(found)) if policy is not None and found else None
         for index in list(lengths)[len(found) :]:
@@ -146,6 +145,12 @@ class Reservation:
         """Nodes for one chunk of ``length`` bytes."""
         nodes = self._choose(replication, length, avoid, prefer)
         self._given.append((index, nodes, length))
+        return nodes
+
+    def stripe(self, index: int, policy: Policy, length: int) -> Nodes:
+        """Nodes for the shards of one chunk of ``length`` bytes; () if there are too few."""
+        if nodes := self._choose_stripe(policy, shard := -(-length // policy.scheme.data)):
+            self._given.append((index, nodes, shard))
         return nodes
 
     def answered(self, placements: Iterable[Placement]) -> None:

@@ -76,19 +76,18 @@ class Grants:
         """With a grant to write each chunk of the batch that ``request`` asked for."""
         expires_ms = self._now_ms() + min(valid_ms, VALID_MS)
         spread = Spread(granted.targets, granted.quorum)
+        kind, index = (GrantKind.SHARDS, granted.scheme.indexes(0)[0]) if granted.scheme else (GrantKind.PUT, 0)
 
         def signed(part: NewUpload, upload: GrantedUpload) -> GrantedUpload:
             if not upload.generation:
                 return upload
             note = note_for(peer, part)
             evidence = label_evidence(Label(note + part.name, part.size, request.chunk_size, request.replication))
-            grant = self._keys.sign(
-                GrantKind.PUT, upload.file_id, 0, upload.generation, expires_ms, evidence, spread
-            )  # fmt: skip
+            grant = self._keys.sign(kind, upload.file_id, index, upload.generation, expires_ms, evidence, spread)
             return GrantedUpload(upload.file_id, upload.generation, grant.mac, note)
 
         outcomes = tuple(
             UploadOutcome(signed(part, outcome.granted), None) if outcome.granted is not None else outcome
             for part, outcome in zip(request.uploads, granted.outcomes, strict=True)
         )
-        return UploadsGranted(granted.lease_ms, granted.targets, granted.quorum, expires_ms, outcomes)
+        return UploadsGranted(granted.lease_ms, granted.targets, granted.quorum, expires_ms, outcomes, granted.scheme)

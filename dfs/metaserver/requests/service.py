@@ -40,6 +40,7 @@ from dfs.metaserver.requests.multipart import MultipartRequests
 from dfs.metaserver.requests.nodes import NodeRequests
 from dfs.metaserver.requests.notify import NotifyRequests
 from dfs.metaserver.requests.policies import PolicyRequests, without_shards
+from dfs.metaserver.requests.reserved import ReservedRequests
 from dfs.metaserver.requests.safety import SafetyRequests
 from dfs.metaserver.requests.status import StatusRequests
 from dfs.metaserver.requests.uploads import UploadRequests
@@ -97,6 +98,7 @@ class MetaService:
             PolicyRequests(services, self.leading),
             SafetyRequests(services, self.leading),
             UploadRequests(services, self.leading),
+            ReservedRequests(services, self.leading),
             UserRequests(services, self.leading, self.guard.guests),
         )
 

@@ -14,13 +14,10 @@ from typing import TypeVar
 
 from attrs import evolve
 
-from dfs.kv.interfaces import IKeyValueStore
 from dfs.metaserver.apply import commands
-from dfs.metaserver.apply.answers import Changed, RangeReserved
-from dfs.metaserver.apply.chunks.batches import NO_MAC
+from dfs.metaserver.apply.answers import Changed
 from dfs.metaserver.apply.chunks.stripes import check_commit, policy_for_writer
 from dfs.metaserver.apply.commands import filled
-from dfs.metaserver.apply.files.uploads import check_new, check_shape
 from dfs.metaserver.leader.allocation import Nodes, Reservation
 from dfs.metaserver.leader.grants import note_for
 from dfs.metaserver.leader.leader import Leader
@@ -32,37 +29,28 @@ from dfs.metaserver.tables.transaction import Transaction
 from dfs.protocol import messages as m
 from dfs.protocol.errors import BadRequest, DFSError, NotReady, Unavailable, UploadGone
 from dfs.protocol.interfaces import PeerInfo
-from dfs.protocol.limits import MAX_MEDIUM, MAX_PLACEMENTS, MAX_SMALL, MEDIUM_LEVEL
+from dfs.protocol.limits import MAX_PLACEMENTS
 from dfs.protocol.messages import (
     Done,
     FileInfo,
     FilesCommitted,
     FilesDeleted,
-    FinishOutcome,
     Lease,
     Placement,
     Placements,
     UploadGranted,
-    UploadsFinished,
     UploadsGranted,
 )
 from dfs.protocol.redundancy import FIRST_SHARD, Policy, Scheme
-from dfs.protocol.security.keys import Receipt
+from dfs.protocol.security.keys import KeyRing, Receipt
 from dfs.protocol.values import (
     MAX_CHUNK_SIZE,
     MAX_REPLICATION,
-    FileId,
-    Generation,
     Label,
-    NodeNumber,
-    Target,
-    check_name,
     label_name,
 )
-from dfs.runtime.locks import Lock
 
 Placed = TypeVar("Placed", UploadGranted, Placements)
-MAX_LIFE = (1 << 32) - 1  # of a range of ids, in seconds
 
 
 class UploadRequests:
@@ -71,7 +59,6 @@ class UploadRequests:
     def __init__(self, services: Services, leading: Callable[[], Leader]) -> None:
         self._services, self._database = services, services.database
         self._leading = leading
-        self._reserving = Lock()  # requests that need a new range at the same time share one
 
     async def create(self, peer: PeerInfo, request: m.CreateUpload) -> UploadGranted:
         leader = self._leading()
@@ -139,16 +126,9 @@ class UploadRequests:
         return Placements(_signed(leader, peer, request.file_id, upload, placed))
 
     async def commit_shards(self, request: m.CommitShards) -> m.CommitOutcomes:
-        """Raises Forbidden unless the server of each shard has signed what the writer says of it."""
         self._leading()
-        chunk = request.chunk
-        check_commit(chunk)
-        if not chunk.scheme.pieces == len(chunk.shards) == len(request.receipts):
-            raise BadRequest("a coded chunk is committed with all of its shards, and a receipt for each")
-        for index, shard, mac in zip(chunk.scheme.indexes(chunk.index), chunk.shards, request.receipts, strict=True):
-            receipt = Receipt(chunk.file_id, index, chunk.generation, chunk.length, chunk.sha256, shard)
-            self._services.keys.check_receipt(receipt, mac)
-        return await self._database.propose(chunk, m.CommitOutcomes)
+        check_receipts(self._services.keys, request)
+        return await self._database.propose(request.chunk, m.CommitOutcomes)
 
     async def renew(self, request: m.RenewLease) -> Lease:
         """See RenewLease: from memory, unless the table knows no such upload or another epoch."""
@@ -220,59 +200,6 @@ class UploadRequests:
                 leader.leases.granted(outcome.granted.file_id, 1, leader.now_ms())
         return leader.grants.uploads(peer, request, evolve(granted, lease_ms=leader.leases.lease_ms))
 
-    async def reserve_batch(self, peer: PeerInfo, request: m.ReserveUploads) -> UploadsGranted:
-        leader, config = self._leading(), self._services.config
-        await full_disks.check_members(leader)
-        check_replication(request.replication)
-        quorum = leader.write_quorum(request.replication)
-        check_shape(None, request.chunk_size, request.replication, quorum)
-        outcomes = [m.UploadOutcome(None, None)] * len(request.uploads)
-        most = min(MAX_MEDIUM, request.chunk_size) if leader.feature_level.has(MEDIUM_LEVEL) else MAX_SMALL
-        latest, fitting = await self._database.look(_fitting, request.uploads, most, by_key=True)
-        leader.check()
-        reservation, length = leader.allocation.reserve(), sum(request.uploads[at].size for at in fitting)
-        nodes = reservation.chunk(0, request.replication, length) if fitting else ()
-        entries = [(node, entry) for node in nodes if (entry := self._services.roster.entry(node))]
-        targets = tuple(Target(NodeNumber(node), entry.record.name, entry.record.address) for node, entry in entries)
-        if any(entry.level < MEDIUM_LEVEL for _, entry in entries):
-            fitting = [at for at in fitting if request.uploads[at].size <= MAX_SMALL]
-        ids: list[tuple[FileId, Generation]] = []
-        try:
-            if fitting and len(targets) >= quorum:
-                ids = await self._reserved_ids(leader, len(fitting), latest)
-        finally:
-            if not ids:
-                reservation.answered(())
-        shape = request.chunk_size, request.replication, quorum, nodes
-        for at, (file_id, generation) in zip(fitting, ids, strict=False):
-            leader.reserved_ids.remember(commands.ReservedUpload(file_id, *shape, request.uploads[at]))
-            outcomes[at] = m.UploadOutcome(m.GrantedUpload(file_id, generation, NO_MAC), None)
-        granted = UploadsGranted(leader.leases.lease_ms, targets, quorum, 0, tuple(outcomes))
-        return leader.grants.uploads(peer, request, granted, int(1000 * (config.lease + config.upload_ttl)))
-
-    async def _reserved_ids(self, leader: Leader, count: int, above: int) -> list[tuple[FileId, Generation]]:
-        """So many, or none.  No range is reserved before the inventories show that metadata was not put back to an
-        older state: it could cover files that were forgotten, and its end would make them garbage (S16)."""
-        config, reserved = self._services.config, leader.reserved_ids
-        async with self._reserving:
-            leader.check()
-            if ids := reserved.take(count, above, leader.now_ms()):
-                return ids
-            alive = filter(leader.is_alive, self._services.roster.numbers())
-            command = commands.ReserveRange(min(int(2 * config.lease + config.upload_ttl) + 1, MAX_LIFE))
-            if not leader.feature_level.allows(command) or not all(map(leader.inventories.may_delete, alive)):
-                return []
-            reserved.add(await self._database.propose(command, RangeReserved), leader.now_ms())
-            leader.check()
-            return reserved.take(count, above, leader.now_ms())
-
-    async def abort_reserved(self, request: m.AbortReserved) -> m.ReservedAborted:
-        leader = self._leading()
-        if any(each.upload.name != request.name for each in leader.reserved_ids.pending([request.file_id])):
-            raise BadRequest("this id was granted for another name")  # rights were checked for the name in the request
-        leader.reserved_ids.forget(request.file_id)
-        return await self._database.propose(request, m.ReservedAborted)
-
     async def commit_batch(self, request: m.CommitFiles) -> FilesCommitted:
         leader = self._leading()
         command = commands.CommitFiles(request.operation, self._services.wall_ms(), request.files)
@@ -281,18 +208,6 @@ class UploadRequests:
             if outcome.refusal is None:
                 leader.leases.ended(file.file_id)
         return committed
-
-    async def finish_batch(self, request: m.FinishUploads) -> UploadsFinished:
-        leader = self._leading()
-        command = commands.FinishUploads(self._services.wall_ms(), request.commits)
-        if reserved := leader.reserved_ids.pending([commit.file_id for commit in request.commits]):
-            command = commands.CreateFiles(command.wall_ms, command.commits, reserved)
-        finished = await self._database.propose(command, UploadsFinished)
-        for commit, outcome in zip(request.commits, finished.outcomes, strict=True):
-            leader.reserved_ids.forget(commit.file_id)
-            if outcome is FinishOutcome.FINISHED:
-                leader.leases.ended(commit.file_id)
-        return finished
 
     async def delete_batch(self, request: m.DeleteFiles) -> FilesDeleted:
         leader = self._leading()
@@ -353,20 +268,6 @@ class UploadRequests:
         return upload
 
 
-def _fitting(store: IKeyValueStore, parts: tuple[m.NewUpload, ...], most: int) -> tuple[int, list[int]]:
-    """The highest file id in use, and the places of the parts of 1 to ``most`` bytes that could be committed now."""
-    state, fitting = Transaction.for_reading(store), []
-    for at, part in enumerate(parts):
-        try:
-            check_name(part.name)
-            check_new(state, part)
-        except DFSError:
-            continue  # these tables may be old, so the writer hears the reason from the log
-        if 0 < part.size <= most:
-            fitting.append(at)
-    return state.head.incarnation << 48 | state.head.file_counter, fitting
-
-
 def _granted(
     leader: Leader, peer: PeerInfo, upload: m.CreateUpload | UploadRecord, granted: UploadGranted
 ) -> UploadGranted:
@@ -390,6 +291,17 @@ def _signed(
 def _quorum(leader: Leader, upload: UploadRecord) -> int:
     """For its next chunks.  That is more than its record says if disks are back since the quorum was lowered."""
     return max(upload.quorum, leader.write_quorum(upload.replication) if leader.services.config.lowers_quorum else 0)
+
+
+def check_receipts(keys: KeyRing, request: m.CommitShards) -> None:
+    """Raises BadRequest; Forbidden unless the server of each shard has signed what the writer says of it."""
+    chunk = request.chunk
+    check_commit(chunk)
+    if not chunk.scheme.pieces == len(chunk.shards) == len(request.receipts):
+        raise BadRequest("a coded chunk is committed with all of its shards, and a receipt for each")
+    for index, shard, mac in zip(chunk.scheme.indexes(chunk.index), chunk.shards, request.receipts, strict=True):
+        receipt = Receipt(chunk.file_id, index, chunk.generation, chunk.length, chunk.sha256, shard)
+        keys.check_receipt(receipt, mac)
 
 
 def check_replication(replication: int) -> None:

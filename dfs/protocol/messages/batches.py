@@ -6,6 +6,7 @@ answered as before, part by part, and nothing of it is done twice.
 
 A *medium* file has one chunk of more than ``MAX_SMALL`` and at most ``MAX_MEDIUM`` bytes.  ReserveUploads grants it
 only where the metadata servers and all targets have MEDIUM_LEVEL.  Otherwise it is uploaded like a large file.
+In a coded folder its writer sends shards (PutShards) and commits them (FinishCodedUploads), from SHARD_BATCH_LEVEL on.
 """
 
 from __future__ import annotations
@@ -15,9 +16,10 @@ from typing import Annotated
 
 from dfs.codec.fields import U8, U16, U32, U64, AtMost, Bytes32, Since
 from dfs.codec.record import record
-from dfs.protocol.limits import MAX_MEDIUM, MAX_TOGETHER, MEDIUM_LEVEL, Hint, Sentence
-from dfs.protocol.messages.chunks import ChunkCommit, DurableReplicas
+from dfs.protocol.limits import MAX_MEDIUM, MAX_TOGETHER, MEDIUM_LEVEL, SHARD_BATCH_LEVEL, Hint, Sentence
+from dfs.protocol.messages.chunks import ChunkCommit, CommitShards, DurableReplicas
 from dfs.protocol.messages.files import ChunkInfo, FileInfo, GetFile, Operation
+from dfs.protocol.redundancy import Scheme
 from dfs.protocol.values import (
     MAX_REPLICATION,
     NOTHING,
@@ -68,11 +70,13 @@ class CreateUploads:
 @record
 class ReserveUploads:
     """As CreateUploads, without a log entry: the commit of the chunk makes the file.  A part that is not granted has
-    no refusal either, and is asked for by CreateUploads.  So is one whose put failed, once its id is aborted."""
+    no refusal either, and is asked for by CreateUploads.  So is one whose put failed, once its id is aborted.
+    ``scheme``: the writer offers to send shards of it."""
 
     chunk_size: U32
     replication: U8
     uploads: Annotated[tuple[NewUpload, ...], AtMost(MAX_TOGETHER)]
+    scheme: Annotated[Scheme | None, Since(SHARD_BATCH_LEVEL)] = None
 
 
 @record
@@ -110,14 +114,15 @@ class UploadOutcome:
 
 @record
 class UploadsGranted:
-    """One outcome a part, in order.  ``targets`` and ``quorum`` as in a Placement; the grants to put expire at
-    ``expires_ms``."""
+    """One outcome a part, in order.  ``targets``, ``quorum`` and ``scheme`` as in a Placement; the grants to put
+    expire at ``expires_ms``."""
 
     lease_ms: U32
     targets: Targets
     quorum: U8
     expires_ms: U64
     outcomes: Annotated[tuple[UploadOutcome, ...], AtMost(MAX_TOGETHER)]
+    scheme: Annotated[Scheme | None, Since(SHARD_BATCH_LEVEL)] = None
 
 
 @record
@@ -230,13 +235,32 @@ class PutChunks:
 
 
 @record
+class WholeChunk:
+    """The chunk that a shard belongs to."""
+
+    length: U32
+    sha256: Sha256
+
+
+@record
+class PutShards(PutChunks):
+    """One shard of each of these files, from the writer that coded them.  Each of ``chunks`` has the length and the
+    checksums of the shard at ``position``, and ``wholes`` tells of its chunk.  As with a PutShard, the receiver neither
+    forwards nor commits them, but answers with receipts."""
+
+    scheme: Scheme
+    wholes: Annotated[tuple[WholeChunk, ...], AtMost(MAX_TOGETHER)]
+
+
+@record
 class ChunkOutcome:
     """Where one chunk of the batch is durable, or why it is not stored.  ``finished``: its file has its name, and no
-    CommitFiles is needed."""
+    CommitFiles is needed.  A shard has a ``receipt``, as in ChunkWritten."""
 
     replicas: DurableReplicas
     finished: bool
     refusal: Refusal | None
+    receipt: Annotated[Bytes32 | None, Since(SHARD_BATCH_LEVEL)] = None
 
 
 @record
@@ -286,6 +310,22 @@ class FinishUploads:
     of the file.  At most ``MAX_TOGETHER``; asked again it does nothing twice."""
 
     commits: Annotated[tuple[ChunkCommit, ...], AtMost(MAX_TOGETHER)]
+
+
+@record
+class CodedUpload:
+    """The shards that were written under the id that ReserveUploads granted for this name."""
+
+    name: Name
+    commit: CommitShards
+
+
+@record
+class FinishCodedUploads:
+    """As FinishUploads, from the writer.  After STALE or GONE it aborts the id."""
+
+    operation: Operation
+    uploads: Annotated[tuple[CodedUpload, ...], AtMost(MAX_TOGETHER)]
 
 
 class FinishOutcome(enum.IntEnum):

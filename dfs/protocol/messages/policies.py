@@ -25,8 +25,9 @@ class GetPolicy:
 @record
 class FolderPolicy:
     """``folder`` is where the policy is set: "" if it is the default.  Without a policy stored files stay as they are,
-    and new ones get three copies.  ``is_behind`` tells a writer that many chunks wait for their conversion, so that it
-    should code even short ones itself.  ``large_chunk`` is the chunk size for long files, or 0 for the usual ones."""
+    and new ones get three copies.  ``is_behind`` tells a writer of level 5 that many chunks wait for their conversion,
+    so that it codes even short ones itself.  ``large_chunk`` is the chunk size for long files, or 0 for the usual ones.
+    """
 
     folder: Name
     policy: Policy | None

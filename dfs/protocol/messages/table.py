@@ -110,6 +110,9 @@ REQUESTS: dict[int, Entry] = {
     0x03: _client(m.AllocateChunks, m.Placements, needs(on_upload)),
     0x04: _client(m.ReplaceChunk, m.Placements, needs(on_upload)),
     0x47: _client(m.CommitShards, m.CommitOutcomes, needs(lambda r: on_upload(r.chunk))),
+    0x77: _client(
+        m.FinishCodedUploads, m.UploadsFinished, changes(lambda r: [(WRITE, upload.name) for upload in r.uploads])
+    ),
     0x05: _client(m.RenewLease, m.Lease, needs(on_upload)),
     0x06: _client(m.CommitFile, (m.FileInfo, m.Done), changes(on_upload)),
     0x0F: _client(m.CommitFiles, m.FilesCommitted, changes(lambda r: [(WRITE, file.file_id) for file in r.files])),
@@ -246,6 +249,7 @@ REQUESTS: dict[int, Entry] = {
     0x43: _bulk(m.PutLabelled, m.ChunkWritten),
     0x4D: _bulk(m.PutShard, m.ChunkWritten),
     0x48: _bulk(m.PutChunks, m.ChunksWritten),
+    0x4F: _bulk(m.PutShards, m.ChunksWritten),
     0x49: _bulk(m.GetChunks, m.ChunksHead),
     0x4C: _bulk(m.GetChunkMetrics, m.Metrics),
     # between servers

@@ -29,6 +29,7 @@
     conversions.py   conversions that are interrupted, forgotten, short of room, or of shared bytes (S63 to S67)
     machines.py      erasure coding on machines with several disks (S60, S62)
     coded_uploads.py writers that code their chunks themselves (S68)
+    coded_batches.py the same for files in memory, which share streams and log entries (S68)
     clients.py       clients, and strangers who pretend to be some (S40 to S48)
 """
 
@@ -37,6 +38,7 @@ from __future__ import annotations
 from dfs.simulation.scenarios import (
     claims,
     clients,
+    coded_batches,
     coded_uploads,
     coding,
     collection,
@@ -93,6 +95,7 @@ ALL: tuple[Scenario, ...] = (
     *conversions.SCENARIOS,
     *machines.SCENARIOS,
     *coded_uploads.SCENARIOS,
+    *coded_batches.SCENARIOS,
 )
 
 SCENARIOS: dict[str, tuple[Scenario, ...]] = {

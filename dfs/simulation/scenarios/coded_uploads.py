@@ -11,11 +11,10 @@ from attrs import evolve
 from dfs.chunkserver.store.index import ListedReplica
 from dfs.client.api import Client
 from dfs.client.progress import Progress
-from dfs.client.upload_route import LEAST_CODED
 from dfs.protocol.redundancy import is_shard
 from dfs.protocol.values import Properties
 from dfs.simulation.cluster.cluster import HostDown
-from dfs.simulation.cluster.inspection import head_of, leader_of
+from dfs.simulation.cluster.inspection import head_of
 from dfs.simulation.scenarios.coding import CHUNK, SIX, converted, findings, rebuild_without_two_disks, stored_bytes
 from dfs.simulation.scenarios.scenario import Environment, Scenario, check, ending
 
@@ -73,23 +72,6 @@ async def every_source(env: Environment) -> None:
     await env.check_readable()
     await env.put("d/two disks off", 2 * CHUNK)
     check(await forms(client, "d/two disks off") == "cc", "a chunk was coded although two of its disks are away")
-
-
-async def from_memory(env: Environment) -> None:
-    """Bytes in memory are coded from 1 MiB on.  Shorter ones get copies, until the conversions fall behind."""
-    client = await coded_folder(env)
-    for name, length, form in (("d/long", LEAST_CODED, "s"), ("d/short", CHUNK, "c")):
-        env.stored[name] = env.content(length)
-        await client.upload(env.stored[name], name)
-        check(await forms(client, name) == form, f"{name} is not stored as {form!r}")
-    leader, client = leader_of((await env.leader()).program), await env.cluster.client().enter()
-    assert leader is not None
-    env.stored["d/helped"] = env.content(CHUNK)
-    for index in range(5000):
-        leader.conversions.offer((1 << 40, index))
-    await client.upload(env.stored["d/helped"], "d/helped")
-    check(await forms(client, "d/helped") == "s", "a writer added to the backlog of conversions")
-    leader.conversions.waiting.clear()
 
 
 async def plainly(env: Environment) -> None:
@@ -179,7 +161,6 @@ THREE_MEMBERS = evolve(SIX, meta_nodes=3)
 
 SCENARIOS = (
     Scenario("S68", "every source is coded by its writer", every_source, SIX),
-    Scenario("S68", "bytes in memory are coded where that pays", from_memory, SIX),
     Scenario("S68", "a writer codes a chunk", plainly, SIX),
     Scenario("S68", "the server of a shard hangs", server_hangs, SIX),
     Scenario("S68", "the writer of shards is killed", partial(killed_at_each_step, "writer"), SIX),

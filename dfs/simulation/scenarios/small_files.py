@@ -66,7 +66,7 @@ async def few_rounds(env: Environment) -> None:
         await put(env, f"top/{number // 10}/{number}", 100)
     files = await env.cluster.client().enter()
     await files.trees.download("top", "/out", lambda ended: check(not ended.error, str(ended)), real_path=str)
-    rounds = files._requests._opens.batches, files._requests._gets.batches
+    rounds = files._requests._opens.batches, sum(each.batches for each in files._requests._gets.values())
     check(rounds == (4, 4), f"there were {rounds} opens and gets")
 
 

@@ -219,11 +219,12 @@ class Workload:
 
     async def _upload_many(self, client: ClusterClient, dice: Dice) -> None:
         """Upload small and medium files at once, so that they share requests; a name may come twice."""
-        uploads = []
+        uploads, chunk_size = [], self.plan.settings.chunk_size
+        medium = min(200_000, chunk_size - 1) if chunk_size > MAX_SMALL else 200_000  # one chunk, where that can be
         for _ in range(2 + dice.below(8)):
-            name, length = self._name(client, dice), dice.pick([0, 1, 4096, MAX_SMALL - 1, MAX_SMALL, 200_000])
+            name, length = self._name(client, dice), dice.pick([0, 1, 4096, MAX_SMALL - 1, MAX_SMALL, medium])
             content = dice.content(dice.below(2) if self.plan.small else length)
-            upload = client.files.upload(content, name, chunk_size=self.plan.settings.chunk_size)
+            upload = client.files.upload(content, name, chunk_size=chunk_size)
             uploads.append(Deferred.fromCoroutine(self._try_upload(client, name, content, upload)))
         await gatherResults(uploads, consumeErrors=True)
 

@@ -19,7 +19,7 @@ from typing import TypeVar
 
 from dfs.metaserver.apply import commands, walks
 from dfs.metaserver.apply.answers import LEASE_MS
-from dfs.metaserver.apply.chunks import chunks
+from dfs.metaserver.apply.chunks import chunks, stripes
 from dfs.metaserver.apply.commands import CommitFiles, CreateFiles, CreateUploads, FinishUploads, ReservedUpload, filled
 from dfs.metaserver.apply.files import files, names, quota, ranges, trash, uploads
 from dfs.metaserver.apply.files.commit import commit as commit_file
@@ -31,7 +31,9 @@ from dfs.protocol.errors import BadRequest, DFSError
 from dfs.protocol.limits import MAX_HINT, MAX_SENTENCE, MAX_SMALL
 from dfs.protocol.messages import (
     ChunkCommit,
+    CodedCommit,
     CommitChunks,
+    CommitOutcome,
     CommitRefusal,
     DeletedFile,
     DeleteFiles,
@@ -42,6 +44,7 @@ from dfs.protocol.messages import (
     NewUpload,
     Operation,
     Refusal,
+    ReservedAborted,
     UploadOutcome,
     UploadsFinished,
     UploadsGranted,
@@ -109,7 +112,7 @@ def _is_whole(state: Transaction, item: ChunkCommit) -> bool:
     return item.index == 0 and file is not None and file.size == item.length
 
 
-def _finish(state: Transaction, item: ChunkCommit, wall_ms: int) -> None:
+def _finish(state: Transaction, item: ChunkCommit | CodedCommit, wall_ms: int) -> None:
     holder = state.upload(item.file_id) or state.file(item.file_id)
     assert holder is not None  # it is whole
     operation = Operation(bytes(16), 0, 0)  # none is remembered: said again it finds the same file
@@ -169,6 +172,43 @@ def create_files(state: Transaction, command: CreateFiles) -> UploadsFinished:
     for node, counts in added.items():
         state.count_replicas(node, *counts)
     return UploadsFinished(tuple(outcomes))
+
+
+def create_coded_files(state: Transaction, command: commands.CreateCodedFiles) -> UploadsFinished:
+    """Shards that are refused leave no record, and their id stays unused.  So their writer can abort it."""
+    return UploadsFinished(tuple([_create_coded(state, each, command.wall_ms) for each in command.files]))
+
+
+def _create_coded(state: Transaction, file: commands.CodedFile, wall_ms: int) -> FinishOutcome:
+    reserved, item = file.reserved, file.chunk
+    if reserved is None:
+        return FinishOutcome.GONE
+
+    def commit_chunk() -> None:
+        is_whole = (item.file_id, item.index, item.length) == (reserved.file_id, 0, reserved.upload.size)
+        if not is_whole or not ranges.use(state, item.file_id, item.generation):
+            raise BadRequest("these are not the shards of a file with an unused id")
+        uploads.enter(state, item.file_id, reserved, reserved.upload, wall_ms)
+        allocated = ChunkRecord(item.generation, 1, False, 0, NO_HASH, reserved.nodes, (), item.scheme)
+        state.put_chunk(item.file_id, 0, allocated)
+        if stripes.commit(state, item).outcomes != (CommitOutcome.COMMITTED,):
+            raise BadRequest("the shards are not as safe as their folder asks")
+
+    if _alone(state, commit_chunk)[1] is not None:
+        return FinishOutcome.STALE
+    _, refusal = _alone(state, lambda: _finish(state, item, wall_ms))
+    return FinishOutcome.FINISHED if refusal is None else FinishOutcome.COMMITTED
+
+
+def abandon(state: Transaction, command: commands.AbandonReserved) -> ReservedAborted:
+    """The order to delete its chunk reaches copies and shards alike, also those that are still on their way."""
+    aborted = ranges.abort(state, command)
+    if aborted.in_time and state.garbage(command.file_id) is None:
+        generation, nodes = ranges.generation_of(state, command.file_id), tuple(filter(state.has_node, command.nodes))
+        if nodes:
+            state.put_chunk(command.file_id, 0, ChunkRecord(generation, 1, False, 0, NO_HASH, (), nodes))
+            uploads.mark_garbage(state, command.file_id, was_committed=False)
+    return aborted
 
 
 def _is_stored(reserved: ReservedUpload, item: ChunkCommit, known: Container[int]) -> bool:

@@ -191,7 +191,8 @@ def unrecorded_shard(state: Transaction, item: ChunkCommit) -> ChunkRecord | Non
 def _mark_garbage_abandoned(state: Transaction, item: ChunkCommit) -> ChunkRecord | None:
     """What an interrupted writer left under a reserved id becomes garbage like any other.  So does a replica that was
     written while its file ended.  Only whoever has just written it reports one without a record, never an inventory."""
-    is_abandoned = not item.index and ranges.unused(state, item.file_id, item.generation) is ranges.Unused.ABANDONED
+    unused = None if chunk_of(item.index) else ranges.unused(state, item.file_id, item.generation)
+    is_abandoned = unused is ranges.Unused.ABANDONED
     if not is_abandoned and not _was_written_late(state, item):
         return None
     chunk = ChunkRecord(item.generation, 1, False, 0, NO_HASH, (), ())

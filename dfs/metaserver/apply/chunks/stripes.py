@@ -28,10 +28,17 @@ from dfs.protocol.messages.backups import BACKUP_PART
 from dfs.protocol.redundancy import MAX_CODED_CHUNKS, Policy, can_be_coded, follows_policy, piece_length
 
 
+def coded_policy(state: Transaction, name: str, quorum: int) -> Policy | None:
+    """The policy of a name's folder, if its shards survive as many lost disks as this quorum of copies."""
+    policy = state.folder(name).settings.policy or state.folder("").settings.policy
+    if policy is None or not policy.scheme.is_coded or policy.scheme.parity < quorum - 1:
+        return None
+    return policy
+
+
 def policy_for_writer(state: Transaction, upload: UploadRecord | CreateUpload) -> Policy | None:
     """The policy by which the writer of this upload may code its chunks.  None if it must write copies."""
-    policy = state.folder(upload.name).settings.policy or state.folder("").settings.policy
-    if policy is None or not policy.scheme.is_coded or policy.scheme.parity < upload.quorum - 1:
+    if (policy := coded_policy(state, upload.name, upload.quorum)) is None:
         return None
     owner = state.get(schema.MULTIPARTS, upload.part.owner) if upload.part and upload.part != BACKUP_PART else upload
     return policy if owner is not None and follows_policy(upload.replication, owner.spec) else None

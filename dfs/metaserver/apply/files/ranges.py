@@ -11,7 +11,7 @@ import enum
 from attrs import evolve
 
 from dfs.metaserver.apply.answers import Changed, RangeReserved
-from dfs.metaserver.apply.commands import CloseRange, ReserveRange
+from dfs.metaserver.apply.commands import AbandonReserved, CloseRange, ReserveRange
 from dfs.metaserver.tables import schema
 from dfs.metaserver.tables.records import RANGE_IDS, RangeRecord
 from dfs.metaserver.tables.transaction import Transaction
@@ -95,7 +95,15 @@ def use(state: Transaction, file_id: int, generation: int) -> bool:
     return True
 
 
-def abort(state: Transaction, command: AbortReserved) -> ReservedAborted:
+def generation_of(state: Transaction, file_id: int) -> int:
+    """Of an id that is :func:`unused`."""
+    first, at = place_of(file_id)
+    record = state.get(schema.OPEN_RANGES, first) or state.get(schema.CLOSED_RANGES, first)
+    assert record is not None
+    return record.generation + at
+
+
+def abort(state: Transaction, command: AbortReserved | AbandonReserved) -> ReservedAborted:
     """An id that was not used by now never will be."""
     if unused(state, command.file_id) is None:
         return ReservedAborted(False)

@@ -6,13 +6,24 @@ from twisted.trial.unittest import SynchronousTestCase
 from dfs.metaserver.apply import commands as c
 from dfs.metaserver.tables import queries
 from dfs.metaserver.test.bench import Bench, sha
-from dfs.protocol.messages import AbortUpload, CodedCommit, CommitOutcome, SetPolicy, WrittenShard
+from dfs.protocol.messages import (
+    AbortUpload,
+    AddReplicas,
+    ChunkCommit,
+    CodedCommit,
+    CommitOutcome,
+    DeleteFile,
+    DurableReplica,
+    NewUpload,
+    SetPolicy,
+    WrittenShard,
+)
 from dfs.protocol.redundancy import Policy, Scheme
 
 CODE, LENGTH = Scheme(2, 2), 128 << 10
 
 
-class StripeTests(SynchronousTestCase):
+class StripeCase(SynchronousTestCase):
     """The nodes 1 to 4 are on one machine, and 5 to 8 on another."""
 
     def setUp(self):
@@ -27,6 +38,8 @@ class StripeTests(SynchronousTestCase):
     def set_policy(self, scheme):
         self.bench.do(SetPolicy(self.bench.operation(), "", Policy(scheme, 2)))
 
+
+class StripeTests(StripeCase):
     def written(self, nodes=(1, 2, 5, 6), scheme=CODE, quorum=2):
         """The commit of the only chunk of a new upload."""
         shape = "d/a", LENGTH, LENGTH, 3, quorum, 7, (nodes,)
@@ -95,3 +108,64 @@ class StripeTests(SynchronousTestCase):
         self.assertEqual(self.commit(command), CommitOutcome.GONE)
         self.assertIsNotNone(queries.garbage(self.store, command.file_id))
         self.assertEqual(queries.chunk(self.store, command.file_id, CODE.indexes(0)[3]).tried, (6,))
+
+
+class ReservedStripeTests(StripeCase):
+    """One entry makes the file of a reserved id from its shards."""
+
+    def setUp(self):
+        super().setUp()
+        self.range = self.bench.do(c.ReserveRange(2))
+        self.id = self.range.first + 1
+
+    def file(self, at=0, nodes=(1, 2, 5, 6), **changes):
+        file_id, shards = self.id + 2 * at, tuple(WrittenShard(sha(node), node, 1 + at) for node in nodes)
+        chunk = CodedCommit(file_id, 0, self.range.generation + at, LENGTH, sha(0), CODE, shards)
+        reserved = c.ReservedUpload(file_id, LENGTH, 3, 2, nodes, NewUpload(f"d/{at}", LENGTH))
+        return c.CodedFile(reserved, evolve(chunk, **changes))
+
+    def create(self, *files):
+        return [each.name for each in self.bench.do(c.CreateCodedFiles(self.bench.operation(), 7, files)).outcomes]
+
+    def abandon(self):
+        return self.bench.do(c.AbandonReserved(self.id, (1, 2, 5, 6))).in_time
+
+    def test_each_alone(self):
+        """A file whose shards are refused leaves nothing, and takes no other along (S68)."""
+        crowded = self.file(1, (1, 2, 3, 5))
+        self.assertEqual(self.create(self.file(), crowded, self.file(2)), ["FINISHED", "STALE", "FINISHED"])
+        head = self.bench.machine.head
+        self.assertEqual((head.files, head.chunks, head.uploads, queries.short_page(self.store)), (2, 2, 0, []))
+        self.assertTrue(self.bench.do(c.AbandonReserved(crowded.reserved.file_id, (1, 2, 3, 5))).in_time)
+
+    def test_not_as_granted(self):
+        """Another generation, length, index or scheme, or a missing shard, makes no file (S68)."""
+        wrong = {"generation": 99, "length": LENGTH - 1, "index": 1, "scheme": Scheme(3, 1), "file_id": self.id + 2}
+        wrong["shards"] = self.file().chunk.shards[:3]
+        self.assertEqual(self.create(*(self.file(**{field: value}) for field, value in wrong.items())), ["STALE"] * 6)
+        self.assertEqual(self.create(self.file()), ["FINISHED"])
+
+    def test_used_once(self):
+        """A commit that comes again brings no deleted file back, and an abort ends no file (S26, S36)."""
+        self.assertEqual([self.create(self.file()), self.abandon()], [["FINISHED"], False])
+        self.assertIsNone(queries.garbage(self.store, self.id))
+        self.assertTrue(queries.chunk(self.store, self.id, 0).committed)
+        self.bench.do(DeleteFile(self.bench.operation(), "d/0", None))
+        self.assertEqual([self.create(self.file()), self.bench.machine.head.files], [["STALE"], 0])
+
+    def test_abandoned(self):
+        """An abandoned id is never committed, and is garbage at once and only once (S26)."""
+        self.assertEqual([self.abandon(), self.abandon(), self.create(self.file())], [True, True, ["STALE"]])
+        self.assertEqual(queries.chunk(self.store, self.id, 0).tried, (1, 2, 5, 6))
+        self.assertEqual(self.bench.machine.head.garbage, 1)
+
+    def test_found_by_an_inventory(self):
+        """A shard is garbage once its range is closed, and not while its commit may come (S16)."""
+        shard = ChunkCommit(self.id, CODE.indexes(0)[3], self.range.generation, 9, sha(6), (DurableReplica(6, 1),))
+        self.bench.do(AddReplicas((shard,)))
+        self.assertIsNone(queries.garbage(self.store, self.id))
+        self.bench.time_ms += 2000
+        self.bench.do(c.CloseRange(self.range.first, None))
+        self.bench.do(AddReplicas((shard,)))
+        self.assertEqual(queries.chunk(self.store, self.id, shard.index).tried, (6,))
+        self.assertIsNotNone(queries.garbage(self.store, self.id))

@@ -13,10 +13,6 @@ class CodedUploadScenarios(ScenarioCase):
         """Paths, streams, parts and appends are coded when they are acknowledged, unless copies are asked for (S68)."""
         self.play("S68", "every source is coded by its writer")
 
-    def test_from_memory(self):
-        """Bytes in memory are coded from 1 MiB on, and shorter ones too while conversions are behind (S68)."""
-        self.play("S68", "bytes in memory are coded where that pays")
-
     def test_server_hangs(self):
         """The writer falls back to copies, and its abandoned shards are removed (S68)."""
         self.play("S68", "the server of a shard hangs")

@@ -1,0 +1,68 @@
+"""What batches of copies and of shards have in common: their grants, and the stream that carries one to a server."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from typing import TypeVar
+
+from dfs.client.concurrency import cancellable
+from dfs.client.context import Context
+from dfs.codec.record import record
+from dfs.protocol.errors import InternalError
+from dfs.protocol.interfaces import Block, IConnection
+from dfs.protocol.messages import ChunkOutcome, ChunksWritten, PutChunks
+from dfs.protocol.redundancy import Scheme
+from dfs.protocol.security.labels import label_evidence
+from dfs.protocol.values import FileId, Generation, Grant, GrantKind, Label, Target
+
+Outcome = TypeVar("Outcome")
+
+
+@record
+class BatchPlacement:
+    """Where a batch of uploads puts its chunks."""
+
+    lease_ms: int
+    targets: tuple[Target, ...]
+    quorum: int
+    expires_ms: int
+    chunk_size: int
+    replication: int
+    scheme: Scheme | None = None  # if the targets are for shards
+
+
+@record
+class BegunUpload:
+    """An upload that was granted: of epoch 1; ``generation`` is 0 where it has no bytes."""
+
+    file_id: FileId
+    generation: Generation
+    mac: bytes
+    placement: BatchPlacement
+    note: str = ""  # stands before the name in its label
+
+    def grant(self, name: str, size: int) -> Grant:
+        """For putting its chunk alone."""
+        evidence = label_evidence(Label(self.note + name, size, self.placement.chunk_size, self.placement.replication))
+        return Grant(GrantKind.PUT, self.file_id, 0, self.generation, self.placement.expires_ms, evidence, self.mac)
+
+
+async def put_batch(
+    context: Context, connection: IConnection, request: PutChunks, blocks: Sequence[Block]
+) -> Sequence[ChunkOutcome]:
+    """Send the bytes of all parts; an outcome for each.  Raises DFSError."""
+    stream = connection.open_put(request, context.idle_timeout)
+    for block in blocks:
+        stream.write(block)
+    stream.end(blocks[-1].offset + blocks[-1].length, b"")
+    written = await cancellable(stream.answer)
+    if not isinstance(written, ChunksWritten):
+        raise InternalError(f"{request.targets[request.position].name} answered a batch with {type(written).__name__}")
+    return as_many(written.outcomes, request.chunks)
+
+
+def as_many(outcomes: Sequence[Outcome], parts: Sequence[object]) -> Sequence[Outcome]:
+    """One outcome a part, or nothing is known of any."""
+    if len(outcomes) != len(parts):
+        raise InternalError(f"{len(outcomes)} outcomes were answered for {len(parts)} parts")
+    return outcomes

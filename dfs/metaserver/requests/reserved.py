@@ -1,0 +1,174 @@
+"""Files with reserved ids: the leader grants them from memory, and one log entry makes them (doc/adr/reserved-ids.md).
+
+Copies are committed by their primary.  Shards are committed by their writer, with the receipts of their servers.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable
+
+from dfs.kv.interfaces import IKeyValueStore
+from dfs.metaserver.apply import commands
+from dfs.metaserver.apply.answers import RangeReserved
+from dfs.metaserver.apply.chunks.batches import NO_MAC
+from dfs.metaserver.apply.chunks.stripes import coded_policy
+from dfs.metaserver.apply.files.uploads import check_new, check_shape
+from dfs.metaserver.leader.allocation import Nodes, Reservation
+from dfs.metaserver.leader.leader import Leader
+from dfs.metaserver.requests import full_disks
+from dfs.metaserver.requests.uploads import check_receipts, check_replication
+from dfs.metaserver.services import Services
+from dfs.metaserver.tables.transaction import Transaction
+from dfs.protocol import messages as m
+from dfs.protocol.errors import BadRequest, DFSError
+from dfs.protocol.interfaces import PeerInfo
+from dfs.protocol.limits import MAX_MEDIUM, MAX_SMALL, MEDIUM_LEVEL, SHARD_BATCH_LEVEL
+from dfs.protocol.messages import FinishOutcome, UploadsFinished, UploadsGranted
+from dfs.protocol.redundancy import Policy, can_be_coded, follows_policy
+from dfs.protocol.values import FileId, Generation, NodeNumber, Target, check_name
+from dfs.runtime.locks import Lock
+
+MAX_LIFE = (1 << 32) - 1  # of a range of ids, in seconds
+
+
+class ReservedRequests:
+    """:param leading: the present leadership; raises NotLeader or Unavailable."""
+
+    def __init__(self, services: Services, leading: Callable[[], Leader]) -> None:
+        self._services, self._database = services, services.database
+        self._leading = leading
+        self._reserving = Lock()  # requests that need a new range at the same time share one
+
+    async def reserve_batch(self, peer: PeerInfo, request: m.ReserveUploads) -> UploadsGranted:
+        """A writer that offers shards gets disks for copies if there are too few for its scheme, or during an
+        upgrade."""
+        leader, config = self._leading(), self._services.config
+        await full_disks.check_members(leader)
+        check_replication(request.replication)
+        quorum = leader.write_quorum(request.replication)
+        check_shape(None, request.chunk_size, request.replication, quorum)
+        outcomes = [m.UploadOutcome(None, None)] * len(request.uploads)
+        most = min(MAX_MEDIUM, request.chunk_size) if leader.feature_level.has(MEDIUM_LEVEL) else MAX_SMALL
+        latest, fitting, policy = await self._database.look(_fitting, request, most, quorum, by_key=True)
+        leader.check()
+        reservation, length = leader.allocation.reserve(), sum(request.uploads[at].size for at in fitting)
+        stripe = self._stripe(leader, reservation, policy, length)
+        nodes = stripe or (reservation.chunk(0, request.replication, length) if fitting else ())
+        entries = [(node, entry) for node in nodes if (entry := self._services.roster.entry(node))]
+        targets = tuple(Target(NodeNumber(node), entry.record.name, entry.record.address) for node, entry in entries)
+        if any(entry.level < MEDIUM_LEVEL for _, entry in entries):
+            fitting = [at for at in fitting if request.uploads[at].size <= MAX_SMALL]
+        ids: list[tuple[FileId, Generation]] = []
+        try:
+            if fitting and len(targets) >= quorum:
+                ids = await self._reserved_ids(leader, len(fitting), latest)
+        finally:
+            if not ids:
+                reservation.answered(())
+        shape = request.chunk_size, request.replication, quorum, nodes
+        for at, (file_id, generation) in zip(fitting, ids, strict=False):
+            leader.reserved_ids.remember(commands.ReservedUpload(file_id, *shape, request.uploads[at]))
+            outcomes[at] = m.UploadOutcome(m.GrantedUpload(file_id, generation, NO_MAC), None)
+        scheme = request.scheme if stripe else None
+        granted = UploadsGranted(leader.leases.lease_ms, targets, quorum, 0, tuple(outcomes), scheme)
+        return leader.grants.uploads(peer, request, granted, int(1000 * (config.lease + config.upload_ttl)))
+
+    def _stripe(self, leader: Leader, reservation: Reservation, policy: Policy | None, length: int) -> Nodes:
+        """Nodes that take a batch of shards, or none."""
+        if policy is None or not leader.feature_level.has(SHARD_BATCH_LEVEL):
+            return ()
+        nodes = reservation.stripe(0, policy, length)
+        if all(entry and entry.level >= SHARD_BATCH_LEVEL for entry in map(self._services.roster.entry, nodes)):
+            return nodes
+        reservation.answered(())
+        return ()
+
+    async def _reserved_ids(self, leader: Leader, count: int, above: int) -> list[tuple[FileId, Generation]]:
+        """So many, or none.  No range is reserved before the inventories show that metadata was not put back to an
+        older state: it could cover files that were forgotten, and its end would make them garbage (S16)."""
+        config, reserved = self._services.config, leader.reserved_ids
+        async with self._reserving:
+            leader.check()
+            if ids := reserved.take(count, above, leader.now_ms()):
+                return ids
+            alive = filter(leader.is_alive, self._services.roster.numbers())
+            command = commands.ReserveRange(min(int(2 * config.lease + config.upload_ttl) + 1, MAX_LIFE))
+            if not leader.feature_level.allows(command) or not all(map(leader.inventories.may_delete, alive)):
+                return []
+            reserved.add(await self._database.propose(command, RangeReserved), leader.now_ms())
+            leader.check()
+            return reserved.take(count, above, leader.now_ms())
+
+    async def abort_reserved(self, request: m.AbortReserved) -> m.ReservedAborted:
+        """If this leader has not granted the id, inventories find what was written under it."""
+        leader = self._leading()
+        command: commands.Command = request
+        if reserved := _granted_for(leader, request.file_id, request.name):
+            abandon = commands.AbandonReserved(request.file_id, reserved.nodes)
+            command = abandon if leader.feature_level.allows(abandon) else request
+        leader.reserved_ids.forget(request.file_id)
+        return await self._database.propose(command, m.ReservedAborted)
+
+    async def finish_batch(self, request: m.FinishUploads) -> UploadsFinished:
+        leader = self._leading()
+        command = commands.FinishUploads(self._services.wall_ms(), request.commits)
+        if reserved := leader.reserved_ids.pending([commit.file_id for commit in request.commits]):
+            command = commands.CreateFiles(command.wall_ms, command.commits, reserved)
+        finished = await self._database.propose(command, UploadsFinished)
+        for commit, outcome in zip(request.commits, finished.outcomes, strict=True):
+            leader.reserved_ids.forget(commit.file_id)
+            if outcome is FinishOutcome.FINISHED:
+                leader.leases.ended(commit.file_id)
+        return finished
+
+    async def finish_coded(self, request: m.FinishCodedUploads) -> UploadsFinished:
+        """Ids that this leader does not know go to the log too, which may remember the answer of an earlier try.
+        Raises BadRequest, Forbidden."""
+        leader, files = self._leading(), []
+        for upload in request.uploads:
+            check_receipts(self._services.keys, upload.commit)
+            chunk = upload.commit.chunk
+            files.append(commands.CodedFile(_granted_for(leader, chunk.file_id, upload.name), chunk))
+        command = commands.CreateCodedFiles(request.operation, self._services.wall_ms(), tuple(files))
+        finished = await self._database.propose(command, UploadsFinished)
+        for file, outcome in zip(files, finished.outcomes, strict=False):
+            if outcome is not FinishOutcome.STALE:  # else its abort will need the nodes
+                leader.reserved_ids.forget(file.chunk.file_id)
+            if outcome is FinishOutcome.FINISHED:
+                leader.leases.ended(file.chunk.file_id)
+        return finished
+
+
+def _granted_for(leader: Leader, file_id: int, name: str) -> commands.ReservedUpload | None:
+    """The upload that waits under this id.  Raises BadRequest if it has another name, because the rights were checked
+    for the name in the request."""
+    reserved = next(iter(leader.reserved_ids.pending([file_id])), None)
+    if reserved is not None and reserved.upload.name != name:
+        raise BadRequest("this id was granted for another name")
+    return reserved
+
+
+def _fitting(
+    store: IKeyValueStore, request: m.ReserveUploads, most: int, quorum: int
+) -> tuple[int, list[int], Policy | None]:
+    """The highest file id in use, the places of the parts of 1 to ``most`` bytes that could be committed now, and the
+    policy by which their writer may code them.  Parts whose policy differs from the first one's are left out."""
+    state, policies = Transaction.for_reading(store), {}
+    for at, part in enumerate(request.uploads):
+        try:
+            check_name(part.name)
+            check_new(state, part)
+        except DFSError:
+            continue  # these tables may be old, so the writer hears the reason from the log
+        if 0 < part.size <= most:
+            policies[at] = _policy(state, request, part, quorum) if request.scheme else None
+    policy = next(iter(policies.values()), None)
+    fitting = [at for at, each in policies.items() if each == policy]
+    return state.head.incarnation << 48 | state.head.file_counter, fitting, policy
+
+
+def _policy(state: Transaction, request: m.ReserveUploads, part: m.NewUpload, quorum: int) -> Policy | None:
+    if not (can_be_coded(0, part.size, part.name) and follows_policy(request.replication, part.spec)):
+        return None
+    policy = coded_policy(state, part.name, quorum)
+    return policy if policy is not None and policy.scheme == request.scheme else None
